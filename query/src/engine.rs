@@ -35,10 +35,10 @@ use crate::distributed::{Channels, Placement};
 use crate::error::QueryError;
 use crate::exec::SharedScans;
 use crate::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
-use crate::exec::session::Session;
 use crate::functions::Grid;
 use crate::memory::{MEMORY_WAIT_MAX, MemoryBudget, MemoryKind, MemoryWaits};
 use crate::resolution::Resolution;
+use crate::session::Session;
 use crate::source::{RemoteStores, SeriesSource};
 use crate::value::QueryOutcome;
 

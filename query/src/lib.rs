@@ -20,6 +20,7 @@ pub mod placement;
 pub mod plan;
 pub mod resolution;
 pub mod results_cache;
+mod session;
 mod wire;
 
 pub mod script;

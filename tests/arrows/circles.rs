@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Top modules of a crate, and those that each uses and is used by. To be mended, not added to: move what both need to where both can
 /// use it.
-const KNOWN: &[(&str, &str, &str)] = &[("query", "distributed", "exec"), ("src", "app", "http")];
+const KNOWN: &[(&str, &str, &str)] = &[("src", "app", "http")];
 
 /// A source file without comments and without its inline tests.
 fn code(text: &str) -> String {

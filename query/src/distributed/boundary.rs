@@ -177,7 +177,7 @@ fn cross(plan: &Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<Arc<dyn 
 }
 
 /// What each task of a part reads with its leaf, in their order.
-pub(super) fn shares_below(plan: &Arc<dyn ExecutionPlan>) -> Result<Vec<WorkerPartitions>> {
+pub(crate) fn shares_below(plan: &Arc<dyn ExecutionPlan>) -> Result<Vec<WorkerPartitions>> {
     let mut shares = Vec::new();
     plan.apply(|node| {
         let Some(leaf) = node.downcast_ref::<DistributedLeafExec>() else { return Ok(TreeNodeRecursion::Continue) };

@@ -126,7 +126,7 @@ impl WorkerChannel for InProcessChannel {
 /// Puts the worker's name on whatever goes wrong between here and there: a query's own errors come in the trailers of its
 /// streams ([`super::trailer`]), so that all others are the worker's, or the way's.
 #[derive(Debug)]
-pub(super) struct WithWorkerName(pub(super) Arc<dyn Channels>);
+pub(crate) struct WithWorkerName(pub(crate) Arc<dyn Channels>);
 
 #[async_trait]
 impl ChannelResolver for WithWorkerName {

@@ -37,7 +37,7 @@ wire_enum!(Stage { 0 = Whole, 1 = Partial, 2 = Combine, 3 = Final });
 
 /// The codec of [`OperatorExec`] and of the heads of fragments.
 #[derive(Debug)]
-pub(super) struct PlanCodec;
+pub(crate) struct PlanCodec;
 
 impl PhysicalExtensionCodec for PlanCodec {
     fn try_decode(

@@ -51,9 +51,10 @@ mod tests {
     use super::*;
     use crate::annotation::Annotation;
     use crate::distributed::tests::{physical, plans};
-    use crate::distributed::trailer::{Failure, QueryReport};
+    use crate::distributed::trailer::Failure;
     use crate::distributed::worker_request::Noted;
     use crate::error::QueryError;
+    use crate::exec::QueryReport;
     use crate::exec::operator_exec::OperatorExec;
     use crate::exec::{OperatorStats, OperatorTotals};
     use crate::functions::{FunctionAnnotation, Severity};

@@ -18,15 +18,15 @@ use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, Exe
 use futures::{StreamExt, TryStreamExt};
 use pharos_model::{Clock, TenantId};
 
-use super::trailer::{Failure, QueryReport, StreamTrailer};
+use super::trailer::{Failure, StreamTrailer};
 use crate::batch::{steps_of, trailer_row};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::exec::context::{Limits, QueryContext};
 use crate::exec::input::{RowStream, rows};
 use crate::exec::operator_exec::OperatorExec;
-use crate::exec::session::query_task;
 use crate::exec::{OperatorStats, measured};
+use crate::exec::{QueryReport, query_task};
 use crate::functions::Grid;
 use crate::memory::{MemoryBudget, MemoryKind};
 use crate::resolution::Resolution;

@@ -19,7 +19,6 @@ mod fragment;
 mod inline_shared;
 mod receive;
 mod remote;
-mod stages;
 mod trailer;
 mod worker;
 mod worker_request;
@@ -27,15 +26,15 @@ mod worker_request;
 pub use crate::placement::{
     FixedPlacement, NoReplica, Placement, PlacementSnapshot, WorkerId, WorkerIdError, WorkerPartitions,
 };
+pub(crate) use channel::WithWorkerName;
 pub use channel::{Channels, InProcess, LocalAndRemote, WorkerChannel};
+pub(crate) use codec::PlanCodec;
 pub use data_version::{DataVersion, WorkerVersion};
 pub(crate) use data_version::{TrackedVersion, rely_on_workers};
 pub use fragment::WorkerContext;
 pub(crate) use inline_shared::inline_shared;
 pub(crate) use receive::ReceiveExec;
 pub use remote::{ByteStream, Remote, Transport};
-pub(crate) use stages::Stages;
-pub use trailer::QueryReport;
 pub use worker::Worker;
 pub(crate) use worker_request::estimate_on_worker;
 

@@ -29,12 +29,12 @@ use super::*;
 use crate::engine::{Engine, EngineOptions, QueryOptions, QueryRange};
 use crate::error::QueryError;
 use crate::exec::operator_exec::OperatorExec;
-use crate::exec::session::Session;
 use crate::exec::{Limits, QueryContext, logical};
 use crate::functions::Grid;
 use crate::lower::{Settings, lower};
 use crate::memory::{MemoryBudget, MemoryKind};
 use crate::plan::{Op, Plan, Query, passes};
+use crate::session::Session;
 use crate::source::{
     ChangesSince, Estimate, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
 };

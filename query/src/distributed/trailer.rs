@@ -1,34 +1,12 @@
 //! What a part of a query says when it ends: how it went, and what its user should know besides the rows.
 
-use crate::annotation::Annotation;
 use crate::error::QueryError;
 use crate::exec::context::PHASES;
-use crate::exec::{OperatorStats, OperatorTotals};
+use crate::exec::{OperatorStats, OperatorTotals, QueryReport};
 use crate::memory::MemoryError;
 use crate::placement::{WorkerId, WorkerPartitions};
 use crate::plan::PlanEstimate;
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
-
-/// The remarks and counts of a query, or of a part of it.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct QueryReport {
-    pub annotations: Vec<Annotation>,
-    pub samples_read: u64,
-    pub samples_peak: u64,
-    /// For each step of the query's grid; empty when they are not counted.
-    pub samples_per_step: Vec<u64>,
-    /// What each operator of a part gave, a node before its inputs; empty unless that was asked for.
-    pub operators: Vec<OperatorStats>,
-}
-
-impl QueryReport {
-    /// Where one evaluation stands for several.
-    pub(super) fn counting(mut self, evaluations: u32) -> Self {
-        self.samples_read *= u64::from(evaluations);
-        self.samples_per_step.iter_mut().for_each(|samples| *samples *= u64::from(evaluations));
-        self
-    }
-}
 
 /// How a stream of rows ended. One that says nothing was cut off.
 #[derive(Clone, Debug, PartialEq)]
@@ -134,6 +112,7 @@ mod tests {
     use pharos_promql::Span;
 
     use super::*;
+    use crate::annotation::Annotation;
     use crate::functions::function_annotation::Monotonicity;
     use crate::functions::{FunctionAnnotation, Severity};
 

@@ -12,9 +12,9 @@ use datafusion::execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReser
 use parking_lot::Mutex;
 use pharos_model::{Clock, Matcher, TenantId};
 
+use super::report::QueryReport;
 use super::scan::SharedScans;
 use crate::annotation::Annotations;
-use crate::distributed::QueryReport;
 use crate::error::{QueryError, fail};
 use crate::functions::Grid;
 use crate::memory::{Account, AnswerMemory, QueryPool};

@@ -123,13 +123,13 @@ type ScalarRow = Result<Arc<[f64]>, Arc<DataFusionError>>;
 
 /// Scalar inputs of a node. The first partition that needs one evaluates it for all.
 #[derive(Debug)]
-pub(super) struct SharedScalars {
+pub(crate) struct SharedScalars {
     /// One for each input; a failure is kept too.
     cells: Vec<OnceCell<ScalarRow>>,
 }
 
 impl SharedScalars {
-    pub(super) fn new(inputs: usize) -> Self {
+    pub(crate) fn new(inputs: usize) -> Self {
         Self { cells: (0..inputs).map(|_| OnceCell::new()).collect() }
     }
 }

@@ -25,7 +25,7 @@ pub struct QueryNode {
     pub span: Span,
     pub inputs: Vec<LogicalPlan>,
     /// What the places of an [`Op::Share`] have in common.
-    pub(super) shared: Option<Arc<SharedRows>>,
+    pub(crate) shared: Option<Arc<SharedRows>>,
     schema: DFSchemaRef,
 }
 

@@ -1,4 +1,4 @@
-//! Runs a plan on DataFusion: thin logical nodes ([`logical`]), a planner for them ([`planner`]), and one
+//! Runs a plan on DataFusion: thin logical nodes ([`logical`]), and one
 //! `ExecutionPlan` ([`operator_exec`]) whose behaviour for each operator is a file here.
 //!
 //! Operators see rows ([`crate::batch`]) and the query's [`context::QueryContext`]; DataFusion supplies the tree, parallel
@@ -8,13 +8,13 @@
 pub mod context;
 pub mod logical;
 pub mod operator_exec;
-pub mod planner;
-pub mod session;
 
 pub(crate) mod input;
 mod operator_metrics;
 mod order;
+mod report;
 mod share;
+mod task;
 
 mod absent;
 mod accumulate;
@@ -42,5 +42,7 @@ pub use matrix_selector::{raw_request, unpack as unpack_raw};
 pub use merge::SAME_LABELSET;
 pub use operator_metrics::{OperatorStats, OperatorTotals, measured};
 pub use order::sort_by;
+pub use report::QueryReport;
 pub use scan::{SharedScans, request_of};
 pub use select::unknown_partition;
+pub use task::query_task;

@@ -91,12 +91,12 @@ pub(super) struct OperatorContext {
 
 impl Operator {
     /// A leaf, read in `partitions` parts.
-    pub(super) fn leaf(node: &QueryNode, partitions: usize, share: Option<WorkerPartitions>) -> Self {
+    pub(crate) fn leaf(node: &QueryNode, partitions: usize, share: Option<WorkerPartitions>) -> Self {
         Self { partitions, share, ..Self::over(node, Stage::Whole, &[]) }
     }
 
     /// An operator with as many partitions as its first input; one when it has none.
-    pub(super) fn over(node: &QueryNode, stage: Stage, inputs: &[Arc<dyn ExecutionPlan>]) -> Self {
+    pub(crate) fn over(node: &QueryNode, stage: Stage, inputs: &[Arc<dyn ExecutionPlan>]) -> Self {
         let partitions = inputs.first().map_or(1, |input| input.output_partitioning().partition_count());
         Self { op: Arc::clone(&node.op), stage, grid: node.grid, span: node.span, partitions, share: None }
     }
@@ -131,12 +131,12 @@ impl OperatorExec {
     }
 
     /// Has its scalars evaluated once for several nodes over the same ones.
-    pub(super) fn sharing(self, scalars: Arc<SharedScalars>) -> Self {
+    pub(crate) fn sharing(self, scalars: Arc<SharedScalars>) -> Self {
         Self { scalars, ..self }
     }
 
     /// One of the places that use the same rows.
-    pub(super) fn at_place(self, shared: Option<Arc<share::SharedRows>>) -> Self {
+    pub(crate) fn at_place(self, shared: Option<Arc<share::SharedRows>>) -> Self {
         Self { shared, ..self }
     }
 

@@ -30,7 +30,7 @@ use crate::plan::{Op, SharedPlan};
 const BACKLOG_SHARE: usize = 8;
 
 /// What the places of one [`Op::Share`] have in common.
-pub(super) struct SharedRows {
+pub(crate) struct SharedRows {
     places: usize,
     /// The input of the place that asked first. It is evaluated, those of the others are not.
     evaluated: OnceLock<Arc<dyn ExecutionPlan>>,

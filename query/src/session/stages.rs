@@ -14,15 +14,14 @@ use datafusion::physical_plan::ExecutionPlan;
 use datafusion::prelude::SessionConfig;
 use datafusion_distributed::{DistributedExt, RouteTasksEvent, RouteTasksEventResponse, SessionStateBuilderExt};
 
-use super::boundary::shares_below;
-use super::channel::{Channels, WithWorkerName};
-use super::codec::PlanCodec;
+use super::planner::RowsPlanner;
+use crate::distributed::boundary::shares_below;
+use crate::distributed::{Channels, PlanCodec, WithWorkerName};
 use crate::exec::context::QueryContext;
-use crate::exec::planner::RowsPlanner;
 
 /// Plans over workers.
 #[derive(Clone, Debug)]
-pub(crate) struct Stages {
+pub(super) struct Stages {
     state: SessionState,
 }
 
@@ -38,7 +37,7 @@ impl QueryPlanner for Inner {
 }
 
 impl Stages {
-    pub(crate) fn new(base: &SessionState, planner: Arc<RowsPlanner>, channels: Arc<dyn Channels>) -> Result<Self> {
+    pub(super) fn new(base: &SessionState, planner: Arc<RowsPlanner>, channels: Arc<dyn Channels>) -> Result<Self> {
         let state = SessionStateBuilder::new_from_existing(base.clone())
             .with_query_planner(Arc::new(Inner(planner)))
             .with_distributed_planner()
@@ -52,7 +51,7 @@ impl Stages {
     }
 
     /// The physical plan of a query that reads series, with its boundaries.
-    pub(crate) async fn physical(
+    pub(super) async fn physical(
         &self,
         plan: &LogicalPlan,
         query: Arc<QueryContext>,
@@ -62,7 +61,7 @@ impl Stages {
         state.query_planner().create_physical_plan(plan, &state).await
     }
 
-    pub(crate) fn config(&self) -> &SessionConfig {
+    pub(super) fn config(&self) -> &SessionConfig {
         self.state.config()
     }
 }

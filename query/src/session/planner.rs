@@ -11,16 +11,16 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 use datafusion_distributed::DistributedLeafExec;
 
-use super::context::QueryContext;
-use super::input::SharedScalars;
-use super::logical::QueryNode;
-use super::operator_exec::{Operator, OperatorExec, Stage};
 use crate::distributed::boundary::{InputScope, collect_at_coordinator, has_room, is_spread, shares_of, together};
+use crate::exec::context::QueryContext;
+use crate::exec::input::SharedScalars;
+use crate::exec::logical::QueryNode;
+use crate::exec::operator_exec::{Operator, OperatorExec, Stage};
 use crate::placement::WorkerPartitions;
 use crate::plan::Op;
 
 /// Plans bound plans.
-pub struct RowsPlanner {
+pub(super) struct RowsPlanner {
     planner: DefaultPhysicalPlanner,
 }
 
@@ -32,14 +32,14 @@ impl std::fmt::Debug for RowsPlanner {
 
 impl RowsPlanner {
     /// `scan_partitions` is the parallelism of each selector.
-    pub fn new(scan_partitions: usize) -> Self {
+    pub(super) fn new(scan_partitions: usize) -> Self {
         let nodes = QueryNodePlanner { scan_partitions };
         Self { planner: DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(nodes)]) }
     }
 
     /// The physical plan, with all rows in one partition. Its leaves are on workers when the session has a query with a
     /// snapshot of them.
-    pub async fn plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
+    pub(super) async fn plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
         let plan = self.planner.create_physical_plan(plan, session).await?;
         collect_at_coordinator(&plan, over_workers(session).as_deref())
     }

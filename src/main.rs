@@ -8,8 +8,10 @@ mod cli;
 mod flags;
 mod http;
 mod import;
+mod json;
 mod log;
 mod node;
+mod server;
 
 use std::process::ExitCode;
 

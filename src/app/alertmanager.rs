@@ -26,7 +26,7 @@ use prometheus::Registry;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, info, warn};
 
-use super::run::StartError;
+use super::open::StartError;
 use super::scraping::client_context;
 use crate::flags::{AlertmanagerFlags, ServerFlags};
 use crate::node::Node;

@@ -16,12 +16,12 @@ use tracing::{error, info};
 
 use super::App;
 use super::alertmanager::{ALERTMANAGER_DOCUMENT, AlertmanagerConfigError};
+use super::otlp;
 use super::retention_rules::RETENTION_DOCUMENT;
 use super::rules::{self, RuleFileError, RuleFiles};
 use super::scraping::Scraping;
 use super::tenant_limits::LIMITS_DOCUMENT;
 use crate::flags::ServerFlags;
-use crate::http::otlp;
 use crate::log;
 use crate::node::{self, Node, RetentionRules};
 use source::Source;

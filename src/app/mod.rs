@@ -1,15 +1,18 @@
-//! The server: what its parts share, and its life from flags to the last answer.
+//! The parts of a server, connected: node, queries, scraping, rules, Alertmanager. Knows nothing of HTTP.
 
 mod alertmanager;
 mod applied_version;
 pub mod config;
+mod lifecycle;
+mod lookup;
 mod memory;
 mod metrics;
+mod open;
+mod otlp;
 mod query_log;
 mod query_threads;
 mod retention_rules;
 mod rules;
-mod run;
 mod scrape_threads;
 mod scraping;
 mod signals;
@@ -19,7 +22,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use pharos_alerting::remote_alertmanagers::Alertmanagers;
-use pharos_ingest::otlp;
+use pharos_ingest::otlp::Settings as OtlpSettings;
 use pharos_ingest::remote_write::Receiver;
 use pharos_model::{Clock, LabelSet, TimestampMs};
 use pharos_promql::ParserOptions;
@@ -30,22 +33,22 @@ use prometheus::Registry;
 use tokio_util::sync::CancellationToken;
 
 use crate::flags::ServerFlags;
-use crate::http::body::BodyReader;
-use crate::http::lookup::LookupGate;
-use crate::http::metrics::HttpMetrics;
-use crate::http::remote_read::ReadGate;
 use crate::node::{Node, OtherStores};
 use alertmanager::OwnAlertmanager;
 use applied_version::AppliedVersion;
+use lookup::LookupGate;
 use query_log::QueryLogs;
 use query_threads::QueryThreads;
 use rules::Rules;
 use scraping::Scraping;
 
 pub use config::Config;
+pub use lifecycle::{run_until_stopped, stop_accepting};
+pub use lookup::look_up;
+pub use open::{ConfigFiles, ProcessContext, StartError, open, parser_options};
 pub use rules::elements;
-pub use run::{StartError, parser_options, run};
 pub use scraping::{client_context, discovery_options};
+pub use signals::Signals;
 
 /// Everything a request may need. Made once the node is open; lives as long as the process.
 #[derive(Debug)]
@@ -53,15 +56,12 @@ pub struct App {
     pub flags: ServerFlags,
     pub clock: Arc<dyn Clock>,
     pub registry: Registry,
-    pub http_metrics: HttpMetrics,
-    pub bodies: BodyReader,
     pub parser_options: ParserOptions,
     pub node: Arc<Node>,
     pub engine: Arc<Engine>,
     /// Pays for what is held for users.
     pub memory: MemoryBudget,
-    pub lookups: LookupGate,
-    pub reads: ReadGate,
+    lookups: LookupGate,
     _query_threads: QueryThreads,
     pub receiver: Arc<Receiver>,
     pub rules: Rules,
@@ -79,7 +79,7 @@ pub struct App {
     scraping: tokio::sync::Mutex<Option<Scraping>>,
     config: RwLock<Arc<Config>>,
     /// Of the configuration in force.
-    otlp: RwLock<Arc<otlp::Settings>>,
+    otlp: RwLock<Arc<OtlpSettings>>,
     config_metrics: config::Metrics,
     query_logs: QueryLogs,
     limits: AppliedVersion,
@@ -93,7 +93,7 @@ impl App {
     }
 
     /// How OpenTelemetry's metrics become series, by the configuration in force.
-    pub fn otlp_settings(&self) -> Arc<otlp::Settings> {
+    pub fn otlp_settings(&self) -> Arc<OtlpSettings> {
         self.otlp.read().clone()
     }
 

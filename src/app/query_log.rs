@@ -15,7 +15,7 @@ use prometheus::{IntCounter, IntGauge, Registry};
 use serde_json::json;
 use tracing::warn;
 
-use crate::http::json::{StatsDetail, write_stats};
+use crate::json::{StatsDetail, write_stats};
 
 /// Lines that wait for the disk; further ones are left out and counted.
 const LINES_WAITING_MAX: usize = 1024;

@@ -17,7 +17,7 @@ use pharos_ingest::series_hash::SeriesHasher;
 use pharos_model::{Clock, TenantId};
 use prometheus::Registry;
 
-use super::run::StartError;
+use super::open::StartError;
 use super::scrape_threads::ScrapeThreads;
 use crate::build_info;
 

@@ -8,7 +8,7 @@ use tracing::warn;
 
 /// The signals a server answers. One that came before it is awaited is kept.
 #[derive(Debug)]
-pub(super) struct Signals {
+pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
     hangup: Signal,
@@ -16,13 +16,13 @@ pub(super) struct Signals {
 
 /// What a signal asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Request {
+pub enum Request {
     Shutdown,
     Reload,
 }
 
 impl Signals {
-    pub(super) fn install() -> io::Result<Self> {
+    pub fn install() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -31,7 +31,7 @@ impl Signals {
     }
 
     /// The next request. Dropping the future loses none.
-    pub(super) async fn next(&mut self) -> Request {
+    pub async fn next(&mut self) -> Request {
         tokio::select! {
             () = end(&mut self.terminate, &mut self.interrupt) => Request::Shutdown,
             _ = self.hangup.recv() => Request::Reload,
@@ -39,7 +39,7 @@ impl Signals {
     }
 
     /// Returns when the process is to end; a reload that is asked for meanwhile stays asked for.
-    pub(super) async fn end(&mut self) {
+    pub async fn end(&mut self) {
         end(&mut self.terminate, &mut self.interrupt).await;
     }
 }

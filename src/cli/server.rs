@@ -6,9 +6,10 @@ use clap::ArgMatches;
 use tracing::{error, warn};
 
 use super::{EXIT_USAGE, EXIT_WRONG_MODE};
-use crate::app::{self, StartError};
+use crate::app::StartError;
 use crate::flags::{FlagError, ServerFlags};
 use crate::log;
+use crate::server::{self, ServerError};
 
 pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     serve(ServerFlags::from_matches(matches))
@@ -45,10 +46,10 @@ fn serve(flags: Result<ServerFlags, FlagError>) -> anyhow::Result<ExitCode> {
         .thread_name("pharos")
         .thread_stack_size(pharos_query::THREAD_STACK_BYTES)
         .build()?;
-    let outcome = runtime.block_on(app::run(flags));
+    let outcome = runtime.block_on(server::run(flags));
     Ok(match outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(error @ StartError::Config { .. }) => {
+        Err(ServerError::App(error @ StartError::Config { .. })) => {
             error!("{error}");
             ExitCode::from(EXIT_USAGE)
         }

@@ -8,8 +8,6 @@ use axum::extract::{FromRequestParts, MatchedPath};
 use http::request::Parts;
 use pharos_query::engine::QueryOrigin;
 
-use crate::app::App;
-
 /// The other end of a request's connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientAddress(pub SocketAddr);
@@ -18,10 +16,10 @@ pub struct ClientAddress(pub SocketAddr);
 #[derive(Clone, Debug)]
 pub struct Asker(pub Arc<QueryOrigin>);
 
-impl FromRequestParts<Arc<App>> for Asker {
+impl<S: Sync> FromRequestParts<S> for Asker {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, _: &Arc<App>) -> Result<Self, Infallible> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
         let client = parts.extensions.get::<ClientAddress>();
         // The address of a request lacks what the router has taken off.
         let path = parts.extensions.get::<MatchedPath>();

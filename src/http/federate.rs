@@ -19,9 +19,8 @@ use pharos_model::{FloatHistogram, LabelSet, TimeRange, number};
 use super::api::tenant_of;
 use super::error::ApiError;
 use super::held::until_sent;
-use super::lookup::look_up;
 use super::params::Params;
-use crate::app::App;
+use crate::app::{App, look_up};
 use crate::node::{IndexRequest, Newest, NewestValue};
 
 /// Errors are plain texts here, for people who look at a scraper's log.

@@ -8,25 +8,18 @@ use std::convert::Infallible;
 use std::io::Write as _;
 
 use axum::body::Body;
-use pharos_model::{Exemplar, LabelSet, Sample, TimestampMs, duration, number};
-use pharos_query::{Point, QueryOutcome, QueryStats, Series, Value, VectorElement};
+use pharos_model::{Exemplar, LabelSet, Sample, duration, number};
+use pharos_query::{Point, QueryOutcome, Series, Value, VectorElement};
 
 use self::histogram::write_histogram;
 pub use self::list::{List, list_answer};
+use crate::json::{StatsDetail, write_comma, write_list, write_stats, write_timestamp};
 
 /// Most warnings, and most infos, that an answer shows.
 const ANNOTATIONS_MAX: usize = 10;
 
 /// Size at which a piece of a long answer is handed over; an answer that stays below is sent whole.
 const PIECE_BYTES: usize = 64 << 10;
-
-/// What the `stats` parameter asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StatsDetail {
-    None,
-    Basic,
-    All,
-}
 
 /// The answer of a successful query. A long one is written while it is sent, a piece at a time: neither a second copy of it
 /// in memory, nor a thread that is busy with it for long.
@@ -190,12 +183,6 @@ fn write_samples(out: &mut Vec<u8>, series: &Series, at: usize, from: usize) -> 
     JsonCursor::Sample(at + 1, 0)
 }
 
-fn write_comma(out: &mut Vec<u8>, at: usize) {
-    if at > 0 {
-        out.push(b',');
-    }
-}
-
 /// The body of `query_exemplars`: exemplars by series.
 pub fn exemplars_body(found: &[(LabelSet, Vec<Exemplar>)], infos: &[String]) -> Vec<u8> {
     let mut out = br#"{"status":"success","data":"#.to_vec();
@@ -229,15 +216,6 @@ pub fn data_body(data: &impl serde::Serialize, warnings: &[String], infos: &[Str
     out
 }
 
-fn write_list<T>(out: &mut Vec<u8>, items: &[T], mut write: impl FnMut(&mut Vec<u8>, &T)) {
-    out.push(b'[');
-    for (i, item) in items.iter().enumerate() {
-        write_comma(out, i);
-        write(out, item);
-    }
-    out.push(b']');
-}
-
 fn write_labels(out: &mut Vec<u8>, labels: &LabelSet) {
     out.push(b'{');
     for (i, label) in labels.iter().enumerate() {
@@ -255,19 +233,6 @@ fn write_sample(out: &mut Vec<u8>, sample: &Sample) {
     out.extend_from_slice(b",\"");
     number::push_json(out, sample.value);
     out.extend_from_slice(b"\"]");
-}
-
-/// Seconds, with three decimals where there is a fraction.
-fn write_timestamp(out: &mut Vec<u8>, ts: TimestampMs) {
-    if ts < 0 {
-        out.push(b'-');
-    }
-    let (seconds, ms) = (ts.unsigned_abs() / 1000, ts.unsigned_abs() % 1000);
-    number::push_u64(out, seconds);
-    if ms > 0 {
-        out.push(b'.');
-        out.extend([ms / 100, ms / 10 % 10, ms % 10].map(|digit| b'0' + digit as u8));
-    }
 }
 
 fn write_string(out: &mut Vec<u8>, text: &str) {
@@ -294,42 +259,12 @@ fn write_annotations(out: &mut Vec<u8>, key: &str, word: &str, texts: &[String])
     write_list(out, &shown, |out, text| write_string(out, text));
 }
 
-pub fn write_stats(out: &mut Vec<u8>, stats: &QueryStats, detail: StatsDetail) {
-    write!(
-        out,
-        r#"{{"timings":{{"evalTotalTime":{},"resultSortTime":{},"queryPreparationTime":{},"innerEvalTime":{},"execQueueTime":{},"execTotalTime":{}}}"#,
-        stats.eval_total_secs,
-        stats.result_sort_secs,
-        stats.query_preparation_secs,
-        stats.inner_eval_secs,
-        stats.exec_queue_secs,
-        stats.exec_queue_secs + stats.eval_total_secs,
-    )
-    .expect("a Vec takes every write");
-    out.extend_from_slice(br#","samples":{"#);
-    if let (StatsDetail::All, Some(steps)) = (detail, &stats.samples_per_step) {
-        out.extend_from_slice(br#""totalQueryableSamplesPerStep":"#);
-        write_list(out, steps, |out, (ts, samples)| {
-            out.push(b'[');
-            write_timestamp(out, *ts);
-            write!(out, ",{samples}]").expect("a Vec takes every write");
-        });
-        out.push(b',');
-    }
-    write!(
-        out,
-        r#""totalQueryableSamples":{},"peakSamples":{}}}}}"#,
-        stats.total_queryable_samples, stats.peak_samples
-    )
-    .expect("a Vec takes every write");
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
     use pharos_model::FloatHistogram;
-    use pharos_query::HistogramSample;
+    use pharos_query::{HistogramSample, QueryStats};
 
     use super::*;
 

@@ -13,6 +13,7 @@ use prometheus::{
 use super::alertmanager;
 use super::held::told_until_sent;
 use crate::app::App;
+use crate::http::HttpState;
 
 /// Request counters with the names that Prometheus has for its own.
 #[derive(Clone, Debug)]
@@ -48,14 +49,19 @@ impl HttpMetrics {
 }
 
 /// Counts every request under its route, so that the label stays bounded.
-pub async fn count(State(app): State<Arc<App>>, path: Option<MatchedPath>, request: Request, next: Next) -> Response {
+pub async fn count(
+    State(HttpState { app, metrics, .. }): State<HttpState>,
+    path: Option<MatchedPath>,
+    request: Request,
+    next: Next,
+) -> Response {
     let handler = path.map_or_else(|| "unmatched".to_owned(), |path| path.as_str().to_owned());
     let started = app.clock.monotonic();
     let response = next.run(request).await;
     let elapsed = app.clock.monotonic().saturating_sub(started);
-    app.http_metrics.duration.with_label_values(&[&handler]).observe(elapsed.as_secs_f64());
-    app.http_metrics.requests.with_label_values(&[handler.as_str(), response.status().as_str()]).inc();
-    let sent = Sent { size: app.http_metrics.size.with_label_values(&[&handler]), bytes: 0 };
+    metrics.duration.with_label_values(&[&handler]).observe(elapsed.as_secs_f64());
+    metrics.requests.with_label_values(&[handler.as_str(), response.status().as_str()]).inc();
+    let sent = Sent { size: metrics.size.with_label_values(&[&handler]), bytes: 0 };
     told_until_sent(response, sent, |sent, bytes| sent.bytes += bytes)
 }
 

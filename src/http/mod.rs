@@ -10,7 +10,6 @@ pub mod held;
 pub mod json;
 pub mod lifecycle;
 pub mod listen;
-pub mod lookup;
 pub mod metrics;
 pub mod otlp;
 pub mod pages;
@@ -21,6 +20,7 @@ pub mod remote_read;
 mod request_line;
 pub mod server;
 pub mod startup_service;
+mod state;
 mod taking;
 pub mod trace;
 pub mod unread;
@@ -39,16 +39,17 @@ use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::CompressionLayer;
 
 use crate::app::App;
+pub use state::HttpState;
 
 /// Every route, below the route prefix and, for the API, below Mimir's `/prometheus` too.
-pub fn router(app: Arc<App>) -> Router {
+pub fn router(state: HttpState) -> Router {
     let api = api::routes()
         .route("/write", post(write::remote_write))
         .route("/push", post(write::remote_write))
         .route("/otlp/v1/metrics", post(otlp::export))
         .route("/read", post(remote_read::read))
         .route_layer(middleware::from_fn(trace::request))
-        .route_layer(middleware::from_fn_with_state(app.clone(), metrics::count));
+        .route_layer(middleware::from_fn_with_state(state.clone(), metrics::count));
     let root = Router::new().nest("/api/v1", api.clone()).nest("/prometheus/api/v1", api).merge(
         pages::routes()
             .route("/", get(pages::to_query_page))
@@ -65,12 +66,12 @@ pub fn router(app: Arc<App>) -> Router {
             .route("/-/ready", get(lifecycle::ready))
             .route("/-/reload", get(lifecycle::only_post).post(lifecycle::reload).put(lifecycle::reload))
             .route("/-/quit", get(lifecycle::only_post).post(lifecycle::quit).put(lifecycle::quit))
-            .route_layer(middleware::from_fn_with_state(app.clone(), metrics::count)),
+            .route_layer(middleware::from_fn_with_state(state.clone(), metrics::count)),
     );
-    let pushes = pushgateway::routes().route_layer(middleware::from_fn_with_state(app.clone(), metrics::count));
+    let pushes = pushgateway::routes().route_layer(middleware::from_fn_with_state(state.clone(), metrics::count));
     let root = root.nest(pushgateway::PREFIX, pushes);
-    let root = root.nest("/api/v2", alertmanager::routes(&app).route_layer(middleware::from_fn(trace::request)));
-    let prefix = app.flags.web_route_prefix.clone();
+    let root = root.nest("/api/v2", alertmanager::routes(&state).route_layer(middleware::from_fn(trace::request)));
+    let prefix = state.app.flags.web_route_prefix.clone();
     let prefixed = if prefix.is_empty() {
         root
     } else {
@@ -83,9 +84,9 @@ pub fn router(app: Arc<App>) -> Router {
     prefixed
         .fallback(not_found)
         .layer(CompressionLayer::new())
-        .layer(middleware::from_fn_with_state(app.clone(), cors))
+        .layer(middleware::from_fn_with_state(state.clone(), cors))
         .layer(CatchPanicLayer::new())
-        .with_state(app)
+        .with_state(state)
 }
 
 /// What Go's router answers for a path that it does not know; Grafana looks for the text.

@@ -1,26 +1,22 @@
 //! OpenTelemetry's metrics: `/api/v1/otlp/v1/metrics`, and `/otlp/v1/metrics` as Mimir has it.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
-use pharos_config::server::OtlpConfig;
-use pharos_ingest::otlp::{Admission, ExportError, ExportHeaders, Format, Settings};
+use pharos_ingest::otlp::{Admission, ExportError, ExportHeaders, Format};
 
 use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
-use crate::app::App;
-use crate::flags::ServerFlags;
+use crate::http::HttpState;
 
-pub async fn export(State(app): State<Arc<App>>, headers: HeaderMap, body: Body) -> Response {
-    if !app.flags.web_otlp {
+pub async fn export(State(state): State<HttpState>, headers: HeaderMap, body: Body) -> Response {
+    if !state.app.flags.web_otlp {
         let text = "otlp write receiver needs to be enabled with --web.enable-otlp-receiver\n";
         return (StatusCode::NOT_FOUND, text).into_response();
     }
-    match store(&app, &headers, body).await {
+    match store(&state, &headers, body).await {
         Ok(format) => success(format),
         Err(refusal) => refusal.into_response(),
     }
@@ -43,23 +39,16 @@ enum Refusal {
 }
 
 /// Whatever can be said without the body is said before it is read.
-async fn store(app: &App, headers: &HeaderMap, body: Body) -> Result<Format, Refusal> {
+async fn store(HttpState { app, bodies, .. }: &HttpState, headers: &HeaderMap, body: Body) -> Result<Format, Refusal> {
     let tenant = tenant_of(headers).map_err(Refusal::Tenant)?;
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
         ExportHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
     let admission = Admission::new(&app.receiver, about, app.otlp_settings()).map_err(Refusal::Export)?;
     let format = admission.format();
-    let body = app.bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Refusal::Body)?;
+    let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Refusal::Body)?;
     admission.write(&tenant, body.bytes.clone()).await.map_err(Refusal::Export)?;
     Ok(format)
-}
-
-/// How metrics become series by a configuration.
-pub fn settings(flags: &ServerFlags, config: &OtlpConfig) -> Arc<Settings> {
-    let (metadata_labels, takes_deltas) =
-        (flags.feature("type-and-unit-labels"), flags.feature("otlp-native-delta-ingestion"));
-    Arc::new(Settings::new(config.clone(), flags.query_lookback).with_features(metadata_labels, takes_deltas))
 }
 
 impl IntoResponse for Refusal {

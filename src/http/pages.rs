@@ -10,6 +10,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use twox_hash::XxHash3_64;
 
 use crate::app::App;
+use crate::http::HttpState;
 
 /// Paths of the pages, one a line, from the table in `ui/src/pages.ts`.
 const PAGES: &str = include_str!("../../ui/dist/pages.txt");
@@ -30,7 +31,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
     base-uri 'self'; form-action 'none'";
 
 /// A route for each page.
-pub fn routes() -> Router<Arc<App>> {
+pub fn routes() -> Router<HttpState> {
     PAGES.lines().fold(Router::new(), |router, name| router.route(&format!("/{name}"), get(page)))
 }
 

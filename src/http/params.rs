@@ -1,7 +1,6 @@
 //! Parameters of an API call: the form body of a POST and the URL's query together, as Go's `Request.Form` merges them.
 
 use std::convert::Infallible;
-use std::sync::Arc;
 
 use axum::extract::{FromRequest, Request};
 use bytes::Bytes;
@@ -11,7 +10,7 @@ use pharos_model::{Matcher, TimeRange, TimestampMs, duration, number};
 use pharos_promql::{ParseErrors, ParserOptions};
 
 use super::error::ApiError;
-use crate::app::App;
+use crate::http::HttpState;
 
 /// Largest form body. Go's default is the same.
 const FORM_BYTES_MAX: usize = 10 << 20;
@@ -23,21 +22,21 @@ const GO_MAX_TIME: &str = "292277025-08-18T07:12:54.999999999Z";
 #[derive(Clone, Debug, Default)]
 pub struct Params(Vec<(String, String)>);
 
-impl FromRequest<Arc<App>> for Params {
+impl FromRequest<HttpState> for Params {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, app: &Arc<App>) -> Result<Self, ApiError> {
+    async fn from_request(request: Request, state: &HttpState) -> Result<Self, ApiError> {
         let (parts, body) = request.into_parts();
         let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or("");
         let media_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
         let in_url = form_urlencoded::parse(parts.uri.query().unwrap_or("").as_bytes()).into_owned();
         let pairs = match media_type.as_str() {
             "application/x-www-form-urlencoded" if parts.method != Method::GET => {
-                let form = app.bodies.read(body, FORM_BYTES_MAX).await?;
+                let form = state.bodies.read(body, FORM_BYTES_MAX).await?;
                 form_urlencoded::parse(&form.bytes).into_owned().chain(in_url).collect()
             }
             "multipart/form-data" if parts.method != Method::GET => {
-                let form = app.bodies.read(body, FORM_BYTES_MAX).await?;
+                let form = state.bodies.read(body, FORM_BYTES_MAX).await?;
                 let in_body = multipart(content_type, form.bytes.clone()).await;
                 in_url
                     .chain(in_body.map_err(|error| ApiError::bad_data(format!("error parsing form values: {error}")))?)

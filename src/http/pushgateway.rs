@@ -21,6 +21,7 @@ use super::body::BodyError;
 use super::error::{ApiError, ErrorType};
 use super::federate::prefers_protobuf;
 use crate::app::App;
+use crate::http::HttpState;
 use crate::node::PushError;
 
 /// Before every path.
@@ -30,7 +31,7 @@ const BODY_BYTES_MAX: usize = 8 << 20;
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const PROTOBUF: &str = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited";
 
-pub fn routes() -> Router<Arc<App>> {
+pub fn routes() -> Router<HttpState> {
     Router::new()
         .route("/metrics", get(metrics))
         .route("/metrics/{*group}", put(change).post(change).delete(change))
@@ -103,7 +104,7 @@ async fn wipe(State(app): State<Arc<App>>) -> Result<Response, Refusal> {
 }
 
 async fn change(
-    State(app): State<Arc<App>>,
+    State(HttpState { app, bodies, .. }): State<HttpState>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
@@ -123,7 +124,7 @@ async fn change(
         return Ok(StatusCode::ACCEPTED.into_response());
     }
     let families = {
-        let body = app.bodies.read(body, BODY_BYTES_MAX).await.map_err(Refusal::Body)?;
+        let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Refusal::Body)?;
         families(&headers, &body.bytes).map_err(Refusal::Invalid)?
     };
     apply(&app, Change::Push { group, families, replace: method == Method::PUT }).await?;

@@ -1,7 +1,5 @@
 //! Remote write: `/api/v1/write` and `/api/v1/push`.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
@@ -14,16 +12,17 @@ use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
 use crate::app::App;
+use crate::http::HttpState;
 
-pub async fn remote_write(State(app): State<Arc<App>>, headers: HeaderMap, body: Body) -> Response {
-    if !app.flags.web_remote_write {
+pub async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, body: Body) -> Response {
+    if !state.app.flags.web_remote_write {
         return (
             StatusCode::NOT_FOUND,
             "remote write receiver needs to be enabled with --web.enable-remote-write-receiver",
         )
             .into_response();
     }
-    let (version, written) = write(&app, &headers, body).await;
+    let (version, written) = write(&state, &headers, body).await;
     let stored = match &written {
         Ok(summary) | Err(WriteRejection::Write(WriteError::PartlyRejected { stored: summary, .. })) => *summary,
         Err(_) => WriteSummary::default(),
@@ -57,9 +56,13 @@ enum WriteRejection {
 }
 
 /// Also the version of a request that was let in.
-async fn write(app: &App, headers: &HeaderMap, body: Body) -> (Option<Version>, Result<WriteSummary, WriteRejection>) {
-    match admit(app, headers) {
-        Ok((tenant, admission)) => (Some(admission.version()), receive(app, &tenant, admission, body).await),
+async fn write(
+    state: &HttpState,
+    headers: &HeaderMap,
+    body: Body,
+) -> (Option<Version>, Result<WriteSummary, WriteRejection>) {
+    match admit(&state.app, headers) {
+        Ok((tenant, admission)) => (Some(admission.version()), receive(state, &tenant, admission, body).await),
         Err(refusal) => (None, Err(refusal)),
     }
 }
@@ -81,12 +84,12 @@ fn admit(app: &App, headers: &HeaderMap) -> Result<(TenantId, RequestPermit), Wr
 }
 
 async fn receive(
-    app: &App,
+    HttpState { app, bodies, .. }: &HttpState,
     tenant: &TenantId,
     admission: RequestPermit,
     body: Body,
 ) -> Result<WriteSummary, WriteRejection> {
-    let body = app.bodies.read(body, app.receiver.body_bytes_max()).await.map_err(WriteRejection::Body)?;
+    let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(WriteRejection::Body)?;
     admission.write(tenant, body.bytes.clone()).await.map_err(WriteRejection::Write)
 }
 

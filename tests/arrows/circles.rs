@@ -3,10 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Top modules of a crate, and those that each uses and is used by. To be mended, not added to: move what both need to where both can
-/// use it.
-const KNOWN: &[(&str, &str, &str)] = &[("src", "app", "http")];
-
 /// A source file without comments and without its inline tests.
 fn code(text: &str) -> String {
     let mut code = String::new();
@@ -111,13 +107,6 @@ fn circles(source: &Path) -> BTreeSet<(String, String)> {
     both.map(|(one, other)| (one.to_string(), other.to_string())).collect()
 }
 
-fn known(name: &str) -> BTreeSet<(String, String)> {
-    let of_crate = KNOWN.iter().filter(|(of, _, _)| *of == name);
-    let pairs =
-        of_crate.flat_map(|(_, one, others)| others.split(' ').map(|other| (*one.min(&other), *one.max(&other))));
-    pairs.map(|(one, other)| (one.to_owned(), other.to_owned())).collect()
-}
-
 #[test]
 fn no_two_modules_of_a_crate_use_each_other() {
     let top = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -127,13 +116,8 @@ fn no_two_modules_of_a_crate_use_each_other() {
         crates.map(|path| (path.file_name().expect("a name").to_string_lossy().into_owned(), path.join("src")));
     let mut wrong = Vec::new();
     for (name, source) in crates.chain([("src".to_owned(), top.join("src"))]) {
-        let (found, known) = (circles(&source), known(&name));
-        let new = found.difference(&known).map(|(one, other)| format!("{name}: `{one}` and `{other}` use each other"));
-        wrong.extend(new);
-        let gone = known.difference(&found);
-        wrong.extend(
-            gone.map(|(one, other)| format!("{name}: `{one}` and `{other}` no longer do, take them off `KNOWN`")),
-        );
+        let pairs = circles(&source).into_iter();
+        wrong.extend(pairs.map(|(one, other)| format!("{name}: `{one}` and `{other}` use each other")));
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(wrong.is_empty(), "move what both need to where both can use it:\n{}", wrong.join("\n"));
 }

@@ -18,12 +18,13 @@ use tracing::warn;
 
 use super::super::api::json_response;
 use super::super::held::until_sent;
-use super::super::lookup::look_up;
 use super::super::params::Params;
 use super::answer::{Refusal, WRONG_TYPE};
 use super::time::Time;
 use super::{body, choice};
-use crate::app::App;
+use crate::app::{App, look_up};
+use crate::http::HttpState;
+use crate::http::error::ApiError;
 
 /// Longest list of alerts in one request. Prometheus sends 256 at a time.
 const ALERTS_BYTES_MAX: usize = 32 << 20;
@@ -57,7 +58,7 @@ async fn list<T: Serialize + 'static>(
             Ok(json)
         }
     };
-    let (json, memory) = look_up(app, work).await?;
+    let (json, memory) = look_up(app, work).await.map_err(ApiError::from)?;
     Ok(until_sent(json_response(json), memory))
 }
 
@@ -75,13 +76,17 @@ pub(super) struct PostableAlert {
 
 type Texts = BTreeMap<String, Option<String>>;
 
-pub async fn post(State(app): State<Arc<App>>, headers: HeaderMap, body: Body) -> Result<StatusCode, Refusal> {
+pub async fn post(
+    State(HttpState { app, bodies, metrics, .. }): State<HttpState>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<StatusCode, Refusal> {
     let alertmanager = app.alertmanager.get().ok_or_else(Refusal::not_configured)?;
     let alerts: Option<Vec<Option<PostableAlert>>> =
-        body::read(&app, &headers, (body, ALERTS_BYTES_MAX), "alerts").await?;
+        body::read(&bodies, &headers, (body, ALERTS_BYTES_MAX), "alerts").await?;
     let alerts = alerts.unwrap_or_default().into_iter().enumerate();
     let alerts = alerts.map(|(at, alert)| alert.unwrap_or_default().posted(at)).collect::<Result<Vec<_>, _>>()?;
-    let metrics = &app.http_metrics.alertmanager;
+    let metrics = &metrics.alertmanager;
     metrics.received(&alerts, app.clock.now_ms());
     let posted = alertmanager.post(alerts, app.flags.alertmanager.grammar == Grammar::Classic).await;
     metrics.refused(posted.invalid.len(), posted.limited.len());

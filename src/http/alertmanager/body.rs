@@ -6,7 +6,7 @@ use pharos_model::labels::quote;
 use serde::de::DeserializeOwned;
 
 use super::answer::Refusal;
-use crate::app::App;
+use crate::http::body::BodyReader;
 
 const JSON: &str = "application/json";
 /// What a client means that does not say what it sends.
@@ -14,12 +14,12 @@ const BYTES: &str = "application/octet-stream";
 
 /// The parameter `name`, which is the whole body, of at most `bytes_max`.
 pub async fn read<T: DeserializeOwned>(
-    app: &App,
+    bodies: &BodyReader,
     headers: &HeaderMap,
     (body, bytes_max): (Body, usize),
     name: &str,
 ) -> Result<T, Refusal> {
-    let body = app.bodies.read(body, bytes_max).await?;
+    let body = bodies.read(body, bytes_max).await?;
     parse(headers, &body.bytes, name)
 }
 

@@ -1,8 +1,6 @@
 //! `silences/import`: takes over silences of another Alertmanager as they are, with ids and times, also those that have ended. They come
 //! as `GET silences` shows them.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
@@ -16,7 +14,7 @@ use super::answer::Refusal;
 use super::silences::PostableSilence;
 use super::time::Time;
 use super::{answer, body};
-use crate::app::App;
+use crate::http::HttpState;
 
 /// Of a request. Whoever has more silences sends several.
 const BODY_BYTES_MAX: usize = 16 << 20;
@@ -29,8 +27,12 @@ pub(super) struct KnownSilence {
     updated_at: Option<Time>,
 }
 
-pub async fn silences(State(app): State<Arc<App>>, headers: HeaderMap, body: Body) -> Result<Response, Refusal> {
-    let known: Vec<KnownSilence> = body::read(&app, &headers, (body, BODY_BYTES_MAX), "silences").await?;
+pub async fn silences(
+    State(HttpState { app, bodies, .. }): State<HttpState>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Refusal> {
+    let known: Vec<KnownSilence> = body::read(&bodies, &headers, (body, BODY_BYTES_MAX), "silences").await?;
     let grammar = app.flags.alertmanager.grammar;
     let silences = known.into_iter().map(|one| one.complete(grammar)).collect::<Result<Vec<_>, _>>()?;
     let taken = app.alertmanager.silences().take_over(silences).await?;

@@ -1,7 +1,5 @@
 //! `alertmanager_*` of the API, with the names and labels that dashboards know.
 
-use std::sync::Arc;
-
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -9,8 +7,8 @@ use pharos_alerting::alerts::merge::PostedAlert;
 use pharos_model::TimestampMs;
 use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
-use crate::app::App;
 use crate::build_info;
+use crate::http::HttpState;
 
 const VERSION: &str = "v2";
 
@@ -81,8 +79,13 @@ impl Metrics {
 }
 
 /// Counts every request under its route.
-pub(super) async fn count(State(app): State<Arc<App>>, path: MatchedPath, request: Request, next: Next) -> Response {
-    let metrics = &app.http_metrics.alertmanager;
+pub(super) async fn count(
+    State(HttpState { app, metrics, .. }): State<HttpState>,
+    path: MatchedPath,
+    request: Request,
+    next: Next,
+) -> Response {
+    let metrics = &metrics.alertmanager;
     let path = path.as_str().strip_prefix(&*app.flags.web_route_prefix).unwrap_or(path.as_str());
     let handler = path.trim_end_matches('/').replace("{id}", "{silenceID}");
     let method = request.method().as_str().to_ascii_lowercase();

@@ -20,10 +20,11 @@ use axum::routing::{any, get, post};
 use http::{HeaderValue, Method, header};
 
 use crate::app::App;
+use crate::http::HttpState;
 use answer::Refusal;
 
 /// Routes below `/api/v2`.
-pub fn routes(app: &Arc<App>) -> Router<Arc<App>> {
+pub fn routes(state: &HttpState) -> Router<HttpState> {
     let routes = [
         ("/status", "GET", get(status::status)),
         ("/receivers", "GET", get(status::receivers)),
@@ -40,10 +41,10 @@ pub fn routes(app: &Arc<App>) -> Router<Arc<App>> {
         router = router.route(path, methods.clone()).route(&format!("{path}/"), methods);
     }
     router
-        .route_layer(middleware::from_fn_with_state(app.clone(), metrics::count))
+        .route_layer(middleware::from_fn_with_state(state.clone(), metrics::count))
         // Not a fallback: below a route prefix that of the whole server would answer.
         .route("/{*path}", any(answer::unknown_path))
-        .layer(middleware::from_fn_with_state(app.clone(), guard))
+        .layer(middleware::from_fn_with_state(state.clone(), guard))
 }
 
 /// Answers in place of an Alertmanager that is not there.

@@ -23,6 +23,7 @@ use super::answer::{Refusal, TOO_FEW_ITEMS, WRONG_TYPE};
 use super::time::Time;
 use super::{answer, body, choice};
 use crate::app::App;
+use crate::http::HttpState;
 use crate::node::silences::{WriteError, is_uuid};
 
 /// Of a body: what is written of it is as long as the text without JSON's escapes.
@@ -54,8 +55,12 @@ pub async fn expire(State(app): State<Arc<App>>, Path(id): Path<String>) -> Resu
     }
 }
 
-pub async fn post(State(app): State<Arc<App>>, headers: HeaderMap, body: Body) -> Result<Response, Refusal> {
-    let posted: Option<PostableSilence> = body::read(&app, &headers, (body, BODY_BYTES_MAX), "silence").await?;
+pub async fn post(
+    State(HttpState { app, bodies, .. }): State<HttpState>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, Refusal> {
+    let posted: Option<PostableSilence> = body::read(&bodies, &headers, (body, BODY_BYTES_MAX), "silence").await?;
     let posted = posted.unwrap_or_default().posted(app.flags.alertmanager.grammar)?;
     let id = app.alertmanager.silences().post(posted).await?;
     log(&app, &id, "silence written");

@@ -21,6 +21,7 @@ use super::super::params::Params;
 use super::admin::allowed;
 use super::{json_response, success};
 use crate::app::App;
+use crate::http::HttpState;
 
 /// A version without its content.
 #[derive(Serialize)]
@@ -62,7 +63,7 @@ pub async fn get(State(app): State<Arc<App>>, Path(name): Path<String>, params: 
 }
 
 pub async fn put(
-    State(app): State<Arc<App>>,
+    State(HttpState { app, bodies, .. }): State<HttpState>,
     Path(name): Path<String>,
     uri: Uri,
     body: Body,
@@ -70,7 +71,7 @@ pub async fn put(
     allowed(&app)?;
     // The body is the document, whatever type a client says it has.
     let expected = expected(&Params::of(uri.query().unwrap_or_default()))?;
-    let body = app.bodies.read(body, DOCUMENT_BYTES_MAX).await.map_err(|error| {
+    let body = bodies.read(body, DOCUMENT_BYTES_MAX).await.map_err(|error| {
         let retry_after = error.retry_after();
         let kind = if retry_after.is_some() { ErrorType::Unavailable } else { ErrorType::BadData };
         ApiError { retry_after, ..ApiError::new(kind, format!("reading the document: {error}")) }

@@ -13,6 +13,7 @@ use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::{success, tenant_of};
 use crate::app::App;
+use crate::http::HttpState;
 use crate::import::{PART_BYTES_MAX, is_block_name};
 use crate::node::ImportRefused;
 
@@ -35,10 +36,14 @@ pub async fn state(State(app): State<Arc<App>>, headers: HeaderMap, params: Para
 }
 
 /// Takes a part in. The answer goes when it is in the object store.
-pub async fn part(State(app): State<Arc<App>>, headers: HeaderMap, body: Body) -> Result<Response, ApiError> {
+pub async fn part(
+    State(HttpState { app, bodies, .. }): State<HttpState>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
     enabled(&app)?;
     let tenant = tenant_of(&headers)?;
-    let part = app.bodies.read(body, PART_BYTES_MAX).await?;
+    let part = bodies.read(body, PART_BYTES_MAX).await?;
     let samples = app.node.import(&tenant, part.bytes.clone()).await.map_err(refused)?;
     Ok(success(&json!({"samples": samples})))
 }

@@ -20,8 +20,6 @@ pub mod store;
 pub mod targets;
 pub mod tenants;
 
-use std::sync::Arc;
-
 use axum::Router;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -31,13 +29,13 @@ use pharos_model::{TenantId, tenant};
 
 use super::error::ApiError;
 use super::json;
-use crate::app::App;
+use crate::http::HttpState;
 
 /// The header that names the tenant.
 pub const TENANT_HEADER: &str = "x-scope-orgid";
 
 /// Routes below `/api/v1`.
-pub fn routes() -> Router<Arc<App>> {
+pub fn routes() -> Router<HttpState> {
     Router::new()
         .route("/query", get(query::instant).post(query::instant))
         .route("/query_range", get(query::range).post(query::range))

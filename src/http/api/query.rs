@@ -15,12 +15,12 @@ use pharos_query::{QueryOptions, QueryOutcome, Value};
 use super::super::asker::Asker;
 use super::super::error::ApiError;
 use super::super::held::until_sent;
-use super::super::json::{self, StatsDetail};
-use super::super::lookup::look_up;
+use super::super::json;
 use super::super::params::Params;
 use super::tenants::{remark_on_nothing, remarked};
 use super::{json_response, success, tenant_of};
-use crate::app::App;
+use crate::app::{App, look_up};
+use crate::json::StatsDetail;
 use crate::node::IndexRequest;
 
 /// Most points of one series that a range query may ask for.

@@ -15,10 +15,9 @@ use serde_json::json;
 
 use super::super::error::ApiError;
 use super::super::held::until_sent;
-use super::super::lookup::look_up;
 use super::super::params::Params;
 use super::success;
-use crate::app::App;
+use crate::app::{App, look_up};
 
 pub async fn rules(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, ApiError> {
     let choice = Choice::read(&Params::of(uri.query().unwrap_or_default()), &app.parser_options)?;

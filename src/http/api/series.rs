@@ -14,11 +14,10 @@ use pharos_query::source::RemoteSelector;
 use super::super::error::ApiError;
 use super::super::held::until_sent;
 use super::super::json::{self, List};
-use super::super::lookup::look_up;
 use super::super::params::Params;
 use super::tenants::remark_on_nothing;
 use super::{json_response, tenant_of, truncate};
-use crate::app::App;
+use crate::app::{App, look_up};
 use crate::node::IndexRequest;
 
 /// Prefix of a label name that was escaped to fit into a URL path (Prometheus' "values" escaping).

@@ -11,10 +11,9 @@ use pharos_storage::index::stats::NamedCount;
 use serde_json::{Value, json};
 
 use super::super::error::ApiError;
-use super::super::lookup::look_up;
 use super::super::params::Params;
 use super::{success, tenant_of};
-use crate::app::App;
+use crate::app::{App, look_up};
 use crate::build_info;
 use crate::node::IndexRequest;
 

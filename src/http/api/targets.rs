@@ -7,18 +7,15 @@ use axum::extract::State;
 use axum::response::Response;
 use chrono::{DateTime, SecondsFormat};
 use http::HeaderMap;
-use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_ingest::scrape::target_report::{Family, PoolSnapshots, TargetFilter, TargetMetadata, TargetSnapshot};
 use pharos_model::{Metadata, duration};
 use serde_json::{Map, Value, json};
 
 use super::super::error::ApiError;
-use super::super::lookup::look_up;
 use super::super::params::Params;
 use super::query::label_map;
 use super::{success, tenant_of, warned};
-use crate::app::App;
-use crate::flags::ServerFlags;
+use crate::app::{App, look_up};
 
 /// How Go prints the time of something that has not happened.
 const NEVER: &str = "0001-01-01T00:00:00Z";
@@ -70,24 +67,6 @@ fn shown(pool: &str, target: &TargetSnapshot) -> Value {
         "scrapeInterval": duration::format_ms(target.interval_ms as i64),
         "scrapeTimeout": duration::format_ms(target.timeout_ms as i64),
     })
-}
-
-/// Where users reach this node: the external URL, else its name and first port.
-pub fn external_address(flags: &ServerFlags, uses_tls: bool) -> ExternalAddress {
-    let first = flags.listen_addresses.first().map_or("", String::as_str);
-    let listen_port = first.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).unwrap_or(0);
-    match flags.web_external_url.split_once("://") {
-        Some((scheme, rest)) => ExternalAddress {
-            scheme: scheme.to_owned(),
-            host: rest.split('/').next().unwrap_or_default().to_owned(),
-            listen_port,
-        },
-        None => {
-            let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
-            let scheme = if uses_tls { "https" } else { "http" };
-            ExternalAddress { scheme: scheme.into(), host: format!("{name}:{listen_port}"), listen_port }
-        }
-    }
 }
 
 pub async fn scrape_pools(State(app): State<Arc<App>>) -> Response {

@@ -25,9 +25,9 @@ use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::ApiError;
 use super::held::until_sent;
-use super::lookup::look_up;
-use crate::app::App;
+use crate::app::{App, look_up};
 use crate::flags::ReadLimits;
+use crate::http::HttpState;
 use crate::node::IndexRequest;
 use request::{AnswerType, BODY_BYTES_MAX, Request, RequestError, Selection};
 
@@ -97,19 +97,23 @@ impl IntoResponse for Refusal {
     }
 }
 
-pub async fn read(State(app): State<Arc<App>>, headers: HeaderMap, body: Body) -> Response {
-    let turn = app.reads.enter().await;
-    match answer(&app, &headers, body).await {
+pub async fn read(State(state): State<HttpState>, headers: HeaderMap, body: Body) -> Response {
+    let turn = state.reads.enter().await;
+    match answer(&state, &headers, body).await {
         Ok(response) => until_sent(response, turn),
         Err(refusal) => refusal.into_response(),
     }
 }
 
-async fn answer(app: &App, headers: &HeaderMap, body: Body) -> Result<Response, Refusal> {
+async fn answer(
+    HttpState { app, bodies, .. }: &HttpState,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Response, Refusal> {
     let tenant = tenant_of(headers)?;
     let external = app.external_labels();
     let request = {
-        let body = app.bodies.read(body, BODY_BYTES_MAX).await.map_err(Refusal::Body)?;
+        let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Refusal::Body)?;
         Request::read(&body.bytes, &external).map_err(Refusal::Request)?
     };
     let read_path = headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default();

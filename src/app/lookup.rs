@@ -10,8 +10,7 @@ use prometheus::{IntGauge, Registry};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use super::error::ApiError;
-use crate::app::App;
+use super::App;
 
 /// Lets so many look something up at a time; others wait, in order.
 #[derive(Debug)]
@@ -45,7 +44,7 @@ impl Drop for Counted<'_> {
 pub async fn look_up<T, W: Future<Output = Result<T, QueryError>>>(
     app: &App,
     work: impl Fn(Arc<Account>) -> W,
-) -> Result<(T, Arc<Account>), ApiError> {
+) -> Result<(T, Arc<Account>), QueryError> {
     app.lookups.requests.inc();
     let _counted = Counted(&app.lookups.requests);
     let ends = Instant::now() + app.flags.query_timeout;
@@ -58,5 +57,5 @@ pub async fn look_up<T, W: Future<Output = Result<T, QueryError>>>(
         Ok((found, memory))
     };
     let waits = MemoryWaits::new(&app.memory, MemoryKind::Metadata, MEMORY_WAIT_MAX, ends);
-    Ok(waits.attempts(attempt).await?)
+    waits.attempts(attempt).await
 }

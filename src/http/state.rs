@@ -1,0 +1,35 @@
+//! What handlers share. Most need the [`App`] alone, and take just that.
+
+use std::sync::Arc;
+
+use axum::extract::FromRef;
+
+use super::body::BodyReader;
+use super::metrics::HttpMetrics;
+use super::remote_read::ReadGate;
+use crate::app::App;
+
+#[derive(Clone, Debug)]
+pub struct HttpState {
+    pub app: Arc<App>,
+    pub bodies: Arc<BodyReader>,
+    pub reads: Arc<ReadGate>,
+    pub metrics: Arc<HttpMetrics>,
+}
+
+impl HttpState {
+    pub fn new(app: Arc<App>) -> Result<Self, prometheus::Error> {
+        Ok(Self {
+            bodies: Arc::new(BodyReader::new(app.flags.web_read_timeout, &app.registry)?),
+            reads: Arc::new(ReadGate::new(app.flags.remote_read, &app.registry)?),
+            metrics: Arc::new(HttpMetrics::register(&app.registry)?),
+            app,
+        })
+    }
+}
+
+impl FromRef<HttpState> for Arc<App> {
+    fn from_ref(state: &HttpState) -> Self {
+        state.app.clone()
+    }
+}

@@ -1,0 +1,72 @@
+//! Pieces of JSON text that answers and the query log share.
+
+use std::io::Write as _;
+
+use pharos_model::{TimestampMs, number};
+use pharos_query::QueryStats;
+
+/// What the `stats` parameter asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StatsDetail {
+    None,
+    Basic,
+    All,
+}
+
+pub fn write_stats(out: &mut Vec<u8>, stats: &QueryStats, detail: StatsDetail) {
+    write!(
+        out,
+        r#"{{"timings":{{"evalTotalTime":{},"resultSortTime":{},"queryPreparationTime":{},"innerEvalTime":{},"execQueueTime":{},"execTotalTime":{}}}"#,
+        stats.eval_total_secs,
+        stats.result_sort_secs,
+        stats.query_preparation_secs,
+        stats.inner_eval_secs,
+        stats.exec_queue_secs,
+        stats.exec_queue_secs + stats.eval_total_secs,
+    )
+    .expect("a Vec takes every write");
+    out.extend_from_slice(br#","samples":{"#);
+    if let (StatsDetail::All, Some(steps)) = (detail, &stats.samples_per_step) {
+        out.extend_from_slice(br#""totalQueryableSamplesPerStep":"#);
+        write_list(out, steps, |out, (ts, samples)| {
+            out.push(b'[');
+            write_timestamp(out, *ts);
+            write!(out, ",{samples}]").expect("a Vec takes every write");
+        });
+        out.push(b',');
+    }
+    write!(
+        out,
+        r#""totalQueryableSamples":{},"peakSamples":{}}}}}"#,
+        stats.total_queryable_samples, stats.peak_samples
+    )
+    .expect("a Vec takes every write");
+}
+
+pub fn write_list<T>(out: &mut Vec<u8>, items: &[T], mut write: impl FnMut(&mut Vec<u8>, &T)) {
+    out.push(b'[');
+    for (i, item) in items.iter().enumerate() {
+        write_comma(out, i);
+        write(out, item);
+    }
+    out.push(b']');
+}
+
+pub fn write_comma(out: &mut Vec<u8>, at: usize) {
+    if at > 0 {
+        out.push(b',');
+    }
+}
+
+/// Seconds, with three decimals where there is a fraction.
+pub fn write_timestamp(out: &mut Vec<u8>, ts: TimestampMs) {
+    if ts < 0 {
+        out.push(b'-');
+    }
+    let (seconds, ms) = (ts.unsigned_abs() / 1000, ts.unsigned_abs() % 1000);
+    number::push_u64(out, seconds);
+    if ms > 0 {
+        out.push(b'.');
+        out.extend([ms / 100, ms / 10 % 10, ms % 10].map(|digit| b'0' + digit as u8));
+    }
+}

@@ -1,0 +1,125 @@
+//! The life of a server: it listens, opens [`crate::app`], serves it by [`crate::http`], and ends.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use pharos_config::fs::Disk;
+use pharos_model::Clock;
+use pharos_model::clock::SystemClock;
+use prometheus::Registry;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tracing::{info, warn};
+
+use crate::app::{self, ConfigFiles, ProcessContext, Signals, StartError};
+use crate::flags::ServerFlags;
+use crate::http::startup_service::StartupService;
+use crate::http::unread::Patience;
+use crate::http::web_config::WebConfigError;
+use crate::http::web_config::access::{Access, AccessOptions, Guarded};
+use crate::http::{self, HttpState, listen, server};
+use crate::node;
+
+/// Why a server did not start, or ended early.
+#[derive(Debug, thiserror::Error)]
+pub enum ServerError {
+    #[error("Unable to validate web configuration file (--web.config.file={}): {problem}", path.display())]
+    WebConfig { path: PathBuf, problem: WebConfigError },
+    #[error(transparent)]
+    Listen(io::Error),
+    #[error("cannot install signal handlers")]
+    Signals(#[source] io::Error),
+    #[error("cannot register metrics")]
+    Metrics(#[from] prometheus::Error),
+    #[error(transparent)]
+    App(#[from] StartError),
+}
+
+/// Runs a node until it is told to end.
+pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
+    let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
+    let started_ms = clock.now_ms();
+    info!(version = crate::build_info::VERSION, revision = crate::build_info::REVISION, "Starting Pharos Server");
+    let files = ConfigFiles::read(&flags)?;
+    let access = access(&flags, &clock)?;
+    let mut signals = Signals::install().map_err(ServerError::Signals)?;
+    let (stop, stop_serving) = (CancellationToken::new(), CancellationToken::new());
+    let phase = watch::Sender::default();
+    let gate = StartupService::new(phase.subscribe());
+    let listeners = listen::bind(&flags.listen_addresses).await.map_err(ServerError::Listen)?;
+    let web = listeners[0].local_addr().map_err(ServerError::Listen)?;
+    let registry = Registry::new();
+    let limits = server::ConnectionLimits {
+        connections_max: flags.web_connections_max,
+        read_timeout: flags.web_read_timeout,
+        patience: Patience::register(flags.web_read_timeout, &registry)?,
+    };
+    if let Some(access) = &access {
+        access.register(&registry)?;
+    }
+    let guarded = Guarded { gate: gate.clone(), access: access.clone() };
+    let serving = tokio::spawn(server::serve(listeners, guarded, limits, stop_serving.clone()));
+
+    let mut node = None;
+    let outcome = async {
+        let uses_tls = access.is_some_and(|access| access.uses_tls());
+        let process = ProcessContext { started_ms, registry, web, uses_tls, phase, stop };
+        let app = tokio::select! {
+            // Boxed: large, and gone once the node is open.
+            opened = Box::pin(app::open(flags, clock, files, process)) => opened?,
+            // What was half open is left as a crash leaves it: the next start goes on from there.
+            () = signals.end() => return Ok(()),
+        };
+        node = Some(app.node.clone());
+        gate.open(http::router(HttpState::new(app.clone())?));
+        info!("Server is ready to receive web requests.");
+        let ended = app::run_until_stopped(&app, &mut signals).await;
+        let told = Instant::now();
+        app::stop_accepting(&app).await;
+        // A node that was told to end is waited for; one that has to end is not.
+        if let (Ok(()), Some(delay)) = (&ended, app.flags.web_shutdown_delay) {
+            serve_until(told + delay, &mut signals).await;
+        }
+        Ok(ended?)
+    }
+    .await;
+    // What is under way is answered before the node closes.
+    stop_serving.cancel();
+    if let Err(error) = serving.await {
+        warn!(%error, "the HTTP server failed");
+    }
+    if let Some(node) = node {
+        node.close().await;
+    }
+    info!("See you next time!");
+    outcome
+}
+
+/// Who may use the web endpoint, if that is restricted.
+fn access(flags: &ServerFlags, clock: &Arc<dyn Clock>) -> Result<Option<Arc<Access>>, ServerError> {
+    let Some(file) = flags.web_config_file.clone() else { return Ok(None) };
+    let open_health_checks = flags.web_open_health_checks.then(|| flags.web_route_prefix.clone());
+    let options = AccessOptions {
+        file: file.clone(),
+        secret: node::random_bytes().map_err(StartError::from)?,
+        open_health_checks,
+    };
+    let access = Access::open(options, Arc::new(Disk), clock.clone());
+    let access = access.map_err(|problem| ServerError::WebConfig { path: file, problem })?;
+    info!(
+        http2 = access.uses_tls() && access.http2(),
+        "TLS is {}.",
+        if access.uses_tls() { "enabled" } else { "disabled" }
+    );
+    Ok(Some(Arc::new(access)))
+}
+
+/// Answers on without being ready, so that load balancers send clients elsewhere before nobody listens here any more.
+async fn serve_until(until: Instant, signals: &mut Signals) {
+    tokio::select! {
+        () = tokio::time::sleep_until(until) => {}
+        () = signals.end() => {}
+    }
+}

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use crate::app::{self, ConfigFiles, ProcessContext, Signals, StartError};
 use crate::flags::ServerFlags;
 use crate::http::startup_service::StartupService;
-use crate::http::unread::Patience;
+use crate::http::unread::SendTimeout;
 use crate::http::web_config::WebConfigError;
 use crate::http::web_config::access::{Access, AccessOptions, Guarded};
 use crate::http::{self, HttpState, listen, server};
@@ -54,7 +54,7 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
     let limits = server::ConnectionLimits {
         connections_max: flags.web_connections_max,
         read_timeout: flags.web_read_timeout,
-        patience: Patience::register(flags.web_read_timeout, &registry)?,
+        send_timeout: SendTimeout::register(flags.web_read_timeout, &registry)?,
     };
     if let Some(access) = &access {
         access.register(&registry)?;

@@ -227,7 +227,7 @@ impl Group {
         &self,
         command: Bytes,
         linger: Duration,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, ProposeError> {
         let status = self.status();
         if self.is_ended() {
@@ -236,7 +236,7 @@ impl Group {
         if !status.is_leader {
             return Err(ProposeError::NotLeader { leader: status.leader });
         }
-        self.proposer.propose_within(command, linger, patience).await
+        self.proposer.propose_within(command, linger, timeout).await
     }
 
     /// Bytes of log that no checkpoint covers.

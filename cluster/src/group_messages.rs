@@ -62,14 +62,14 @@ pub(crate) fn decode_bool(bytes: &[u8]) -> Option<bool> {
 /// A question for the read indexes of groups, to whoever leads them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReadIndexRequest {
-    pub patience: Duration,
+    pub timeout: Duration,
     pub groups: Vec<GroupId>,
 }
 
 impl ReadIndexRequest {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = vec![VERSION];
-        put_duration(&mut out, self.patience);
+        put_duration(&mut out, self.timeout);
         put_u32(&mut out, self.groups.len());
         self.groups.iter().for_each(|&group| put_group(&mut out, group));
         Bytes::from(out)
@@ -77,9 +77,9 @@ impl ReadIndexRequest {
 
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut reader = check_version(bytes)?;
-        let patience = read_duration(&mut reader)?;
+        let timeout = read_duration(&mut reader)?;
         let groups = reader.repeated(4, read_group)?;
-        reader.end().map(|()| Self { patience, groups })
+        reader.end().map(|()| Self { timeout, groups })
     }
 }
 
@@ -139,7 +139,7 @@ pub(crate) fn decode_read_indexes(bytes: &[u8], groups: &[GroupId]) -> Option<Ve
 pub(crate) struct Propose {
     pub group: GroupId,
     pub linger: Duration,
-    pub patience: Duration,
+    pub timeout: Duration,
     pub command: Bytes,
 }
 
@@ -149,7 +149,7 @@ impl Propose {
         out.push(VERSION);
         put_group(&mut out, self.group);
         put_duration(&mut out, self.linger);
-        put_duration(&mut out, self.patience);
+        put_duration(&mut out, self.timeout);
         out.extend_from_slice(&self.command);
         Bytes::from(out)
     }
@@ -158,8 +158,8 @@ impl Propose {
     pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
         let mut reader = check_version(bytes)?;
         let group = read_group(&mut reader)?;
-        let (linger, patience) = (read_duration(&mut reader)?, read_duration(&mut reader)?);
-        Some(Self { group, linger, patience, command: bytes.slice_ref(reader.rest()) })
+        let (linger, timeout) = (read_duration(&mut reader)?, read_duration(&mut reader)?);
+        Some(Self { group, linger, timeout, command: bytes.slice_ref(reader.rest()) })
     }
 }
 
@@ -325,7 +325,7 @@ mod tests {
         fn messages_come_back_as_they_were(
             asked in prop::collection::vec((any::<u32>().prop_map(GroupId), any::<u64>()), 0..5),
             values in prop::collection::vec(any::<bool>(), 0..5),
-            (patience, linger) in (any_duration(), any_duration()),
+            (timeout, linger) in (any_duration(), any_duration()),
             command in any_bytes(),
             outcome in any_outcome(),
         ) {
@@ -337,12 +337,12 @@ mod tests {
             }).collect();
             prop_assert_eq!(decode_read_indexes(&encode_read_indexes(&points), &groups), Some(points));
             if let Some(&(group, term)) = asked.first() {
-                let propose = Propose { group, linger, patience, command };
+                let propose = Propose { group, linger, timeout, command };
                 prop_assert_eq!(Propose::decode(&propose.encode()), Some(propose));
                 let elect = TimeoutNow { group, term };
                 prop_assert_eq!(TimeoutNow::decode(&elect.encode()), Some(elect));
             }
-            let read_points = ReadIndexRequest { patience, groups };
+            let read_points = ReadIndexRequest { timeout, groups };
             prop_assert_eq!(ReadIndexRequest::decode(&read_points.encode()), Some(read_points));
             let confirm = ConfirmLeadership(asked);
             prop_assert_eq!(ConfirmLeadership::decode(&confirm.encode()), Some(confirm));

@@ -177,8 +177,8 @@ impl LeaderRouter {
         }
     }
 
-    pub(crate) fn search(&self, group: GroupId, patience: Duration) -> LeaderSearch<'_> {
-        let deadline = Instant::now() + patience;
+    pub(crate) fn search(&self, group: GroupId, timeout: Duration) -> LeaderSearch<'_> {
+        let deadline = Instant::now() + timeout;
         LeaderSearch {
             router: self,
             group,
@@ -194,10 +194,10 @@ impl LeaderRouter {
     pub(crate) async fn call_leader<T, F: Future<Output = Option<T>>>(
         &self,
         group: GroupId,
-        patience: Duration,
+        timeout: Duration,
         ask: impl Fn(NodeId) -> F,
     ) -> Option<T> {
-        let mut search = self.search(group, patience);
+        let mut search = self.search(group, timeout);
         while let Some(node) = search.next().await {
             if let Some(answer) = ask(node).await {
                 search.found(node);
@@ -258,7 +258,7 @@ impl LeaderRouter {
             ProposeError::ForwardLimit { max: FORWARD_BYTES_MAX }
         })?;
         self.metrics.proposals_forwarded.inc();
-        let request = Propose { group, linger, patience: timeout, command: command.clone() };
+        let request = Propose { group, linger, timeout, command: command.clone() };
         match self.call(node, method::PROPOSE, request.encode(), timeout + CALL_MARGIN).await {
             Ok(answer) => group_messages::decode_proposed(&answer).unwrap_or_else(|| {
                 Err(ProposeError::OutcomeUnknown { reason: format!("node {node} gave an answer that cannot be read") })

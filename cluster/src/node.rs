@@ -289,10 +289,10 @@ impl RaftNode {
     pub async fn call_leader<T, F: Future<Output = Option<T>>>(
         &self,
         partition: PartitionId,
-        patience: Duration,
+        timeout: Duration,
         ask: impl Fn(NodeId) -> F,
     ) -> Option<T> {
-        self.router.call_leader(group_of(partition), patience, ask).await
+        self.router.call_leader(group_of(partition), timeout, ask).await
     }
 
     /// For each partition the entry up to which a replica has to be, for a read that begins now to see everything that was answered
@@ -300,9 +300,9 @@ impl RaftNode {
     pub async fn read_points(
         &self,
         partitions: impl IntoIterator<Item = PartitionId>,
-        patience: Duration,
+        timeout: Duration,
     ) -> BTreeMap<PartitionId, Result<u64, ReadError>> {
-        let points = self.reads.read_indexes(partitions.into_iter().map(group_of), patience).await;
+        let points = self.reads.read_indexes(partitions.into_iter().map(group_of), timeout).await;
         points.into_iter().filter_map(|(group, point)| Some((partition_of(group)?, point))).collect()
     }
 

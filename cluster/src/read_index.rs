@@ -63,17 +63,17 @@ impl ReadIndexer {
     pub(crate) async fn read_indexes(
         &self,
         groups: impl IntoIterator<Item = GroupId>,
-        patience: Duration,
+        timeout: Duration,
     ) -> BTreeMap<GroupId, Result<u64, ReadError>> {
-        let asked = groups.into_iter().map(|group| async move { (group, self.read_index(group, patience).await) });
+        let asked = groups.into_iter().map(|group| async move { (group, self.read_index(group, timeout).await) });
         join_all(asked).await.into_iter().collect()
     }
 
     /// The read index of one group.
-    pub(crate) async fn read_index(&self, group: GroupId, patience: Duration) -> Result<u64, ReadError> {
+    pub(crate) async fn read_index(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
         let mut last = ReadError::NotLeader { group, leader: None };
         let asked = async {
-            let mut search = self.router.search(group, patience);
+            let mut search = self.router.search(group, timeout);
             while let Some(node) = search.next().await {
                 let own = node == self.router.own;
                 let point = if own {
@@ -98,14 +98,14 @@ impl ReadIndexer {
             }
             None
         };
-        let found = tokio::time::timeout(patience, asked).await.ok().flatten();
+        let found = tokio::time::timeout(timeout, asked).await.ok().flatten();
         found.ok_or(last)
     }
 
     async fn remote_read_index(&self, node: NodeId, group: GroupId) -> Result<u64, ReadError> {
         let router = Arc::clone(&self.router);
         let ask = move |groups: Vec<GroupId>| async move {
-            let request = group_messages::ReadIndexRequest { patience: POINT_MAX, groups: groups.clone() };
+            let request = group_messages::ReadIndexRequest { timeout: POINT_MAX, groups: groups.clone() };
             let answer = router.call(node, method::READ_POINTS, request.encode(), POINT_MAX + CONFIRM_MAX).await?;
             group_messages::decode_read_indexes(&answer, &groups)
                 .ok_or(CallError::NoAnswer { node, reason: UNREADABLE.to_owned() })
@@ -118,7 +118,7 @@ impl ReadIndexer {
     }
 
     /// The read index of a group that this node leads.
-    pub(crate) async fn leader_read_index(&self, group: GroupId, patience: Duration) -> Result<u64, ReadError> {
+    pub(crate) async fn leader_read_index(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
         let Some(group) = self.router.groups.get(group) else {
             return Err(ReadError::NotLeader { group, leader: None });
         };
@@ -130,7 +130,7 @@ impl ReadIndexer {
         if !status.is_leader || !group.has_voted_for(self.router.own, status.term) {
             return Err(refused());
         }
-        let index = group.applied_in_term(status.term, patience).await?;
+        let index = group.applied_in_term(status.term, timeout).await?;
         self.router.metrics.read_points.inc();
         self.confirm_leadership(&group, &status).await?;
         Ok(index)

@@ -135,14 +135,14 @@ impl Serving {
     }
 
     async fn read_points(&self, body: &Bytes) -> Result<Bytes, CallError> {
-        let ReadIndexRequest { patience, groups } = readable(ReadIndexRequest::decode(body))?;
-        let points = groups.iter().map(|&group| self.reads.leader_read_index(group, patience));
+        let ReadIndexRequest { timeout, groups } = readable(ReadIndexRequest::decode(body))?;
+        let points = groups.iter().map(|&group| self.reads.leader_read_index(group, timeout));
         Ok(group_messages::encode_read_indexes(&join_all(points).await))
     }
 
     async fn propose(&self, body: &Bytes) -> Result<Bytes, CallError> {
-        let Propose { group, linger, patience, command } = readable(Propose::decode(body))?;
-        let outcome = self.group(group)?.propose_if_leader(command, linger, patience).await;
+        let Propose { group, linger, timeout, command } = readable(Propose::decode(body))?;
+        let outcome = self.group(group)?.propose_if_leader(command, linger, timeout).await;
         Ok(group_messages::encode_proposed(&outcome))
     }
 

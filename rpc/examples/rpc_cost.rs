@@ -30,7 +30,7 @@ const AT_ONCE: Method = Method(1);
 const LATER: Method = Method(2);
 const TRANSFER_BYTES: usize = 1 << 30;
 const PIECE_BYTES: usize = 1 << 20;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Echo;
 
@@ -79,7 +79,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let registry = Registry::new();
     let members: Members = Arc::new(move |_| PeerMembership::Member { address: address.clone() });
     let one = Arc::new(network(NodeId(1), members, &registry)?);
-    one.call(NodeId(2), AT_ONCE, Bytes::new(), PATIENCE).await?;
+    one.call(NodeId(2), AT_ONCE, Bytes::new(), TIMEOUT).await?;
 
     for callers in [1, 8, 64, 512] {
         for (method, how) in [(AT_ONCE, "at once"), (LATER, "later")] {
@@ -150,7 +150,7 @@ async fn call(network: Arc<Network>, method: Method, count: usize) -> Result<Vec
     let mut latencies = Vec::with_capacity(count);
     for _ in 0..count {
         let asked = Instant::now();
-        network.call(NodeId(2), method, body.clone(), PATIENCE).await?;
+        network.call(NodeId(2), method, body.clone(), TIMEOUT).await?;
         latencies.push(asked.elapsed());
     }
     Ok(latencies)

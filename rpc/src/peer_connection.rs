@@ -116,9 +116,10 @@ impl PeerConnection {
     /// One connection, from the first try to its end; says why that came.
     async fn connect(self: &Arc<Self>, address: &str, backoff: &mut Backoff) -> String {
         let metrics = &self.shared.metrics;
-        let patience = self.shared.options.connect_timeout;
-        let established = timeout(patience, self.handshake(address)).await;
-        let (opened, frames) = match established.unwrap_or_else(|_| Err(format!("no connection within {patience:?}"))) {
+        let time_limit = self.shared.options.connect_timeout;
+        let established = timeout(time_limit, self.handshake(address)).await;
+        let (opened, frames) = match established.unwrap_or_else(|_| Err(format!("no connection within {time_limit:?}")))
+        {
             Ok(established) => established,
             Err(reason) => {
                 metrics.connects_failed.inc();
@@ -226,16 +227,16 @@ impl PeerConnection {
     }
 
     /// A call and its answer. Dropping it takes the call back, or cancels it at the other side.
-    pub(super) async fn call(&self, method: Method, body: Bytes, patience: Duration) -> Answer {
+    pub(super) async fn call(&self, method: Method, body: Bytes, time_limit: Duration) -> Answer {
         let failures = &self.shared.metrics.failures;
         let (mut call, mut receiver) = self.begin_call(method, body)?;
         self.shared.metrics.sent_calls.count(method);
-        let answer = match timeout(patience, &mut receiver).await {
+        let answer = match timeout(time_limit, &mut receiver).await {
             Ok(answer) => answer,
             Err(_) => match call.give_up() {
                 Some(sent) => {
                     failures.timed_out.inc();
-                    return Err(self.timeout_error(sent, patience));
+                    return Err(self.timeout_error(sent, time_limit));
                 }
                 None => receiver.await,
             },
@@ -248,12 +249,12 @@ impl PeerConnection {
         answer.inspect_err(|error| failures.count(error))
     }
 
-    fn timeout_error(&self, sent: bool, patience: Duration) -> CallError {
+    fn timeout_error(&self, sent: bool, time_limit: Duration) -> CallError {
         let node = self.node;
         if sent {
-            CallError::NoAnswer { node, reason: format!("no answer within {patience:?}") }
+            CallError::NoAnswer { node, reason: format!("no answer within {time_limit:?}") }
         } else {
-            CallError::Unreachable { node, reason: format!("the call could not be sent within {patience:?}") }
+            CallError::Unreachable { node, reason: format!("the call could not be sent within {time_limit:?}") }
         }
     }
 

@@ -42,17 +42,17 @@ impl Network {
         address: &str,
         me: &Introduction,
         details: Bytes,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Bytes, ProbeError> {
         let application = Application { applicant: Some(me.to_wire((self.shared.identity.spoken)())), details };
         let ask = async move |mut join_handler: DoorClient<Channel>| join_handler.admit(application).await;
-        Ok(self.call_once(address, patience, ask).await?.into_inner().details)
+        Ok(self.call_once(address, time_limit, ask).await?.into_inner().details)
     }
 
     async fn call_once<A>(
         &self,
         address: &str,
-        patience: Duration,
+        time_limit: Duration,
         question: impl AsyncFnOnce(DoorClient<Channel>) -> Result<A, Status>,
     ) -> Result<A, ProbeError> {
         let silent = |reason: String| ProbeError::Unreachable { address: address.to_owned(), reason };
@@ -65,8 +65,8 @@ impl Network {
                 reason = opened.driver => Err(silent(reason)),
             }
         };
-        let answer = timeout(patience, conversation).await;
-        answer.unwrap_or_else(|_| Err(silent(format!("no answer within {patience:?}"))))
+        let answer = timeout(time_limit, conversation).await;
+        answer.unwrap_or_else(|_| Err(silent(format!("no answer within {time_limit:?}"))))
     }
 }
 

@@ -23,7 +23,7 @@ use super::*;
 use crate::protocol::Versions;
 
 const CLUSTER_ID: &str = "000000000000000000000000000000c1";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const ECHO: Method = Method(1);
 const NUMBERED: Method = Method(2);
@@ -225,7 +225,7 @@ impl TestNode {
     }
 
     async fn call(&self, to: NodeId, method: Method, body: impl Into<Bytes>) -> Result<Bytes, CallError> {
-        self.network.call(to, method, body.into(), PATIENCE).await
+        self.network.call(to, method, body.into(), TIMEOUT).await
     }
 
     /// Calls until the answer comes.
@@ -238,7 +238,7 @@ impl TestNode {
 
     fn spawn_call(&self, to: NodeId, method: Method, body: Bytes) -> tokio::task::JoinHandle<Result<Bytes, CallError>> {
         let network = Arc::clone(&self.network);
-        tokio::spawn(async move { network.call(to, method, body, PATIENCE).await })
+        tokio::spawn(async move { network.call(to, method, body, TIMEOUT).await })
     }
 
     /// The sum of all metrics of the name that have these labels.
@@ -262,7 +262,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, waits).await.unwrap_or_else(|_| panic!("never came true: {what}"));
+    tokio::time::timeout(TIMEOUT, waits).await.unwrap_or_else(|_| panic!("never came true: {what}"));
 }
 
 fn reason(error: CallError) -> String {

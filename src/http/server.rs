@@ -24,7 +24,7 @@ use tracing::{debug, warn};
 use super::asker::ClientAddress;
 use super::request_line::Escaping;
 use super::taking::Taking;
-use super::unread::{Patience, Watch, watched};
+use super::unread::{SendTimeout, Watch, watched};
 use super::web_config::access::Guarded;
 
 /// Longest wait for running requests when the node stops.
@@ -45,7 +45,7 @@ pub struct ConnectionLimits {
     /// Longest time to read a request's head, and longest time without the begin of a request.
     pub read_timeout: Duration,
     /// Longest time in which a client takes nothing of an answer.
-    pub patience: Patience,
+    pub send_timeout: SendTimeout,
 }
 
 /// Serves until `stop` is cancelled, then lets running requests finish for up to [`DRAIN_TIMEOUT`].
@@ -109,7 +109,7 @@ async fn connection(
 ) -> Result<(), axum::BoxError> {
     // Answers are written whole, so waiting to fill packets only delays them.
     let _ = stream.set_nodelay(true);
-    let watch = limits.patience.clone().with(peer);
+    let watch = limits.send_timeout.clone().with(peer);
     let builder = builder(limits.read_timeout, watch.clone());
     let Some(access) = guarded.access.clone().filter(|access| access.uses_tls()) else {
         return serve_one((Taking::new(stream, watch), peer), guarded, (builder, limits.read_timeout), stop).await;
@@ -234,7 +234,7 @@ mod tests {
         let gate = StartupService::new(tokio::sync::watch::Sender::default().subscribe());
         gate.open(Router::new().route("/", get(answer)));
         let (near, far) = tokio::io::duplex(1 << 20);
-        let watch = Patience::register(LIMIT, registry).unwrap().with(([127, 0, 0, 1], 1).into());
+        let watch = SendTimeout::register(LIMIT, registry).unwrap().with(([127, 0, 0, 1], 1).into());
         let builder = builder(LIMIT, watch);
         tokio::spawn(async move {
             serve_one(

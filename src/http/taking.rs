@@ -83,7 +83,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
     use tokio::time::Instant;
 
-    use super::super::unread::Patience;
+    use super::super::unread::SendTimeout;
     use super::*;
 
     const LIMIT: Duration = Duration::from_secs(60);
@@ -91,8 +91,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_is_given_up_and_a_slow_one_is_not() {
         let (near, mut far) = duplex(1);
-        let patience = Patience::register(LIMIT, &Registry::new()).unwrap();
-        let mut near = Taking::new(near, patience.with(([127, 0, 0, 1], 1).into()));
+        let send_timeout = SendTimeout::register(LIMIT, &Registry::new()).unwrap();
+        let mut near = Taking::new(near, send_timeout.with(([127, 0, 0, 1], 1).into()));
         let slow = async {
             for _ in 0..4 {
                 sleep(LIMIT * 2 / 3).await;

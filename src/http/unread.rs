@@ -29,12 +29,12 @@ tokio::task_local! {
 
 /// When a client that takes nothing is given up, and what counts that.
 #[derive(Clone, Debug)]
-pub struct Patience {
+pub struct SendTimeout {
     pub limit: Duration,
     given_up: IntCounter,
 }
 
-impl Patience {
+impl SendTimeout {
     pub fn register(limit: Duration, registry: &Registry) -> Result<Self, prometheus::Error> {
         let given_up = IntCounter::new(
             "pharos_http_unread_answers_total",
@@ -46,24 +46,24 @@ impl Patience {
 
     /// The same of one client's connection.
     pub fn with(self, peer: SocketAddr) -> Watch {
-        Watch { patience: self, peer }
+        Watch { send_timeout: self, peer }
     }
 }
 
 /// Runs the answers of one connection, each as a task of its own.
 #[derive(Clone, Debug)]
 pub struct Watch {
-    patience: Patience,
+    send_timeout: SendTimeout,
     peer: SocketAddr,
 }
 
 impl Watch {
     pub fn limit(&self) -> Duration {
-        self.patience.limit
+        self.send_timeout.limit
     }
 
     pub fn give_up(&self) {
-        self.patience.given_up.inc();
+        self.send_timeout.given_up.inc();
         warn!(peer = %self.peer, after = ?self.limit(), "gave up an answer: the client reads nothing of it (--web.read-timeout)");
     }
 }

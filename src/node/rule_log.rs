@@ -86,11 +86,11 @@ fn has_rule_records(protocol: u32) -> bool {
 }
 
 /// Proposes again while queues are full: they empty within a moment, and a group would lose all samples of its slot.
-async fn when_there_is_room<F>(patience: Duration, propose: impl Fn(Duration) -> F) -> Result<Bytes, ProposeError>
+async fn when_there_is_room<F>(time_left: Duration, propose: impl Fn(Duration) -> F) -> Result<Bytes, ProposeError>
 where
     F: Future<Output = Result<Bytes, ProposeError>>,
 {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + time_left;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         match propose(left).await {
@@ -110,9 +110,9 @@ mod tests {
 
     /// Proposes to a queue that is full for a time. Returns what came of it, and after how long.
     async fn propose(full_for: Duration, error: ProposeError) -> (Result<Bytes, ProposeError>, Duration) {
-        let (begun, last_patience) = (Instant::now(), Cell::new(WRITE_MAX + QUEUE_PAUSE));
-        let answer = when_there_is_room(WRITE_MAX, |patience| {
-            assert!(patience < last_patience.replace(patience), "all attempts share one time");
+        let (begun, last_timeout) = (Instant::now(), Cell::new(WRITE_MAX + QUEUE_PAUSE));
+        let answer = when_there_is_room(WRITE_MAX, |time_left| {
+            assert!(time_left < last_timeout.replace(time_left), "all attempts share one time");
             let answer = if begun.elapsed() < full_for { Err(error.clone()) } else { Ok(Bytes::new()) };
             async { answer }
         });

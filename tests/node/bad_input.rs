@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 
-use crate::harness::{NO_SCRAPES, Node, PATIENCE, WRITE_HEADERS, binary, compress, eventually, now_ms, write_request};
+use crate::harness::{NO_SCRAPES, Node, TIMEOUT, WRITE_HEADERS, binary, compress, eventually, now_ms, write_request};
 
 /// A node that holds one sample, to see afterwards that it still answers.
 fn node() -> Node {
@@ -118,7 +118,7 @@ fn what_the_headers_forbid_is_said_without_reading_the_body() {
     };
     for (head, status) in [(head("application/json", 100), "415"), (head("application/x-protobuf", 33 << 20), "413")] {
         let mut stream = std::net::TcpStream::connect(&node.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(head.as_bytes()).unwrap();
         let mut answer = [0; 12];
         stream.read_exact(&mut answer).unwrap();
@@ -132,7 +132,7 @@ fn a_body_that_does_not_come_is_given_up() {
     let node = Node::start(NO_SCRAPES, &["--web.read-timeout=1s"]);
     for (path, media) in [("write", "application/x-protobuf"), ("query", "application/x-www-form-urlencoded")] {
         let mut stream = std::net::TcpStream::connect(&node.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let head =
             format!("POST /api/v1/{path} HTTP/1.1\r\nhost: x\r\ncontent-type: {media}\r\ncontent-length: 5\r\n\r\nab");
         stream.write_all(head.as_bytes()).unwrap();
@@ -302,7 +302,7 @@ fn clients_that_begin_no_request_lose_their_connection() {
     // The first bytes of a request, of an HTTP/2 connection, a whole beginning of one, and nothing at all.
     for said in [&b""[..], b"P", b"GET / HTT", preface_and_settings] {
         let mut stream = std::net::TcpStream::connect(&node.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(said).unwrap();
         let mut answer = Vec::new();
         let mut buffer = [0; 1024];

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// Longest wait for anything that has to happen; generous, machines are slow and shared.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between two looks at something that has to happen.
 pub const POLL: Duration = Duration::from_millis(20);
 /// A configuration that scrapes nothing.
@@ -296,19 +296,19 @@ fn listening_address(child: &mut Child) -> (String, Log) {
             log.push('\n');
         }
     });
-    let address = address.recv_timeout(PATIENCE).expect("the node says where it listens");
+    let address = address.recv_timeout(TIMEOUT).expect("the node says where it listens");
     (address, Log { text, reader: Some(reader) })
 }
 
 /// Waits until something holds.
 pub fn eventually(what: &str, holds: impl FnMut() -> bool) {
-    eventually_within(PATIENCE, what, holds);
+    eventually_within(TIMEOUT, what, holds);
 }
 
-pub fn eventually_within(patience: Duration, what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + patience;
+pub fn eventually_within(timeout: Duration, what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + timeout;
     while !holds() {
-        assert!(Instant::now() < deadline, "not within {patience:?}: {what}");
+        assert!(Instant::now() < deadline, "not within {timeout:?}: {what}");
         std::thread::sleep(POLL);
     }
 }
@@ -322,7 +322,7 @@ pub fn send(line: &str, address: &str, headers: &[(&str, &str)], body: &[u8]) ->
 /// The same with the answer's head, in lower case, and the body as it came.
 pub fn exchange(line: &str, address: &str, headers: &[(&str, &str)], body: &[u8]) -> Option<(String, Vec<u8>)> {
     let mut stream = std::net::TcpStream::connect(address).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
+    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     let mut head = format!("{line}\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {}\r\n", body.len());
     headers.iter().for_each(|(name, value)| head.push_str(&format!("{name}: {value}\r\n")));
     stream.write_all(format!("{head}\r\n").as_bytes()).ok()?;

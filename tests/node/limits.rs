@@ -71,7 +71,7 @@ fn one_request_does_not_get_the_memory_of_all() {
 
 #[test]
 fn a_query_stops_when_its_client_leaves() {
-    // Minutes of work, in batches of a few series: it cannot end by itself within the test's patience.
+    // Minutes of work, in batches of a few series: it cannot end by itself within the test's timeout.
     let node = with_series(5000, &["--query.timeout=1h"]);
     let running = |count: u32| {
         let (_, metrics) = node.get("/metrics");

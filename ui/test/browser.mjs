@@ -8,7 +8,7 @@ import { chromium } from "playwright-core";
 const [node, list] = process.argv.slice(2);
 const axe = createRequire(import.meta.url).resolve("axe-core/axe.min.js");
 // Machines are slow and shared.
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 const VIEWS = [
   { viewport: { width: 1400, height: 900 }, colorScheme: "light" },
   { viewport: { width: 360, height: 740 }, colorScheme: "dark" },
@@ -33,7 +33,7 @@ async function look(page, path, texts) {
 for (const view of VIEWS) {
   // Scripts that the test brings are no business of the page's policy.
   const context = await browser.newContext({ ...view, reducedMotion: "reduce" });
-  context.setDefaultTimeout(PATIENCE_MS);
+  context.setDefaultTimeout(TIMEOUT_MS);
   await context.addInitScript({ path: axe });
   const page = await context.newPage();
   page.on("console", (message) => message.type() === "error" && faults.push(`${page.url()}: ${message.text()}`));

@@ -9,7 +9,7 @@ const METRICS = 100_000;
 const SERIES = 1000;
 const POINTS = 1000;
 /** A list that does not come counts as that slow. */
-const PATIENCE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 const LIMITS_MS = { completion: 100, redraw: 250, pan: 250, hover: 100 };
 
 const names = Array.from({ length: METRICS }, (_, at) => `${["http", "node", "go", "container", "kube"][at % 5]}_part_${at}_total`);
@@ -62,12 +62,12 @@ async function completion() {
   for (const letter of "tp_part_9") {
     typed += letter;
     await page.keyboard.press(letter);
-    times.push(await page.evaluate(async ({ wanted, patience }) => {
+    times.push(await page.evaluate(async ({ wanted, timeout }) => {
       const editor = document.querySelector(".editor").shadowRoot;
       const matched = () => [...editor.querySelectorAll(".cm-tooltip-autocomplete li:first-child .cm-completionMatchedText")].map((one) => one.textContent).join("");
-      while (matched() !== wanted && performance.now() - globalThis.pressed < patience) await new Promise(requestAnimationFrame);
+      while (matched() !== wanted && performance.now() - globalThis.pressed < timeout) await new Promise(requestAnimationFrame);
       return performance.now() - globalThis.pressed;
-    }, { wanted: typed, patience: PATIENCE_MS }));
+    }, { wanted: typed, timeout: TIMEOUT_MS }));
   }
   return times;
 }

@@ -298,8 +298,8 @@ impl MemberStarter<'_> {
         // Taken in before, by an answer that got lost.
         let replaces = replaces.filter(|node| *node != self.own);
         let application = JoinRequest { http: self.options.http.clone(), zone: self.options.zone.clone(), replaces };
-        let patience = self.options.times.admission;
-        let answer = self.network.request_join(&via, &me, messages::encode(&application), patience).await;
+        let timeout = self.options.times.admission;
+        let answer = self.network.request_join(&via, &me, messages::encode(&application), timeout).await;
         let admission = match answer {
             Ok(answer) => messages::decode::<JoinResponse>(&answer).map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),

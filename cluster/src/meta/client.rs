@@ -122,7 +122,7 @@ pub struct MetaClient {
     router: Arc<LeaderRouter>,
     reads: Arc<ReadIndexer>,
     /// A read or a change that takes longer is given up.
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl MetaClient {
@@ -131,15 +131,15 @@ impl MetaClient {
         machine: Arc<MetaStateMachine>,
         router: Arc<LeaderRouter>,
         reads: Arc<ReadIndexer>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Self {
-        Self { group, machine, router, reads, patience }
+        Self { group, machine, router, reads, timeout }
     }
 
     /// After this returns, the local copy has everything that was answered when it was called.
     async fn read_point(&self) -> Result<(), ReadError> {
-        let index = self.reads.read_index(self.group.id(), self.patience).await?;
-        self.group.wait_applied(index, self.patience).await
+        let index = self.reads.read_index(self.group.id(), self.timeout).await?;
+        self.group.wait_applied(index, self.timeout).await
     }
 
     /// The cluster's name and partition count.
@@ -333,7 +333,7 @@ impl MetaClient {
 
     async fn change(&self, command: Command) -> Result<Answer, MetaError> {
         let command = serde_json::to_vec(&command).map_err(|_| MetaError::UnexpectedAnswer)?;
-        let sending = SendOptions { linger: Duration::ZERO, timeout: self.patience, repeat: OnUnknownOutcome::Retry };
+        let sending = SendOptions { linger: Duration::ZERO, timeout: self.timeout, repeat: OnUnknownOutcome::Retry };
         let answer = self.router.propose(self.group.id(), Bytes::from(command), sending).await?;
         match serde_json::from_slice(&answer) {
             Ok(Answer::Refused(reason)) => Err(MetaError::Refused { reason }),

@@ -195,8 +195,8 @@ impl NodeOpener<'_> {
         let group = Arc::new(Group::open(self.context, META_GROUP, self.options.cluster.start, restored).await?);
         self.groups.insert(Arc::clone(&group));
         let (router, reads) = (Arc::clone(router), Arc::clone(reads));
-        let patience = self.options.proposer.timeout;
-        let meta = MetaClient::new(Arc::clone(&group), Arc::clone(&machine), router, reads, patience);
+        let timeout = self.options.proposer.timeout;
+        let meta = MetaClient::new(Arc::clone(&group), Arc::clone(&machine), router, reads, timeout);
 
         let status = group.status();
         let alone = status.is_sole_voter(self.context.node_id) && status.learners.is_empty();

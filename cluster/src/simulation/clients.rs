@@ -16,7 +16,7 @@ use crate::meta::{DocumentError, Documents};
 
 /// Documents that clients fight over.
 const DOCUMENTS: usize = 2;
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Clone)]
 pub(super) struct Client {
@@ -35,7 +35,7 @@ impl Client {
     }
 
     pub(super) async fn add_elements(mut self) {
-        let sending = SendOptions { linger: Duration::ZERO, timeout: PATIENCE, repeat: OnUnknownOutcome::Retry };
+        let sending = SendOptions { linger: Duration::ZERO, timeout: TIMEOUT, repeat: OnUnknownOutcome::Retry };
         loop {
             self.pause(200).await;
             let partition = self.random.u16(0..self.partitions);
@@ -55,11 +55,11 @@ impl Client {
             let own: Vec<PartitionId> = own.into_iter().collect();
             let Some(&partition) = own.get(self.random.usize(0..own.len().max(1))) else { continue };
             let before = self.history.lock().answers(partition.0);
-            let point = self.member.node().read_points([partition], PATIENCE).await.remove(&partition);
+            let point = self.member.node().read_points([partition], TIMEOUT).await.remove(&partition);
             let Some(Ok(point)) = point else { continue };
             let store = self.stores.lock().get(&partition).cloned();
             let Some((group, store)) = self.member.node().replica(partition).zip(store) else { continue };
-            if group.wait_applied(point, PATIENCE).await.is_err() {
+            if group.wait_applied(point, TIMEOUT).await.is_err() {
                 continue;
             }
             let mut history = self.history.lock();

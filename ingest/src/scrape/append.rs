@@ -27,7 +27,7 @@ use crate::exposition::cache::{LineCache, Slot};
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
 /// Longest time that a scrape waits for others to share its commit: it takes as many wake-ups and one sync for one scrape as for
 /// a hundred. A query sees the scrape that much later, and a crash can take that much more of what nobody was promised.
-const PATIENCE_MAX: Duration = Duration::from_millis(100);
+const LINGER_MAX: Duration = Duration::from_millis(100);
 
 /// The series of one target and the way to the store.
 #[derive(Debug)]
@@ -221,7 +221,7 @@ impl Appender {
 
 /// How long a scrape may wait for others to share its commit. Nobody waits for its answer but the target's next scrape.
 fn linger_for(until_next_scrape: Duration) -> Duration {
-    PATIENCE_MAX.min(until_next_scrape / 10)
+    LINGER_MAX.min(until_next_scrape / 10)
 }
 
 /// What is to be sent once more.

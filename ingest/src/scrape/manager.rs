@@ -71,12 +71,12 @@ impl ScrapeManager {
         applied.await.unwrap_or_default()
     }
 
-    /// Begins no more scrapes. Returns when those that are under way are stored; what is not after `patience` is dropped.
-    pub async fn finish(self, patience: Duration) {
+    /// Begins no more scrapes. Returns when those that are under way are stored; what is not after `time_limit` is dropped.
+    pub async fn finish(self, time_limit: Duration) {
         let Self { commands, mut task, .. } = self;
         drop(commands);
-        if timeout(patience, task.join_next()).await.is_err() {
-            warn!(waited = ?patience, "stopping without scrapes that did not finish in time");
+        if timeout(time_limit, task.join_next()).await.is_err() {
+            warn!(waited = ?time_limit, "stopping without scrapes that did not finish in time");
         }
     }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A leader's death is over for all series within this, for half of the deaths (M3).
 pub const RESUMPTION_MEDIAN_MAX: Duration = Duration::from_secs(5);
-/// With a majority of nodes alive, a writer is served again within this: an election, and clients' own patience.
+/// With a majority of nodes alive, a writer is served again within this: an election, and clients' own timeout.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Longest that one death may take.
 const RESUMPTION_MAX: Duration = Duration::from_secs(15);

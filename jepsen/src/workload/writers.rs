@@ -1,4 +1,4 @@
-//! W-set's and W-append's writers. A sample is sent until it is acknowledged or the patience ends, so it is often sent again.
+//! W-set's and W-append's writers. A sample is sent until it is acknowledged or the timeout ends, so it is often sent again.
 
 use std::time::Duration;
 
@@ -72,13 +72,13 @@ impl Writer {
         samples
     }
 
-    /// Sends until the outcome is certain or the patience ends; gives how it ended.
+    /// Sends until the outcome is certain or the timeout ends; gives how it ended.
     async fn operation(&mut self, process: u32, samples: Samples, body: &Bytes, shared: &Shared) -> Kind {
         let action = match self.family {
             Family::Set => Action::Add(samples),
             Family::Append => Action::Append(samples),
         };
-        // One after the other, so that a node that hangs costs an operation its patience once.
+        // One after the other, so that a node that hangs costs an operation its timeout once.
         let endpoints = shared.path_of(self.number, &mut self.rng);
         let mut endpoint = &endpoints[0];
         shared.recorder.record(process, Kind::Invoke, action.clone(), About::node(&endpoint.node));

@@ -52,14 +52,14 @@ pub(super) struct AuthenticatedCaller {
 pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
     let shared = &state.shared;
     let place = state.unidentified.enter();
-    let patience = sleep(shared.options.introduction_timeout);
-    tokio::pin!(patience);
+    let deadline = sleep(shared.options.introduction_timeout);
+    tokio::pin!(deadline);
     let dropped = |reason: &str| shared.metrics.dropped.with_label_values(&[reason]).inc();
     let (io, certificate) = tokio::select! {
         biased;
         () = shared.stop.cancelled() => return,
         () = place.evicted.cancelled() => return dropped("pushed_out"),
-        () = &mut patience => return dropped("silent"),
+        () = &mut deadline => return dropped("silent"),
         accepted = shared.guard.secure_incoming(io) => match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -83,7 +83,7 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
         biased;
         () = shared.stop.cancelled() => return,
         () = place.evicted.cancelled() => return dropped("pushed_out"),
-        () = &mut patience => return dropped("silent"),
+        () = &mut deadline => return dropped("silent"),
         () = visitor.authorized.notified() => {}
         () = &mut talk => return dropped("left"),
     }

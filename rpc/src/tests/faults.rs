@@ -27,7 +27,7 @@ async fn calls_in_flight_are_lost_when_the_other_side_dies_and_it_is_found_when_
     for _ in 0..1000 {
         reason(one.call(NodeId(2), ECHO, "").await.expect_err("nobody is there"));
     }
-    assert!(began.elapsed() < PATIENCE / 4, "a thousand calls to a dead node took {:?}", began.elapsed());
+    assert!(began.elapsed() < TIMEOUT / 4, "a thousand calls to a dead node took {:?}", began.elapsed());
 
     let address = two.address.clone();
     drop(two);

@@ -35,9 +35,9 @@ async fn a_fresh_node_learns_who_is_there_and_is_taken_in() {
         async move { outsider.probe(&address, &fresh(NodeId(1))).await }
     });
     assert_eq!(probe.await.expect("no panic"), Ok(two.script.introduction()));
-    let admitted = outsider.request_join(&two.address, &fresh(NodeId(1)), "zone a".into(), PATIENCE).await;
+    let admitted = outsider.request_join(&two.address, &fresh(NodeId(1)), "zone a".into(), TIMEOUT).await;
     assert_eq!(admitted, Ok("0000000000000001 of main".into()));
-    let refused = outsider.request_join(&two.address, &fresh(NodeId(1)), "no".into(), PATIENCE).await;
+    let refused = outsider.request_join(&two.address, &fresh(NodeId(1)), "no".into(), TIMEOUT).await;
     assert_eq!(refused, Err(ProbeError::Refused { address: two.address.clone(), reason: "no room".to_owned() }));
 }
 
@@ -47,11 +47,11 @@ async fn who_does_not_belong_is_probed_but_not_taken_in() {
     let (outsider, two) = outsider(&book).await;
     let other = Introduction { name: "test".to_owned(), ..fresh(NodeId(1)) };
     assert_eq!(outsider.probe(&two.address, &other).await.expect("it says who it is").name, "main");
-    let refused = outsider.request_join(&two.address, &other, Bytes::new(), PATIENCE).await.expect_err("refused");
+    let refused = outsider.request_join(&two.address, &other, Bytes::new(), TIMEOUT).await.expect_err("refused");
     assert!(refused.to_string().contains("in cluster `main`, the caller in cluster `test`"), "{refused}");
     book.put(NodeId(1), PeerMembership::Removed);
     let refused =
-        outsider.request_join(&two.address, &fresh(NodeId(1)), Bytes::new(), PATIENCE).await.expect_err("refused");
+        outsider.request_join(&two.address, &fresh(NodeId(1)), Bytes::new(), TIMEOUT).await.expect_err("refused");
     assert!(refused.to_string().contains("was removed"), "{refused}");
 }
 

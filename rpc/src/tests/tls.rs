@@ -91,7 +91,7 @@ async fn a_member_cannot_speak_as_another() {
     let liar = Network::new(setup).expect("a network");
     liar.set_cluster_id(CLUSTER_ID);
     book.member(NodeId(2), "two.example:9097");
-    let refused = reason(liar.call(NodeId(1), ECHO, Bytes::new(), PATIENCE).await.expect_err("refused"));
+    let refused = reason(liar.call(NodeId(1), ECHO, Bytes::new(), TIMEOUT).await.expect_err("refused"));
     assert!(refused.contains("is not for `two.example`"), "{refused}");
 }
 
@@ -157,7 +157,7 @@ async fn without_tls_nothing_leaves_the_machine_unless_it_is_allowed() {
     let error = network.serve("0.0.0.0:0", script.clone(), script.clone()).await.expect_err("not loopback");
     assert!(error.to_string().contains("allow plain connections explicitly"), "{error}");
     book.member(NodeId(2), "192.0.2.1:9097");
-    let failed = reason(network.call(NodeId(2), ECHO, Bytes::new(), PATIENCE).await.expect_err("not loopback"));
+    let failed = reason(network.call(NodeId(2), ECHO, Bytes::new(), TIMEOUT).await.expect_err("not loopback"));
     assert!(failed.contains("nodes talk over a network with TLS only"), "{failed}");
     let mut setup = setup(NodeId(3), &book, &Registry::new());
     setup.security = Security::Plain;

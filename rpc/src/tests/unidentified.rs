@@ -18,7 +18,7 @@ async fn refusal(change: impl FnOnce(&mut NetworkOptions), cluster_id: &str) -> 
     change(&mut setup);
     let network = Network::new(setup).expect("a network");
     network.set_cluster_id(cluster_id);
-    let refused = reason(network.call(NodeId(2), ECHO, Bytes::new(), PATIENCE).await.expect_err("refused"));
+    let refused = reason(network.call(NodeId(2), ECHO, Bytes::new(), TIMEOUT).await.expect_err("refused"));
     assert_eq!(two.metric("pharos_rpc_calls_total", &[("direction", "served")]), 0.0);
     assert!(two.metric("pharos_rpc_refused_total", &[]) >= 1.0);
     assert!(two.network.since_last_message(NodeId(1)).is_none());
@@ -45,7 +45,7 @@ async fn a_removed_node_is_told_how_to_come_back() {
     book.put(NodeId(1), PeerMembership::Removed);
     let network = Network::new(setup(NodeId(1), &others, &Registry::new())).expect("a network");
     network.set_cluster_id(CLUSTER_ID);
-    let refused = reason(network.call(NodeId(2), ECHO, Bytes::new(), PATIENCE).await.expect_err("refused"));
+    let refused = reason(network.call(NodeId(2), ECHO, Bytes::new(), TIMEOUT).await.expect_err("refused"));
     assert!(refused.contains("was removed from the cluster: start it with another, empty storage path"), "{refused}");
     assert_eq!(two.metric("pharos_rpc_refused_total", &[("reason", "removed")]), 1.0);
 }
@@ -69,11 +69,11 @@ async fn a_node_outside_any_cluster_neither_calls_nor_serves() {
     book.member(NodeId(2), &address);
     let refused = reason(one.call(NodeId(2), ECHO, "").await.expect_err("refused"));
     assert!(refused.contains("is in no cluster yet: try again"), "{refused}");
-    let cannot = reason(outside.call(NodeId(1), ECHO, Bytes::new(), PATIENCE).await.expect_err("not yet"));
+    let cannot = reason(outside.call(NodeId(1), ECHO, Bytes::new(), TIMEOUT).await.expect_err("not yet"));
     assert!(cannot.contains("this node is in no cluster yet"), "{cannot}");
     outside.set_cluster_id(CLUSTER_ID);
     one.reaches(NodeId(2)).await;
-    while outside.call(NodeId(1), ECHO, Bytes::new(), PATIENCE).await.is_err() {
+    while outside.call(NodeId(1), ECHO, Bytes::new(), TIMEOUT).await.is_err() {
         tokio::task::yield_now().await;
     }
 }

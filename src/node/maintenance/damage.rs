@@ -9,7 +9,7 @@ use pharos_storage::seal::{OnDamage, SealError, SealReport};
 use pharos_storage::select::ReadError;
 
 /// A disk may read again what it could not, and others may have what this node lost, and lead once its replica is made anew.
-const PATIENCE: Duration = Duration::from_secs(3600);
+const GRACE_PERIOD: Duration = Duration::from_secs(3600);
 
 /// Since when slices of heads are not sealed because of that.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ impl Damage {
     }
 
     pub fn verdict(&self, head: &(PartitionId, TenantId), now: Duration) -> OnDamage {
-        let is_over = |since: &Duration| now.saturating_sub(*since) >= PATIENCE;
+        let is_over = |since: &Duration| now.saturating_sub(*since) >= GRACE_PERIOD;
         if self.0.lock().get(head).is_some_and(is_over) { OnDamage::LeaveOut } else { OnDamage::Fail }
     }
 }

@@ -33,9 +33,9 @@ pub struct SealRule {
     pub out_of_order_window_ms: i64,
     /// How far behind samples in the order of their series may be, whatever the window. Default: what the head takes, 1 h.
     pub in_order_slack_ms: i64,
-    /// Patience beyond that with senders whose clocks or queues lag. Default 5 min.
+    /// Grace beyond that for senders whose clocks or queues lag. Default 5 min.
     pub grace_ms: i64,
-    /// Patience beyond that with senders that have gone silent. What such a one has kept meanwhile would be refused for good, and its
+    /// Grace beyond that for senders that have gone silent. What such a one has kept meanwhile would be refused for good, and its
     /// samples here are safe in log and checkpoint, so nothing is in a hurry. Default 24 h.
     pub idle_grace_ms: i64,
     /// The head took no sample for [`Self::idle_seal_delay_ms`]: only then may the wall clock close slices. A head that is fed

@@ -128,18 +128,14 @@ fn credentials_of(fields: &BTreeMap<String, String>, name: &str) -> Option<Crede
         is_signed_in.then(|| format!("aws configure export-credentials --format process --profile '{quoted}'"))
     };
     let command = field("credential_process").or_else(exported)?;
-    Some(Credentials::Command(CredentialCommand {
-        command,
-        patience: COMMAND_MAX,
-        kept: tokio::sync::Mutex::default(),
-    }))
+    Some(Credentials::Command(CredentialCommand { command, timeout: COMMAND_MAX, kept: tokio::sync::Mutex::default() }))
 }
 
 /// A command that prints credentials, as `credential_process` defines it.
 #[derive(Debug)]
 pub(super) struct CredentialCommand {
     command: String,
-    patience: Duration,
+    timeout: Duration,
     kept: tokio::sync::Mutex<Option<(Instant, Arc<AwsCredential>)>>,
 }
 
@@ -158,10 +154,10 @@ impl CredentialCommand {
         let child = command.process_group(0).spawn().map_err(|error| error.to_string())?;
         let group = Pid::from_child(&child);
         let running = tokio::task::spawn_blocking(move || child.wait_with_output());
-        let Ok(ended) = tokio::time::timeout(self.patience, running).await else {
+        let Ok(ended) = tokio::time::timeout(self.timeout, running).await else {
             // With all that it has started, so that the thread which waits for it comes back.
             let _ = kill_process_group(group, Signal::KILL);
-            return Err(format!("no answer within {:?}", self.patience));
+            return Err(format!("no answer within {:?}", self.timeout));
         };
         let output = ended.map_err(|panicked| panicked.to_string())?.map_err(|error| error.to_string())?;
         if !output.status.success() {
@@ -240,7 +236,7 @@ mod tests {
     async fn a_command_gives_the_keys_and_its_failure_is_told() {
         let command = |text: &str| CredentialCommand {
             command: text.to_owned(),
-            patience: COMMAND_MAX,
+            timeout: COMMAND_MAX,
             kept: tokio::sync::Mutex::default(),
         };
         let printed = r#"echo '{"Version":1,"AccessKeyId":"a","SecretAccessKey":"b","SessionToken":"c"}'"#;
@@ -250,7 +246,7 @@ mod tests {
         assert!(error.contains("sign in first"), "{error}");
         let error = command("echo secret").get_credential().await.unwrap_err().to_string();
         assert!(error.ends_with("its output has no credentials"), "{error}");
-        let slow = CredentialCommand { patience: Duration::from_millis(10), ..command("sleep 600; echo") };
+        let slow = CredentialCommand { timeout: Duration::from_millis(10), ..command("sleep 600; echo") };
         let error = slow.get_credential().await.unwrap_err().to_string();
         assert!(error.ends_with("no answer within 10ms"), "{error}");
     }

@@ -8,7 +8,7 @@ use std::time::Instant;
 use serde_json::Value;
 
 use super::Cluster;
-use crate::harness::{Node, PATIENCE, POLL, eventually};
+use crate::harness::{Node, POLL, TIMEOUT, eventually};
 
 const RULES: &str = "
 groups:
@@ -46,7 +46,7 @@ impl Webhook {
 
     /// Fails with what came instead.
     fn wait_for(&self, note: &str) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while self.count(note) == 0 {
             assert!(Instant::now() < deadline, "no {note:?} among {:?}", self.notes.lock().unwrap());
             std::thread::sleep(POLL);

@@ -135,8 +135,8 @@ impl SeriesBatch for MeetingBatch {
         let mut arrived = self.0.arrived.lock().unwrap();
         *arrived += 1;
         self.0.more.notify_all();
-        let patience = Duration::from_secs(30);
-        let (arrived, _) = self.0.more.wait_timeout_while(arrived, patience, |arrived| *arrived < 2).unwrap();
+        let timeout = Duration::from_secs(30);
+        let (arrived, _) = self.0.more.wait_timeout_while(arrived, timeout, |arrived| *arrived < 2).unwrap();
         if *arrived < 2 {
             return Err(ReadError::Stopped("nobody came".into()));
         }

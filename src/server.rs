@@ -18,7 +18,7 @@ use crate::flags::ServerFlags;
 use crate::http::startup_service::StartupService;
 use crate::http::unread::SendTimeout;
 use crate::http::web_config::WebConfigError;
-use crate::http::web_config::access::{Access, AccessOptions, Guarded};
+use crate::http::web_config::access::{Access, AccessOptions, ProtectedService};
 use crate::http::{self, HttpState, listen, server};
 use crate::node;
 
@@ -59,7 +59,7 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
     if let Some(access) = &access {
         access.register(&registry)?;
     }
-    let guarded = Guarded { gate: gate.clone(), access: access.clone() };
+    let guarded = ProtectedService { gate: gate.clone(), access: access.clone() };
     let serving = tokio::spawn(server::serve(listeners, guarded, limits, stop_serving.clone()));
 
     let mut node = None;

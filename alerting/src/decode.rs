@@ -7,7 +7,7 @@ use std::fmt::Display;
 
 use pharos_model::duration;
 use pharos_model::labels::quote;
-use pharos_yaml::{Content, Edge, Node, Place, Value, Work, first_document, unseen};
+use pharos_yaml::{Content, Edge, Node, Position, Value, Work, first_document, unseen};
 
 /// Characters of a value from which on a message has only its beginning, and how much of it.
 const SHOWN_WHOLE: usize = 10;
@@ -258,7 +258,7 @@ pub(crate) use section;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Located<T> {
     pub(crate) value: T,
-    pub(crate) place: Place,
+    pub(crate) place: Position,
 }
 
 impl<T: Decode> Decode for Located<T> {

@@ -48,15 +48,15 @@ fn main() {
 fn receiver() -> Arc<Receiver> {
     let metrics = Metrics::register(&prometheus::Registry::new()).expect("a registry of its own");
     let (clock, metadata) = (Arc::new(ManualClock::at(NOW_MS)), Arc::new(MetadataStore::new(100)));
-    Receiver::new(ReceiverConfig::new(1), Arc::new(Taker), metadata, clock, metrics)
+    Receiver::new(ReceiverConfig::new(1), Arc::new(NullSink), metadata, clock, metrics)
 }
 
 /// Takes everything.
 #[derive(Debug)]
-struct Taker;
+struct NullSink;
 
 #[async_trait]
-impl Sink for Taker {
+impl Sink for NullSink {
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError> {
         let handles = (0..batch.fresh.len() as u64).map(|at| Some(SeriesHandle(at))).collect();
         Ok(AppendOutcome { handles, ..AppendOutcome::default() })

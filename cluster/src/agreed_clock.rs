@@ -8,10 +8,10 @@
 //!
 //! Who asks others is [`crate::member`]; a node that is alone goes by its own clock. `docs/adr/0006-agreed-time.md` has the reasons.
 
-mod keeper;
+mod clock_file;
 mod metrics;
-mod opinion;
 mod settled;
+mod vote;
 
 #[cfg(test)]
 mod tests;
@@ -26,13 +26,13 @@ use pharos_model::time::TimestampMs;
 use tokio::sync::Notify;
 use tracing::{info, warn};
 
-use opinion::Opinion;
 use settled::{SettledTime, ms};
+use vote::ClockVote;
 
-pub use keeper::Keeper;
+pub use clock_file::ClockFile;
 pub use metrics::ClockMetrics;
-pub use opinion::{Answers, CLOCK_DIFFERENCE_MAX_MS, OtherClock};
-pub use settled::Kept;
+pub use settled::SavedClock;
+pub use vote::{Answers, CLOCK_DIFFERENCE_MAX_MS, OtherClock};
 
 /// A node that did not go by its own clock does so again when that is so near: else it would go to and fro.
 const RETURN_DIFFERENCE_MAX_MS: i64 = 2_500;
@@ -115,7 +115,7 @@ impl AgreedClock {
     }
 
     /// Says what the node knew of the time when it ran last; `None` if it has no data. Until then nothing is settled.
-    pub fn begin(&self, kept: Option<Kept>) {
+    pub fn begin(&self, kept: Option<SavedClock>) {
         let (own_ms, now) = self.own_start();
         let settled = SettledTime::begin(kept, own_ms, now);
         let ahead_ms = own_ms.saturating_sub(settled.start_ms());
@@ -143,7 +143,7 @@ impl AgreedClock {
     }
 
     /// What the next start has to know; `None` before [`Self::begin`].
-    pub fn kept(&self) -> Option<Kept> {
+    pub fn kept(&self) -> Option<SavedClock> {
         let now = self.own.monotonic();
         self.state.lock().settled.as_ref().map(|settled| settled.kept(now))
     }
@@ -179,7 +179,7 @@ impl AgreedClock {
         let was_off = state.is_off;
         let kept = state.agreement.filter(|kept| now.saturating_sub(kept.found_at) <= AGREEMENT_KEPT);
         match answers.opinion(own_ms, kept.map(|kept| kept.start_ms)) {
-            Opinion::Majority { start_ms } => {
+            ClockVote::Majority { start_ms } => {
                 let uses_own = own_ms.abs_diff(start_ms) <= limit_ms(was_off);
                 let is_same = |kept: &Agreement| kept.start_ms.abs_diff(start_ms) <= TREMBLE_MAX_MS.unsigned_abs();
                 let start_ms = match kept.filter(is_same) {
@@ -192,7 +192,7 @@ impl AgreedClock {
             }
             opinion => {
                 state.agreement = kept;
-                state.certainty = if opinion == Opinion::Disputed { Certainty::Disputed } else { Certainty::Unknown };
+                state.certainty = if opinion == ClockVote::Disputed { Certainty::Disputed } else { Certainty::Unknown };
             }
         }
         let settled_ms = answers.settled(state.settled.as_ref().map(SettledTime::start_ms));
@@ -203,10 +203,10 @@ impl AgreedClock {
         let is_off = state.is_off;
         drop(state);
         self.metrics.ahead_seconds.set(ahead_ms as f64 / 1e3);
-        self.tell(was_off, is_off, ahead_ms);
+        self.log_change(was_off, is_off, ahead_ms);
     }
 
-    fn tell(&self, was_off: bool, is_off: bool, ahead_ms: i64) {
+    fn log_change(&self, was_off: bool, is_off: bool, ahead_ms: i64) {
         match (was_off, is_off) {
             (false, true) => {
                 self.metrics.corrections.inc();

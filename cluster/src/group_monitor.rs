@@ -107,7 +107,7 @@ impl GroupMonitor {
                 .into_iter()
                 .filter(|voter| *voter != self.own)
                 .for_each(|voter| self.peers.keep_alive(voter));
-            let majority = has_quorum(&status.voters, |voter| voter == self.own || self.hears(voter));
+            let majority = has_quorum(&status.voters, |voter| voter == self.own || self.is_alive(voter));
             let gate = gates.entry(group.id()).or_default();
             let (next, elects) = gate.step(majority, group.is_installing(), now, self.times);
             *gate = next;
@@ -118,7 +118,7 @@ impl GroupMonitor {
         self.metrics.elections_blocked.set(shut);
     }
 
-    fn hears(&self, node: NodeId) -> bool {
+    fn is_alive(&self, node: NodeId) -> bool {
         self.peers.is_reachable(node, self.times.silence_max)
     }
 }

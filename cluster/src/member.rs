@@ -234,7 +234,7 @@ impl Member {
     }
 
     /// Whom this node hears.
-    pub fn hearing(&self) -> Liveness {
+    pub fn liveness(&self) -> Liveness {
         Liveness {
             own: self.node.node_id(),
             peers: Arc::clone(&self.network) as _,

@@ -112,11 +112,11 @@ impl ApiClient {
             let sent = tokio::time::timeout(self.time_max, sent).await;
             match sent.unwrap_or_else(|_| Err(RequestError::timeout(url).into()))? {
                 Ok(answer) => return Ok(answer),
-                Err(Refusal { status, message, wait }) if is_busy(status, &message) && attempt < TRIES_MAX => {
+                Err(ErrorResponse { status, message, wait }) if is_busy(status, &message) && attempt < TRIES_MAX => {
                     tokio::time::sleep(wait.unwrap_or(pause).min(RETRY_PAUSE_MAX)).await;
                     pause *= 2;
                 }
-                Err(Refusal { status, message, .. }) => return Err(ApiError::Refused { status, message }),
+                Err(ErrorResponse { status, message, .. }) => return Err(ApiError::Refused { status, message }),
             }
         }
         unreachable!("the last try returns")
@@ -128,7 +128,7 @@ impl ApiClient {
         url: &Url,
         headers: &HeaderMap,
         body: Bytes,
-    ) -> Result<Result<Answer, Refusal>, ApiError> {
+    ) -> Result<Result<Answer, ErrorResponse>, ApiError> {
         let mut response = self.client.send(method, url, headers, body).await?;
         let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
         let at = url.host_str().unwrap_or_default().to_owned() + url.path();
@@ -141,11 +141,11 @@ impl ApiClient {
         let body = read(&mut response, REFUSAL_BYTES_MAX).await.unwrap_or_default();
         let message = String::from_utf8_lossy(&body).trim().chars().take(REFUSAL_CHARS_MAX).collect();
         let wait = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-        Ok(Err(Refusal { status, message, wait: wait.map(Duration::from_secs) }))
+        Ok(Err(ErrorResponse { status, message, wait: wait.map(Duration::from_secs) }))
     }
 }
 
-struct Refusal {
+struct ErrorResponse {
     status: StatusCode,
     message: String,
     /// What the server asks for.

@@ -22,7 +22,7 @@ pub(super) const PAGES_MAX: u32 = 10_000;
 pub(super) type Target = (String, LabelSet);
 
 /// What a configuration says of how its service is asked. [`inventories!`] writes it.
-pub(super) trait Asked: Clone + Send + Sync + 'static {
+pub(super) trait InventoryConfig: Clone + Send + Sync + 'static {
     const NAME: &'static str;
 
     fn http(&self) -> HttpClientConfig;
@@ -30,7 +30,7 @@ pub(super) trait Asked: Clone + Send + Sync + 'static {
 }
 
 /// What sets one service apart from the others.
-pub(super) trait Inventory: Asked {
+pub(super) trait Inventory: InventoryConfig {
     fn targets(&self, api: &Api) -> impl Future<Output = Result<Vec<Target>, RefreshError>> + Send;
 }
 
@@ -40,7 +40,7 @@ macro_rules! inventories {
         $(
             pub(crate) type $discovery = $crate::inventory::InventoryDiscovery<$config>;
 
-            impl $crate::inventory::Asked for $config {
+            impl $crate::inventory::InventoryConfig for $config {
                 const NAME: &'static str = $name;
 
                 fn http(&self) -> pharos_config::HttpClientConfig {

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use super::discoverer::RefreshError;
 use super::fields::{self, fill, text};
-use super::inventory::{Api, Asked as _, Inventory, Target, inventories};
+use super::inventory::{Api, Inventory, InventoryConfig as _, Target, inventories};
 use super::labels::MetaLabels;
 use super::xml::items;
 

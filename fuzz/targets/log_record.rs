@@ -100,10 +100,10 @@ fuzz_target!(|input: Input| {
     assert_eq!((report.quarantined, report.losses), (Vec::new(), Vec::new()));
 });
 
-type Found = BTreeMap<GroupId, (HardState, Result<Vec<Entry>, LogError>)>;
+type RecoveredGroups = BTreeMap<GroupId, (HardState, Result<Vec<Entry>, LogError>)>;
 
 /// What an opened log has of each group.
-fn read_log(memory: &Arc<Memory>) -> Result<(Found, RecoveryReport), OpenError> {
+fn read_log(memory: &Arc<Memory>) -> Result<(RecoveredGroups, RecoveryReport), OpenError> {
     let fs = Arc::clone(memory) as Arc<dyn Fs>;
     let (log, report) = Log::open(fs, Path::new(DIR), OPTIONS, Arc::new(ManualClock::default()), METRICS.clone())?;
     let group = |id| {

@@ -138,7 +138,7 @@ pub struct DatagramFilter {
 
 impl fmt::Debug for DatagramFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Door").field("own", &self.own).field("keys", &self.keys).finish_non_exhaustive()
+        f.debug_struct("DatagramFilter").field("own", &self.own).field("keys", &self.keys).finish_non_exhaustive()
     }
 }
 

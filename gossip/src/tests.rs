@@ -1,7 +1,7 @@
 //! Datagrams at the filter, and nodes that gossip over loopback.
 
-mod doors;
 mod nodes;
+mod sealed_datagrams;
 
 use pharos_model::clock::SystemClock;
 use pharos_rpc::identity::PeerMembership;
@@ -22,9 +22,9 @@ fn metrics() -> GossipMetrics {
 }
 
 /// Where nodes are called; nowhere once they are removed.
-type Roster = BTreeMap<NodeId, Option<SocketAddr>>;
+type Addresses = BTreeMap<NodeId, Option<SocketAddr>>;
 
-fn members(roster: watch::Receiver<Roster>) -> Members {
+fn members(roster: watch::Receiver<Addresses>) -> Members {
     Arc::new(move |node| match roster.borrow().get(&node) {
         Some(None) => PeerMembership::Removed,
         Some(Some(address)) => PeerMembership::Member { address: address.to_string() },
@@ -32,7 +32,7 @@ fn members(roster: watch::Receiver<Roster>) -> Members {
     })
 }
 
-fn addresses(roster: watch::Receiver<Roster>) -> ReadAddresses {
+fn addresses(roster: watch::Receiver<Addresses>) -> ReadAddresses {
     let called = |(node, address): (&NodeId, &Option<SocketAddr>)| Some((*node, address.as_ref()?.to_string()));
     Arc::new(move || roster.borrow().iter().filter_map(called).collect())
 }

@@ -40,8 +40,8 @@ pub use proxy::EnvironmentProxies;
 use auth::Credentials;
 use error::SendError;
 use oauth2::TokenSource;
-use redirect::Course;
 pub use redirect::REDIRECTS_MAX;
+use redirect::RedirectChain;
 use socks::SocksClient;
 use tls::TlsMaterial;
 pub use tls::tls_client;
@@ -121,12 +121,12 @@ impl HttpClient {
     }
 
     /// Goes on to where an answer leads. `false` where it leads nowhere, or nobody is to follow.
-    fn follow(&self, course: &mut Course, response: &Response) -> bool {
+    fn follow(&self, course: &mut RedirectChain, response: &Response) -> bool {
         self.0.config.follow_redirects && course.follow(response.status(), response.headers())
     }
 
     /// The headers of the request that comes next.
-    async fn headers(&self, course: &Course, own: &HeaderMap) -> Result<HeaderMap, ClientError> {
+    async fn headers(&self, course: &RedirectChain, own: &HeaderMap) -> Result<HeaderMap, ClientError> {
         let mut headers = own.clone();
         headers.insert(USER_AGENT, self.0.context.user_agent.clone());
         self.configured_headers(&mut headers)?;

@@ -9,14 +9,14 @@ pub const REDIRECTS_MAX: usize = 10;
 
 /// The way of one request.
 #[derive(Debug)]
-pub(super) struct Course {
+pub(super) struct RedirectChain {
     host: String,
     pub(super) at: Url,
     /// Whether it has been on a foreign host, on which credentials and cookies have no business. It stays so on the way back.
     pub(super) has_left: bool,
 }
 
-impl Course {
+impl RedirectChain {
     pub(super) fn new(url: &Url) -> Self {
         Self { host: host(url), at: url.clone(), has_left: false }
     }
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn a_foreign_host_is_remembered() {
-        let mut course = Course::new(&Url::parse("http://Example.com/a").unwrap());
+        let mut course = RedirectChain::new(&Url::parse("http://Example.com/a").unwrap());
         for (location, at, has_left) in [
             ("/b", "http://example.com/b", false),
             ("https://example.com:8443/c", "https://example.com:8443/c", false),
@@ -82,7 +82,7 @@ mod tests {
     fn what_leads_nowhere_is_the_answer() {
         let to = |location: &str| HeaderMap::from_iter([(LOCATION, location.parse().unwrap())]);
         for (status, headers) in [(200, to("/b")), (300, to("/b")), (302, HeaderMap::new()), (302, to("ftp://a/"))] {
-            let mut course = Course::new(&Url::parse("http://a/").unwrap());
+            let mut course = RedirectChain::new(&Url::parse("http://a/").unwrap());
             assert!(!course.follow(StatusCode::from_u16(status).unwrap(), &headers), "{status} {headers:?}");
         }
     }

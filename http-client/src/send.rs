@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
 use reqwest::{Response, Url};
 
-use super::redirect::Course;
+use super::redirect::RedirectChain;
 use super::{HttpClient, REDIRECTS_MAX, RequestError};
 
 impl HttpClient {
@@ -18,7 +18,7 @@ impl HttpClient {
         body: Bytes,
     ) -> Result<Response, RequestError> {
         let connections = self.0.transport.connections().map_err(|error| RequestError::client(url, error))?;
-        let mut course = Course::new(url);
+        let mut course = RedirectChain::new(url);
         for _ in 0..=REDIRECTS_MAX {
             let headers = self.headers(&course, headers).await.map_err(|error| RequestError::client(url, error))?;
             let request =

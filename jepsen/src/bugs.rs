@@ -61,7 +61,7 @@ pub async fn hunt(bugs: &[Bug], tree: &Path, work: &Path) -> Result<()> {
     let copy = work.join("tree");
     copy_tree(tree, &copy).await?;
     let mut told = Vec::new();
-    let mut running: Option<JoinHandle<Hunted>> = None;
+    let mut running: Option<JoinHandle<BugOutcome>> = None;
     for bug in bugs {
         println!("== {}: {}", bug.name, bug.about);
         let patch = fs::canonicalize(&bug.patch)?;
@@ -77,7 +77,7 @@ pub async fn hunt(bugs: &[Bug], tree: &Path, work: &Path) -> Result<()> {
                 Ok(program) => hunt_one(&bug, &program, &work).await,
                 Err(error) => Err(error),
             };
-            Hunted::by(runs, bug)
+            BugOutcome::by(runs, bug)
         }));
     }
     if let Some(running) = running {
@@ -91,18 +91,18 @@ pub async fn hunt(bugs: &[Bug], tree: &Path, work: &Path) -> Result<()> {
 }
 
 /// What became of a bug.
-struct Hunted {
+struct BugOutcome {
     bug: Bug,
     caught: bool,
     line: String,
 }
 
-impl Hunted {
-    fn by(runs: Result<Vec<Seen>>, bug: Bug) -> Self {
+impl BugOutcome {
+    fn by(runs: Result<Vec<RunFindings>>, bug: Bug) -> Self {
         let (caught, line) = match runs {
             Ok(runs) => {
                 let caught = runs.last().is_some_and(|seen| seen.is_of(&bug));
-                let seen: Vec<String> = runs.iter().map(Seen::text).collect();
+                let seen: Vec<String> = runs.iter().map(RunFindings::text).collect();
                 (caught, format!("{}: {}: {}", bug.name, if caught { "caught" } else { "MISSED" }, seen.join("; ")))
             }
             Err(error) => (false, format!("{}: MISSED: {error:#}", bug.name)),
@@ -113,13 +113,13 @@ impl Hunted {
 }
 
 /// What one run found.
-struct Seen {
+struct RunFindings {
     seed: u64,
     checkers: Vec<String>,
     seconds: u64,
 }
 
-impl Seen {
+impl RunFindings {
     /// Whether it was found by a checker that may.
     fn is_of(&self, bug: &Bug) -> bool {
         self.checkers.iter().any(|checker| bug.caught_by.contains(checker))
@@ -166,7 +166,7 @@ async fn build(bug: &Bug, copy: &Path, work: &Path) -> Result<PathBuf> {
 }
 
 /// As many runs as it takes until one of the right checkers finds something.
-async fn hunt_one(bug: &Bug, program: &Path, work: &Path) -> Result<Vec<Seen>> {
+async fn hunt_one(bug: &Bug, program: &Path, work: &Path) -> Result<Vec<RunFindings>> {
     let mut runs = Vec::new();
     for seed in 1..=ATTEMPTS {
         let out = work.join(format!("{}-{seed}", bug.name));
@@ -187,7 +187,7 @@ async fn hunt_one(bug: &Bug, program: &Path, work: &Path) -> Result<Vec<Seen>> {
             Some(crate::VIOLATED) => found_by(&out)?,
             _ => bail!("the run failed: {status}"),
         };
-        runs.push(Seen { seed, checkers, seconds: began.elapsed().as_secs() });
+        runs.push(RunFindings { seed, checkers, seconds: began.elapsed().as_secs() });
         if runs.last().is_some_and(|seen| seen.is_of(bug)) {
             break;
         }

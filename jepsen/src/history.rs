@@ -6,7 +6,7 @@
 mod recorder;
 mod samples;
 
-pub use recorder::{About, Recorder, read};
+pub use recorder::{EventDetails, Recorder, read};
 pub use samples::Samples;
 
 use std::collections::HashMap;

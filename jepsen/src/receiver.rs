@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::history::{About, Action, Kind, Notice, Recorder};
+use crate::history::{Action, EventDetails, Kind, Notice, Recorder};
 
 /// How long it is of one mind.
 const MOOD_LASTS_MS: std::ops::Range<u64> = 2000..10_000;
@@ -30,7 +30,7 @@ pub const RECEIVERS: [&str; 2] = ["one", "other"];
 
 /// What it does with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mood {
+enum ReceiverMode {
     /// Accepts after at most so many milliseconds.
     Well(u64),
     Fails,
@@ -45,7 +45,7 @@ enum Mood {
 #[derive(Debug)]
 pub struct Receiver {
     recorder: Recorder,
-    mood: Mutex<(Mood, fastrand::Rng)>,
+    mood: Mutex<(ReceiverMode, fastrand::Rng)>,
 }
 
 /// `alertmanager.yml` of a node whose name takes the place of `NODE`. Alerts of one `group` are told together, to `receiver`.
@@ -66,7 +66,7 @@ pub async fn serve(
 ) -> Result<(SocketAddr, Arc<Receiver>, JoinSet<()>)> {
     let listener = TcpListener::bind((host, 0)).await?;
     let address = listener.local_addr()?;
-    let receiver = Arc::new(Receiver { recorder: recorder.clone(), mood: Mutex::new((Mood::Well(100), rng)) });
+    let receiver = Arc::new(Receiver { recorder: recorder.clone(), mood: Mutex::new((ReceiverMode::Well(100), rng)) });
     let mut tasks = JoinSet::new();
     tasks.spawn(accept(listener, Arc::clone(&receiver)));
     Ok((address, receiver, tasks))
@@ -92,12 +92,12 @@ impl Receiver {
             let lasts = {
                 let (mood, rng) = &mut *self.lock();
                 *mood = match rng.u8(0..8) {
-                    0 => Mood::Fails,
-                    1 => Mood::Busy,
-                    2 => Mood::Breaks,
-                    3 => Mood::Hangs,
-                    4 => Mood::Well(20_000),
-                    _ => Mood::Well(200),
+                    0 => ReceiverMode::Fails,
+                    1 => ReceiverMode::Busy,
+                    2 => ReceiverMode::Breaks,
+                    3 => ReceiverMode::Hangs,
+                    4 => ReceiverMode::Well(20_000),
+                    _ => ReceiverMode::Well(200),
                 };
                 rng.u64(MOOD_LASTS_MS)
             };
@@ -106,10 +106,10 @@ impl Receiver {
     }
 
     pub fn recover(&self) {
-        self.lock().0 = Mood::Well(100);
+        self.lock().0 = ReceiverMode::Well(100);
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Mood, fastrand::Rng)> {
+    fn lock(&self) -> MutexGuard<'_, (ReceiverMode, fastrand::Rng)> {
         self.mood.lock().expect("nobody panics in a bad mood")
     }
 
@@ -122,26 +122,26 @@ impl Receiver {
         let body: Value = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
         let (mood, wait) = {
             let (mood, rng) = &mut *self.lock();
-            (*mood, if let Mood::Well(longest) = *mood { rng.u64(0..=longest) } else { 0 })
+            (*mood, if let ReceiverMode::Well(longest) = *mood { rng.u64(0..=longest) } else { 0 })
         };
         let note = |kind| {
             let (firing, resolved) = (numbers(&body, "firing"), numbers(&body, "resolved"));
             let notice = Notice { key: key.clone(), receiver: receiver.clone(), firing, resolved };
-            self.recorder.record(0, kind, Action::Notice(notice), About::node(&node));
+            self.recorder.record(0, kind, Action::Notice(notice), EventDetails::node(&node));
         };
         match mood {
-            Mood::Well(_) => {
+            ReceiverMode::Well(_) => {
                 note(Kind::Ok);
                 sleep(Duration::from_millis(wait)).await;
                 Ok(answer(StatusCode::OK, None))
             }
-            Mood::Fails => Ok(answer(StatusCode::INTERNAL_SERVER_ERROR, None)),
-            Mood::Busy => Ok(answer(StatusCode::TOO_MANY_REQUESTS, Some("2"))),
-            Mood::Breaks => {
+            ReceiverMode::Fails => Ok(answer(StatusCode::INTERNAL_SERVER_ERROR, None)),
+            ReceiverMode::Busy => Ok(answer(StatusCode::TOO_MANY_REQUESTS, Some("2"))),
+            ReceiverMode::Breaks => {
                 note(Kind::Info);
                 Err(Broken)
             }
-            Mood::Hangs => {
+            ReceiverMode::Hangs => {
                 note(Kind::Info);
                 sleep(HANGS).await;
                 Err(Broken)

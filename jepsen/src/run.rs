@@ -23,7 +23,7 @@ use crate::check::{self, Verdict};
 use crate::client::{Client, WriteOutcome, encode};
 use crate::env::abilities::{Abilities, impossible};
 use crate::env::{Alerting, Endpoint, Environment, EnvironmentOptions, command, isolation};
-use crate::history::{About, Action, Event, Kind, Mark, Recorder, Sample, outages};
+use crate::history::{Action, Event, EventDetails, Kind, Mark, Recorder, Sample, outages};
 use crate::nemesis::schedule::{Detail, Schedule, Step};
 use crate::nemesis::{Extent, Fault, Nemesis, Outcome};
 use crate::receiver;
@@ -268,7 +268,7 @@ impl Run<'_> {
     }
 
     fn mark(&self, mark: Mark) {
-        self.recorder.record(0, Kind::Info, Action::Mark(mark), About::default());
+        self.recorder.record(0, Kind::Info, Action::Mark(mark), EventDetails::default());
     }
 
     /// One of independent random sources.

@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use crate::history::{About, Action, Kind, Recorder, Scrape};
+use crate::history::{Action, EventDetails, Kind, Recorder, Scrape};
 
 /// The configuration by which nodes find the targets. Each says its name as a parameter, because on the loopback all have one address.
 pub fn scrape_config(addresses: &[SocketAddr], interval_seconds: u64) -> String {
@@ -69,7 +69,7 @@ impl Target {
         let query = request.uri().query().unwrap_or_default();
         let node = query.split('&').find_map(|pair| pair.strip_prefix("node=")).unwrap_or("?");
         let action = Action::Scrape(Scrape { target: self.name.clone() });
-        self.recorder.record(0, Kind::Ok, action, About::node(node));
+        self.recorder.record(0, Kind::Ok, action, EventDetails::node(node));
         let scrapes = self.scrapes.fetch_add(1, Ordering::Relaxed) + 1;
         let text = format!("# TYPE jepsen_scrapes counter\njepsen_scrapes_total {scrapes}\n");
         let response = Response::builder().header("content-type", "text/plain; version=0.0.4");

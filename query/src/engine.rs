@@ -343,16 +343,16 @@ impl Engine {
         Ok(outcome)
     }
 
-    fn begin(&self, query: (&TenantId, &str), times: Times, options: &QueryOptions) -> Begun {
+    fn begin(&self, query: (&TenantId, &str), times: Times, options: &QueryOptions) -> RegisteredQuery {
         let timeout = options.timeout.map_or(self.options.timeout, |own| own.min(self.options.timeout));
         let started = self.clock.monotonic();
         let ends = tokio::time::Instant::now() + timeout;
         let listed = self.active.add(query, times, started, options.origin.clone());
-        Begun { started, ends, deadline: started + timeout, listed, _counted: self.metrics.begin() }
+        RegisteredQuery { started, ends, deadline: started + timeout, listed, _counted: self.metrics.begin() }
     }
 
     /// Waits for the query's turn.
-    async fn turn<'a>(&'a self, begun: &'a Begun) -> Result<QueryPermit<'a>, QueryError> {
+    async fn turn<'a>(&'a self, begun: &'a RegisteredQuery) -> Result<QueryPermit<'a>, QueryError> {
         let asked = self.clock.monotonic();
         let permit = tokio::time::timeout_at(begun.ends, self.gate.enter()).await.map_err(over_time(PHASE_QUEUE))?;
         let queued = self.clock.monotonic().saturating_sub(asked);
@@ -367,7 +367,7 @@ fn over_time(phase: &'static str) -> impl Fn(tokio::time::error::Elapsed) -> Que
 }
 
 /// A query that is there, whether it is its turn or not.
-struct Begun {
+struct RegisteredQuery {
     started: Duration,
     ends: tokio::time::Instant,
     /// The same as `ends`, on the clock's monotonic axis.

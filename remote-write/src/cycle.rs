@@ -17,11 +17,11 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use crate::batch::Batch;
-use crate::fill::{Filler, Part, Wanted, parts};
+use crate::fill::{Filler, Part, RoundSelection, parts};
 use crate::metrics::DropReason;
-use crate::pace::{Cycle, Pace};
+use crate::pace::{Cycle, CycleSettings};
 use crate::position::{Change, Position, Recipient, Record, Verdict};
-use crate::round::{Seen, Step, next_step};
+use crate::round::{PartitionProgress, Step, next_step};
 use crate::sender::Sender;
 use crate::source::{Source, SourceError};
 
@@ -37,7 +37,7 @@ pub(crate) struct Runner {
     sender: Arc<Sender>,
     clock: Arc<dyn Clock>,
     recipient: Recipient,
-    pace: Pace,
+    pace: CycleSettings,
     /// Rounds that were sent as a whole, of partitions that this node has led since.
     sent: BTreeMap<PartitionId, u64>,
     filler: Option<Box<Filler>>,
@@ -64,7 +64,7 @@ struct Rounds {
 impl Runner {
     pub(crate) fn new(source: Arc<dyn Source>, sender: Arc<Sender>, clock: Arc<dyn Clock>, tenant: TenantId) -> Self {
         let recipient = Recipient { tenant, destination: sender.destination.id.clone() };
-        let pace = Pace::new(&sender.destination.config.queue_config);
+        let pace = CycleSettings::new(&sender.destination.config.queue_config);
         Self { source, sender, clock, recipient, pace, sent: BTreeMap::new(), filler: None }
     }
 
@@ -202,7 +202,7 @@ impl Runner {
         let settled_ms = self.clock.now_ms().saturating_sub(self.pace.lag_ms);
         let mut position = self.source.position(partition, &self.recipient).await?;
         let sent_round = self.sent.get(&partition).copied();
-        let seen = Seen { sent_round, newest_ms, settled_ms, step_ms: self.pace.step_ms };
+        let seen = PartitionProgress { sent_round, newest_ms, settled_ms, step_ms: self.pace.step_ms };
         let mut is_repeated = true;
         match next_step(position.as_ref(), seen) {
             Step::Wait => return Ok(None),
@@ -300,7 +300,7 @@ impl Runner {
             let exemplars = self.source.exemplars(partition, tenant).await;
             filler.begin_partition(partition, exemplars, position);
         }
-        let mut wanted = Wanted { position: position.clone(), behind, part };
+        let mut wanted = RoundSelection { position: position.clone(), behind, part };
         loop {
             let mut batch = match selection.next().await {
                 Ok(Some(batch)) => batch,

@@ -48,14 +48,14 @@ pub(crate) fn parts(position: &Position) -> Vec<(Part, TimeRange)> {
 
 /// Which samples a round sends.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct RoundSelection {
     pub position: Position,
     /// What came since, as far as it may have been read. The next round sends it, after all that is older.
     pub behind: Behind,
     pub part: Part,
 }
 
-impl Wanted {
+impl RoundSelection {
     /// Between which times a series' samples are sent; nothing of what `but` has.
     fn of_series(&self, labels: &[u8]) -> WantedTimes {
         let Position { sent_ms, watermark_ms, resend, .. } = &self.position;
@@ -83,7 +83,7 @@ impl WantedTimes {
 
 /// What was not sent, and why.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Left {
+pub(crate) struct SkippedSamples {
     pub dropped_series: Counts,
     pub custom_buckets: Counts,
 }
@@ -101,7 +101,7 @@ pub(crate) struct Filler {
     open: Vec<Batch>,
     full: VecDeque<(usize, Batch)>,
     exemplars: Exemplars,
-    pub left: Left,
+    pub left: SkippedSamples,
     /// Series of which something was sent.
     pub series: usize,
 }
@@ -118,7 +118,7 @@ impl Filler {
             open: Vec::new(),
             full: VecDeque::new(),
             exemplars: Exemplars::default(),
-            left: Left::default(),
+            left: SkippedSamples::default(),
             series: 0,
         }
     }
@@ -128,7 +128,7 @@ impl Filler {
         self.open = vec![Batch::default(); shards];
         self.message = message;
         self.full.clear();
-        (self.left, self.series) = (Left::default(), 0);
+        (self.left, self.series) = (SkippedSamples::default(), 0);
     }
 
     /// What is filled in from now on is of this partition.
@@ -146,7 +146,7 @@ impl Filler {
         &mut self,
         batch: &mut dyn SeriesBatch,
         from: usize,
-        wanted: &Wanted,
+        wanted: &RoundSelection,
     ) -> Result<usize, SourceError> {
         for i in from..batch.len() {
             if self.full.len() >= FULL_MAX {
@@ -157,7 +157,7 @@ impl Filler {
         Ok(batch.len())
     }
 
-    fn take(&mut self, series: SeriesSamples<'_>, wanted: &Wanted) {
+    fn take(&mut self, series: SeriesSamples<'_>, wanted: &RoundSelection) {
         let times = wanted.of_series(series.labels);
         let floats = series.ts.iter().filter(|ts| times.contain(**ts)).count();
         let histograms = series.histogram_ts.iter().filter(|ts| times.contain(**ts)).count();
@@ -173,8 +173,13 @@ impl Filler {
             return;
         };
         self.series += 1;
-        let mut room =
-            Room { batch: &mut self.open[shard], full: &mut self.full, shard, labels, batch_max: self.batch_max };
+        let mut room = SeriesBuffer {
+            batch: &mut self.open[shard],
+            full: &mut self.full,
+            shard,
+            labels,
+            batch_max: self.batch_max,
+        };
         room.batch.begin_series(labels);
         let start_of = |starts: &[TimestampMs], i: usize| starts.get(i).copied().unwrap_or(0);
         for (i, (ts, value)) in
@@ -206,7 +211,7 @@ impl Filler {
         if !converted.is_empty() {
             let exemplars = self.exemplars.take(series.labels).collect();
             for (labels, samples, exemplars) in converted.series(labels, exemplars) {
-                let mut room = Room { labels: labels.as_bytes(), ..room.again() };
+                let mut room = SeriesBuffer { labels: labels.as_bytes(), ..room.again() };
                 room.batch.begin_series(room.labels);
                 samples.into_iter().for_each(|sample| room.for_one_more().push_float(sample));
                 exemplars.into_iter().for_each(|exemplar| room.batch.push_exemplar(exemplar));
@@ -228,7 +233,7 @@ impl Filler {
 }
 
 /// Where the samples of one series go.
-struct Room<'a> {
+struct SeriesBuffer<'a> {
     batch: &'a mut Batch,
     full: &'a mut VecDeque<(usize, Batch)>,
     shard: usize,
@@ -236,11 +241,11 @@ struct Room<'a> {
     batch_max: usize,
 }
 
-impl Room<'_> {
+impl SeriesBuffer<'_> {
     /// For another series.
-    fn again(&mut self) -> Room<'_> {
+    fn again(&mut self) -> SeriesBuffer<'_> {
         let Self { batch, full, shard, labels, batch_max } = self;
-        Room { batch, full, shard: *shard, labels, batch_max: *batch_max }
+        SeriesBuffer { batch, full, shard: *shard, labels, batch_max: *batch_max }
     }
 
     fn for_one_more(&mut self) -> &mut Batch {

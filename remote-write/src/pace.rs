@@ -31,7 +31,7 @@ pub(crate) struct Cycle {
 
 /// What the next cycle goes by.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Pace {
+pub(crate) struct CycleSettings {
     pub step_ms: i64,
     pub lag_ms: i64,
     pub shards: usize,
@@ -39,7 +39,7 @@ pub(crate) struct Pace {
     pub shards_desired: f64,
 }
 
-impl Pace {
+impl CycleSettings {
     pub(crate) fn new(queue: &QueueConfig) -> Self {
         let shards = shards_in_bounds(queue, 1.0);
         Self { step_ms: 4 * STEP_MIN_MS, lag_ms: LAG_MIN_MS, shards, shards_desired: shards as f64 }
@@ -97,13 +97,13 @@ mod tests {
         has_failed: false,
     };
 
-    fn after(pace: Pace, cycle: Cycle) -> Pace {
+    fn after(pace: CycleSettings, cycle: Cycle) -> CycleSettings {
         pace.after(cycle, &QueueConfig::default())
     }
 
     #[test]
     fn steps_grow_while_there_is_more_to_send_than_time_is_spent() {
-        let start = Pace::new(&QueueConfig::default());
+        let start = CycleSettings::new(&QueueConfig::default());
         for (secs, is_behind, expected) in
             [(1, true, 120_000), (1, false, 60_000), (5, true, 60_000), (11, true, 30_000), (11, false, 30_000)]
         {
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn rounds_wait_longer_where_many_samples_come_late() {
-        let start = Pace::new(&QueueConfig::default());
+        let start = CycleSettings::new(&QueueConfig::default());
         assert_eq!(after(start, Cycle { late_series: 5, ..QUIET }).lag_ms, 1000);
         let mut pace = start;
         (0..3).for_each(|_| pace = after(pace, Cycle { late_series: 6, ..QUIET }));
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn there_are_as_many_shards_as_have_work() {
-        let start = Pace { shards: 10, ..Pace::new(&QueueConfig::default()) };
+        let start = CycleSettings { shards: 10, ..CycleSettings::new(&QueueConfig::default()) };
         for (busy_secs, is_behind, has_failed, expected) in [
             (1, false, false, 1),
             (36, false, false, 10),

@@ -97,7 +97,7 @@ pub struct Positions(Mutex<BTreeMap<Recipient, Position>>);
 
 /// The positions while samples are applied: nobody sees the samples without what is noted of them.
 #[derive(Debug)]
-pub struct Noting<'a>(MutexGuard<'a, BTreeMap<Recipient, Position>>);
+pub struct PositionsGuard<'a>(MutexGuard<'a, BTreeMap<Recipient, Position>>);
 
 impl Positions {
     /// Applies one committed command.
@@ -125,9 +125,9 @@ impl Positions {
     }
 
     /// Has to be held while samples are applied; `None` where nobody gets any.
-    pub fn noting(&self) -> Option<Noting<'_>> {
+    pub fn noting(&self) -> Option<PositionsGuard<'_>> {
         let positions = self.0.lock();
-        (!positions.is_empty()).then_some(Noting(positions))
+        (!positions.is_empty()).then_some(PositionsGuard(positions))
     }
 
     /// Has the positions of another from now on.
@@ -136,7 +136,7 @@ impl Positions {
     }
 }
 
-impl Noting<'_> {
+impl PositionsGuard<'_> {
     /// Samples of a tenant that are not newer than this have to be noted.
     pub fn watermark(&self, tenant: &TenantId) -> TimestampMs {
         let of_tenant = self.0.iter().filter(|(recipient, _)| recipient.tenant == *tenant);

@@ -17,7 +17,7 @@ pub(crate) enum Step {
 
 /// What is known beside the position.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct PartitionProgress {
     /// The round that this node has sent as a whole.
     pub sent_round: Option<u64>,
     /// The time of the newest sample.
@@ -28,7 +28,7 @@ pub(crate) struct Seen {
     pub step_ms: i64,
 }
 
-pub(crate) fn next_step(position: Option<&Position>, seen: Seen) -> Step {
+pub(crate) fn next_step(position: Option<&Position>, seen: PartitionProgress) -> Step {
     let Some(position) = position else { return Step::Write(Change::Begin { watermark_ms: seen.settled_ms }) };
     if !position.is_empty() && seen.sent_round != Some(position.round) {
         return Step::Send;
@@ -74,10 +74,10 @@ mod tests {
             (100, 120, none(), none(), Some(7), Some(900), next(7, 170)),
         ] {
             let position = Position { round: 7, sent_ms, watermark_ms, resend, behind };
-            let seen = Seen { sent_round, newest_ms, settled_ms: 190, step_ms: 50 };
+            let seen = PartitionProgress { sent_round, newest_ms, settled_ms: 190, step_ms: 50 };
             assert_eq!(next_step(Some(&position), seen), expected, "{position:?} {seen:?}");
         }
-        let seen = Seen { sent_round: None, newest_ms: Some(900), settled_ms: 190, step_ms: 50 };
+        let seen = PartitionProgress { sent_round: None, newest_ms: Some(900), settled_ms: 190, step_ms: 50 };
         assert_eq!(next_step(None, seen), Step::Write(Change::Begin { watermark_ms: 190 }));
     }
 }

@@ -27,11 +27,11 @@ pub type ReadTls = Arc<dyn Fn() -> Result<TlsOptions, String> + Send + Sync>;
 /// The files behind a network's certificates.
 pub(super) struct Files {
     read: ReadTls,
-    seen: Mutex<Seen>,
+    seen: Mutex<LoadedFiles>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct LoadedFiles {
     /// What the files had when they were last looked at, or why they could not be read.
     content: Option<Result<TlsOptions, String>>,
     warned_at: Option<Duration>,
@@ -39,7 +39,7 @@ struct Seen {
 
 impl Files {
     pub(super) fn new(read: ReadTls, in_use: TlsOptions) -> Self {
-        Self { read, seen: Mutex::new(Seen { content: Some(Ok(in_use)), warned_at: None }) }
+        Self { read, seen: Mutex::new(LoadedFiles { content: Some(Ok(in_use)), warned_at: None }) }
     }
 
     /// Looks until the network is closed.
@@ -80,7 +80,7 @@ impl Shared {
         self.show_expiry(&mut seen);
     }
 
-    fn show_expiry(&self, seen: &mut Seen) {
+    fn show_expiry(&self, seen: &mut LoadedFiles) {
         let Some(validity) = self.guard.validity() else { return };
         self.metrics.certificate_expiry.with_label_values::<&str>(&[]).set(validity.until_ms / 1000);
         let now = self.clock.monotonic();

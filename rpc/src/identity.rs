@@ -7,7 +7,7 @@ use pharos_model::NodeId;
 use super::tls::Certificate;
 use super::transport::host_of;
 use super::wire::Caller;
-use crate::protocol::{Spoken, Versions};
+use crate::protocol::{SupportedVersions, Versions};
 
 /// What a node knows about another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(super) struct Identity {
     pub(super) address: String,
     /// Empty until the node has founded or joined a cluster.
     pub(super) cluster_id: OnceLock<String>,
-    pub(super) spoken: Spoken,
+    pub(super) spoken: SupportedVersions,
 }
 
 impl std::fmt::Debug for Identity {

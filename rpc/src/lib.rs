@@ -46,7 +46,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::peers::{ByteStream, CallError, Method, Peers, Service};
-use crate::protocol::Spoken;
+use crate::protocol::SupportedVersions;
 use certificates::Files;
 use identity::{Identity, Members, PeerMembership};
 use introduction::JoinHandler;
@@ -69,7 +69,7 @@ pub struct NetworkOptions {
     /// Where others reach this node, `host:port`; with TLS its certificate names the host.
     pub address: String,
     pub members: Members,
-    pub spoken: Spoken,
+    pub spoken: SupportedVersions,
     pub security: Security,
     /// Reads the certificates of `security` anew, if they may change.
     pub certificates: Option<ReadTls>,

@@ -36,7 +36,7 @@ pub struct RpcOptions {
     /// Most connections that are accepted and open. Default 4096.
     pub connections_max: usize,
     /// Most of these on which no node has said who it is; the oldest makes room for the next. Default 256.
-    pub strangers_max: usize,
+    pub unidentified_max: usize,
     /// Most bytes a second of all uploads of this node together, which are snapshots for others; none is no limit. Default
     /// 100 MiB, less than a gigabit: writes and queries have the rest.
     pub upload_bytes_per_second: Option<NonZeroU64>,
@@ -59,7 +59,7 @@ impl Default for RpcOptions {
             silence_max: Duration::from_secs(5),
             introduction_timeout: Duration::from_secs(5),
             connections_max: 4096,
-            strangers_max: 256,
+            unidentified_max: 256,
             upload_bytes_per_second: NonZeroU64::new(100 << 20),
         }
     }
@@ -72,7 +72,7 @@ impl RpcOptions {
             ("calls_max", self.calls_max),
             ("serving_calls_max", self.serving_calls_max),
             ("connections_max", self.connections_max),
-            ("strangers_max", self.strangers_max),
+            ("unidentified_max", self.unidentified_max),
         ];
         if let Some((field, _)) = at_least_one.into_iter().find(|(_, value)| *value == 0) {
             return Err(format!("{field} is 0, it has to be at least 1"));

@@ -195,8 +195,8 @@ impl PeerConnection {
         let words = |body: Bytes| String::from_utf8_lossy(&body).into_owned();
         let answer = match frame.kind() {
             Kind::Answer => Ok(frame.body),
-            Kind::Refusal => Err(CallError::Rejected { reason: words(frame.body) }),
-            Kind::TurnedAway => Err(CallError::Unreachable { node, reason: words(frame.body) }),
+            Kind::Rejection => Err(CallError::Rejected { reason: words(frame.body) }),
+            Kind::ResourceExhausted => Err(CallError::Unreachable { node, reason: words(frame.body) }),
             // That it came is all there is to it.
             Kind::Pong => return,
             // Of a caller, not of one who answers.

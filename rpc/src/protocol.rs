@@ -22,7 +22,7 @@ pub struct Versions {
 }
 
 /// What a node speaks as of now: versions older than the one in force are no longer among it.
-pub type Spoken = Arc<dyn Fn() -> Versions + Send + Sync>;
+pub type SupportedVersions = Arc<dyn Fn() -> Versions + Send + Sync>;
 
 impl Versions {
     pub const OF_THIS_PROGRAM: Self = Self { oldest: PROTOCOL_OLDEST, newest: PROTOCOL };

@@ -51,7 +51,7 @@ pub(super) async fn serve(
 ) {
     let options = &shared.options;
     let state = Arc::new(ServerState {
-        unidentified: UnidentifiedConnections::new(options.strangers_max, shared.metrics.unidentified.clone()),
+        unidentified: UnidentifiedConnections::new(options.unidentified_max, shared.metrics.unidentified.clone()),
         connections: Arc::new(Semaphore::new(options.connections_max)),
         questions: Semaphore::new(QUESTIONS_MAX),
         shared: Arc::clone(&shared),

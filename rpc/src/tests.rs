@@ -37,9 +37,9 @@ const SOURCE: Method = Method(0x103);
 
 /// Which nodes there are, as all nodes of a test see it.
 #[derive(Clone, Default)]
-struct Book(Arc<Mutex<HashMap<NodeId, PeerMembership>>>);
+struct AddressBook(Arc<Mutex<HashMap<NodeId, PeerMembership>>>);
 
-impl Book {
+impl AddressBook {
     fn put(&self, node: NodeId, status: PeerMembership) {
         self.0.lock().insert(node, status);
     }
@@ -187,7 +187,7 @@ struct TestNode {
     address: String,
 }
 
-fn setup(node: NodeId, book: &Book, registry: &Registry) -> NetworkOptions {
+fn setup(node: NodeId, book: &AddressBook, registry: &Registry) -> NetworkOptions {
     NetworkOptions {
         cluster: "main".to_owned(),
         node,
@@ -208,11 +208,16 @@ fn setup(node: NodeId, book: &Book, registry: &Registry) -> NetworkOptions {
 
 impl TestNode {
     /// A member of `book` that serves on a port of its own.
-    async fn start(node: NodeId, book: &Book) -> Self {
+    async fn start(node: NodeId, book: &AddressBook) -> Self {
         Self::start_with(node, book, "127.0.0.1:0", |_| ()).await
     }
 
-    async fn start_with(node: NodeId, book: &Book, listen: &str, change: impl FnOnce(&mut NetworkOptions)) -> Self {
+    async fn start_with(
+        node: NodeId,
+        book: &AddressBook,
+        listen: &str,
+        change: impl FnOnce(&mut NetworkOptions),
+    ) -> Self {
         let registry = Registry::new();
         let mut setup = setup(node, book, &registry);
         change(&mut setup);

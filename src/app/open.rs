@@ -172,7 +172,7 @@ pub async fn open(
     let engine = Arc::new(engine);
     let query_logs = QueryLogs::register(clock.clone(), &registry)?;
     query_logs.apply(&engine, query_logs.open(&loaded.config.global.query_log_file).map_err(StartError::QueryLog)?);
-    node.tell_of_queries(engine.clone());
+    node.serve_active_queries(engine.clone());
     let (tenant, memory) = (TenantId::anonymous(), budget.clone());
     let store = ClusterStore {
         engine: engine.clone(),
@@ -209,7 +209,7 @@ pub async fn open(
     let notifiers: Vec<Arc<dyn Notifier>> = vec![alertmanagers.notifier(), alertmanager.clone()];
     let rules = Rules::new(store, (led, notifiers), &flags, external_url, &registry)?;
     rules.apply(rule_files, loaded).await;
-    node.tell_of(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });
+    node.serve_scrapes(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });
     config::publish(&config, &config_metrics, &node);
     Ok(Arc::new(App {
         parser_options: parser_options(|name| flags.feature(name)),

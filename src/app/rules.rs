@@ -103,7 +103,7 @@ impl Rules {
             metrics: RuleMetrics::register(registry)?,
             permits: flags.rules_side_by_side_max.map(|max| Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)))),
         }));
-        node.tell_of_rules(Arc::clone(&manager));
+        node.serve_rules(Arc::clone(&manager));
         Ok(Self { manager, external_url, outage: flags.rules_outage })
     }
 

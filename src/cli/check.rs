@@ -22,7 +22,7 @@ use pharos_model::clock::SystemClock;
 
 use rules::{Checks, Outcome};
 
-use super::{amtool, features, files, files_arg, say};
+use super::{amtool, features, files, files_arg, print_line};
 
 /// Exit code where nothing is wrong but what `--lint-fatal` makes an error.
 const EXIT_LINT: u8 = 3;
@@ -91,27 +91,27 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     };
     let mut worst = Outcome::Holds;
     for file in files(matches) {
-        say(format_args!("Checking {}", file.display()))?;
+        print_line(format_args!("Checking {}", file.display()))?;
         match check(file, matches.get_flag("syntax-only")) {
             Ok(loaded) => {
                 for warning in &loaded.warnings {
-                    say(format_args!("  WARNING: {warning}"))?;
+                    print_line(format_args!("  WARNING: {warning}"))?;
                 }
                 if !loaded.rule_files.is_empty() {
-                    say(format_args!("  SUCCESS: {} rule files found", loaded.rule_files.len()))?;
+                    print_line(format_args!("  SUCCESS: {} rule files found", loaded.rule_files.len()))?;
                 }
-                say(format_args!(" SUCCESS: {} is valid prometheus config file syntax\n", file.display()))?;
+                print_line(format_args!(" SUCCESS: {} is valid prometheus config file syntax\n", file.display()))?;
                 for job in loaded.scrape_configs.iter().filter(|job| lints_intervals && job.scrape_interval >= LOOKBACK)
                 {
                     let (name, interval) = (&job.job_name, job.scrape_interval);
                     let text = "too long scrape interval found, data point will be marked as stale";
-                    say(format_args!("  FAILED: {text} - job: {name}, interval: {interval}"))?;
+                    print_line(format_args!("  FAILED: {text} - job: {name}, interval: {interval}"))?;
                     worst = worst.max(Outcome::Lint);
                 }
                 worst = worst.max(checks.files(&loaded.rule_files)?);
             }
             Err(error) => {
-                say(format_args!("  FAILED: {error}\n"))?;
+                print_line(format_args!("  FAILED: {error}\n"))?;
                 worst = Outcome::Fails;
             }
         }
@@ -123,7 +123,7 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 fn check(file: &Path, alone: bool) -> anyhow::Result<Loaded> {
     let environment = |name: &str| std::env::var(name).ok();
     if alone {
-        return Ok(load(file, &Alone, &environment)?);
+        return Ok(load(file, &DiskWithoutGlobs, &environment)?);
     }
     let mut loaded = load(file, &Disk, &environment)?;
     loaded.warnings.extend(check_files(&loaded, &Disk)?);
@@ -134,9 +134,9 @@ fn check(file: &Path, alone: bool) -> anyhow::Result<Loaded> {
 
 /// A disk on which patterns find nothing: what a configuration names is not looked at.
 #[derive(Debug)]
-struct Alone;
+struct DiskWithoutGlobs;
 
-impl FileSystem for Alone {
+impl FileSystem for DiskWithoutGlobs {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         Disk.read(path)
     }

@@ -18,7 +18,7 @@ use pharos_cluster::status::{ClusterStatus, NodeName};
 use serde_json::Value;
 
 use super::client::{Client, config_file_arg};
-use super::say;
+use super::print_line;
 use crate::app::config::Difference;
 use progress::Wait;
 
@@ -136,13 +136,13 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 async fn status(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let data = client.get("status/cluster").await?["data"].take();
     if matches.get_one::<String>("output").is_some_and(|output| output == "json") {
-        say(serde_json::to_string_pretty(&data)?)?;
+        print_line(serde_json::to_string_pretty(&data)?)?;
     } else {
         let all = matches.get_flag("partitions");
         // Servers from before nodes told it say nothing of it.
         let differences: Vec<Difference> =
             serde_json::from_value(data["config_differences"].clone()).unwrap_or_default();
-        say(table::show(&read(data)?, &differences, all))?;
+        print_line(table::show(&read(data)?, &differences, all))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -159,7 +159,7 @@ async fn drain(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode
 
 async fn undrain(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let changed = change(client, "undrain", matches).await?;
-    say(format_args!(
+    print_line(format_args!(
         "node {} may hold replicas again; pharos cluster rebalance waits until it has its share",
         changed.node.as_str()
     ))?;

@@ -18,7 +18,7 @@ use pharos_promql::ParserOptions;
 use prometheus::Registry;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::{features, files, files_arg, say, tell};
+use super::{eprint_line, features, files, files_arg, print_line};
 use crate::app::{client_context, discovery_options};
 use crate::log;
 use folder::Folder;
@@ -94,7 +94,7 @@ async fn follow(matches: &ArgMatches, folder: &Folder, parser: &ParserOptions) -
             (Ok(objects), None) => return Ok(write(folder, checked(&objects, parser), &mut known)?),
             (Ok(objects), Some(_)) => drop(write(folder, checked(&objects, parser), &mut known)?),
             (Err(error), None) => return Err(error.into()),
-            (Err(error), Some(_)) => tell(format_args!("error: {error}")),
+            (Err(error), Some(_)) => eprint_line(format_args!("error: {error}")),
         }
         tokio::time::sleep(*every.expect("it returns without")).await;
     }
@@ -118,10 +118,10 @@ fn checked(objects: &MonitorObjects, parser: &ParserOptions) -> Converted {
 fn write(folder: &Folder, converted: Converted, known: &mut Vec<String>) -> std::io::Result<ExitCode> {
     let changes = folder.write(&converted)?;
     if changes > 0 {
-        say(format_args!("{changes} files changed; {} rule files are there", converted.rule_files.len()))?;
+        print_line(format_args!("{changes} files changed; {} rule files are there", converted.rule_files.len()))?;
     }
     if *known != converted.problems {
-        converted.problems.iter().for_each(|problem| tell(format_args!("left out: {problem}")));
+        converted.problems.iter().for_each(|problem| eprint_line(format_args!("left out: {problem}")));
     }
     *known = converted.problems;
     Ok(if known.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

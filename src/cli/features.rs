@@ -5,7 +5,7 @@ use std::io;
 use clap::{Arg, ArgAction, ArgMatches};
 use pharos_promql::ParserOptions;
 
-use super::say;
+use super::print_line;
 
 const FEATURES: [&str; 5] = [
     "promql-experimental-functions",
@@ -28,7 +28,7 @@ pub fn argument() -> Arg {
 /// Warns of features that do not exist.
 pub fn parser_options(matches: &ArgMatches) -> io::Result<ParserOptions> {
     for unknown in given(matches).filter(|name| !name.is_empty() && !FEATURES.contains(name)) {
-        say(format_args!("  WARNING: Unknown feature passed to --enable-feature: {unknown}"))?;
+        print_line(format_args!("  WARNING: Unknown feature passed to --enable-feature: {unknown}"))?;
     }
     Ok(crate::app::parser_options(|feature| has(matches, feature)))
 }

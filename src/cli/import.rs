@@ -17,7 +17,7 @@ use pharos_model::{TenantId, TimestampMs};
 use pharos_tsdb_block::{Block, blocks_below};
 
 use super::client::{Client, ClientError, config_file_arg};
-use super::{say, tell};
+use super::{eprint_line, print_line};
 use progress::Progress;
 use transfer::{BlockOutcome, Transfer, TransferError};
 
@@ -70,7 +70,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             Ok(block) => blocks.push(block),
             Err(error) => {
                 failed += 1;
-                tell(format_args!("{}: {}", path.display(), pharos_model::causes::with_causes(&error)));
+                eprint_line(format_args!("{}: {}", path.display(), pharos_model::causes::with_causes(&error)));
             }
         }
     }
@@ -93,25 +93,27 @@ async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize) -> anyh
     for (i, block) in blocks.iter().enumerate() {
         let name = format!("{}/{} {}", i + 1, blocks.len(), block.meta.ulid);
         match transfer.block(block, &progress).await {
-            Ok(BlockOutcome::Imported { samples, refused: None }) => say(format_args!("{name}: {samples} samples"))?,
+            Ok(BlockOutcome::Imported { samples, refused: None }) => {
+                print_line(format_args!("{name}: {samples} samples"))?
+            }
             Ok(BlockOutcome::Imported { samples, refused: Some(why) }) => {
                 failed += 1;
-                say(format_args!("{name}: {samples} samples; {why}"))?;
+                print_line(format_args!("{name}: {samples} samples; {why}"))?;
             }
-            Ok(BlockOutcome::ThereAlready) => say(format_args!("{name}: imported already"))?,
+            Ok(BlockOutcome::ThereAlready) => print_line(format_args!("{name}: imported already"))?,
             Ok(BlockOutcome::Refused(why)) => {
                 failed += 1;
-                say(format_args!("{name}: not imported: {why}"))?;
+                print_line(format_args!("{name}: not imported: {why}"))?;
             }
             // The others may be whole.
             Err(TransferError::Block(error)) => {
                 failed += 1;
                 let error = pharos_model::causes::with_causes(&error);
-                say(format_args!("{name}: not imported: it is damaged: {error}"))?;
+                print_line(format_args!("{name}: not imported: it is damaged: {error}"))?;
             }
             Err(TransferError::Server(ClientError::Refused { status, text, .. })) if status.is_client_error() => {
                 failed += 1;
-                say(format_args!("{name}: not imported, or not as a whole: {text}"))?;
+                print_line(format_args!("{name}: not imported, or not as a whole: {text}"))?;
             }
             Err(TransferError::Server(error)) => {
                 return Err(anyhow::Error::from(error).context(format!(
@@ -122,9 +124,9 @@ async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize) -> anyh
         }
         progress.end_block(block.bytes);
     }
-    say(progress.summary())?;
+    print_line(progress.summary())?;
     if failed > 0 {
-        tell(format_args!("{failed} of the blocks are not imported, or not as a whole"));
+        eprint_line(format_args!("{failed} of the blocks are not imported, or not as a whole"));
     }
     Ok(ExitCode::from(u8::from(failed > 0)))
 }
@@ -140,7 +142,10 @@ fn megabytes(bytes: u64) -> String {
 
 fn list(blocks: &[Block]) -> std::io::Result<()> {
     let (mut series, mut samples, mut bytes) = (0, 0, 0);
-    say(format_args!("{:26}  {:20}  {:20}  {:>9}  {:>13}  {:>8}", "block", "from", "to", "series", "samples", "size"))?;
+    print_line(format_args!(
+        "{:26}  {:20}  {:20}  {:>9}  {:>13}  {:>8}",
+        "block", "from", "to", "series", "samples", "size"
+    ))?;
     for Block { meta, bytes: size, .. } in blocks {
         let remark = match meta.resolution_ms() {
             0 => String::new(),
@@ -148,10 +153,13 @@ fn list(blocks: &[Block]) -> std::io::Result<()> {
         };
         let (from, to, stats) = (time(meta.min_time), time(meta.max_time), meta.stats);
         let (count, size_text) = (stats.num_samples, megabytes(*size));
-        say(format_args!("{}  {from}  {to}  {:>9}  {count:>13}  {size_text:>8}{remark}", meta.ulid, stats.num_series))?;
+        print_line(format_args!(
+            "{}  {from}  {to}  {:>9}  {count:>13}  {size_text:>8}{remark}",
+            meta.ulid, stats.num_series
+        ))?;
         (series, samples, bytes) = (series.max(stats.num_series), samples + count, bytes + size);
     }
-    say(format_args!(
+    print_line(format_args!(
         "{} blocks, {samples} samples, {}; at most {series} series in one",
         blocks.len(),
         megabytes(bytes)

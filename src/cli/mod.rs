@@ -75,12 +75,12 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 }
 
 /// Writes a line to standard output. That nobody reads on, as behind `| head`, is no failure.
-fn say(line: impl Display) -> io::Result<()> {
-    put(format_args!("{line}\n"))
+fn print_line(line: impl Display) -> io::Result<()> {
+    print_text(format_args!("{line}\n"))
 }
 
 /// The same without a line's end.
-fn put(text: impl Display) -> io::Result<()> {
+fn print_text(text: impl Display) -> io::Result<()> {
     match write!(io::stdout().lock(), "{text}") {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,
@@ -88,7 +88,7 @@ fn put(text: impl Display) -> io::Result<()> {
 }
 
 /// Writes a line to standard error, where it is no failure that nobody reads.
-fn tell(line: impl Display) {
+fn eprint_line(line: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{line}");
 }
 

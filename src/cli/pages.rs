@@ -25,7 +25,7 @@ pub fn complete(matches: &ArgMatches, mut program: Command) -> anyhow::Result<Ex
     let shell = *matches.get_one::<Shell>("shell").expect("clap requires the shell");
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut program, "pharos", &mut script);
-    super::put(String::from_utf8(script).context("completions are text")?)?;
+    super::print_text(String::from_utf8(script).context("completions are text")?)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -11,7 +11,7 @@ use comfy_table::{Table, presets};
 use serde_json::Value;
 
 use super::client::{Client, config_file_arg};
-use super::say;
+use super::print_line;
 
 /// Labels other than the metric name, then the values: columns of both tables.
 const INSTANT_COLUMNS: [&str; 2] = ["series", "value"];
@@ -100,11 +100,11 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         }
     }
     if text(matches, "output").as_deref() == Some("json") {
-        say(serde_json::to_string_pretty(&answer["data"])?)?;
+        print_line(serde_json::to_string_pretty(&answer["data"])?)?;
     } else if kind == "explain" {
-        say(explain::table(&answer["data"]))?;
+        print_line(explain::table(&answer["data"]))?;
     } else {
-        say(table(&answer["data"]))?;
+        print_line(table(&answer["data"]))?;
     }
     Ok(ExitCode::SUCCESS)
 }

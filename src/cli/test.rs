@@ -13,7 +13,7 @@ use clap::{ArgMatches, Command};
 use pharos_query::script;
 use tokio::runtime::{Builder, Runtime};
 
-use super::{files, files_arg, say};
+use super::{files, files_arg, print_line};
 
 pub fn command() -> Command {
     let promql = Command::new("promql")
@@ -44,17 +44,17 @@ fn run_scripts(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         let run = runtime.spawn(async move { script::run(&text, script::engine_options()).await });
         match runtime.block_on(run)? {
             Ok(report) => {
-                say(format_args!("{} {}/{}", file.display(), report.passed, report.total))?;
+                print_line(format_args!("{} {}/{}", file.display(), report.passed, report.total))?;
                 for failure in &report.failures {
-                    say(format_args!("  line {}: {}", failure.line, failure.eval))?;
-                    say(format_args!("    expected: {}", failure.expected))?;
-                    say(format_args!("    got:      {}", failure.got))?;
+                    print_line(format_args!("  line {}: {}", failure.line, failure.eval))?;
+                    print_line(format_args!("    expected: {}", failure.expected))?;
+                    print_line(format_args!("    got:      {}", failure.got))?;
                 }
                 failed |= report.passed < report.total;
             }
             Err(error) => {
-                say(format_args!("{} 0/0", file.display()))?;
-                say(format_args!("  {error}"))?;
+                print_line(format_args!("{} 0/0", file.display()))?;
+                print_line(format_args!("  {error}"))?;
                 failed = true;
             }
         }

@@ -12,7 +12,7 @@ use super::alertmanager::{
     ALERTS_GC_INTERVAL, ALERTS_PER_NAME, CONFIG_FILE, RETENTION, SETTLE_TIMEOUT, SILENCE_BYTES_MAX, SILENCES_LOGGED,
     SILENCES_MAX,
 };
-use super::peers::{self, Own};
+use super::peers::{self, OwnAddress};
 use super::table::{Effect, FLAGS, Flag, GO_ONLY, Kind, ignored, ignored_switch, switch, text};
 use super::{FlagError, ServerFlags, args_of, text_in_force, warning};
 
@@ -158,7 +158,7 @@ impl ServerFlags {
         ] {
             texts.insert(name.to_owned(), text.to_owned());
         }
-        let own = Own { listen: &given[LISTEN], advertise: &given["cluster.advertise-address"], host_name };
+        let own = OwnAddress { listen: &given[LISTEN], advertise: &given["cluster.advertise-address"], host_name };
         let (listens, has_tls) = (matches.contains_id(LISTEN), !given[TLS_CERT].is_empty());
         let cluster = peers::cluster(&own, &given[PEERS], listens, &given["cluster.label"], has_tls);
         texts.extend(cluster.into_iter().map(|(name, text)| (name.to_owned(), text)));

@@ -71,7 +71,7 @@ const NO_SUCH_LABEL: &str = "metrics of notifications have no such label";
 
 /// What a list of names comes to.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Chosen {
+pub(super) struct ParsedFeatures {
     pub(super) features: Vec<String>,
     /// Nobody knows them.
     pub(super) unknown: Vec<String>,
@@ -80,8 +80,8 @@ pub(super) struct Chosen {
 }
 
 /// Reads names with commas between.
-pub(super) fn choose(text: &str) -> Chosen {
-    let mut chosen = Chosen::default();
+pub(super) fn choose(text: &str) -> ParsedFeatures {
+    let mut chosen = ParsedFeatures::default();
     for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
         let without_effect = WITHOUT_EFFECT.iter().find(|(known, _)| *known == name);
         if FEATURES.contains(&name) {

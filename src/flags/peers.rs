@@ -7,14 +7,14 @@ use super::cluster::OF_MEMBERS;
 
 /// What a node knows of its own address.
 #[derive(Clone, Copy, Debug)]
-pub struct Own<'a> {
+pub struct OwnAddress<'a> {
     /// `--cluster.listen-address`.
     pub listen: &'a str,
     pub advertise: &'a str,
     pub host_name: &'a str,
 }
 
-impl Own<'_> {
+impl OwnAddress<'_> {
     /// Where others reach it: as it says, as the list calls it, where it listens, or by the machine's name.
     fn address(&self, peers: &[&str]) -> String {
         let (host, port) = self.listen.rsplit_once(':').unwrap_or((self.listen, ""));
@@ -32,7 +32,13 @@ impl Own<'_> {
 }
 
 /// The texts of the cluster's flags. Without peers a node is alone, unless it was told where to listen for them.
-pub fn cluster(own: &Own<'_>, peers: &str, listens: bool, name: &str, has_tls: bool) -> Vec<(&'static str, String)> {
+pub fn cluster(
+    own: &OwnAddress<'_>,
+    peers: &str,
+    listens: bool,
+    name: &str,
+    has_tls: bool,
+) -> Vec<(&'static str, String)> {
     let mut peers: Vec<&str> = peers.split(',').filter(|peer| !peer.is_empty()).collect();
     if own.listen.is_empty() || (peers.is_empty() && !listens) {
         let cleared = OF_MEMBERS.iter().chain(&["cluster.listen-address"]);
@@ -57,7 +63,7 @@ mod tests {
 
     /// The own address and the list.
     fn check(own: (&str, &str, &str), peers: &str) -> (String, String) {
-        let own = Own { listen: own.0, advertise: own.1, host_name: own.2 };
+        let own = OwnAddress { listen: own.0, advertise: own.1, host_name: own.2 };
         let texts = cluster(&own, peers, true, "alertmanager", false);
         let text = |name| texts.iter().find(|(flag, _)| *flag == name).unwrap().1.clone();
         (text("cluster.advertise-address"), text("cluster.initial-nodes"))
@@ -79,11 +85,11 @@ mod tests {
 
     #[test]
     fn a_node_without_peers_is_alone_unless_it_is_told_to_listen() {
-        let own = Own { listen: "0.0.0.0:9094", advertise: "", host_name: "a" };
-        let is_alone = |own: &Own<'_>, peers, listens| {
+        let own = OwnAddress { listen: "0.0.0.0:9094", advertise: "", host_name: "a" };
+        let is_alone = |own: &OwnAddress<'_>, peers, listens| {
             cluster(own, peers, listens, "", false).contains(&("cluster.listen-address", String::new()))
         };
         assert!(is_alone(&own, "", false) && !is_alone(&own, "", true) && !is_alone(&own, "b:1", false));
-        assert!(is_alone(&Own { listen: "", ..own }, "b:1", true));
+        assert!(is_alone(&OwnAddress { listen: "", ..own }, "b:1", true));
     }
 }

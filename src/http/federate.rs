@@ -18,7 +18,7 @@ use pharos_model::{FloatHistogram, LabelSet, TimeRange, number};
 
 use super::api::tenant_of;
 use super::error::ApiError;
-use super::held::until_sent;
+use super::guarded_body::until_sent;
 use super::params::Params;
 use crate::app::{App, look_up};
 use crate::node::{IndexRequest, Newest, NewestValue};

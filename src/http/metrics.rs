@@ -11,7 +11,7 @@ use prometheus::{
 };
 
 use super::alertmanager;
-use super::held::told_until_sent;
+use super::guarded_body::observed_until_sent;
 use crate::app::App;
 use crate::http::HttpState;
 
@@ -62,7 +62,7 @@ pub async fn count(
     metrics.duration.with_label_values(&[&handler]).observe(elapsed.as_secs_f64());
     metrics.requests.with_label_values(&[handler.as_str(), response.status().as_str()]).inc();
     let sent = Sent { size: metrics.size.with_label_values(&[&handler]), bytes: 0 };
-    told_until_sent(response, sent, |sent, bytes| sent.bytes += bytes)
+    observed_until_sent(response, sent, |sent, bytes| sent.bytes += bytes)
 }
 
 /// The size of an answer before compression. Observed when the answer is dropped: sent whole, or given up.

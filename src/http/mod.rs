@@ -2,11 +2,10 @@
 
 pub mod alertmanager;
 pub mod api;
-mod asker;
 pub mod body;
 pub mod error;
 pub mod federate;
-pub mod held;
+pub mod guarded_body;
 pub mod json;
 pub mod lifecycle;
 pub mod listen;
@@ -18,10 +17,11 @@ pub mod paths;
 mod pushgateway;
 pub mod remote_read;
 mod request_line;
+mod request_origin;
 pub mod server;
 pub mod startup_service;
 mod state;
-mod taking;
+mod timed_writes;
 pub mod trace;
 pub mod unread;
 pub mod web_config;

@@ -32,26 +32,30 @@ fn success(format: Format) -> Response {
 }
 
 /// Why an export is not answered with 200.
-enum Refusal {
+enum Rejection {
     Tenant(ApiError),
     Body(BodyError),
     Export(ExportError),
 }
 
 /// Whatever can be said without the body is said before it is read.
-async fn store(HttpState { app, bodies, .. }: &HttpState, headers: &HeaderMap, body: Body) -> Result<Format, Refusal> {
-    let tenant = tenant_of(headers).map_err(Refusal::Tenant)?;
+async fn store(
+    HttpState { app, bodies, .. }: &HttpState,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Format, Rejection> {
+    let tenant = tenant_of(headers).map_err(Rejection::Tenant)?;
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
         ExportHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
-    let admission = Admission::new(&app.receiver, about, app.otlp_settings()).map_err(Refusal::Export)?;
+    let admission = Admission::new(&app.receiver, about, app.otlp_settings()).map_err(Rejection::Export)?;
     let format = admission.format();
-    let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Refusal::Body)?;
-    admission.write(&tenant, body.bytes.clone()).await.map_err(Refusal::Export)?;
+    let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(Rejection::Body)?;
+    admission.write(&tenant, body.bytes.clone()).await.map_err(Rejection::Export)?;
     Ok(format)
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for Rejection {
     fn into_response(self) -> Response {
         let error = match self {
             Self::Tenant(error) => return error.into_response(),

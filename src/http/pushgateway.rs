@@ -41,12 +41,12 @@ pub fn routes() -> Router<HttpState> {
         .route("/-/ready", get(healthy))
 }
 
-async fn healthy(State(app): State<Arc<App>>) -> Result<&'static str, Refusal> {
+async fn healthy(State(app): State<Arc<App>>) -> Result<&'static str, Rejection> {
     check_enabled(&app).map(|()| "OK")
 }
 
 /// Why a request is not answered with 2xx.
-enum Refusal {
+enum Rejection {
     Off,
     Request(RequestError),
     Body(BodyError),
@@ -54,7 +54,7 @@ enum Refusal {
     Push(PushError),
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for Rejection {
     fn into_response(self) -> Response {
         let (status, text) = match self {
             Self::Off => {
@@ -69,17 +69,17 @@ impl IntoResponse for Refusal {
     }
 }
 
-fn check_enabled(app: &App) -> Result<(), Refusal> {
-    if app.flags.web_pushgateway { Ok(()) } else { Err(Refusal::Off) }
+fn check_enabled(app: &App) -> Result<(), Rejection> {
+    if app.flags.web_pushgateway { Ok(()) } else { Err(Rejection::Off) }
 }
 
-async fn read(app: &App) -> Result<Arc<Groups>, Refusal> {
+async fn read(app: &App) -> Result<Arc<Groups>, Rejection> {
     check_enabled(app)?;
-    app.node.pushed().await.map_err(Refusal::Push)
+    app.node.pushed().await.map_err(Rejection::Push)
 }
 
 /// For scrapers, which are to take the labels as they are (`honor_labels`).
-async fn metrics(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, Refusal> {
+async fn metrics(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, Rejection> {
     let groups = read(&app).await?;
     let (content_type, body) = match prefers_protobuf(&headers) {
         true => (PROTOBUF, as_protobuf(&groups)),
@@ -88,13 +88,13 @@ async fn metrics(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Resp
     Ok(([(header::CONTENT_TYPE, content_type)], body).into_response())
 }
 
-async fn groups(State(app): State<Arc<App>>) -> Result<Response, Refusal> {
+async fn groups(State(app): State<Arc<App>>) -> Result<Response, Rejection> {
     let groups = read(&app).await?;
     let answer = json!({"status": "success", "data": as_json(&groups)});
     Ok(([(header::CONTENT_TYPE, "application/json")], answer.to_string()).into_response())
 }
 
-async fn wipe(State(app): State<Arc<App>>) -> Result<Response, Refusal> {
+async fn wipe(State(app): State<Arc<App>>) -> Result<Response, Rejection> {
     check_enabled(&app)?;
     if !app.flags.web_admin_api {
         return Ok(ApiError::new(ErrorType::Unavailable, "admin APIs disabled").into_response());
@@ -109,7 +109,7 @@ async fn change(
     uri: Uri,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Rejection> {
     check_enabled(&app)?;
     // As it was asked for: an encoded slash divides as any other does.
     let path = uri.path().split_once("/metrics").map_or("", |(_, path)| path);
@@ -118,30 +118,30 @@ async fn change(
     while path.contains("//") {
         path = path.replace("//", "/");
     }
-    let group = group_labels(&path).map_err(Refusal::Request)?;
+    let group = group_labels(&path).map_err(Rejection::Request)?;
     if method == Method::DELETE {
         apply(&app, Change::Delete { group }).await?;
         return Ok(StatusCode::ACCEPTED.into_response());
     }
     let families = {
-        let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Refusal::Body)?;
-        families(&headers, &body.bytes).map_err(Refusal::Invalid)?
+        let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
+        families(&headers, &body.bytes).map_err(Rejection::Invalid)?
     };
     apply(&app, Change::Push { group, families, replace: method == Method::PUT }).await?;
     Ok(StatusCode::OK.into_response())
 }
 
-async fn apply(app: &App, change: Change) -> Result<(), Refusal> {
+async fn apply(app: &App, change: Change) -> Result<(), Rejection> {
     let at_ns = app.clock.now_ms().saturating_mul(1_000_000);
-    match app.node.push(&Command { at_ns, change }).await.map_err(Refusal::Push)? {
+    match app.node.push(&Command { at_ns, change }).await.map_err(Rejection::Push)? {
         Answer::Done => Ok(()),
-        Answer::Refused(reason) => {
-            Err(Refusal::Invalid(format!("pushed metrics are invalid or inconsistent with existing metrics: {reason}")))
-        }
+        Answer::Refused(reason) => Err(Rejection::Invalid(format!(
+            "pushed metrics are invalid or inconsistent with existing metrics: {reason}"
+        ))),
     }
 }
 
-fn decoded(path: &str) -> Result<String, Refusal> {
+fn decoded(path: &str) -> Result<String, Rejection> {
     let mut bytes = Vec::with_capacity(path.len());
     let mut rest = path.as_bytes();
     while let Some((first, after)) = rest.split_first() {
@@ -150,12 +150,12 @@ fn decoded(path: &str) -> Result<String, Refusal> {
         if byte == b'%' {
             let digits = after.first_chunk::<2>().and_then(|digits| str::from_utf8(digits).ok());
             let decoded = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-            byte = decoded.ok_or_else(|| Refusal::Invalid("400 Bad Request".into()))?;
+            byte = decoded.ok_or_else(|| Rejection::Invalid("400 Bad Request".into()))?;
             rest = &after[2..];
         }
         bytes.push(byte);
     }
-    String::from_utf8(bytes).map_err(|_| Refusal::Invalid("the path is not UTF-8".into()))
+    String::from_utf8(bytes).map_err(|_| Rejection::Invalid("the path is not UTF-8".into()))
 }
 
 /// The metrics of a body, whatever its format and compression.

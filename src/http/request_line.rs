@@ -17,14 +17,14 @@ const HEADER_BYTES_MAX: usize = 64;
 /// A stream whose request lines are such that hyper takes them.
 pub struct Escaping<S> {
     stream: S,
-    place: Place,
+    place: ParseState,
     /// Has been read from the stream, and not from here.
     escaped: Bytes,
 }
 
 impl<S> Escaping<S> {
     pub fn new(stream: S) -> Self {
-        Self { stream, place: Place::default(), escaped: Bytes::new() }
+        Self { stream, place: ParseState::default(), escaped: Bytes::new() }
     }
 }
 
@@ -62,7 +62,7 @@ fn escape(bytes: &[u8], places: &[usize]) -> Vec<u8> {
 
 /// What the next byte of a connection belongs to.
 #[derive(Debug)]
-enum Place {
+enum ParseState {
     RequestLine(RequestLine),
     Headers(Headers),
     Body {
@@ -72,13 +72,13 @@ enum Place {
     Unknown,
 }
 
-impl Default for Place {
+impl Default for ParseState {
     fn default() -> Self {
         Self::RequestLine(RequestLine::default())
     }
 }
 
-impl Place {
+impl ParseState {
     /// Goes on behind `bytes`, and says which of them have to be escaped.
     fn pass(&mut self, bytes: &[u8]) -> Vec<usize> {
         let mut unescaped = Vec::new();
@@ -144,13 +144,13 @@ impl RequestLine {
         }
     }
 
-    fn next(self) -> Place {
+    fn next(self) -> ParseState {
         match self {
             // Empty lines before a request are passed over.
-            Self { has_text: false, .. } => Place::default(),
+            Self { has_text: false, .. } => ParseState::default(),
             // HTTP/2 begins with a line that is no request.
-            Self { has_space: false, .. } => Place::Unknown,
-            _ => Place::Headers(Headers::default()),
+            Self { has_space: false, .. } => ParseState::Unknown,
+            _ => ParseState::Headers(Headers::default()),
         }
     }
 }
@@ -168,13 +168,13 @@ impl Headers {
         self.line.extend_from_slice(&piece[..piece.len().min(room)]);
     }
 
-    fn next(mut self) -> Place {
+    fn next(mut self) -> ParseState {
         let is_cut = self.line.len() == HEADER_BYTES_MAX;
         let line = self.line.strip_suffix(b"\r").unwrap_or(&self.line);
         if line.is_empty() {
             return match self.body_bytes {
-                None | Some(0) => Place::default(),
-                Some(left) => Place::Body { left },
+                None | Some(0) => ParseState::default(),
+                Some(left) => ParseState::Body { left },
             };
         }
         let name_end = line.iter().position(|&byte| byte == b':').unwrap_or(line.len());
@@ -182,15 +182,15 @@ impl Headers {
         if is("content-length") {
             let length = line.get(name_end + 1..).filter(|_| !is_cut).and_then(number);
             if length.is_none() || self.body_bytes.is_some() {
-                return Place::Unknown;
+                return ParseState::Unknown;
             }
             self.body_bytes = length;
         } else if is("transfer-encoding") || is("upgrade") || is("expect") {
             // With the last one it is open whether the body comes at all.
-            return Place::Unknown;
+            return ParseState::Unknown;
         }
         self.line.clear();
-        Place::Headers(self)
+        ParseState::Headers(self)
     }
 }
 

@@ -21,11 +21,11 @@ use tokio_util::sync::CancellationToken;
 use tower::Service;
 use tracing::{debug, warn};
 
-use super::asker::ClientAddress;
 use super::request_line::Escaping;
-use super::taking::Taking;
+use super::request_origin::ClientAddress;
+use super::timed_writes::TimedWrites;
 use super::unread::{SendTimeout, Watch, watched};
-use super::web_config::access::Guarded;
+use super::web_config::access::ProtectedService;
 
 /// Longest wait for running requests when the node stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,7 +49,12 @@ pub struct ConnectionLimits {
 }
 
 /// Serves until `stop` is cancelled, then lets running requests finish for up to [`DRAIN_TIMEOUT`].
-pub async fn serve(listeners: Vec<TcpListener>, guarded: Guarded, limits: ConnectionLimits, stop: CancellationToken) {
+pub async fn serve(
+    listeners: Vec<TcpListener>,
+    guarded: ProtectedService,
+    limits: ConnectionLimits,
+    stop: CancellationToken,
+) {
     let slots = Arc::new(Semaphore::new(limits.connections_max as usize));
     let connections_max = limits.connections_max;
     let acceptor = Acceptor { guarded, limits, slots: slots.clone(), stop };
@@ -64,7 +69,7 @@ pub async fn serve(listeners: Vec<TcpListener>, guarded: Guarded, limits: Connec
 
 /// What the accept loops share.
 struct Acceptor {
-    guarded: Guarded,
+    guarded: ProtectedService,
     limits: ConnectionLimits,
     slots: Arc<Semaphore>,
     stop: CancellationToken,
@@ -103,7 +108,7 @@ impl Acceptor {
 
 async fn connection(
     (stream, peer): (TcpStream, SocketAddr),
-    guarded: Guarded,
+    guarded: ProtectedService,
     limits: ConnectionLimits,
     stop: CancellationToken,
 ) -> Result<(), axum::BoxError> {
@@ -112,21 +117,21 @@ async fn connection(
     let watch = limits.send_timeout.clone().with(peer);
     let builder = builder(limits.read_timeout, watch.clone());
     let Some(access) = guarded.access.clone().filter(|access| access.uses_tls()) else {
-        return serve_one((Taking::new(stream, watch), peer), guarded, (builder, limits.read_timeout), stop).await;
+        return serve_one((TimedWrites::new(stream, watch), peer), guarded, (builder, limits.read_timeout), stop).await;
     };
     let stream = tokio::select! {
         accepted = access.accept(stream, limits.read_timeout) => accepted?,
         () = stop.cancelled() => return Ok(()),
     };
     let builder = if access.http2() { builder } else { builder.http1_only() };
-    serve_one((Taking::new(stream, watch), peer), guarded, (builder, limits.read_timeout), stop).await
+    serve_one((TimedWrites::new(stream, watch), peer), guarded, (builder, limits.read_timeout), stop).await
 }
 
 /// Serves one connection until the client leaves, begins no request for too long, or the node stops. In the last two cases
 /// what runs is still answered.
 async fn serve_one(
     (stream, peer): (impl AsyncRead + AsyncWrite + Unpin + Send + 'static, SocketAddr),
-    guarded: Guarded,
+    guarded: ProtectedService,
     (builder, read_timeout): (auto::Builder<Watch>, Duration),
     stop: CancellationToken,
 ) -> Result<(), axum::BoxError> {
@@ -170,14 +175,14 @@ async fn idle(last_request: &Mutex<Instant>, limit: Duration) {
 /// Notes when the last request of a connection began, and in each whose connection it is.
 #[derive(Clone)]
 struct IdleTracker {
-    guarded: Guarded,
+    guarded: ProtectedService,
     peer: SocketAddr,
     last_request: Arc<Mutex<Instant>>,
 }
 
 impl Service<http::Request<Incoming>> for IdleTracker {
-    type Response = <Guarded as Service<http::Request<Incoming>>>::Response;
-    type Error = <Guarded as Service<http::Request<Incoming>>>::Error;
+    type Response = <ProtectedService as Service<http::Request<Incoming>>>::Response;
+    type Error = <ProtectedService as Service<http::Request<Incoming>>>::Error;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
@@ -206,7 +211,7 @@ mod tests {
     use prometheus::Registry;
 
     use super::*;
-    use crate::http::held::until_sent;
+    use crate::http::guarded_body::until_sent;
     use crate::http::startup_service::StartupService;
 
     const LIMIT: Duration = Duration::from_secs(60);
@@ -239,7 +244,7 @@ mod tests {
         tokio::spawn(async move {
             serve_one(
                 (near, ([127, 0, 0, 1], 1).into()),
-                Guarded { gate, access: None },
+                ProtectedService { gate, access: None },
                 (builder, LIMIT),
                 CancellationToken::new(),
             )

@@ -1,6 +1,6 @@
 //! Answers of which a client takes nothing, though it is there. Until one is given up it holds memory that others wait for.
 //!
-//! Over HTTP/1 the connection stands still and ends ([`super::taking`]). Over HTTP/2 the client says how much it takes of each answer, so
+//! Over HTTP/1 the connection stands still and ends ([`super::timed_writes`]). Over HTTP/2 the client says how much it takes of each answer, so
 //! each is watched by itself. Invariant: once an answer's task has ended, the client has made room for all of it.
 
 use std::future::Future;

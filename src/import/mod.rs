@@ -28,8 +28,8 @@ pub struct PartHeader {
     pub block: String,
     pub partition: u16,
     /// Up to where the block is imported before this part, and with it.
-    pub from: Option<Place>,
-    pub to: Place,
+    pub from: Option<ResumePosition>,
+    pub to: ResumePosition,
     /// Samples outside are not taken: start in, end out.
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
@@ -37,16 +37,16 @@ pub struct PartHeader {
 
 /// [`ImportPlace`] as a message has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place(TimestampMs, u64);
+pub struct ResumePosition(TimestampMs, u64);
 
-impl From<ImportPlace> for Place {
+impl From<ImportPlace> for ResumePosition {
     fn from(place: ImportPlace) -> Self {
         Self(place.until_ms, place.series)
     }
 }
 
-impl From<Place> for ImportPlace {
-    fn from(Place(until_ms, series): Place) -> Self {
+impl From<ResumePosition> for ImportPlace {
+    fn from(ResumePosition(until_ms, series): ResumePosition) -> Self {
         Self { until_ms, series }
     }
 }
@@ -57,7 +57,7 @@ impl PartHeader {
             format: FORMAT,
             block: block.to_owned(),
             partition,
-            from: from.map(Place::from),
+            from: from.map(ResumePosition::from),
             to: to.into(),
             start_ms: window.start_ms,
             end_ms: window.end_ms,

@@ -39,7 +39,7 @@ impl Node {
     ///
     /// # Panics
     /// When it does already.
-    pub fn tell_of_queries(&self, engine: Arc<Engine>) {
+    pub fn serve_active_queries(&self, engine: Arc<Engine>) {
         self.office.set_engine(engine);
     }
 

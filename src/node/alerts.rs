@@ -32,13 +32,13 @@ const REFUSALS_MAX: u32 = 12;
 
 /// Refused messages in a row, of each node.
 #[derive(Debug, Default)]
-pub(super) struct Refusals(Mutex<BTreeMap<NodeId, u32>>);
+pub(super) struct RejectionCounts(Mutex<BTreeMap<NodeId, u32>>);
 
 #[derive(Debug)]
 struct ClusterPeers {
     cluster: Arc<cluster::RaftNode>,
     whereabouts: PartitionLocator,
-    refusals: Refusals,
+    refusals: RejectionCounts,
 }
 
 impl Node {
@@ -47,7 +47,7 @@ impl Node {
         Arc::new(ClusterPeers {
             cluster: Arc::clone(&self.cluster),
             whereabouts: self.whereabouts.clone(),
-            refusals: Refusals::default(),
+            refusals: RejectionCounts::default(),
         })
     }
 
@@ -60,9 +60,9 @@ impl Node {
     }
 }
 
-impl Refusals {
+impl RejectionCounts {
     /// Counts one more. True once, when it is no passing thing.
-    pub(super) fn are_to_be_told(&self, node: NodeId) -> bool {
+    pub(super) fn should_warn(&self, node: NodeId) -> bool {
         let mut refusals = self.0.lock();
         let in_a_row = refusals.entry(node).or_default();
         *in_a_row = in_a_row.saturating_add(1);
@@ -80,7 +80,7 @@ impl Peers for ClusterPeers {
         let topology = Arc::clone(&self.whereabouts.topology.borrow());
         let peers =
             topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.whereabouts.own);
-        self.whereabouts.hearing.filter_alive(peers).into_iter().map(|node| node.0).collect()
+        self.whereabouts.liveness.filter_alive(peers).into_iter().map(|node| node.0).collect()
     }
 
     fn members(&self) -> usize {
@@ -107,7 +107,7 @@ impl Peers for ClusterPeers {
         };
         match &sent {
             Ok(_) => self.refusals.end(to),
-            Err(CallError::Rejected { reason }) if self.refusals.are_to_be_told(to) => {
+            Err(CallError::Rejected { reason }) if self.refusals.should_warn(to) => {
                 warn!(node = %to, reason, "another node takes no part in telling receivers of alerts");
             }
             Err(_) => {}
@@ -134,8 +134,8 @@ mod tests {
 
     #[test]
     fn refusals_are_told_once_when_they_last() {
-        let refusals = Refusals::default();
-        let told = |count: u32| (0..count).filter(|_| refusals.are_to_be_told(NodeId(1))).count();
+        let refusals = RejectionCounts::default();
+        let told = |count: u32| (0..count).filter(|_| refusals.should_warn(NodeId(1))).count();
         assert_eq!(told(REFUSALS_MAX - 1), 0);
         refusals.end(NodeId(1));
         assert_eq!((told(REFUSALS_MAX - 1), told(100)), (0, 1));

@@ -32,7 +32,7 @@ impl Node {
         question: &(impl Serialize + Sync),
         memory: &Account,
     ) -> Result<T, String> {
-        if !self.whereabouts.hearing.is_alive(node) {
+        if !self.whereabouts.liveness.is_alive(node) {
             return Err("nothing is heard of it".to_owned());
         }
         let answer = peer_api::download(&**self.whereabouts.peers(), node, method, question, memory).await;

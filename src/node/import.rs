@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::Node;
 use super::local_partitions::LocalPartitions;
 use super::peer_api::{self, method, refused};
-use crate::import::{PART_BYTES_MAX, Part, PartError, PartHeader, Place};
+use crate::import::{PART_BYTES_MAX, Part, PartError, PartHeader, ResumePosition};
 
 /// Longest search for a partition's leader.
 const LEADER_MAX: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ const PROBE_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ImportState {
     /// For each partition, in their order.
-    pub places: Vec<Option<Place>>,
+    pub places: Vec<Option<ResumePosition>>,
     /// Samples before are out of retention, which is `retention`.
     pub keep_from_ms: Option<TimestampMs>,
     pub retention: String,
@@ -76,7 +76,7 @@ impl Node {
     ) -> Result<ImportState, ImportRefused> {
         self.check_others_know_imports().await?;
         let manifests = self.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
-        let places = manifests.iter().map(|manifest| manifest.import_place(block).map(Place::from)).collect();
+        let places = manifests.iter().map(|manifest| manifest.import_place(block).map(ResumePosition::from)).collect();
         let keep_from_ms = self.kept_from(tenant, &manifests, (newest_ms, bytes)).await;
         let keep_from_ms = keep_from_ms.map_err(|error| temporary(with_causes(&error)))?;
         Ok(ImportState { places, keep_from_ms, retention: self.retention.text() })
@@ -86,7 +86,7 @@ impl Node {
     async fn check_others_know_imports(&self) -> Result<(), ImportRefused> {
         let topology = self.meta().topology().borrow().clone();
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
-        for node in self.whereabouts.hearing.filter_alive(others) {
+        for node in self.whereabouts.liveness.filter_alive(others) {
             match self.whereabouts.peers().call(node, method::IMPORT, Bytes::new(), PROBE_MAX).await {
                 Ok(_) => {}
                 Err(CallError::Rejected { .. }) => {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pharos_cluster::agreed_clock::Keeper;
+use pharos_cluster::agreed_clock::ClockFile;
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node as cluster;
 use pharos_model::supervisor::Need;
@@ -61,7 +61,7 @@ pub struct Maintenance {
     pub downsampling: Downsampling,
     pub idle: Mutex<IdleTimes>,
     pub notice: Mutex<Notice>,
-    pub keeper: Keeper,
+    pub keeper: ClockFile,
     pub damage: Damage,
     pub expiry: SeriesExpiry,
 }
@@ -145,7 +145,7 @@ async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
 }
 
 /// Keeps what the node knows of the time, once more at the end.
-async fn keep_time(keeper: Keeper, stop: CancellationToken) {
+async fn keep_time(keeper: ClockFile, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
         () = keeper.clone().run() => {}

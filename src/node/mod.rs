@@ -45,7 +45,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use pharos_cluster::agreed_clock::{AgreedClock, Keeper, Kept};
+use pharos_cluster::agreed_clock::{AgreedClock, ClockFile, SavedClock};
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::member::{Member, MemberError, Phase};
 use pharos_cluster::node::{self as cluster, DirError, NodeError};
@@ -75,7 +75,7 @@ use local_partitions::LocalPartitions;
 use maintenance::{Maintenance, Tasks};
 use manifest_pointers::MetaPointers;
 use open_cluster::{ClusterOpener, OpenedCluster};
-pub use ownership::Led;
+pub use ownership::LedShare;
 use partition_locator::PartitionLocator;
 use peer_api::{PeerApi, PeerApiState};
 pub use pushed::PushError;
@@ -196,8 +196,8 @@ impl Node {
             supervisor: &supervisor,
         };
         let OpenedCluster { cluster, member } = joining.open().await?;
-        let keeper = Keeper::new(Arc::new(Disk), &cluster_dir, agreed_clock.clone());
-        agreed_clock.begin(keeper.load().or_else(|| stores.newest_ms().map(Kept::of_sample)));
+        let keeper = ClockFile::new(Arc::new(Disk), &cluster_dir, agreed_clock.clone());
+        agreed_clock.begin(keeper.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
         let object_metrics = ObjectMetrics::register(&registry)?;
         let storage_metrics = StorageMetrics::register(&registry)?;
         let bucket =
@@ -244,11 +244,11 @@ impl Node {
             threads: query_threads,
         });
         let (own, topology) = (cluster.node_id(), cluster.meta().topology());
-        let hearing = match &member {
-            Some(member) => member.hearing(),
+        let liveness = match &member {
+            Some(member) => member.liveness(),
             None => Liveness::alone(own, topology.clone()),
         };
-        let whereabouts = PartitionLocator { own, topology, hearing };
+        let whereabouts = PartitionLocator { own, topology, liveness };
         let limits = SeriesLimits { default: flags.series_limit, ..SeriesLimits::default() };
         let intake = WriteRules { limits, starts: flags.starts() };
         let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), intake));
@@ -318,12 +318,12 @@ impl Node {
     }
 
     /// What of a tenant's work is this node's: its rule groups to evaluate, and its targets to scrape.
-    pub fn led(&self, tenant: TenantId) -> Arc<Led> {
-        Arc::new(Led::watch(&self.cluster, tenant, &self.supervisor))
+    pub fn led(&self, tenant: TenantId) -> Arc<LedShare> {
+        Arc::new(LedShare::watch(&self.cluster, tenant, &self.supervisor))
     }
 
     /// Which targets this node scrapes. One that is alone asks nobody.
-    pub fn ownership(&self, led: &Arc<Led>) -> Arc<dyn Ownership> {
+    pub fn ownership(&self, led: &Arc<LedShare>) -> Arc<dyn Ownership> {
         match &self.member {
             Some(_) => led.clone(),
             None => Arc::new(OwnsAll),

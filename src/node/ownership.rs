@@ -18,7 +18,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's part of all targets and rule groups of a tenant, kept up to date as long as this lives.
 #[derive(Debug)]
-pub struct Led {
+pub struct LedShare {
     tenant: TenantId,
     partitions: u16,
     led: Arc<ArcSwap<BTreeSet<PartitionId>>>,
@@ -26,7 +26,7 @@ pub struct Led {
     _watching: AbortOnDropHandle<()>,
 }
 
-impl Led {
+impl LedShare {
     pub fn watch(cluster: &Arc<cluster::RaftNode>, tenant: TenantId, supervisor: &Supervisor) -> Self {
         let led = Arc::new(ArcSwap::from_pointee(cluster.led_partitions()));
         let (sender, changes) = watch::channel(0);
@@ -54,7 +54,7 @@ async fn keep(cluster: Arc<cluster::RaftNode>, led: Arc<ArcSwap<BTreeSet<Partiti
     }
 }
 
-impl Ownership for Led {
+impl Ownership for LedShare {
     fn owns(&self, labels: &LabelSet) -> bool {
         self.led.load().contains(&partition::of_series(&self.tenant, labels, self.partitions))
     }
@@ -64,7 +64,7 @@ impl Ownership for Led {
     }
 }
 
-impl Leadership for Led {
+impl Leadership for LedShare {
     fn is_leader(&self, file_key: &str, group: &str) -> bool {
         self.led.load().contains(&partition::of_rule_group(&self.tenant, file_key, group, self.partitions))
     }

@@ -32,20 +32,20 @@ pub struct PartitionLocator {
     pub own: NodeId,
     pub topology: watch::Receiver<Arc<Topology>>,
     /// A node that is not heard is asked after all others.
-    pub hearing: Liveness,
+    pub liveness: Liveness,
 }
 
 impl PartitionLocator {
     /// By node, the partitions that it is to be asked for. This node is before all others, then the preferred leader.
     pub fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
         let topology = Arc::clone(&self.topology.borrow());
-        let heard = self.hearing.filter_alive(topology.current_members().map(|member| member.spec.id));
+        let heard = self.liveness.filter_alive(topology.current_members().map(|member| member.spec.id));
         shares(&topology, self.own, lost, |node| heard.contains(&node))
     }
 
     /// The way to other nodes.
     pub fn peers(&self) -> &Arc<dyn Peers> {
-        self.hearing.peers()
+        self.liveness.peers()
     }
 }
 

@@ -24,7 +24,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
 use super::active_queries::{self, ActiveQueriesRequest, ActiveQueriesResponse};
-use super::alerts::{self, Refusals};
+use super::alerts::{self, RejectionCounts};
 use super::deletion::{self, DeleteQuestion};
 use super::import;
 use super::index_query::{self, WireRequest};
@@ -80,7 +80,7 @@ pub struct PeerApi {
     engine: OnceLock<Arc<Engine>>,
     alertmanager: OnceLock<Alertmanager>,
     /// Letters that came while there was none.
-    refusals: Refusals,
+    refusals: RejectionCounts,
     /// What this node says of its configuration; the node does not know what that means.
     config: RwLock<Option<Bytes>>,
 }
@@ -111,7 +111,7 @@ impl PeerApi {
 
     /// # Panics
     /// When it tells already.
-    pub fn tell_of_rules(&self, rules: Arc<RuleManager>) {
+    pub fn serve_rules(&self, rules: Arc<RuleManager>) {
         assert!(self.rules.set(rules).is_ok(), "an office is of one node");
     }
 
@@ -129,7 +129,7 @@ impl PeerApi {
 
     fn receive(&self, from: NodeId, messages: &[u8]) -> Result<Bytes, CallError> {
         let Some(alertmanager) = self.alertmanager.get() else {
-            if self.refusals.are_to_be_told(from) {
+            if self.refusals.should_warn(from) {
                 warn!(
                     "this node has no alertmanager.yml, and others of the cluster have: nobody is told of the alerts of rules that are evaluated here. \
                      Give it --alertmanager.config.file, or all nodes the same with `pharos cluster config push alertmanager.yml FILE`"
@@ -161,7 +161,7 @@ impl PeerApi {
     }
 
     /// From now on others are told this of the configuration that the node goes by.
-    pub fn say_config(&self, report: &impl Serialize) {
+    pub fn report_config(&self, report: &impl Serialize) {
         *self.config.write() = Some(encode(report));
     }
 

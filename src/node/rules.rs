@@ -22,7 +22,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// A group of which no node tells, and the nodes that did not answer.
 #[derive(Debug, thiserror::Error)]
 #[error("no node evaluates rule group {group} of {file} at the moment{silent}")]
-pub struct Untold {
+pub struct UnreportedGroup {
     group: String,
     file: String,
     silent: String,
@@ -33,13 +33,17 @@ impl Node {
     ///
     /// # Panics
     /// When it does already.
-    pub fn tell_of_rules(&self, rules: Arc<RuleManager>) {
-        self.office.tell_of_rules(rules);
+    pub fn serve_rules(&self, rules: Arc<RuleManager>) {
+        self.office.serve_rules(rules);
     }
 
     /// The groups of `rules` as the nodes see them that evaluate them, by file and name. All of them, or an error: alerts that are missing would
     /// be taken for over.
-    pub async fn rule_groups(&self, rules: &RuleManager, memory: &Account) -> Result<Vec<GroupStatus>, Untold> {
+    pub async fn rule_groups(
+        &self,
+        rules: &RuleManager,
+        memory: &Account,
+    ) -> Result<Vec<GroupStatus>, UnreportedGroup> {
         let until = Instant::now() + LEADER_WAIT_MAX;
         loop {
             let (told, silent) = self.ask_for_rules(memory).await;
@@ -47,7 +51,11 @@ impl Node {
                 Ok(groups) => return Ok(groups),
                 Err(untold) if Instant::now() > until => {
                     let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
-                    return Err(Untold { group: untold.group.name.clone(), file: untold.file.clone(), silent });
+                    return Err(UnreportedGroup {
+                        group: untold.group.name.clone(),
+                        file: untold.file.clone(),
+                        silent,
+                    });
                 }
                 Err(_) => sleep(ASK_AGAIN).await,
             }

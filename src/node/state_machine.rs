@@ -1,7 +1,7 @@
 //! What the Raft group of a partition replicates: its samples, what rule groups are like that belong to it, what destinations of remote
 //! write have of it, and in one of them what batch jobs have pushed.
 
-mod beside;
+mod auxiliary;
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use pharos_pushgateway::{Groups, RECORD_KIND as PUSH_RECORD};
 use pharos_remote_write::position::{Positions, RECORD_KIND as SENT_RECORD};
 use pharos_storage::partition::{self, Partition};
 
-pub use beside::Malformed;
-use beside::{Arriving, Beside};
+pub use auxiliary::Malformed;
+use auxiliary::{AuxiliaryReader, AuxiliaryState};
 
 /// Hands committed commands to whom their first byte says: the store, the rule groups, what is known of destinations, or
 /// what was pushed.
@@ -29,9 +29,9 @@ pub struct PartitionStateMachine {
 impl PartitionStateMachine {
     /// With what a checkpoint has; returns the state of the Raft group in it, too.
     pub fn open(partition: Arc<Partition>, checkpoint: Option<Bytes>) -> Result<(Self, Option<Bytes>), Malformed> {
-        let (Beside { rules, sent, pushed }, raft_state) = match checkpoint {
-            Some(checkpoint) => beside::split(&checkpoint).map(|(beside, raft_state)| (beside, Some(raft_state)))?,
-            None => (Beside::default(), None),
+        let (AuxiliaryState { rules, sent, pushed }, raft_state) = match checkpoint {
+            Some(checkpoint) => auxiliary::split(&checkpoint).map(|(beside, raft_state)| (beside, Some(raft_state)))?,
+            None => (AuxiliaryState::default(), None),
         };
         let (rules, sent, pushed) = (Arc::new(rules), Arc::new(sent), Arc::new(pushed));
         Ok((Self { partition, rules, sent, pushed }, raft_state))
@@ -64,7 +64,7 @@ impl PartitionStateMachine {
 
     /// What a checkpoint has beside samples.
     fn beside_samples(&self, raft_state: &Bytes) -> Vec<u8> {
-        with_raft_state(beside::encode(&self.rules, &self.sent, &self.pushed), raft_state)
+        with_raft_state(auxiliary::encode(&self.rules, &self.sent, &self.pushed), raft_state)
     }
 }
 
@@ -110,14 +110,19 @@ impl StateMachine for PartitionStateMachine {
     fn export(&self) -> Result<Box<dyn Export>, CheckpointError> {
         // The group's own state travels beside the export.
         Ok(Box::new(Outgoing {
-            beside: Bytes::from(beside::encode(&self.rules, &self.sent, &self.pushed)),
+            beside: Bytes::from(auxiliary::encode(&self.rules, &self.sent, &self.pushed)),
             samples: self.partition.export(),
         }))
     }
 
     fn import(self: Arc<Self>) -> Result<Box<dyn Import>, CheckpointError> {
         let samples = self.partition.import()?;
-        Ok(Box::new(Incoming { machine: self, arriving: Arriving::default(), beside: Beside::default(), samples }))
+        Ok(Box::new(Incoming {
+            machine: self,
+            arriving: AuxiliaryReader::default(),
+            beside: AuxiliaryState::default(),
+            samples,
+        }))
     }
 }
 
@@ -144,8 +149,8 @@ impl Export for Outgoing {
 /// A copy of another node's.
 struct Incoming {
     machine: Arc<PartitionStateMachine>,
-    arriving: Arriving,
-    beside: Beside,
+    arriving: AuxiliaryReader,
+    beside: AuxiliaryState,
     samples: partition::Import,
 }
 
@@ -163,8 +168,8 @@ impl Import for Incoming {
     }
 
     fn install(self: Box<Self>, raft_state: Bytes) -> Result<(), CheckpointError> {
-        let Self { machine, beside: Beside { rules, sent, pushed }, samples, .. } = *self;
-        let state = with_raft_state(beside::encode(&rules, &sent, &pushed), &raft_state);
+        let Self { machine, beside: AuxiliaryState { rules, sent, pushed }, samples, .. } = *self;
+        let state = with_raft_state(auxiliary::encode(&rules, &sent, &pushed), &raft_state);
         machine.partition.install(samples, &state).map_err(store_error)?;
         machine.rules.replace(rules);
         machine.sent.replace(sent);

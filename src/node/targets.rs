@@ -101,7 +101,7 @@ impl Node {
     ///
     /// # Panics
     /// When it does already.
-    pub fn tell_of(&self, scrapes: LocalScrapes) {
+    pub fn serve_scrapes(&self, scrapes: LocalScrapes) {
         self.office.set_scrapes(scrapes);
     }
 

@@ -35,11 +35,11 @@ pub struct ChangesSince {
 pub struct ChangeLog {
     /// Nobody relies on what is later.
     relied_until_ms: AtomicI64,
-    notes: Mutex<Notes>,
+    notes: Mutex<TrackedChanges>,
 }
 
 #[derive(Debug)]
-struct Notes {
+struct TrackedChanges {
     revision: Revision,
     /// When everything may have changed; at first, when the store was opened.
     everything: Revision,
@@ -57,7 +57,7 @@ struct TenantNotes {
 impl Default for ChangeLog {
     fn default() -> Self {
         let first = STORES.fetch_add(1, Ordering::Relaxed) * STORE_REVISIONS;
-        let notes = Notes { revision: first, everything: first, by_tenant: HashMap::new() };
+        let notes = TrackedChanges { revision: first, everything: first, by_tenant: HashMap::new() };
         Self { relied_until_ms: AtomicI64::new(TimestampMs::MIN), notes: Mutex::new(notes) }
     }
 }
@@ -96,7 +96,7 @@ impl ChangeLog {
     }
 }
 
-impl Notes {
+impl TrackedChanges {
     fn track(&mut self, tenant: &TenantId, until_ms: TimestampMs, since: Option<Revision>) -> ChangesSince {
         let new = TenantNotes { relied_until_ms: until_ms, changes: VecDeque::new() };
         let notes = self.by_tenant.entry(tenant.clone()).or_insert(new);

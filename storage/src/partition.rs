@@ -380,7 +380,12 @@ impl Partition {
     }
 
     /// Has changes to samples at or before a time noted from now on, see [`ChangeLog`].
-    pub(crate) fn rely(&self, tenant: &TenantId, until_ms: TimestampMs, since: Option<Revision>) -> ChangesSince {
+    pub(crate) fn changes_since(
+        &self,
+        tenant: &TenantId,
+        until_ms: TimestampMs,
+        since: Option<Revision>,
+    ) -> ChangesSince {
         // While a command is applied it is not known whether its samples are there already.
         let _unchanged = self.state.read();
         self.change_log.track(tenant, until_ms, since)

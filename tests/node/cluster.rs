@@ -106,12 +106,12 @@ fn looking_on_ends_when_nobody_answers_in_time() {
 }
 
 /// Nodes of one cluster, by the port that the others reach them at.
-struct Several {
+struct TestCluster {
     nodes: Vec<(u16, Node)>,
     home: TempDir,
 }
 
-impl Several {
+impl TestCluster {
     /// As many nodes that begin a cluster together.
     fn begin(many: usize) -> Self {
         Self::begin_with(many, &[])
@@ -171,7 +171,7 @@ impl Several {
 
 #[test]
 fn a_node_is_drained_and_removed_and_all_nodes_go_by_one_document() {
-    let mut several = Several::begin(3);
+    let mut several = TestCluster::begin(3);
     several.join();
     let output = several.run(&["rebalance", "--timeout=2m"]);
     assert!(output.status.success(), "{output:?}");
@@ -208,7 +208,7 @@ fn a_node_is_drained_and_removed_and_all_nodes_go_by_one_document() {
 
 #[test]
 fn without_a_majority_the_status_says_so_and_orders_are_put_off() {
-    let mut several = Several::begin(3);
+    let mut several = TestCluster::begin(3);
     let output = several.run(&["rebalance", "--timeout=2m"]);
     assert!(output.status.success(), "{output:?}");
     let id = several.id(1);
@@ -247,7 +247,7 @@ fn a_node_that_ends_says_that_it_is_not_ready_and_answers_until_load_balancers_k
 
 #[test]
 fn a_node_that_ends_has_handed_over_what_it_leads_while_it_still_answers() {
-    let mut several = Several::begin_with(3, &["--web.shutdown-delay=1h"]);
+    let mut several = TestCluster::begin_with(3, &["--web.shutdown-delay=1h"]);
     let output = several.run(&["rebalance", "--timeout=2m"]);
     assert!(output.status.success(), "{output:?}");
     let id = several.id(2);

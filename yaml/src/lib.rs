@@ -13,11 +13,11 @@ pub use scalar::{Scalar, Value};
 pub use tree::{Content, Edge, Node, first_document};
 
 /// Line and column, from 1.
-pub type Place = (usize, usize);
+pub type Position = (usize, usize);
 
 /// What is wrong, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    pub place: Place,
+    pub place: Position,
     pub message: String,
 }

@@ -7,14 +7,14 @@ use std::rc::Rc;
 use serde_saphyr::granit_parser::{self, Event, Parser, ScalarStyle, StrInput};
 
 use crate::scalar::{Scalar, Tag};
-use crate::{Place, Problem};
+use crate::{Position, Problem};
 
 /// Nodes of one file: discovery writes files of tens of thousands of groups.
 const NODES_MAX: usize = 10_000_000;
 
 #[derive(Debug)]
 pub struct Node<'t> {
-    pub place: Place,
+    pub place: Position,
     pub content: Content<'t>,
 }
 
@@ -68,7 +68,7 @@ impl<'t> Reader<'t> {
         Self { text, events: Parser::new_from_str_with_options(text, options), anchors: HashMap::new(), nodes: 0 }
     }
 
-    fn next(&mut self) -> Result<(Event<'t>, Place), Problem> {
+    fn next(&mut self) -> Result<(Event<'t>, Position), Problem> {
         let Some(next) = self.events.next() else { return Ok((Event::StreamEnd, (0, 0))) };
         let place = |marker: &granit_parser::Marker| (marker.line(), marker.col() + 1);
         match next {
@@ -82,7 +82,7 @@ impl<'t> Reader<'t> {
     }
 
     /// The node that begins with this event. Recursion ends at the parser's own limit of nesting.
-    fn node(&mut self, event: Event<'t>, place: Place) -> Result<Edge<'t>, Problem> {
+    fn node(&mut self, event: Event<'t>, place: Position) -> Result<Edge<'t>, Problem> {
         self.nodes += 1;
         let problem = |message: String| Err(Problem { place, message });
         if self.nodes > NODES_MAX {
@@ -129,7 +129,7 @@ impl<'t> Reader<'t> {
 }
 
 /// The place of the `|` or `>` that a block of text begins with: the parser says where its first line is.
-fn block_header(text: &str, content: &granit_parser::Marker) -> Option<Place> {
+fn block_header(text: &str, content: &granit_parser::Marker) -> Option<Position> {
     let above = text.get(..content.byte_offset()?)?.rsplit('\n').enumerate().skip(1);
     let (up, line) = above.into_iter().find(|(_, line)| !line.trim().is_empty())?;
     let is_header = |at: usize| {

@@ -6,7 +6,7 @@ use std::path::Path;
 use pharos_config::block::Validate as _;
 use pharos_config::scalar::join_dir;
 use pharos_model::labels::quote;
-use pharos_yaml::Place;
+use pharos_yaml::Position;
 
 use super::matchers::MatcherParser;
 use super::route::Names;
@@ -38,7 +38,7 @@ section! {
 
 impl RawConfig {
     /// Takes from `global` what receivers lack, and compiles matchers.
-    pub(super) fn complete(self, dir: &Path, grammar: Grammar) -> Result<Config, (Place, String)> {
+    pub(super) fn complete(self, dir: &Path, grammar: Grammar) -> Result<Config, (Position, String)> {
         let mut global = self.global.unwrap_or_default();
         let mut names = Names { receivers: BTreeSet::new(), intervals: BTreeSet::new() };
         let mut receivers = Vec::with_capacity(self.receivers.len());

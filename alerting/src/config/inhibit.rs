@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pharos_model::labels::quote;
 use pharos_model::matcher::Matcher;
-use pharos_yaml::Place;
+use pharos_yaml::Position;
 
 use super::matchers::{MatcherFields, MatcherParser, is_label_name};
 use super::print::{ToYamlValue, YamlValue};
@@ -36,9 +36,9 @@ section! {
 impl RawInhibitRule {
     pub(super) fn compile(
         self,
-        place: Place,
+        place: Position,
         matcher_parser: &mut MatcherParser,
-    ) -> Result<InhibitRule, (Place, String)> {
+    ) -> Result<InhibitRule, (Position, String)> {
         if let Some(name) = self.equal.iter().find(|name| !is_label_name(name, matcher_parser.grammar)) {
             return Err((place, format!("invalid label name {} in equal list", quote(name))));
         }

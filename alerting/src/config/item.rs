@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use pharos_yaml::{Node, Place};
+use pharos_yaml::{Node, Position};
 
 use crate::decode::{Decode, Decoded, Decoder};
 
@@ -10,7 +10,7 @@ use crate::decode::{Decode, Decoded, Decoder};
 #[derive(Debug, Default)]
 pub(super) struct Item<T> {
     pub(super) value: Option<T>,
-    pub(super) place: Place,
+    pub(super) place: Position,
 }
 
 impl<T: Decode> Decode for Item<T> {

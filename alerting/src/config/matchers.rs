@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pharos_model::labels::{is_legacy_label_name, quote};
 use pharos_model::matcher::{MatchOp, Matcher};
-use pharos_yaml::Place;
+use pharos_yaml::Position;
 
 use super::print::{ToYamlValue, YamlValue};
 use crate::decode::Located;
@@ -29,9 +29,9 @@ impl MatcherFields {
     /// `place` is that of the section, which is told for the older keys.
     pub(super) fn compile(
         self,
-        place: Place,
+        place: Position,
         matcher_parser: &mut MatcherParser,
-    ) -> Result<Vec<Matcher>, (Place, String)> {
+    ) -> Result<Vec<Matcher>, (Position, String)> {
         let mut compiled = Vec::new();
         let older = |name: &String| match is_legacy_label_name(name) {
             true => Ok(()),
@@ -59,7 +59,7 @@ impl MatcherFields {
     }
 }
 
-fn warning_for(text: &str, (line, _): Place, warning: &GrammarWarning) -> String {
+fn warning_for(text: &str, (line, _): Position, warning: &GrammarWarning) -> String {
     let text = quote(text);
     match warning {
         GrammarWarning::Incompatible { reason, suggestion } => {

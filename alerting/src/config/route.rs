@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pharos_model::labels::quote;
 use pharos_model::matcher::Matcher;
-use pharos_yaml::Place;
+use pharos_yaml::Position;
 
 use super::item::Item;
 use super::matchers::{MatcherFields, MatcherParser, is_label_name};
@@ -68,13 +68,13 @@ pub(super) struct Names {
     pub(super) intervals: BTreeSet<String>,
 }
 
-type RouteError = (Place, String);
+type RouteError = (Position, String);
 
 impl RawRoute {
     /// The tree below and with this node, which is the root.
     pub(super) fn root(
         self,
-        place: Place,
+        place: Position,
         matcher_parser: &mut MatcherParser,
         names: &Names,
     ) -> Result<Route, RouteError> {
@@ -97,7 +97,7 @@ impl RawRoute {
         self.node(place, matcher_parser, names)
     }
 
-    fn node(self, place: Place, matcher_parser: &mut MatcherParser, names: &Names) -> Result<Route, RouteError> {
+    fn node(self, place: Position, matcher_parser: &mut MatcherParser, names: &Names) -> Result<Route, RouteError> {
         let here = |message: String| (place, message);
         if self.group_interval.is_some_and(|interval| interval.is_zero()) {
             return Err(here("group_interval cannot be zero".to_owned()));

@@ -211,7 +211,7 @@ impl Dispatcher {
 
     /// The time of a group's flush has come.
     pub(super) fn flush(&mut self, id: &GroupId, ctx: &Context, commands: &mut Vec<Command>) {
-        self.forget_untold(id, ctx.as_of());
+        self.forget_unnotified(id, ctx.as_of());
         let Some(group) = self.groups.get(id) else { return };
         let (keys, timing, Some(mut schedule)) = (group.pipelines.clone(), group.route_options.timing, group.schedule)
         else {
@@ -235,7 +235,7 @@ impl Dispatcher {
     }
 
     /// Alerts that are over leave the group once nobody has to be notified of it.
-    pub(super) fn forget_untold(&mut self, id: &GroupId, as_of: AsOf) {
+    pub(super) fn forget_unnotified(&mut self, id: &GroupId, as_of: AsOf) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let (log, alerts, routed, unsaved) = (&self.log, &self.alerts, &self.routed, &mut self.unsaved);
         let entries: Vec<_> = group.pipelines.iter().filter_map(|key| log.get(key)).collect();

@@ -161,7 +161,7 @@ impl Dispatcher {
         if outcome == Outcome::Notified {
             // The disk is to know with the entry that nobody has to be notified of them any more.
             let group = pipeline.group.clone();
-            self.forget_untold(&group, ctx.as_of());
+            self.forget_unnotified(&group, ctx.as_of());
         }
         self.handle(key, Event::Attempted(outcome), ctx, commands);
     }

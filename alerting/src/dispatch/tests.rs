@@ -37,7 +37,7 @@ receivers:
 "#;
 
 /// A node alone, and what its receivers got.
-struct Alone {
+struct SingleNode {
     config: &'static str,
     dispatcher: Dispatcher,
     now: i64,
@@ -80,7 +80,7 @@ fn options() -> Options {
     }
 }
 
-impl Alone {
+impl SingleNode {
     fn new() -> Self {
         Self::with(CONFIG)
     }
@@ -161,7 +161,7 @@ fn shown(attempt: &Attempt) -> String {
 
 #[test]
 fn each_integration_is_notified_of_each_group() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     node.post("alertname=Down job=a", 100);
     node.post("alertname=Down job=b team=db", 100);
     assert_eq!(
@@ -179,7 +179,7 @@ fn each_integration_is_notified_of_each_group() {
 
 #[test]
 fn what_fails_is_tried_again_and_what_is_refused_waits_for_the_next_flush() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     node.send_result = || SendResult::Later {
         retry_after: Some(Duration::from_secs(20)),
         failure: Failure { reason: FailureReason::Other, message: String::new() },
@@ -194,7 +194,7 @@ fn what_fails_is_tried_again_and_what_is_refused_waits_for_the_next_flush() {
 
 #[test]
 fn a_restart_repeats_no_notification_and_omits_none() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     node.post("alertname=Down job=b", 100);
     assert_eq!(node.told_until(20).len(), 2);
     node.restart(500);
@@ -213,7 +213,7 @@ fn a_restart_repeats_no_notification_and_omits_none() {
 
 #[test]
 fn a_receiver_that_lost_its_route_still_gets_the_end() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     node.post("alertname=Down job=b", 100);
     assert_eq!(node.told_until(20).len(), 2);
     let changed = CONFIG.replace("receiver: all\n  group_by", "receiver: db\n  group_by");
@@ -230,7 +230,7 @@ fn a_receiver_that_lost_its_route_still_gets_the_end() {
 
 #[test]
 fn a_receiver_that_is_removed_or_moved_while_it_believes_that_alerts_fire_is_named() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     node.post("alertname=Down job=b", 100);
     node.post("alertname=Slow job=b", 100);
     let without = active_config(&CONFIG.replace(", pagerduty_configs: [{routing_key: x}]", ""));
@@ -250,7 +250,7 @@ fn a_receiver_that_is_removed_or_moved_while_it_believes_that_alerts_fire_is_nam
 
 #[test]
 fn silenced_and_inhibited_alerts_are_not_sent() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     let mut silences = Silences::default();
     silences.put(Silence {
         id: "1".to_owned(),
@@ -289,7 +289,7 @@ fn of_rule(second: i64) -> Arc<Alert> {
 
 #[test]
 fn a_node_waits_for_the_alerts_of_all_rule_groups_before_it_notifies() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     let group: Arc<str> = "rules.yml;g".into();
     node.dispatcher.set_rule_groups(&BTreeMap::from([(group.clone(), Duration::from_secs(15))]), &context(0));
     node.post("alertname=A job=x team=db", 1000);
@@ -306,10 +306,10 @@ fn a_node_waits_for_the_alerts_of_all_rule_groups_before_it_notifies() {
 
 #[test]
 fn a_rule_group_that_nobody_evaluates_raises_an_alert() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     let group: Arc<str> = "rules.yml;g".into();
     node.dispatcher.set_rule_groups(&BTreeMap::from([(group.clone(), Duration::from_secs(15))]), &context(0));
-    let evaluated = |node: &mut Alone| {
+    let evaluated = |node: &mut SingleNode| {
         let now = node.now;
         node.dispatcher.evaluated(&group, at_slot(now * 1000), [].into(), &context(now));
     };
@@ -334,10 +334,10 @@ fn a_rule_group_that_nobody_evaluates_raises_an_alert() {
 
 #[test]
 fn a_node_that_started_resolves_no_alert_of_a_rule_that_has_not_come_yet() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     let group: Arc<str> = "rules.yml;g".into();
     let groups = BTreeMap::from([(group.clone(), Duration::from_secs(300))]);
-    let evaluated = |node: &mut Alone| {
+    let evaluated = |node: &mut SingleNode| {
         let ctx = context(node.now);
         node.dispatcher.evaluated(&group, at_slot(ctx.now), [of_rule(node.now)].into(), &ctx);
     };
@@ -353,7 +353,7 @@ fn a_node_that_started_resolves_no_alert_of_a_rule_that_has_not_come_yet() {
 
 #[test]
 fn nodes_of_version_4_are_sent_what_they_know() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     let ctx = Context { alive_peers: Arc::new([2].into()), members: 2, knows_digests: false, ..context(1) };
     for slot in [1, 2] {
         let commands = node.dispatcher.evaluated(&"g".into(), at_slot(slot), [].into(), &ctx);
@@ -365,7 +365,7 @@ fn nodes_of_version_4_are_sent_what_they_know() {
 
 #[test]
 fn a_lone_node_that_stood_still_notifies_at_once() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     let group: Arc<str> = "rules.yml;g".into();
     node.dispatcher.set_rule_groups(&BTreeMap::from([(group.clone(), Duration::from_secs(300))]), &context(0));
     node.dispatcher.evaluated(&group, at_slot(0), [].into(), &context(0));
@@ -377,7 +377,7 @@ fn a_lone_node_that_stood_still_notifies_at_once() {
 
 #[test]
 fn alerts_do_not_end_while_a_lone_node_stands_still() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     node.post("alertname=A job=x", 100);
     assert_eq!(node.told_until(20).len(), 2);
     node.now += 600;
@@ -387,7 +387,7 @@ fn alerts_do_not_end_while_a_lone_node_stands_still() {
 
 #[test]
 fn a_node_that_starts_where_nobody_evaluates_rules_is_sent_their_last_alerts() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     let group: Arc<str> = "rules.yml;g".into();
     let context = |now| Context { alive_peers: Arc::new([2].into()), members: 4, ..context(now) };
     node.dispatcher.set_rule_groups(&BTreeMap::from([(group.clone(), Duration::from_secs(15))]), &context(0));
@@ -399,7 +399,7 @@ fn a_node_that_starts_where_nobody_evaluates_rules_is_sent_their_last_alerts() {
 
 #[test]
 fn an_alert_that_ended_and_fires_again_does_so_after_a_restart() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     node.post("alertname=Down job=a", 60);
     assert_eq!(node.told_until(1300).len(), 4);
     node.dispatcher.forget_outdated(&context(node.now));

@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use pharos_model::labels::{METRIC_NAME, quote};
 use pharos_promql::{ParserOptions, parse_expr};
-use pharos_yaml::Place;
+use pharos_yaml::Position;
 
 use super::file::{self, File};
 use super::group::{AlertingRule, Group, RecordingRule, Rule};
@@ -134,7 +134,7 @@ impl RuleErrors {
         self.errors.push(format!("{}: {error}", self.prefix));
     }
 
-    fn note_at(&mut self, (line, column): Place, error: impl Display) {
+    fn note_at(&mut self, (line, column): Position, error: impl Display) {
         self.errors.push(format!("{line}:{column}: {}: {error}", self.prefix));
     }
 

@@ -92,7 +92,7 @@ pub(super) struct Cluster {
     quorum_at: BTreeMap<NodeId, Ms>,
     pub receiver: Receiver,
     /// How long whoever sends something next is away then, and whether what it sent is over.
-    dies_once_told: Option<(Ms, bool)>,
+    dies_after_notifying: Option<(Ms, bool)>,
     /// By time and order.
     due: BTreeMap<(Ms, u64), Scheduled>,
     scheduled_count: u64,
@@ -125,7 +125,7 @@ impl Cluster {
             alive_peers: BTreeMap::new(),
             quorum_at: BTreeMap::new(),
             receiver: Receiver::Accepts(SECOND),
-            dies_once_told: None,
+            dies_after_notifying: None,
             due: BTreeMap::new(),
             scheduled_count: 0,
             rule_groups: Default::default(),
@@ -209,7 +209,7 @@ impl Cluster {
                 self.spread_silences();
             }
             PlannedEvent::Dies { node, starts_at, disk } => self.stop(node, starts_at, disk),
-            PlannedEvent::DiesOnceTold { away, all_ends } => self.dies_once_told = Some((away, all_ends)),
+            PlannedEvent::DiesAfterNotifying { away, all_ends } => self.dies_after_notifying = Some((away, all_ends)),
             PlannedEvent::Pauses { node, until } => {
                 self.causes.push((now, until));
                 self.nodes.get_mut(&node).into_iter().for_each(|it| it.paused_until = until);
@@ -442,7 +442,7 @@ impl Cluster {
     }
 
     fn received(&mut self, notification: ReceivedNotification) {
-        if let Some((away, all_ends)) = self.dies_once_told.take().filter(|_| self.now < self.plan.quiet_from) {
+        if let Some((away, all_ends)) = self.dies_after_notifying.take().filter(|_| self.now < self.plan.quiet_from) {
             if all_ends {
                 notification.firing.keys().for_each(|alert| self.end(*alert));
             }

@@ -23,7 +23,7 @@ pub(super) enum PlannedEvent {
         disk: Disk,
     },
     /// Whoever sends something next dies as soon as the receiver has it, and what was sent may end at that moment.
-    DiesOnceTold {
+    DiesAfterNotifying {
         away: Ms,
         all_ends: bool,
     },
@@ -226,7 +226,7 @@ fn fault(rng: &mut Rng, nodes: &[NodeId], size: &Size) -> Vec<(Ms, PlannedEvent)
         7 => receiver(Receiver::OnlyFrom(node)),
         8 => receiver(Receiver::Accepts(25 * SECOND)),
         9 => receiver(Receiver::Hangs),
-        10 | 11 => vec![(at, PlannedEvent::DiesOnceTold { away: over - at, all_ends: rng.bool() })],
+        10 | 11 => vec![(at, PlannedEvent::DiesAfterNotifying { away: over - at, all_ends: rng.bool() })],
         12 => vec![(at, PlannedEvent::Pauses { node, until: over })],
         13 => {
             let by = rng.i64(-60 * SECOND..=60 * SECOND);

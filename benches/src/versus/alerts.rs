@@ -63,7 +63,7 @@ pub async fn run(root: &Path, plan: Plan) -> Result<Vec<Figure>> {
         // An alert that is older than the group's wait is told at once, and the others of its group minutes later.
         let since = Utc::now();
         let before = server.cpu_seconds()?;
-        say(&server, plan, since).await?;
+        post_alerts(&server, plan, since).await?;
         let deadline = Instant::now() + TOLD_MAX;
         while told.load(Ordering::Relaxed) < plan.alerts {
             if Instant::now() > deadline {
@@ -75,7 +75,7 @@ pub async fn run(root: &Path, plan: Plan) -> Result<Vec<Figure>> {
         let settled = server.cpu_seconds()?;
         first.values.insert(kind, settled - before);
         for _ in 0..plan.rounds {
-            say(&server, plan, since).await?;
+            post_alerts(&server, plan, since).await?;
             tokio::time::sleep(PAUSE).await;
         }
         let cpu = (server.cpu_seconds()? - settled) * 1e6 / (plan.rounds * plan.alerts) as f64;
@@ -90,7 +90,7 @@ pub async fn run(root: &Path, plan: Plan) -> Result<Vec<Figure>> {
 }
 
 /// Says that every alert fires, since a time.
-async fn say(server: &Server, plan: Plan, since: DateTime<Utc>) -> Result<()> {
+async fn post_alerts(server: &Server, plan: Plan, since: DateTime<Utc>) -> Result<()> {
     let shown = |time: DateTime<Utc>| time.to_rfc3339_opts(SecondsFormat::Millis, true);
     let (starts, ends) = (shown(since), shown(Utc::now() + chrono::Duration::seconds(300)));
     let alert = |number: usize| {

@@ -127,7 +127,7 @@ pub async fn run(root: &Path, seed: u64, length: Duration, now_ms: i64) -> Resul
 }
 
 fn question(seed: u64, at: u64, start_ms: i64, end_ms: i64) -> BTreeMap<&'static str, String> {
-    let mut dice = Dice { seed: mix(seed, at), thrown: 0 };
+    let mut dice = Rng { seed: mix(seed, at), thrown: 0 };
     let expression = expression(&mut dice, 2);
     let length = (end_ms - start_ms) / [1, 2, 8][dice.below(3)];
     let from = start_ms + dice.below((end_ms - start_ms - length + 1) as usize) as i64;
@@ -141,7 +141,7 @@ fn question(seed: u64, at: u64, start_ms: i64, end_ms: i64) -> BTreeMap<&'static
     .into()
 }
 
-fn expression(dice: &mut Dice, depth: usize) -> String {
+fn expression(dice: &mut Rng, depth: usize) -> String {
     match dice.below(if depth == 0 { 2 } else { 6 }) {
         0 => dice.pick(SELECTORS).to_owned(),
         1 => format!("{}({}[{}])", dice.pick(OVER_TIME), dice.pick(SELECTORS), dice.pick(WINDOWS)),
@@ -162,12 +162,12 @@ fn expression(dice: &mut Dice, depth: usize) -> String {
     }
 }
 
-struct Dice {
+struct Rng {
     seed: u64,
     thrown: u64,
 }
 
-impl Dice {
+impl Rng {
     fn below(&mut self, count: usize) -> usize {
         self.thrown += 1;
         mix(self.seed, self.thrown) as usize % count

@@ -29,7 +29,7 @@ pub(super) struct SettledTime {
 
 /// What the next start has to know. Readings are relative to the settled time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Kept {
+pub struct SavedClock {
     pub settled_ms: TimestampMs,
     #[serde(default)]
     readings_ms: VecDeque<i64>,
@@ -37,7 +37,7 @@ pub struct Kept {
     next_in_ms: u64,
 }
 
-impl Kept {
+impl SavedClock {
     /// Where nothing was kept: the time of the newest sample.
     pub fn of_sample(newest_ms: TimestampMs) -> Self {
         Self { settled_ms: newest_ms, ..Self::default() }
@@ -46,9 +46,9 @@ impl Kept {
 
 impl SettledTime {
     /// At the start of a node, whose clock has this start; `None` if it has no data.
-    pub(super) fn begin(kept: Option<Kept>, clock_ms: TimestampMs, now: Duration) -> Self {
-        let Kept { settled_ms, readings_ms, next_in_ms } =
-            kept.unwrap_or_else(|| Kept::of_sample(clock_ms.saturating_add(ms(now))));
+    pub(super) fn begin(kept: Option<SavedClock>, clock_ms: TimestampMs, now: Duration) -> Self {
+        let SavedClock { settled_ms, readings_ms, next_in_ms } =
+            kept.unwrap_or_else(|| SavedClock::of_sample(clock_ms.saturating_add(ms(now))));
         let start_ms = settled_ms.saturating_sub(ms(now));
         let mut readings_ms: VecDeque<_> =
             readings_ms.into_iter().map(|reading| start_ms.saturating_add(reading)).collect();
@@ -82,8 +82,8 @@ impl SettledTime {
         self.start_ms
     }
 
-    pub(super) fn kept(&self, now: Duration) -> Kept {
-        Kept {
+    pub(super) fn kept(&self, now: Duration) -> SavedClock {
+        SavedClock {
             settled_ms: self.start_ms.saturating_add(ms(now)),
             readings_ms: self.readings_ms.iter().map(|reading| reading.saturating_sub(self.start_ms)).collect(),
             next_in_ms: self.next_at.saturating_sub(now).as_millis() as u64,
@@ -204,7 +204,8 @@ mod tests {
 
     #[test]
     fn where_nothing_was_kept_the_newest_sample_tells_the_time() {
-        let begin = |newest_ms| SettledTime::begin(Some(Kept::of_sample(newest_ms)), BEGAN, Duration::ZERO).start_ms();
+        let begin =
+            |newest_ms| SettledTime::begin(Some(SavedClock::of_sample(newest_ms)), BEGAN, Duration::ZERO).start_ms();
         assert_eq!(begin(BEGAN - HOUR), BEGAN - HOUR);
         assert_eq!(begin(i64::MIN), i64::MIN);
     }

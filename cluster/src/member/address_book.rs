@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pharos_gossip::ReadAddresses;
 use pharos_model::NodeId;
 use pharos_rpc::identity::{Members, PeerMembership};
-use pharos_rpc::protocol::{Spoken, Versions};
+use pharos_rpc::protocol::{SupportedVersions, Versions};
 use pharos_wal::entry::{GroupId, META_GROUP, partition_of};
 use tokio::sync::watch;
 
@@ -76,7 +76,7 @@ impl AddressBook {
     }
 
     /// What this node speaks, without versions that the cluster has left behind.
-    pub(super) fn spoken(&self, versions: Versions) -> Spoken {
+    pub(super) fn spoken(&self, versions: Versions) -> SupportedVersions {
         let view = self.view.clone();
         Arc::new(move || view.get().map_or(versions, |topology| versions.since(topology.protocol())))
     }

@@ -10,10 +10,10 @@ use crate::group::{ConfigPosition, Group};
 use crate::node::RaftNode;
 
 /// Why a step was not carried out; said to the controller.
-type Refusal = String;
+type RejectReason = String;
 
 /// `lead_silence`: a replica is not dropped while a leader was heard within that.
-pub(super) async fn carry_out(node: &RaftNode, task: StepRequest, lead_silence: Duration) -> Result<(), Refusal> {
+pub(super) async fn carry_out(node: &RaftNode, task: StepRequest, lead_silence: Duration) -> Result<(), RejectReason> {
     match task {
         StepRequest::Change { at, step } => {
             let group = guarded_group(node, at)?;
@@ -36,7 +36,7 @@ pub(super) async fn carry_out(node: &RaftNode, task: StepRequest, lead_silence: 
 }
 
 /// The group that a step is for, if the placement here is that of the step.
-fn guarded_group(node: &RaftNode, at: StepGuard) -> Result<std::sync::Arc<Group>, Refusal> {
+fn guarded_group(node: &RaftNode, at: StepGuard) -> Result<std::sync::Arc<Group>, RejectReason> {
     let id = GroupId(at.group);
     if let Some(partition) = partition_of(id) {
         check_epoch(node, partition, at.epoch)?;
@@ -46,7 +46,7 @@ fn guarded_group(node: &RaftNode, at: StepGuard) -> Result<std::sync::Arc<Group>
     open.ok_or_else(|| format!("this node has no replica of {id}"))
 }
 
-fn check_epoch(node: &RaftNode, partition: PartitionId, epoch: u64) -> Result<(), Refusal> {
+fn check_epoch(node: &RaftNode, partition: PartitionId, epoch: u64) -> Result<(), RejectReason> {
     let topology = node.meta().topology();
     let here = topology.borrow().placement.get(usize::from(partition.0)).map(|placed| placed.epoch);
     if here == Some(epoch) {
@@ -62,7 +62,7 @@ fn check_drop(
     epoch: u64,
     config: u64,
     lead_silence: Duration,
-) -> Result<(), Refusal> {
+) -> Result<(), RejectReason> {
     check_epoch(node, partition, epoch)?;
     let topology = node.meta().topology();
     let named = topology.borrow().placement.get(usize::from(partition.0)).is_some_and(|at| at.includes(node.node_id()));

@@ -44,7 +44,7 @@ type Stores = Arc<Mutex<BTreeMap<PartitionId, Arc<Journal>>>>;
 
 /// Members by the port that they are reached at.
 #[derive(Default)]
-struct Village {
+struct TestCluster {
     /// What nodes speak that are started from now on.
     spoken: Versions,
     memory: Memory,
@@ -100,7 +100,7 @@ fn coming(port: u16, through: u16) -> BootstrapFlags {
     }
 }
 
-impl Village {
+impl TestCluster {
     fn options(&mut self, flags: BootstrapFlags) -> MemberOptions {
         self.started += 1;
         let ms = Duration::from_millis;

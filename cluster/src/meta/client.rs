@@ -8,7 +8,7 @@ use bytes::Bytes;
 use pharos_model::{NodeId, PartitionId, TenantId};
 use tokio::sync::watch;
 
-use super::command::{Answer, Cluster, Command, Founder, Founding, ManifestPointer, ManifestRow, Placing};
+use super::command::{Answer, Bootstrap, Cluster, Command, FirstMember, ManifestPointer, ManifestRow, PartitionMove};
 use super::documents::{DocumentVersion, Documents};
 use super::member::NodeSpec;
 use super::silences::{SilenceWrite, Silences};
@@ -149,8 +149,8 @@ impl MetaClient {
     }
 
     /// Founds the cluster, or tells what it was founded as. A cluster without members gets this one.
-    pub(crate) async fn bootstrap(&self, cluster: Cluster, founder: Founder) -> Result<Cluster, MetaError> {
-        match self.change(Command::Found(Founding { cluster, founder: Some(founder) })).await? {
+    pub(crate) async fn bootstrap(&self, cluster: Cluster, founder: FirstMember) -> Result<Cluster, MetaError> {
+        match self.change(Command::Found(Bootstrap { cluster, founder: Some(founder) })).await? {
             Answer::Cluster(cluster) => Ok(cluster),
             _ => Err(MetaError::UnexpectedAnswer),
         }
@@ -197,7 +197,7 @@ impl MetaClient {
         change: PlacementChange,
     ) -> Result<PartitionPlacement, PlacementError> {
         let partition = partition.0;
-        let placing = |moving| Placing { partition, epoch, moving };
+        let placing = |moving| PartitionMove { partition, epoch, moving };
         let command = match change {
             PlacementChange::Begin(moving) => Command::BeginMove(placing(moving)),
             PlacementChange::Finish(moving) => Command::FinishMove(placing(moving)),

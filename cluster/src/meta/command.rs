@@ -29,7 +29,7 @@ pub struct Cluster {
 
 /// The first member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Founder {
+pub struct FirstMember {
     pub node: NodeSpec,
     pub at_ms: i64,
 }
@@ -56,7 +56,7 @@ pub struct ManifestRow {
 #[serde(rename_all = "snake_case")]
 pub(super) enum Command {
     /// Founds the cluster; answered with the cluster that there is. One from before clusters had names and members gets both.
-    Found(Founding),
+    Found(Bootstrap),
     /// Points to another manifest if the version is still `expected`; 0 when there is none.
     SwapManifest {
         partition: u16,
@@ -84,9 +84,9 @@ pub(super) enum Command {
         force: bool,
         at_ms: i64,
     },
-    BeginMove(Placing),
-    FinishMove(Placing),
-    CancelMove(Placing),
+    BeginMove(PartitionMove),
+    FinishMove(PartitionMove),
+    CancelMove(PartitionMove),
     PreferLeader {
         partition: u16,
         epoch: u64,
@@ -121,16 +121,16 @@ pub(super) enum Command {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Founding {
+pub(super) struct Bootstrap {
     #[serde(flatten)]
     pub cluster: Cluster,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub founder: Option<Founder>,
+    pub founder: Option<FirstMember>,
 }
 
 /// A move of a partition that is at an epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Placing {
+pub(super) struct PartitionMove {
     pub partition: u16,
     pub epoch: u64,
     #[serde(rename = "move")]

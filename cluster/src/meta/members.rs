@@ -6,7 +6,7 @@ use super::member::{MEMBERS_MAX, Member, MemberState, NodeSpec, TOMBSTONES_MAX};
 use super::topology::{PartitionPlacement, Topology};
 
 /// Why a change is not made; said to whoever asked.
-type Refusal = String;
+type RejectReason = String;
 
 impl Topology {
     /// Makes a cluster without members one of this member, which holds everything. No change where there are members.
@@ -27,7 +27,7 @@ impl Topology {
         replaces: Option<NodeId>,
         force: bool,
         at_ms: i64,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), RejectReason> {
         let id = spec.id;
         if let Some(reason) = spec.invalid() {
             return Err(reason);
@@ -78,7 +78,7 @@ impl Topology {
     }
 
     /// What the node holds is to go elsewhere.
-    pub(crate) fn drain(&mut self, id: NodeId, at_ms: i64) -> Result<(), Refusal> {
+    pub(crate) fn drain(&mut self, id: NodeId, at_ms: i64) -> Result<(), RejectReason> {
         let state = self.present_state(id)?;
         if state == MemberState::Active && self.active().count() == 1 {
             return Err(format!("node {id} is the last active one: no other could take its replicas"));
@@ -88,7 +88,7 @@ impl Topology {
     }
 
     /// The node may hold replicas again.
-    pub(crate) fn undrain(&mut self, id: NodeId, at_ms: i64) -> Result<(), Refusal> {
+    pub(crate) fn undrain(&mut self, id: NodeId, at_ms: i64) -> Result<(), RejectReason> {
         self.present_state(id)?;
         self.change_state(id, MemberState::Active, at_ms);
         Ok(())
@@ -100,7 +100,7 @@ impl Topology {
     /// `force` does it all the same: for a node whose disk is lost. Partitions without a majority then have no leader: they take
     /// no writes and no reads of what is not in data files, and no move can begin, until a removed node's replicas are made up
     /// for by hand. The last active member is not removed even so.
-    pub(crate) fn remove(&mut self, id: NodeId, force: bool, at_ms: i64) -> Result<(), Refusal> {
+    pub(crate) fn remove(&mut self, id: NodeId, force: bool, at_ms: i64) -> Result<(), RejectReason> {
         let Some(member) = self.members.get(&id) else { return Err(unknown(id)) };
         if member.is_removed() {
             return Ok(());
@@ -150,7 +150,7 @@ impl Topology {
         self.state(id) == Some(MemberState::Removed)
     }
 
-    fn present_state(&self, id: NodeId) -> Result<MemberState, Refusal> {
+    fn present_state(&self, id: NodeId) -> Result<MemberState, RejectReason> {
         match self.members.get(&id) {
             None => Err(unknown(id)),
             Some(member) if member.is_removed() => Err(removed(member)),
@@ -166,11 +166,11 @@ impl Topology {
     }
 }
 
-fn unknown(id: NodeId) -> Refusal {
+fn unknown(id: NodeId) -> RejectReason {
     format!("node {id} is not a member of the cluster")
 }
 
-fn removed(member: &Member) -> Refusal {
+fn removed(member: &Member) -> RejectReason {
     let (id, since_ms) = (member.spec.id, member.since_ms);
     format!(
         "node {id} was removed from the cluster at {since_ms} and is never admitted again: start it with another, empty storage path to join \

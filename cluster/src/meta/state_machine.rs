@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::checkpoint_file;
 use super::command::{
-    Answer, Cluster, Command, Founding, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX, STORE_MARK_BYTES_MAX,
+    Answer, Bootstrap, Cluster, Command, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX, STORE_MARK_BYTES_MAX,
 };
 use super::documents::{DocumentRejection, DocumentVersion, Documents};
 use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
@@ -261,8 +261,8 @@ impl State {
         }
     }
 
-    fn found(&mut self, founding: Founding) -> Answer {
-        let Founding { cluster, founder } = founding;
+    fn found(&mut self, founding: Bootstrap) -> Answer {
+        let Bootstrap { cluster, founder } = founding;
         if cluster.name.len() > CLUSTER_NAME_BYTES_MAX {
             let bytes = cluster.name.len();
             return Answer::Refused(format!("cluster name of {bytes} bytes, allowed are {CLUSTER_NAME_BYTES_MAX}"));

@@ -11,7 +11,7 @@ use pharos_wal::fs::sim::Sim;
 use prometheus::Registry;
 use proptest::prelude::*;
 
-use super::command::{Answer, Command, Founding, Placing};
+use super::command::{Answer, Bootstrap, Command, PartitionMove};
 use super::state_machine::{MetaStateMachine, State};
 use super::*;
 use crate::metrics::Metrics;
@@ -32,8 +32,8 @@ fn cluster(partitions: u16) -> Cluster {
 }
 
 fn found(partitions: u16, founder: Option<NodeId>) -> Command {
-    let founder = founder.map(|id| Founder { node: spec(id), at_ms: 1 });
-    Command::Found(Founding { cluster: cluster(partitions), founder })
+    let founder = founder.map(|id| FirstMember { node: spec(id), at_ms: 1 });
+    Command::Found(Bootstrap { cluster: cluster(partitions), founder })
 }
 
 fn put(id: NodeId) -> Command {
@@ -49,8 +49,8 @@ fn remove(node: NodeId, force: bool) -> Command {
     Command::RemoveNode { node, force, at_ms: 4 }
 }
 
-fn placing(epoch: u64, add: impl Into<Option<NodeId>>, remove: impl Into<Option<NodeId>>) -> Placing {
-    Placing { partition: 0, epoch, moving: ReplicaMove { add: add.into(), remove: remove.into() } }
+fn placing(epoch: u64, add: impl Into<Option<NodeId>>, remove: impl Into<Option<NodeId>>) -> PartitionMove {
+    PartitionMove { partition: 0, epoch, moving: ReplicaMove { add: add.into(), remove: remove.into() } }
 }
 
 /// A cluster of one partition on as many of the nodes as may hold it, and the rest.
@@ -133,7 +133,7 @@ fn a_cluster_from_before_members_gets_its_first_and_a_name() {
 fn a_command_of_before_members_is_still_understood() {
     let command: Command = serde_json::from_str(r#"{"found":{"id":"ab","partitions":2}}"#).unwrap();
     let cluster = Cluster { id: "ab".to_owned(), name: String::new(), partitions: 2 };
-    assert_eq!(command, Command::Found(Founding { cluster, founder: None }));
+    assert_eq!(command, Command::Found(Bootstrap { cluster, founder: None }));
 }
 
 #[test]
@@ -294,7 +294,7 @@ fn moves_that_make_no_sense_are_refused() {
     {
         reason(twice(&mut state, Command::BeginMove(placing(1, add.map(NodeId), remove.map(NodeId)))));
     }
-    reason(twice(&mut state, Command::BeginMove(Placing { partition: 1, ..placing(1, NodeId(2), None) })));
+    reason(twice(&mut state, Command::BeginMove(PartitionMove { partition: 1, ..placing(1, NodeId(2), None) })));
     reason(twice(&mut state, Command::PreferLeader { partition: 0, epoch: 1, leader: NodeId(2) }));
 }
 
@@ -454,7 +454,7 @@ fn any_command() -> impl Strategy<Value = Command> {
     let node = || (1..6u64).prop_map(NodeId);
     let placing = || {
         (0..3u16, 0..8u64, proptest::option::of(node()), proptest::option::of(node())).prop_map(
-            |(partition, epoch, add, remove)| Placing { partition, epoch, moving: ReplicaMove { add, remove } },
+            |(partition, epoch, add, remove)| PartitionMove { partition, epoch, moving: ReplicaMove { add, remove } },
         )
     };
     prop_oneof![
@@ -512,7 +512,7 @@ proptest! {
     fn the_largest_numbers_do_no_harm(partition in any::<u16>(), node in any::<u64>()) {
         let mut state = state(&[1, 2].map(NodeId), &[NodeId(3)]);
         for epoch in [0, u64::MAX - 1, u64::MAX] {
-            let placing = Placing { partition, epoch, moving: ReplicaMove { add: Some(NodeId(node)), remove: Some(NodeId(1)) } };
+            let placing = PartitionMove { partition, epoch, moving: ReplicaMove { add: Some(NodeId(node)), remove: Some(NodeId(1)) } };
             for command in [
                 Command::BeginMove(placing.clone()),
                 Command::FinishMove(placing.clone()),

@@ -23,7 +23,7 @@ use crate::group::{Group, GroupContext, GroupError, RestoredStateMachine, StartM
 use crate::group_monitor::{GroupMonitor, GroupStatuses};
 use crate::groups::Groups;
 use crate::leader_router::{LeaderRouter, Routes};
-use crate::meta::{Cluster, Founder, MetaClient, MetaError, MetaStateMachine};
+use crate::meta::{Cluster, FirstMember, MetaClient, MetaError, MetaStateMachine};
 use crate::read_index::ReadIndexer;
 
 /// Copies of stores in memory on their way to others, at most.
@@ -238,7 +238,7 @@ impl NodeOpener<'_> {
         let id = format!("{:032x}", self.options.fresh.cluster);
         let fresh = Cluster { id, name: self.options.cluster.name.clone(), partitions: asked };
         let node = self.options.cluster.place.spec(self.context.node_id);
-        let founder = Founder { node, at_ms: self.options.clock.now_ms() };
+        let founder = FirstMember { node, at_ms: self.options.clock.now_ms() };
         let cluster = meta.bootstrap(fresh, founder).await?;
         if cluster.partitions != asked {
             return Err(NodeError::Partitions { stored: cluster.partitions, asked });

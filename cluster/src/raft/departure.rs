@@ -48,11 +48,11 @@ pub(super) async fn measure(export: &Arc<dyn Export>, bytes_max: u64) -> Result<
 
 /// Holds back a copy that lacks something: meanwhile another replica may lead, which has it. What nobody else has is sent without.
 #[derive(Debug, Default)]
-pub(super) struct Holdback {
+pub(super) struct SnapshotDelay {
     since: Option<Instant>,
 }
 
-impl Holdback {
+impl SnapshotDelay {
     /// Whether the copy, damaged or not, is not to be sent now.
     pub(super) fn holds(&mut self, is_damaged: bool) -> bool {
         if !is_damaged {
@@ -157,7 +157,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_damaged_copy_is_sent_when_nobody_else_had_a_better_one() {
-        let mut holdback = Holdback::default();
+        let mut holdback = SnapshotDelay::default();
         assert!(!holdback.holds(false));
         assert!(holdback.holds(true));
         tokio::time::advance(DAMAGED_WAIT / 2).await;

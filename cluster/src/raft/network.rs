@@ -21,7 +21,7 @@ use tracing::info;
 
 use super::config::TypeConfig;
 use super::copies::Copies;
-use super::departure::{Holdback, Measure, measure, pieces, while_it_moves};
+use super::departure::{Measure, SnapshotDelay, measure, pieces, while_it_moves};
 use super::snapshot::{SnapshotCopy, SnapshotData};
 use super::wire;
 use crate::method;
@@ -57,7 +57,7 @@ pub(crate) struct GroupNetworkFactory {
 pub(crate) struct GroupNetwork {
     network: GroupNetworkFactory,
     to: NodeId,
-    holdback: Holdback,
+    holdback: SnapshotDelay,
     /// Why the last snapshot was not sent.
     told: String,
 }
@@ -84,7 +84,7 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetworkFactory {
     type Network = GroupNetwork;
 
     async fn new_client(&mut self, target: NodeId, _: &BasicNode) -> GroupNetwork {
-        GroupNetwork { network: self.clone(), to: target, holdback: Holdback::default(), told: String::new() }
+        GroupNetwork { network: self.clone(), to: target, holdback: SnapshotDelay::default(), told: String::new() }
     }
 }
 
@@ -106,7 +106,7 @@ impl GroupNetwork {
     }
 
     /// Says why a snapshot was not sent, once for each reason.
-    fn tell(&mut self, error: &LinkError) {
+    fn log_error(&mut self, error: &LinkError) {
         let reason = error.to_string();
         if self.told != reason {
             info!(group = %self.network.group, reason, "cannot send a copy of a replica to another node, retrying");
@@ -177,7 +177,7 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
             let sent = self.send_snapshot(vote, *snapshot.snapshot).await;
             drop(permit);
             if let Err(error) = &sent {
-                self.tell(error);
+                self.log_error(error);
                 self.network.metrics.snapshots_failed.inc();
                 // The more it has cost, the later it is tried again.
                 sleep(begun.elapsed().clamp(SNAPSHOT_RETRY, SNAPSHOT_RETRY_MAX)).await;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use pharos_model::{Clock, PartitionId};
 use tokio::time::sleep;
 
-use super::history::{History, What};
+use super::history::{History, OperationResult};
 use super::host::Stores;
 use crate::leader_router::{OnUnknownOutcome, SendOptions};
 use crate::member::Member;
@@ -87,8 +87,10 @@ impl Client {
             let now = self.clock.now_ms();
             let meta = self.member.node().meta();
             let what = match meta.put_document(&name, version, content.clone(), now).await {
-                Ok(version) => What::Wrote { version: version.version, content: version.content },
-                Err(DocumentError::Conflict { current, .. }) => What::Conflict { expected: version, current, content },
+                Ok(version) => OperationResult::Wrote { version: version.version, content: version.content },
+                Err(DocumentError::Conflict { current, .. }) => {
+                    OperationResult::Conflict { expected: version, current, content }
+                }
                 // It may be written all the same.
                 Err(DocumentError::Overtaken { .. } | DocumentError::Meta(_)) => continue,
             };
@@ -103,7 +105,7 @@ impl Client {
         let (version, content) = current(&documents, name);
         let mut history = self.history.lock();
         let ended = Some(history.moment());
-        let access = super::history::Access { began, ended, what: What::Read { version, content } };
+        let access = super::history::Access { began, ended, what: OperationResult::Read { version, content } };
         history.registers.entry(name.to_owned()).or_default().push(access);
         Some(version)
     }

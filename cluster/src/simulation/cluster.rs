@@ -117,7 +117,7 @@ impl SimCluster {
         let host = self.houses.len();
         let through = (0..host).filter(|host| !self.gone.contains(host)).map(address).collect();
         self.build(BootstrapFlags { join: through, ..flags(host) });
-        self.tell(format!("{} comes", name(host)));
+        self.log_event(format!("{} comes", name(host)));
         host
     }
 
@@ -125,7 +125,7 @@ impl SimCluster {
         Duration::from_millis(self.now_ms.load(Ordering::SeqCst))
     }
 
-    pub(super) fn tell(&mut self, event: String) {
+    pub(super) fn log_event(&mut self, event: String) {
         let now = self.now();
         self.events.push(format!("{:>8.3} {event}", now.as_secs_f64()));
     }
@@ -194,14 +194,14 @@ impl SimCluster {
                 self.stop(host, sim_host.disk().kill(), None);
             }
             Some(Ended::Failed(reason)) => {
-                self.tell(format!("{} ended: {reason}", name(host)));
+                self.log_event(format!("{} ended: {reason}", name(host)));
                 let seed = self.random.u64(..);
                 let disk =
                     if sim_host.disk().is_dark() { sim_host.disk().reboot(seed) } else { sim_host.disk().kill() };
                 self.stop(host, disk, Some(pause));
             }
             None if sim_host.disk().is_dark() => {
-                self.tell(format!("{} is dark", name(host)));
+                self.log_event(format!("{} is dark", name(host)));
                 self.stop(host, sim_host.disk().reboot(0), Some(pause));
             }
             None => {}
@@ -224,21 +224,21 @@ impl SimCluster {
     }
 
     pub(super) fn start(&mut self, host: Host) {
-        self.tell(format!("{} starts", name(host)));
+        self.log_event(format!("{} starts", name(host)));
         self.down.remove(&host);
         self.sim.get_mut().bounce(name(host));
     }
 
     /// The machine is lost; an empty one comes at its address.
     pub(super) fn replace(&mut self, host: Host) {
-        self.tell(format!("{} is replaced", name(host)));
+        self.log_event(format!("{} is replaced", name(host)));
         self.is_hurt = true;
         self.stop(host, Disk::new(), Some(Duration::from_millis(500)));
     }
 
     /// The host has left: its process ends, and is started once more.
     pub(super) fn leave(&mut self, host: Host) {
-        self.tell(format!("{} has left", name(host)));
+        self.log_event(format!("{} has left", name(host)));
         self.gone.push(host);
         let disk = self.houses[host].disk().kill();
         self.stop(host, disk, Some(Duration::from_secs(1)));
@@ -346,7 +346,7 @@ impl SimCluster {
                 }
                 let disk = self.houses[*host].disk().kill();
                 if let Some(harm) = damage::corrupt_disk(&disk, &mut self.random) {
-                    self.tell(format!("on {} {harm}", name(*host)));
+                    self.log_event(format!("on {} {harm}", name(*host)));
                     self.is_hurt = true;
                 }
                 self.stop(*host, disk, Some(lasts));
@@ -402,7 +402,7 @@ impl SimCluster {
 
     /// Nothing goes wrong any more.
     pub(super) fn mend_all(&mut self) {
-        self.tell("all is mended".to_owned());
+        self.log_event("all is mended".to_owned());
         for (_, fault) in std::mem::take(&mut self.mends) {
             self.mend(&fault);
         }

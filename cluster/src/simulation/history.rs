@@ -22,11 +22,11 @@ pub(super) struct Access {
     pub began: Moment,
     /// `None` when no answer came, or none that tells whether it was done.
     pub ended: Option<Moment>,
-    pub what: What,
+    pub what: OperationResult,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum OperationResult {
     /// The version that was seen, 0 when there was none, and its content.
     Read { version: u64, content: String },
     /// Written as this version.
@@ -79,11 +79,11 @@ impl History {
     pub(super) fn begin(&mut self, document: &str, content: &str) -> usize {
         let began = self.moment();
         let accesses = self.registers.entry(document.to_owned()).or_default();
-        accesses.push(Access { began, ended: None, what: What::Unknown { content: content.to_owned() } });
+        accesses.push(Access { began, ended: None, what: OperationResult::Unknown { content: content.to_owned() } });
         accesses.len() - 1
     }
 
-    pub(super) fn end(&mut self, document: &str, at: usize, what: What) {
+    pub(super) fn end(&mut self, document: &str, at: usize, what: OperationResult) {
         let ended = self.moment();
         let access = &mut self.registers.get_mut(document).expect("it was begun")[at];
         (access.ended, access.what) = (Some(ended), what);

@@ -28,7 +28,7 @@ use super::clients::Client;
 use super::history::History;
 use super::network::Wire;
 use super::store::ElementList;
-use crate::agreed_clock::{AgreedClock, ClockMetrics, Keeper};
+use crate::agreed_clock::{AgreedClock, ClockFile, ClockMetrics};
 use crate::bootstrap::BootstrapFlags;
 use crate::checkpoint::{CatchUpWindow, CheckpointPolicy};
 use crate::controller::ControllerLimits;
@@ -152,7 +152,7 @@ impl SimHost {
         disk.set_latency(Duration::from_micros(100), Duration::from_millis(4), seeds.u64(..));
         let options = self.options(flags, &disk, &mut seeds);
         let open = opener(&disk, &stores);
-        let keeper = Keeper::new(Arc::new(disk.clone()), Path::new("/node"), Arc::clone(&options.clock));
+        let keeper = ClockFile::new(Arc::new(disk.clone()), Path::new("/node"), Arc::clone(&options.clock));
         self.begin_clock(&keeper, &options.clock);
         let member = match Member::start(Arc::new(disk), Path::new("/node"), open, options).await {
             Ok(member) => Arc::new(member),
@@ -198,7 +198,7 @@ impl SimHost {
         (state.ended, state.member, state.agreed_clock) = (Some(ended), None, None);
     }
 
-    fn begin_clock(&self, keeper: &Keeper, clock: &Arc<AgreedClock>) {
+    fn begin_clock(&self, keeper: &ClockFile, clock: &Arc<AgreedClock>) {
         let kept = keeper.load();
         let mut state = self.0.state.lock();
         state.began_wrong |= kept.is_none() && self.0.clock.error_ms() != 0;

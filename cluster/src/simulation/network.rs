@@ -31,18 +31,18 @@ impl Transport for Wire {
     /// A host has one address.
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         let listener = TcpListener::bind(("0.0.0.0", PORT)).await?;
-        Ok(Box::new(Door { listener, address: address.to_owned(), has_expired: Arc::clone(&self.has_expired) }))
+        Ok(Box::new(SimListener { listener, address: address.to_owned(), has_expired: Arc::clone(&self.has_expired) }))
     }
 }
 
-struct Door {
+struct SimListener {
     listener: TcpListener,
     address: String,
     has_expired: Arc<AtomicBool>,
 }
 
 #[async_trait]
-impl Listener for Door {
+impl Listener for SimListener {
     fn address(&self) -> String {
         self.address.clone()
     }

@@ -78,7 +78,7 @@ impl Run {
         self.cluster.mend_all();
         self.rest();
         self.cluster.works.send_replace(false);
-        self.cluster.tell("clients have ended".to_owned());
+        self.cluster.log_event("clients have ended".to_owned());
         self.run_for(Duration::from_secs(6));
         self.rest();
         self.check_removed();
@@ -115,7 +115,7 @@ impl Run {
             self.cluster.history().violated(format!("it does not come to rest within {REST_MAX:?}: {why}"));
         }
         self.cluster.is_hurt = false;
-        self.cluster.tell("at rest".to_owned());
+        self.cluster.log_event("at rest".to_owned());
     }
 
     fn act(&mut self, act: &PlanPhase) {
@@ -136,7 +136,7 @@ impl Run {
 
     /// An operator loses or gives up a machine only while the others have everything.
     fn begin_change(&mut self, change: Change) {
-        self.cluster.tell(format!("{change:?}"));
+        self.cluster.log_event(format!("{change:?}"));
         match change {
             Change::Join => drop(self.cluster.join()),
             Change::Drain(host) | Change::Remove(host) => {

@@ -23,11 +23,11 @@ const ELEMENT_BYTES: usize = 8;
 pub(super) struct ElementList {
     disk: Sim,
     path: PathBuf,
-    kept: Mutex<Kept>,
+    kept: Mutex<Elements>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Kept {
+struct Elements {
     order: Vec<Element>,
     known: BTreeSet<Element>,
 }
@@ -35,13 +35,13 @@ struct Kept {
 impl ElementList {
     /// With what its last checkpoint carried, or the one before where that is gone.
     pub(super) fn open(disk: &Sim, partition: PartitionId) -> std::io::Result<(Arc<Self>, Option<Bytes>)> {
-        let (mut kept, mut raft_state) = (Kept::default(), None);
+        let (mut kept, mut raft_state) = (Elements::default(), None);
         for path in Self::paths(partition) {
             match disk.open(&path).and_then(|file| read_all(&*file)) {
                 Ok(bytes) => {
                     let bytes = Bytes::from(bytes);
                     let state_bytes = u32::from_le_bytes(bytes[..4].try_into().expect("four bytes")) as usize;
-                    kept = Kept::of(&bytes[4 + state_bytes..]);
+                    kept = Elements::of(&bytes[4 + state_bytes..]);
                     raft_state = Some(bytes.slice(4..4 + state_bytes));
                     break;
                 }
@@ -82,7 +82,7 @@ fn previous(newest: &Path) -> PathBuf {
     newest.with_extension("previous")
 }
 
-impl Kept {
+impl Elements {
     fn of(bytes: &[u8]) -> Self {
         let elements = bytes.chunks_exact(ELEMENT_BYTES).map(|bytes| u64::from_le_bytes(bytes.try_into().expect("8")));
         let order: Vec<Element> = elements.collect();
@@ -129,7 +129,7 @@ impl StateMachine for ElementList {
 
     fn import(self: Arc<Self>) -> Result<Box<dyn Import>, CheckpointError> {
         Ok(Collected::import(move |copy, raft_state| {
-            let kept = Kept::of(copy);
+            let kept = Elements::of(copy);
             replace(&self.disk, &self.path, &kept.file(&raft_state))?;
             *self.kept.lock() = kept;
             Ok(())

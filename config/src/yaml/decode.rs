@@ -14,7 +14,7 @@ use serde::de::{
     Unexpected, Visitor,
 };
 
-use pharos_yaml::{Content, Edge, Node, Place, Problem, Scalar, Value, Work};
+use pharos_yaml::{Content, Edge, Node, Position, Problem, Scalar, Value, Work};
 
 use crate::block::SECTION;
 
@@ -28,7 +28,7 @@ pub fn decode<T: de::DeserializeOwned>(root: &Node<'_>) -> Result<Option<T>, Pro
 #[derive(Debug)]
 pub(super) struct DecodeError {
     /// Filled by the innermost value that knows.
-    place: Option<Place>,
+    place: Option<Position>,
     message: String,
     is_of_key: bool,
 }
@@ -38,7 +38,7 @@ impl DecodeError {
         Self { place: None, message: message.into(), is_of_key: false }
     }
 
-    fn at(mut self, place: Place) -> Self {
+    fn at(mut self, place: Position) -> Self {
         self.place.get_or_insert(place);
         self
     }
@@ -276,7 +276,7 @@ impl<'de> SeqAccess<'de> for Items<'_, '_> {
 struct Entries<'d, 't> {
     rest: std::vec::IntoIter<(&'d Node<'t>, At<'d, 't>)>,
     value: Option<At<'d, 't>>,
-    key_place: &'d Cell<Place>,
+    key_place: &'d Cell<Position>,
 }
 
 impl<'de> MapAccess<'de> for Entries<'_, '_> {

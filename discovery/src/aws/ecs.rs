@@ -42,7 +42,7 @@ pub(super) struct Tasks {
 }
 
 /// What is known beside the tasks of a cluster, by name or id.
-struct Surroundings<'a> {
+struct ClusterContext<'a> {
     cluster: &'a Value,
     services: BTreeMap<String, Value>,
     /// The ids of machines, by their name in the cluster.
@@ -110,7 +110,7 @@ impl Tasks {
         let reserved = self.ec2.describe("DescribeInstances", (&ids, 100), parameters, "/reservationSet/item").await?;
         let machines = reserved.iter().flat_map(|reservation| xml::items(reservation, "/instancesSet/item"));
         let machines = machines.filter(|machine| !text(machine, "/privateIpAddress").is_empty()).cloned();
-        let around = Surroundings {
+        let around = ClusterContext {
             cluster,
             services: by(&services, "/serviceName", Value::clone),
             machine_ids,
@@ -147,7 +147,7 @@ fn detail(interface: &Value, name: &str) -> String {
 }
 
 /// `None` for a task without an address.
-fn target(task: &Value, around: &Surroundings<'_>) -> Option<Target> {
+fn target(task: &Value, around: &ClusterContext<'_>) -> Option<Target> {
     let mut labels = MetaLabels::new("__meta_ecs_");
     let id = around.machine_ids.get(&text(task, "/containerInstanceArn"));
     let machine = id.and_then(|id| around.machines.get(id)).unwrap_or(&Value::Null);

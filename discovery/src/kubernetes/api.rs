@@ -184,7 +184,7 @@ pub(super) struct Stream {
 
 /// A change, with the version that it made.
 #[derive(Debug)]
-pub(super) enum Told {
+pub(super) enum WatchEvent {
     Changed(Object, String),
     Gone(Object, String),
     /// Nothing but the version.
@@ -210,7 +210,7 @@ struct Marked {
 
 impl Stream {
     /// `None` at its end.
-    pub(super) async fn next(&mut self) -> Result<Option<Told>, ApiError> {
+    pub(super) async fn next(&mut self) -> Result<Option<WatchEvent>, ApiError> {
         loop {
             if let Some(at) = self.read[self.searched..].iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.read.drain(..=self.searched + at).collect();
@@ -234,7 +234,7 @@ impl Stream {
         }
     }
 
-    fn event(&self, line: &[u8]) -> Result<Told, ApiError> {
+    fn event(&self, line: &[u8]) -> Result<WatchEvent, ApiError> {
         let broken = |error: serde_json::Error| ApiError::Broken(error.to_string());
         // Apart, for a status could be read as an object of any kind.
         let Head { event } = serde_json::from_slice(line).map_err(broken)?;
@@ -246,12 +246,16 @@ impl Stream {
             }
             "BOOKMARK" => {
                 let Body::<Marked> { object } = serde_json::from_slice(line).map_err(broken)?;
-                Ok(Told::Bookmark(object.metadata.resource_version))
+                Ok(WatchEvent::Bookmark(object.metadata.resource_version))
             }
             "ADDED" | "MODIFIED" | "DELETED" => {
                 let mut object = Object::read_event(self.kind, line).map_err(broken)?;
                 let version = object.strip();
-                Ok(if event == "DELETED" { Told::Gone(object, version) } else { Told::Changed(object, version) })
+                Ok(if event == "DELETED" {
+                    WatchEvent::Gone(object, version)
+                } else {
+                    WatchEvent::Changed(object, version)
+                })
             }
             _ => Err(ApiError::Broken(format!("unknown event {event:?}"))),
         }

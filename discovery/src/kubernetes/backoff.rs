@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Bounds of waiting.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pace {
+pub(super) struct BackoffOptions {
     /// After the first failure; it doubles with each that follows.
     pub(super) retry_min: Duration,
     pub(super) retry_max: Duration,
@@ -15,7 +15,7 @@ pub(super) struct Pace {
     pub(super) join_max: Duration,
 }
 
-impl Default for Pace {
+impl Default for BackoffOptions {
     fn default() -> Self {
         Self {
             retry_min: Duration::from_millis(800),
@@ -27,7 +27,7 @@ impl Default for Pace {
     }
 }
 
-impl Pace {
+impl BackoffOptions {
     /// The wait after so many failures in a row, between one and two times what it is for all: nodes that lost the same server
     /// return one after the other. `random` is any number.
     pub(super) fn retry(&self, failures: u32, random: u64) -> Duration {
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn waits_double_within_bounds() {
-        let pace = Pace::default();
+        let pace = BackoffOptions::default();
         let waits: Vec<u128> = [1, 2, 3, 6, 7, 99].map(|failures| pace.retry(failures, 0).as_millis()).into();
         assert_eq!(waits, [800, 1600, 3200, 25_600, 30_000, 30_000]);
         assert_eq!(pace.retry(1, 512).as_millis(), 1200);

@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::error;
 
-use super::api::{Api, ApiError, Told};
-use super::backoff::Pace;
+use super::api::{Api, ApiError, WatchEvent};
+use super::backoff::BackoffOptions;
 use super::plan::Watch;
 use super::store::Event;
 
@@ -24,7 +24,7 @@ pub(super) struct Follower {
     pub(super) watch: Watch,
     /// Its number among those of the configuration.
     pub(super) number: usize,
-    pub(super) pace: Pace,
+    pub(super) pace: BackoffOptions,
     pub(super) events: mpsc::Sender<(usize, Event)>,
 }
 
@@ -72,7 +72,7 @@ impl Follower {
             };
             failures += 1;
             self.api.metrics.failures.inc();
-            self.tell(&error);
+            self.log_error(&error);
             if matches!(error, ApiError::Expired(_)) {
                 version = None;
             }
@@ -107,9 +107,9 @@ impl Follower {
         let mut stream = self.api.watch(&self.watch, from, lasts).await?;
         while let Some(told) = stream.next().await? {
             let (event, newer) = match told {
-                Told::Changed(object, version) => (Some(Event::Changed(object)), version),
-                Told::Gone(object, version) => (Some(Event::Gone(object)), version),
-                Told::Bookmark(version) => (None, version),
+                WatchEvent::Changed(object, version) => (Some(Event::Changed(object)), version),
+                WatchEvent::Gone(object, version) => (Some(Event::Gone(object)), version),
+                WatchEvent::Bookmark(version) => (None, version),
             };
             if let Some(event) = event {
                 self.send(event).await?;
@@ -123,7 +123,7 @@ impl Follower {
         self.events.send((self.number, event)).await.map_err(|_| Closed)
     }
 
-    fn tell(&self, error: &ApiError) {
+    fn log_error(&self, error: &ApiError) {
         let Watch { kind, namespace, .. } = &self.watch;
         let place = namespace.as_ref().map_or("all namespaces".to_owned(), |name| format!("namespace {name:?}"));
         let status = match error {

@@ -32,7 +32,7 @@ use tracing::info;
 use access::Access;
 pub use access::ServiceAccount;
 use api::Api;
-use backoff::Pace;
+use backoff::BackoffOptions;
 use follow::Follower;
 use kind::Kind;
 use plan::Watch;
@@ -51,7 +51,7 @@ pub(super) struct KubernetesDiscovery {
     kind: Kind,
     attach: AttachMetadata,
     watches: Vec<Watch>,
-    pace: Pace,
+    pace: BackoffOptions,
 }
 
 impl Discoverer for KubernetesDiscovery {
@@ -69,7 +69,7 @@ impl Discoverer for KubernetesDiscovery {
         let watches = plan::watches(&config, role, access.own_namespace.as_deref());
         let client = HttpClient::new(access.http, context)?;
         let api = Api { server: access.server, client, metrics: options.metrics.kubernetes.clone() };
-        Ok(Self { api, kind: Kind::of(role), attach: config.attach_metadata, watches, pace: Pace::default() })
+        Ok(Self { api, kind: Kind::of(role), attach: config.attach_metadata, watches, pace: BackoffOptions::default() })
     }
 
     async fn run(self, reporter: Reporter) {

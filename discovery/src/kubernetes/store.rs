@@ -90,14 +90,14 @@ pub(super) struct Store {
     /// Those that may not, with their namespaces: one that may not be read keeps no targets but its own.
     forbidden: BTreeMap<usize, Option<String>>,
     namespaces: Vec<Option<String>>,
-    groups: BTreeMap<ObjectId, Made>,
+    groups: BTreeMap<ObjectId, CachedGroup>,
     /// Which groups were made from an object, there or not.
     readers: HashMap<ObjectId, HashSet<ObjectId>>,
     /// Groups that are to be made anew.
     stale: BTreeSet<ObjectId>,
 }
 
-struct Made {
+struct CachedGroup {
     group: Arc<TargetGroup>,
     from: Vec<ObjectId>,
 }
@@ -223,7 +223,7 @@ impl Store {
             None => group.targets.is_empty(),
         };
         let group = old.filter(|_| is_same).unwrap_or_else(|| Arc::new(group));
-        self.groups.insert(id, Made { group, from });
+        self.groups.insert(id, CachedGroup { group, from });
         !is_same
     }
 

@@ -14,13 +14,13 @@ struct Running {
 }
 
 /// Nodes 1, 2, ... that know each other.
-struct Street {
+struct TestCluster {
     sockets: Vec<Arc<UdpSocket>>,
-    roster: watch::Sender<Roster>,
+    roster: watch::Sender<Addresses>,
     started: u64,
 }
 
-impl Street {
+impl TestCluster {
     async fn of(nodes: u64) -> Self {
         let mut sockets = Vec::new();
         for _ in 0..nodes {
@@ -78,7 +78,7 @@ async fn until(what: &str, condition: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn members_hear_each_other_and_notice_who_is_gone() {
-    let mut street = Street::of(3).await;
+    let mut street = TestCluster::of(3).await;
     let secret = secrets(&[SECRET]);
     let mut all: Vec<Running> = (1..=3).map(|node| street.start(NodeId(node), secret.clone())).collect();
     all[2].gossip.publish_config("f00d".to_owned());
@@ -116,7 +116,7 @@ async fn members_hear_each_other_and_notice_who_is_gone() {
 
 #[tokio::test]
 async fn another_secret_is_told_on_both_sides_and_mended_without_a_restart() {
-    let mut street = Street::of(2).await;
+    let mut street = TestCluster::of(2).await;
     let one = street.start(NodeId(1), secrets(&[SECRET]));
     let two = street.start(NodeId(2), secrets(&[OTHER_SECRET]));
     for (running, other) in [(&one, 2), (&two, 1)] {
@@ -132,7 +132,7 @@ async fn another_secret_is_told_on_both_sides_and_mended_without_a_restart() {
 
 #[tokio::test]
 async fn a_secret_whose_file_changes_is_used_and_a_bad_one_is_not() {
-    let mut street = Street::of(2).await;
+    let mut street = TestCluster::of(2).await;
     let one = street.start(NodeId(1), secrets(&[SECRET]));
     let file = Arc::new(Mutex::new(Err("half written".to_owned())));
     let read = Arc::clone(&file);
@@ -149,7 +149,7 @@ async fn a_secret_whose_file_changes_is_used_and_a_bad_one_is_not() {
 
 #[tokio::test]
 async fn a_flood_is_bounded_and_gossip_comes_back_after_it() {
-    let mut street = Street::of(2).await;
+    let mut street = TestCluster::of(2).await;
     let secret = secrets(&[SECRET]);
     let (one, two) = (street.start(NodeId(1), secret.clone()), street.start(NodeId(2), secret));
     let hear = || one.gossip.is_alive(NodeId(2)) && two.gossip.is_alive(NodeId(1));

@@ -76,11 +76,11 @@ const METADATA_TIME_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Default)]
 pub struct Clouds {
     variables: Arc<BTreeMap<&'static str, String>>,
-    place: Place,
+    place: MetadataLocation,
 }
 
 #[derive(Clone, Debug, Default)]
-enum Place {
+enum MetadataLocation {
     /// There are none.
     #[default]
     Nowhere,
@@ -93,17 +93,17 @@ enum Place {
 impl Clouds {
     /// As a process finds them.
     pub fn of_process(variable: impl Fn(&str) -> Option<String>) -> Self {
-        Self { place: Place::Public, ..Self::with_variables(variable) }
+        Self { place: MetadataLocation::Public, ..Self::with_variables(variable) }
     }
 
     /// All services at one server: `https://HOST/PATH` is `server/HOST/PATH` there.
     pub fn at(server: Url, variable: impl Fn(&str) -> Option<String>) -> Self {
-        Self { place: Place::Server(server), ..Self::with_variables(variable) }
+        Self { place: MetadataLocation::Server(server), ..Self::with_variables(variable) }
     }
 
     fn with_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
         let set = VARIABLES.iter().filter_map(|name| Some((*name, variable(name).filter(|value| !value.is_empty())?)));
-        Self { variables: Arc::new(set.collect()), place: Place::Nowhere }
+        Self { variables: Arc::new(set.collect()), place: MetadataLocation::Nowhere }
     }
 
     /// An environment variable; empty if it is not set.
@@ -118,9 +118,9 @@ impl Clouds {
         let url = Url::parse(known).map_err(|_| invalid())?;
         match &self.place {
             _ if is_own_machine(&url) => Ok(url),
-            Place::Nowhere => Err(CloudError::Nowhere(known.to_owned())),
-            Place::Public => Ok(url),
-            Place::Server(server) => {
+            MetadataLocation::Nowhere => Err(CloudError::Nowhere(known.to_owned())),
+            MetadataLocation::Public => Ok(url),
+            MetadataLocation::Server(server) => {
                 let mut moved = server.clone();
                 moved.set_path(&format!("/{}{}", url.host_str().ok_or_else(invalid)?, url.path()));
                 moved.set_query(url.query());

@@ -47,7 +47,7 @@ struct State {
     /// What all parts have taken, about.
     bytes: usize,
     points: usize,
-    refused: Refused,
+    refused: RejectedPoints,
 }
 
 /// What all parts of a request may take: labels of a resource are written with each of its series, so that little can become much.
@@ -57,7 +57,7 @@ const SERIES_BYTES: usize = 64;
 
 /// Points that no series can be made of.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Refused {
+pub(super) struct RejectedPoints {
     pub(super) points: usize,
     pub(super) first: Option<String>,
 }
@@ -117,7 +117,7 @@ impl Translation {
     }
 
     /// Points so far, and those that were refused.
-    pub(super) fn counts(&self) -> (usize, &Refused) {
+    pub(super) fn counts(&self) -> (usize, &RejectedPoints) {
         (self.state.points, &self.state.refused)
     }
 }

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::decoder::{Decoded, Decoder, RequestLimits, SampleOrigins, Scratch};
 use super::rejections::{INVALID_LABELS, Rejections};
-use super::senders::{Brought, Senders};
+use super::senders::{SampleTimes, Senders};
 use super::{MetadataStore, Metrics, RequestHeaders, Version, WriteError, WriteSummary};
 use crate::compression::BodyLimits;
 use crate::series_cache::SeriesCache;
@@ -223,7 +223,7 @@ impl Receiver {
         self.metrics.fresh.inc_by(fresh_series as u64);
         let mut summary = WriteSummary { samples, histograms, duplicates: 0, exemplars: batch.exemplars.len() };
         let ahead = RejectReason::TooFarAhead.reason();
-        let brought = Brought { current: self.is_current(&batch), ahead: refusals.count(ahead) > 0 };
+        let brought = SampleTimes { current: self.is_current(&batch), ahead: refusals.count(ahead) > 0 };
         let must_wait = self.senders.must_wait(brought, &*self.clock);
         let mut waiting = PendingAppend { sent, refusals, scratch };
         // A second time only for what comes back as stale; what is sent with labels never does.

@@ -16,7 +16,7 @@ const ADJUSTMENT_MAX_MS: u64 = 60_000;
 
 /// What the samples of a request say about the clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Brought {
+pub(super) struct SampleTimes {
     /// Some are of now.
     pub current: bool,
     /// Some are of the future.
@@ -24,11 +24,11 @@ pub(super) struct Brought {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Senders(Mutex<Seen>);
+pub(super) struct Senders(Mutex<SenderClocks>);
 
 /// What senders have shown since the clock was set last. Times are those of the monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct SenderClocks {
     /// What the clock showed when the monotonic clock began.
     clock_start_ms: TimestampMs,
     current_at: Option<Duration>,
@@ -38,12 +38,12 @@ struct Seen {
 
 impl Senders {
     /// Takes in what a request brought. Answers whether its sender has to come again with what is ahead.
-    pub(super) fn must_wait(&self, brought: Brought, clock: &dyn Clock) -> bool {
+    pub(super) fn must_wait(&self, brought: SampleTimes, clock: &dyn Clock) -> bool {
         let now = clock.monotonic();
         let clock_start_ms = clock.now_ms().saturating_sub(now.as_millis() as TimestampMs);
         let mut seen = self.0.lock();
         if seen.clock_start_ms.abs_diff(clock_start_ms) > ADJUSTMENT_MAX_MS {
-            *seen = Seen { clock_start_ms, ..Seen::default() };
+            *seen = SenderClocks { clock_start_ms, ..SenderClocks::default() };
         }
         if brought.current {
             (seen.current_at, seen.ahead_since) = (Some(now), None);
@@ -68,9 +68,9 @@ mod tests {
     use super::*;
 
     #[derive(Debug)]
-    struct Told(ManualClock, Certainty);
+    struct TestClock(ManualClock, Certainty);
 
-    impl Clock for Told {
+    impl Clock for TestClock {
         fn now_ms(&self) -> TimestampMs {
             self.0.now_ms()
         }
@@ -84,11 +84,11 @@ mod tests {
         }
     }
 
-    const NOW: Brought = Brought { current: true, ahead: false };
-    const AHEAD: Brought = Brought { current: false, ahead: true };
+    const NOW: SampleTimes = SampleTimes { current: true, ahead: false };
+    const AHEAD: SampleTimes = SampleTimes { current: false, ahead: true };
 
-    fn told(certainty: Certainty) -> (Senders, Told) {
-        (Senders::default(), Told(ManualClock::at(1_790_000_000_000), certainty))
+    fn told(certainty: Certainty) -> (Senders, TestClock) {
+        (Senders::default(), TestClock(ManualClock::at(1_790_000_000_000), certainty))
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod tests {
         assert!(!senders.must_wait(AHEAD, &clock));
         clock.0.set_by(-3_600_000);
         assert!(senders.must_wait(AHEAD, &clock), "what was seen before says nothing about it");
-        assert!(!senders.must_wait(Brought { current: true, ahead: true }, &clock));
+        assert!(!senders.must_wait(SampleTimes { current: true, ahead: true }, &clock));
         clock.0.advance(SPEAKS_FOR + Duration::from_secs(1));
         assert!(senders.must_wait(AHEAD, &clock), "it passed by on its way to now");
     }

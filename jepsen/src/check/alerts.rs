@@ -13,7 +13,7 @@ const TOLD_WITHIN_NS: u64 = 60_000_000_000;
 
 /// One alert as its source told of it, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default)]
-struct Course {
+struct AlertTimeline {
     /// A node has accepted it.
     fires: Option<u64>,
     /// Its source began to say that it is over, and was heard.
@@ -97,8 +97,8 @@ fn mark(events: &[Event], wanted: Mark) -> Option<u64> {
     events.iter().find(|event| event.action == Action::Mark(wanted)).map(|event| event.t_ns)
 }
 
-fn courses(events: &[Event]) -> BTreeMap<u32, Course> {
-    let mut courses: BTreeMap<u32, Course> = BTreeMap::new();
+fn courses(events: &[Event]) -> BTreeMap<u32, AlertTimeline> {
+    let mut courses: BTreeMap<u32, AlertTimeline> = BTreeMap::new();
     for event in events {
         let Action::Alerts(op) = &event.action else { continue };
         for number in &op.fires {

@@ -11,7 +11,7 @@ use crate::history::{Action, Event, Read, Samples};
 
 /// What reads say about one element.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sightings {
+struct ElementReads {
     /// Invocation of the last read that has it.
     present_ns: Option<u64>,
     /// Invocation of the last read that began after the acknowledgement and has it not.
@@ -24,7 +24,7 @@ pub fn check(events: &[Event]) -> Verdict {
     let mut verdict = Verdict::new("W-set");
     let elements = Elements::of(events, samples_of);
     let reads = reads(events, read_of);
-    let mut sightings = vec![Sightings::default(); elements.all.len()];
+    let mut sightings = vec![ElementReads::default(); elements.all.len()];
     for (number, read) in reads.iter().enumerate() {
         see(&elements, read, number + 1, &mut sightings, &mut verdict);
     }
@@ -42,7 +42,7 @@ fn read_of(action: &Action) -> Option<&Read> {
     if let Action::ReadSet(read) = action { Some(read) } else { None }
 }
 
-fn see(elements: &Elements, done: &DoneRead<'_>, number: usize, sightings: &mut [Sightings], verdict: &mut Verdict) {
+fn see(elements: &Elements, done: &DoneRead<'_>, number: usize, sightings: &mut [ElementReads], verdict: &mut Verdict) {
     for sample in done.read.samples.iter() {
         let Some(at) = elements.find(sample, done.completed_ns) else {
             verdict.violate("phantom", || format!("{sample:?} read from {} at {} ns", done.node, done.completed_ns));
@@ -52,7 +52,8 @@ fn see(elements: &Elements, done: &DoneRead<'_>, number: usize, sightings: &mut 
             verdict.violate("duplicate", || format!("{sample:?} twice from {} at {} ns", done.node, done.completed_ns));
         }
         let before = sightings[at].present_ns;
-        sightings[at] = Sightings { present_ns: before.max(Some(done.invoked_ns)), last_read: number, ..sightings[at] };
+        sightings[at] =
+            ElementReads { present_ns: before.max(Some(done.invoked_ns)), last_read: number, ..sightings[at] };
     }
     if done.read.flagged {
         return;
@@ -65,7 +66,7 @@ fn see(elements: &Elements, done: &DoneRead<'_>, number: usize, sightings: &mut 
     }
 }
 
-fn judge(elements: &Elements, sightings: &[Sightings], verdict: &mut Verdict) {
+fn judge(elements: &Elements, sightings: &[ElementReads], verdict: &mut Verdict) {
     let (mut acked, mut unread, mut recovered, mut unacked) = (0, 0, 0, 0);
     let mut latencies = Vec::new();
     for (element, seen) in elements.all.iter().zip(sightings) {

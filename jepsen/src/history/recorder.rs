@@ -28,7 +28,7 @@ impl Recorder {
     }
 
     /// Stamped and written under one lock, so that the order of events is that of their times.
-    pub fn record(&self, process: u32, kind: Kind, action: Action, about: About<'_>) {
+    pub fn record(&self, process: u32, kind: Kind, action: Action, about: EventDetails<'_>) {
         let mut state = self.lock();
         let t_ns = u64::try_from(self.started.elapsed().as_nanos()).expect("a run is shorter than 500 years");
         let (node, error) = (about.node.map(str::to_owned), about.error);
@@ -57,12 +57,12 @@ impl Recorder {
 
 /// What an event may say beside its action.
 #[derive(Clone, Debug, Default)]
-pub struct About<'a> {
+pub struct EventDetails<'a> {
     pub node: Option<&'a str>,
     pub error: Option<String>,
 }
 
-impl<'a> About<'a> {
+impl<'a> EventDetails<'a> {
     pub fn node(node: &'a str) -> Self {
         Self { node: Some(node), error: None }
     }
@@ -84,8 +84,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("history.jsonl");
         let recorder = Recorder::create(&path).unwrap();
-        recorder.record(1, Kind::Invoke, Action::Mark(Mark::Healed), About::node("n1"));
-        recorder.record(1, Kind::Info, Action::Mark(Mark::Healed), About { node: None, error: Some("late".into()) });
+        recorder.record(1, Kind::Invoke, Action::Mark(Mark::Healed), EventDetails::node("n1"));
+        recorder.record(
+            1,
+            Kind::Info,
+            Action::Mark(Mark::Healed),
+            EventDetails { node: None, error: Some("late".into()) },
+        );
         let events = recorder.finish().unwrap();
         assert_eq!(read(&path).unwrap(), events);
         assert!(events[0].t_ns < events[1].t_ns);

@@ -13,7 +13,7 @@ use crate::env::Environment;
 use crate::env::certificates::Validity;
 use crate::env::net::{Filter, set_filter};
 use crate::env::node::{Clock, Node};
-use crate::history::{About, Action, FaultEvent, Kind, Recorder};
+use crate::history::{Action, EventDetails, FaultEvent, Kind, Recorder};
 
 /// Clocks are so far ahead while objects cannot be deleted: those are deleted a quarter of an hour after the last use.
 const OBJECTS_DUE_S: i64 = 3600;
@@ -71,15 +71,15 @@ impl Nemesis {
         let detail = if step.detail == Detail::None { String::new() } else { format!("  {:?}", step.detail) };
         let (second, nodes) = (self.recorder.elapsed_ns() as f64 / 1e9, trouble.nodes.join(" "));
         println!("{second:7.1} s  {} {nodes}{detail}", trouble.fault);
-        self.recorder.record(self.process, Kind::Info, Action::Fault(trouble.clone()), About::default());
+        self.recorder.record(self.process, Kind::Info, Action::Fault(trouble.clone()), EventDetails::default());
         inject(environment, step).await?;
         for (node, report) in environment.take_farewells() {
-            self.recorder.record(self.process, Kind::Info, Action::Farewell(report), About::node(&node));
+            self.recorder.record(self.process, Kind::Info, Action::Farewell(report), EventDetails::node(&node));
         }
         hold(environment, step).await?;
         heal(environment, step).await?;
         environment.wait_ready().await?;
-        self.recorder.record(self.process, Kind::Info, Action::Heal(trouble), About::default());
+        self.recorder.record(self.process, Kind::Info, Action::Heal(trouble), EventDetails::default());
         *self.outcome.steps.entry(step.fault.name()).or_default() += 1;
         Ok(())
     }

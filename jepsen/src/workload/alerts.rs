@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Shared;
 use crate::client::{WriteOutcome, encode};
-use crate::history::{About, Action, AlertOp, Kind, Sample};
+use crate::history::{Action, AlertOp, EventDetails, Kind, Sample};
 use crate::receiver::NUMBER;
 
 /// How often a source says what fires, and how long each of its words counts.
@@ -116,7 +116,7 @@ impl Source {
         let process = shared.processes.next();
         let say = |kind, fires: Vec<u32>, over: Vec<u32>| {
             let op = AlertOp { fires, over };
-            shared.recorder.record(process, kind, Action::Alerts(op), About::default());
+            shared.recorder.record(process, kind, Action::Alerts(op), EventDetails::default());
         };
         let is_over = |alert: &&Alert| alert.ends_at <= now && !alert.is_known_over;
         let over: Vec<u32> = alerts.iter().filter(is_over).map(|alert| alert.number).collect();

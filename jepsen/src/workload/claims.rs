@@ -7,7 +7,7 @@ use futures::future::join_all;
 use super::Shared;
 use super::pace::Pace;
 use crate::client::cluster::Status;
-use crate::history::{About, Action, Claim, Kind};
+use crate::history::{Action, Claim, EventDetails, Kind};
 
 /// Notes what each node says for the first time.
 pub async fn ask_until_stopped(rate: f64, shared: Shared) {
@@ -23,7 +23,7 @@ pub async fn ask_until_stopped(rate: f64, shared: Shared) {
             let known = known.entry(endpoint.node.clone()).or_default();
             let news: Vec<Claim> = claims(status).filter(|claim| known.insert(claim.clone())).collect();
             if !news.is_empty() {
-                shared.recorder.record(process, Kind::Ok, Action::Claims(news), About::node(&endpoint.node));
+                shared.recorder.record(process, Kind::Ok, Action::Claims(news), EventDetails::node(&endpoint.node));
             }
         }
     }

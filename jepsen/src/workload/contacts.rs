@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::Shared;
-use crate::history::{About, Action, Kind};
+use crate::history::{Action, EventDetails, Kind};
 
 /// What a node writes then.
 const LOST: &str = "no contact for";
@@ -26,7 +26,7 @@ pub async fn note_lost_contacts(shared: Shared) {
             // One that was never started has no log.
             let Ok(text) = whole_lines(&endpoint.log, from) else { continue };
             if text.contains(LOST) {
-                shared.recorder.record(process, Kind::Info, Action::ContactLost, About::node(&endpoint.node));
+                shared.recorder.record(process, Kind::Info, Action::ContactLost, EventDetails::node(&endpoint.node));
             }
         }
         sleep(LOOK_EACH).await;

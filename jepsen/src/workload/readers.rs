@@ -11,7 +11,7 @@ use super::pace::Pace;
 use super::{Family, Shared, count_query, read_query};
 use crate::client::Reading;
 use crate::env::Endpoint;
-use crate::history::{About, Action, Count, Kind, QueryPath, Read, Sample, Samples};
+use crate::history::{Action, Count, EventDetails, Kind, QueryPath, Read, Sample, Samples};
 
 /// How far back a read goes while the run goes on.
 const RECENT: Duration = Duration::from_secs(20);
@@ -34,7 +34,7 @@ pub async fn read_until_stopped(writers: Vec<(Family, u32)>, rate: f64, mut rng:
         let now_ms = shared.clock.now_ms();
         let (from_ms, to_ms) = (now_ms - shared.clock.of(RECENT), now_ms + AHEAD_MS);
         let wanted = Read { writer, from_ms, to_ms, ..Read::default() };
-        let ask = Ask::begin(QueryPath::Retried, &shared);
+        let ask = QueryRequest::begin(QueryPath::Retried, &shared);
         let mut answered = false;
         for endpoint in shared.endpoints_from_any(&mut rng) {
             answered = read(process, family, wanted.clone(), &endpoint, &shared).await;
@@ -48,21 +48,21 @@ pub async fn read_until_stopped(writers: Vec<(Family, u32)>, rate: f64, mut rng:
 }
 
 /// A query as its user sees it.
-struct Ask {
+struct QueryRequest {
     process: u32,
     path: QueryPath,
 }
 
-impl Ask {
+impl QueryRequest {
     fn begin(path: QueryPath, shared: &Shared) -> Self {
         let process = shared.processes.next();
-        shared.recorder.record(process, Kind::Invoke, Action::Ask(path), About::default());
+        shared.recorder.record(process, Kind::Invoke, Action::Ask(path), EventDetails::default());
         Self { process, path }
     }
 
     fn end(self, answered: bool, shared: &Shared) {
         let kind = if answered { Kind::Ok } else { Kind::Info };
-        shared.recorder.record(self.process, kind, Action::Ask(self.path), About::default());
+        shared.recorder.record(self.process, kind, Action::Ask(self.path), EventDetails::default());
     }
 }
 
@@ -101,7 +101,7 @@ async fn read(process: u32, family: Family, wanted: Read, endpoint: &Endpoint, s
         Family::Set => Action::ReadSet(read),
         Family::Append => Action::ReadList(read),
     };
-    shared.recorder.record(process, Kind::Invoke, action(wanted.clone()), About::node(&endpoint.node));
+    shared.recorder.record(process, Kind::Invoke, action(wanted.clone()), EventDetails::node(&endpoint.node));
     let query = read_query(family, wanted.writer, wanted.to_ms - wanted.from_ms);
     let answer = shared.client.query(&endpoint.api, &query, wanted.to_ms).await.and_then(Reading::into_samples);
     let done = answer.is_ok();
@@ -109,7 +109,7 @@ async fn read(process: u32, family: Family, wanted: Read, endpoint: &Endpoint, s
         Ok((samples, flagged)) => (Kind::Ok, Read { samples: in_order(family, samples), flagged, ..wanted }, None),
         Err(error) => (Kind::Info, wanted, Some(error)),
     };
-    shared.recorder.record(process, kind, action(read), About { node: Some(&endpoint.node), error });
+    shared.recorder.record(process, kind, action(read), EventDetails { node: Some(&endpoint.node), error });
     done
 }
 
@@ -126,7 +126,7 @@ pub async fn count_until_stopped(rate: f64, mut rng: fastrand::Rng, shared: Shar
     let mut pace = Pace::new(rate, shared.stop.clone());
     let mut process = shared.processes.next();
     while pace.turn().await {
-        let ask = Ask::begin(QueryPath::Retried, &shared);
+        let ask = QueryRequest::begin(QueryPath::Retried, &shared);
         let mut answered = false;
         for endpoint in shared.endpoints_from_any(&mut rng) {
             answered = count(process, &endpoint, &shared).await;
@@ -158,7 +158,7 @@ async fn count_balanced(rate: f64, mut rng: fastrand::Rng, ready: &Ready, shared
             continue;
         }
         let endpoint = endpoints.swap_remove(rng.usize(..endpoints.len()));
-        let ask = Ask::begin(QueryPath::Balanced, shared);
+        let ask = QueryRequest::begin(QueryPath::Balanced, shared);
         let answered = count(process, &endpoint, shared).await;
         ask.end(answered, shared);
         if !answered {
@@ -196,7 +196,7 @@ fn lock(ready: &Ready) -> MutexGuard<'_, BTreeSet<String>> {
 /// One count; false when it has no answer.
 async fn count(process: u32, endpoint: &Endpoint, shared: &Shared) -> bool {
     let invoked = Action::Count(Count::default());
-    shared.recorder.record(process, Kind::Invoke, invoked.clone(), About::node(&endpoint.node));
+    shared.recorder.record(process, Kind::Invoke, invoked.clone(), EventDetails::node(&endpoint.node));
     let to_ms = shared.clock.now_ms() + AHEAD_MS;
     let query = count_query(to_ms - shared.clock.since_ms() + 1);
     let answer = shared.client.query(&endpoint.api, &query, to_ms).await.and_then(Reading::into_count);
@@ -205,6 +205,6 @@ async fn count(process: u32, endpoint: &Endpoint, shared: &Shared) -> bool {
         Ok((count, flagged)) => (Kind::Ok, Action::Count(Count { count: Some(count), flagged }), None),
         Err(error) => (Kind::Info, invoked, Some(error)),
     };
-    shared.recorder.record(process, kind, action, About { node: Some(&endpoint.node), error });
+    shared.recorder.record(process, kind, action, EventDetails { node: Some(&endpoint.node), error });
     done
 }

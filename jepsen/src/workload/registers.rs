@@ -4,7 +4,7 @@ use super::Shared;
 use super::pace::Pace;
 use crate::client::cluster::{Document, PutOutcome};
 use crate::env::Endpoint;
-use crate::history::{About, Action, Kind, RegisterCall, RegisterOp};
+use crate::history::{Action, EventDetails, Kind, RegisterCall, RegisterOp};
 
 /// Registers; few, so that clients meet.
 const REGISTERS: usize = 5;
@@ -17,7 +17,7 @@ pub async fn swap_until_stopped(client: u64, rate: f64, mut rng: fastrand::Rng, 
     let mut written = 0;
     while pace.turn().await {
         let register = rng.usize(..REGISTERS);
-        let turn = Turn { process, register, endpoint: shared.endpoint(&mut rng), shared: &shared };
+        let turn = RegisterClient { process, register, endpoint: shared.endpoint(&mut rng), shared: &shared };
         let known = seen[register].take().filter(|_| rng.u8(..3) > 0);
         let (kind, now) = match known {
             Some(known) => {
@@ -34,14 +34,14 @@ pub async fn swap_until_stopped(client: u64, rate: f64, mut rng: fastrand::Rng, 
 }
 
 /// One call.
-struct Turn<'a> {
+struct RegisterClient<'a> {
     process: u32,
     register: usize,
     endpoint: Endpoint,
     shared: &'a Shared,
 }
 
-impl Turn<'_> {
+impl RegisterClient<'_> {
     /// How it ended, and what the register is known to hold.
     async fn read(&self) -> (Kind, Option<Document>) {
         self.note(Kind::Invoke, RegisterCall::Read(None), None);
@@ -74,7 +74,12 @@ impl Turn<'_> {
 
     fn note(&self, kind: Kind, call: RegisterCall, error: Option<String>) {
         let action = Action::Register(RegisterOp { key: name(self.register), call });
-        self.shared.recorder.record(self.process, kind, action, About { node: Some(&self.endpoint.node), error });
+        self.shared.recorder.record(
+            self.process,
+            kind,
+            action,
+            EventDetails { node: Some(&self.endpoint.node), error },
+        );
     }
 }
 

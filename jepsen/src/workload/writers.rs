@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::pace::Pace;
 use super::{Family, Shared, series_of};
 use crate::client::{WriteOutcome, encode};
-use crate::history::{About, Action, Kind, Sample, Samples};
+use crate::history::{Action, EventDetails, Kind, Sample, Samples};
 
 /// Requests for one operation, at most.
 const ATTEMPTS_MAX: usize = 6;
@@ -81,7 +81,7 @@ impl Writer {
         // One after the other, so that a node that hangs costs an operation its timeout once.
         let endpoints = shared.path_of(self.number, &mut self.rng);
         let mut endpoint = &endpoints[0];
-        shared.recorder.record(process, Kind::Invoke, action.clone(), About::node(&endpoint.node));
+        shared.recorder.record(process, Kind::Invoke, action.clone(), EventDetails::node(&endpoint.node));
         let mut reached = None;
         for attempt in 0..ATTEMPTS_MAX {
             if attempt > 0 {
@@ -90,11 +90,11 @@ impl Writer {
             }
             match shared.client.write(&endpoint.api, body.clone()).await {
                 WriteOutcome::Acked => {
-                    shared.recorder.record(process, Kind::Ok, action, About::node(&endpoint.node));
+                    shared.recorder.record(process, Kind::Ok, action, EventDetails::node(&endpoint.node));
                     return Kind::Ok;
                 }
                 WriteOutcome::NotSent(error) if reached.is_none() && attempt + 1 == ATTEMPTS_MAX => {
-                    let about = About { node: Some(&endpoint.node), error: Some(error) };
+                    let about = EventDetails { node: Some(&endpoint.node), error: Some(error) };
                     shared.recorder.record(process, Kind::Fail, action, about);
                     return Kind::Fail;
                 }
@@ -102,7 +102,7 @@ impl Writer {
                 WriteOutcome::Unknown(error) => reached = Some(error),
             }
         }
-        let about = About { node: Some(&endpoint.node), error: reached };
+        let about = EventDetails { node: Some(&endpoint.node), error: reached };
         shared.recorder.record(process, Kind::Info, action, about);
         Kind::Info
     }

@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 use super::channel::Channels;
-use super::worker_request::{Noted, WorkerRequest, WorkerResponse, ask, unexpected_response};
+use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, ask, unexpected_response};
 use crate::error::QueryError;
 use crate::placement::{PlacementSnapshot, WorkerPartitions};
 use crate::source::{Revision, TrackedRange};
@@ -29,7 +29,7 @@ pub enum DataVersion {
 #[derive(Clone, Debug, PartialEq)]
 pub struct WorkerVersion {
     share: WorkerPartitions,
-    noted: Noted,
+    noted: WorkerRevision,
 }
 
 impl DataVersion {
@@ -56,7 +56,7 @@ pub(crate) struct TrackedVersion {
 }
 
 /// Asks all workers of a snapshot to note changes from now on.
-pub(crate) async fn rely_on_workers(
+pub(crate) async fn track_changes_on_workers(
     channels: &dyn Channels,
     snapshot: &PlacementSnapshot,
     (tenant, until_ms): (&TenantId, TimestampMs),
@@ -68,7 +68,7 @@ pub(crate) async fn rely_on_workers(
         let relying = TrackedRange { tenant: tenant.clone(), partitions, until_ms };
         let since = earlier.as_ref().and_then(|earlier| earlier[at].cloned());
         async move {
-            match ask(channels, &share.worker, &WorkerRequest::Rely { relying, since }).await? {
+            match ask(channels, &share.worker, &WorkerRequest::TrackChanges { relying, since }).await? {
                 WorkerResponse::Relied { noted, amended } => {
                     Ok((WorkerVersion { share: share.clone(), noted }, amended))
                 }
@@ -85,7 +85,7 @@ pub(crate) async fn rely_on_workers(
 }
 
 /// What each share has noted before; `None` where that was not the same worker for the same partitions.
-fn earlier_of<'a>(since: &'a DataVersion, shares: &[WorkerPartitions]) -> Vec<Option<&'a Noted>> {
+fn earlier_of<'a>(since: &'a DataVersion, shares: &[WorkerPartitions]) -> Vec<Option<&'a WorkerRevision>> {
     let known = match since {
         DataVersion::Workers(known) => &known[..],
         DataVersion::Here(_) => &[],
@@ -105,7 +105,7 @@ mod tests {
 
     #[test]
     fn only_the_same_worker_for_the_same_partitions_goes_on_from_what_it_noted() {
-        let noted = |incarnation| Noted { incarnation, revision: Revision::Whole(0) };
+        let noted = |incarnation| WorkerRevision { incarnation, revision: Revision::Whole(0) };
         let of = |share: WorkerPartitions, incarnation| WorkerVersion { share, noted: noted(incarnation) };
         let since = DataVersion::Workers([of(share("a", &[0, 1]), 1), of(share("b", &[2]), 2)].into());
         for (shares, want) in [

@@ -52,7 +52,7 @@ mod tests {
     use crate::annotation::Annotation;
     use crate::distributed::tests::{physical, plans};
     use crate::distributed::trailer::Failure;
-    use crate::distributed::worker_request::Noted;
+    use crate::distributed::worker_request::WorkerRevision;
     use crate::error::QueryError;
     use crate::exec::QueryReport;
     use crate::exec::operator_exec::OperatorExec;
@@ -105,7 +105,7 @@ mod tests {
 
         let tenant = TenantId::anonymous();
         let revision = Revision::Partitions(Arc::new(vec![(0, PartitionVersion { head: 1, files: 2 })]));
-        let noted = Noted { incarnation: u64::MAX, revision };
+        let noted = WorkerRevision { incarnation: u64::MAX, revision };
         let relying = TrackedRange { tenant: tenant.clone(), partitions: vec![0, 7], until_ms: -3 };
         let (matchers, range) = (vec![Matcher::equal("a", "b")], TimeRange::new(1, 2));
         let request = SelectRequest {
@@ -117,9 +117,9 @@ mod tests {
             starts: true,
             downsampling: None,
         };
-        let rely = WorkerRequest::Rely { relying, since: Some(noted.clone()) };
+        let changes_since = WorkerRequest::TrackChanges { relying, since: Some(noted.clone()) };
         let estimate = WorkerRequest::Estimate { request, partitions: vec![3] };
-        found.extend([rely, estimate].iter().map(|question| tagged(2, worker_request::encode(question))));
+        found.extend([changes_since, estimate].iter().map(|question| tagged(2, worker_request::encode(question))));
         let relied = WorkerResponse::Relied { noted, amended: vec![TimeRange::ALL] };
         let estimated = WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 });
         found.extend([relied, estimated].iter().map(|answer| tagged(3, worker_request::encode(answer))));

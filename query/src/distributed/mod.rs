@@ -30,7 +30,7 @@ pub(crate) use channel::WithWorkerName;
 pub use channel::{Channels, InProcess, LocalAndRemote, WorkerChannel};
 pub(crate) use codec::PlanCodec;
 pub use data_version::{DataVersion, WorkerVersion};
-pub(crate) use data_version::{TrackedVersion, rely_on_workers};
+pub(crate) use data_version::{TrackedVersion, track_changes_on_workers};
 pub use fragment::WorkerContext;
 pub(crate) use inline_shared::inline_shared;
 pub(crate) use receive::ReceiveExec;

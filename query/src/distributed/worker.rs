@@ -9,7 +9,7 @@ use pharos_model::{Clock, TimeRange};
 use super::codec::PlanCodec;
 use super::fragment::WorkerContext;
 use super::trailer::Failure;
-use super::worker_request::{Noted, WorkerRequest, WorkerResponse, decode, encode};
+use super::worker_request::{WorkerRequest, WorkerResponse, WorkerRevision, decode, encode};
 use crate::error::QueryError;
 use crate::exec::unknown_partition;
 use crate::memory::MemoryBudget;
@@ -67,7 +67,7 @@ impl Worker {
     async fn answer_to(&self, question: WorkerRequest) -> Result<WorkerResponse, QueryError> {
         let source = &self.workplace.source;
         match question {
-            WorkerRequest::Rely { relying, since } => {
+            WorkerRequest::TrackChanges { relying, since } => {
                 self.check(&relying.partitions)?;
                 let earlier = since.as_ref().filter(|since| since.incarnation == self.incarnation);
                 let ChangesSince { revision, mut amended } =
@@ -75,7 +75,10 @@ impl Worker {
                 if since.is_some() && earlier.is_none() {
                     amended.push(TimeRange::ALL);
                 }
-                Ok(WorkerResponse::Relied { noted: Noted { incarnation: self.incarnation, revision }, amended })
+                Ok(WorkerResponse::Relied {
+                    noted: WorkerRevision { incarnation: self.incarnation, revision },
+                    amended,
+                })
             }
             WorkerRequest::Estimate { request, partitions } => {
                 self.check(&partitions)?;

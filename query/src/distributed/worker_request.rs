@@ -17,29 +17,29 @@ const VERSION: u8 = 1;
 #[derive(Clone, Debug)]
 pub(super) enum WorkerRequest {
     /// To have changes noted, and which there were since an earlier answer.
-    Rely { relying: TrackedRange, since: Option<Noted> },
+    TrackChanges { relying: TrackedRange, since: Option<WorkerRevision> },
     /// What reading from some partitions is reckoned to take.
     Estimate { request: SelectRequest, partitions: Vec<usize> },
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum WorkerResponse {
-    Relied { noted: Noted, amended: Vec<TimeRange> },
+    Relied { noted: WorkerRevision, amended: Vec<TimeRange> },
     Estimated(Estimate),
     Failed(Failure),
 }
 
 /// A state of a worker's series.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Noted {
+pub(super) struct WorkerRevision {
     /// Of the worker: its revisions mean nothing to another process, that of the same worker after a restart included.
     pub incarnation: u64,
     pub revision: Revision,
 }
 
-wire_enum!(WorkerRequest { 0 = Rely { relying, since }, 1 = Estimate { request, partitions } });
+wire_enum!(WorkerRequest { 0 = TrackChanges { relying, since }, 1 = Estimate { request, partitions } });
 wire_enum!(WorkerResponse { 0 = Relied { noted, amended }, 1 = Estimated(estimate), 2 = Failed(failure) });
-wire_struct!(Noted { incarnation, revision });
+wire_struct!(WorkerRevision { incarnation, revision });
 wire_struct!(TrackedRange { tenant, partitions, until_ms });
 wire_enum!(Revision { 0 = Partitions(relied), 1 = Whole(revision) });
 wire_struct!(PartitionVersion { head, files });
@@ -150,8 +150,8 @@ mod tests {
             downsampling: None,
         };
         vec![
-            WorkerRequest::Rely { relying: relying.clone(), since: None },
-            WorkerRequest::Rely { relying, since: Some(Noted { incarnation: u64::MAX, revision }) },
+            WorkerRequest::TrackChanges { relying: relying.clone(), since: None },
+            WorkerRequest::TrackChanges { relying, since: Some(WorkerRevision { incarnation: u64::MAX, revision }) },
             WorkerRequest::Estimate { request, partitions: vec![3] },
         ]
     }
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn answers_come_as_they_were_given() {
-        let noted = Noted { incarnation: 3, revision: Revision::Whole(9) };
+        let noted = WorkerRevision { incarnation: 3, revision: Revision::Whole(9) };
         for answer in [
             WorkerResponse::Relied { noted, amended: vec![TimeRange::ALL, TimeRange::new(-1, 5)] },
             WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 }),

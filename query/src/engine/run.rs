@@ -13,7 +13,7 @@ use pharos_promql::{Expr, Span};
 use super::metrics::QueryPhase;
 use super::result::{self, ResultForm};
 use super::task::on_task;
-use super::{Begun, Engine, Expression, QueryOptions, Times, positive_ms};
+use super::{Engine, Expression, QueryOptions, RegisteredQuery, Times, positive_ms};
 use crate::batch::{RowBatch, RowBuffer};
 use crate::distributed::{PlacementSnapshot, inline_shared};
 use crate::error::QueryError;
@@ -31,7 +31,7 @@ pub(super) struct QueryRun<'a> {
     pub(super) expression: Expression<'a>,
     pub(super) times: Times,
     pub(super) options: &'a QueryOptions,
-    pub(super) begun: &'a Begun,
+    pub(super) begun: &'a RegisteredQuery,
     pub(super) memory: Arc<Account>,
 }
 

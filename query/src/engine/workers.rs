@@ -12,7 +12,7 @@ use pharos_promql::Expr;
 
 use super::run::{Evaluated, QueryRun};
 use crate::distributed::boundary::wants_known;
-use crate::distributed::{DataVersion, PlacementSnapshot, TrackedVersion, WorkerId, rely_on_workers};
+use crate::distributed::{DataVersion, PlacementSnapshot, TrackedVersion, WorkerId, track_changes_on_workers};
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::exec::QueryContext;
@@ -72,14 +72,14 @@ impl QueryRun<'_> {
     }
 
     /// Has changes to samples up to a time noted from now on, wherever the query reads them.
-    pub(super) async fn rely(
+    pub(super) async fn changes_since(
         &self,
         snapshot: Option<&PlacementSnapshot>,
         until_ms: TimestampMs,
         since: Option<&DataVersion>,
     ) -> Result<TrackedVersion, QueryError> {
         if let (Some(snapshot), Some(workers)) = (snapshot, &self.engine.workers) {
-            return rely_on_workers(&*workers.channels, snapshot, (self.tenant, until_ms), since).await;
+            return track_changes_on_workers(&*workers.channels, snapshot, (self.tenant, until_ms), since).await;
         }
         let source = &self.engine.source;
         let (tenant, partitions) = (self.tenant.clone(), (0..source.partitions()).collect());

@@ -40,14 +40,14 @@ pub struct Entry {
 pub struct ExtentLru {
     bytes_max: usize,
     bytes: usize,
-    entries: HashMap<Key, Place>,
+    entries: HashMap<Key, Slot>,
     /// Keys by when they were used last.
     by_use: BTreeMap<u64, Key>,
     uses: u64,
 }
 
 #[derive(Debug)]
-struct Place {
+struct Slot {
     entry: Arc<Entry>,
     bytes: usize,
     used: u64,
@@ -82,7 +82,7 @@ impl ExtentLru {
         self.uses += 1;
         self.bytes += bytes;
         self.by_use.insert(self.uses, key.clone());
-        self.entries.insert(key, Place { entry: Arc::new(entry), bytes, used: self.uses });
+        self.entries.insert(key, Slot { entry: Arc::new(entry), bytes, used: self.uses });
         evicted
     }
 
@@ -109,7 +109,7 @@ impl ExtentLru {
 
 fn entry_bytes(key: &Key, entry: &Entry) -> usize {
     // The key is there twice, by itself and by its use.
-    let of_key = 2 * (size_of::<Key>() + key.expr.len() + key.tenant.as_str().len()) + size_of::<Place>();
+    let of_key = 2 * (size_of::<Key>() + key.expr.len() + key.tenant.as_str().len()) + size_of::<Slot>();
     of_key + entry.basis.memory_bytes() + entry.extents.iter().map(extent_bytes).sum::<usize>()
 }
 

@@ -87,7 +87,7 @@ impl SeriesSource for Local {
         let relies = relying.partitions.iter().zip(&readers).enumerate().map(|(at, (partition, reader))| {
             let earlier = earlier.map(|relied| relied[at].1);
             async move {
-                let (relied, amended) = reader.rely(&relying.tenant, relying.until_ms, earlier).await?;
+                let (relied, amended) = reader.changes_since(&relying.tenant, relying.until_ms, earlier).await?;
                 Ok::<_, ReadError>(((*partition, relied), amended))
             }
         });

@@ -12,7 +12,7 @@ use pharos_query::testing::{MemorySample, MemorySource};
 use pharos_query::{Engine, EngineOptions, QueryOptions, QueryRange, Value};
 use prometheus::core::Collector as _;
 
-use crate::data::{Data, SPAN_MS, Series, Temper};
+use crate::data::{Data, SPAN_MS, Series, ValuePattern};
 use crate::generate::{Dialect, Generator};
 
 /// Events over each data set.
@@ -169,7 +169,7 @@ fn window(rng: &mut Rng, now_ms: TimestampMs, steps_ms: &[i64]) -> QueryRange {
 
 pub(crate) async fn run(seed: u64) -> Compared {
     let mut rng = Rng::with_seed(seed);
-    let data = Data::random(&mut rng, Temper::Wild);
+    let data = Data::random(&mut rng, ValuePattern::Wild);
     let pair = Pair::new();
     // All series are there from the beginning, so that a new one does not put the others in another order.
     for series in &data.series {

@@ -11,7 +11,7 @@ use pharos_query::testing::Cluster;
 use pharos_query::{Engine, EngineOptions, QueryError, QueryOptions, QueryOutcome, QueryRange};
 
 use crate::compare::{LOOSE, NATIVE, Outcome, Reply, TIGHT, Tolerance, difference, outcomes};
-use crate::data::{Data, SPAN_MS, Temper};
+use crate::data::{Data, SPAN_MS, ValuePattern};
 use crate::plain::{self, SAME_LABELSET, Settings};
 
 /// Parts that series are spread over.
@@ -46,10 +46,10 @@ pub(crate) enum Verdict {
 
 impl Case {
     /// Times and settings for an expression: an instant or a range, on a sample or off.
-    pub(crate) fn random(rng: &mut Rng, text: String, temper: Temper) -> Self {
+    pub(crate) fn random(rng: &mut Rng, text: String, temper: ValuePattern) -> Self {
         // From a generator of its own, so that seeds that were kept go on to mean what they meant.
         let seed = rng.clone().u64(..);
-        let off_ms = if temper == Temper::Wild { 0 } else { 500 };
+        let off_ms = if temper == ValuePattern::Wild { 0 } else { 500 };
         let start_ms = match rng.u8(..3) {
             0 => rng.i64(-2..SPAN_MS / 60_000 + 6) * 60_000,
             1 => rng.i64(0..SPAN_MS / 15_000) * 15_000,

@@ -24,7 +24,7 @@ const BOUNDS: [&str; 6] = ["0.1", "0.5", "1", "2.5", "10", "+Inf"];
 
 /// What kind of data an evaluator is to be tried with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Temper {
+pub(crate) enum ValuePattern {
     /// Anything that can be stored.
     Wild,
     /// Only what Prometheus 2.42 and today's make the same of: no sample where a window may begin or end (at whole and half
@@ -47,8 +47,8 @@ pub(crate) struct Data {
 }
 
 impl Data {
-    pub(crate) fn random(rng: &mut Rng, temper: Temper) -> Self {
-        let (tick_ms, off_ms) = if temper == Temper::Wild { (1000, 0) } else { (250, 250) };
+    pub(crate) fn random(rng: &mut Rng, temper: ValuePattern) -> Self {
+        let (tick_ms, off_ms) = if temper == ValuePattern::Wild { (1000, 0) } else { (250, 250) };
         let mut data = Self { tick_ms, series: Vec::new() };
         // Now and then more than a source hands out at a time.
         let series = if rng.u8(..10) == 0 { rng.usize(80..250) } else { rng.usize(4..20) };
@@ -69,7 +69,7 @@ impl Data {
     }
 
     /// Buckets that share their times; rarely one is missing, malformed or too small.
-    fn add_histogram(&mut self, rng: &mut Rng, temper: Temper, off_ms: i64) {
+    fn add_histogram(&mut self, rng: &mut Rng, temper: ValuePattern, off_ms: i64) {
         let base = random_labels(rng, temper).without("__type__");
         let mut shape = Shape::random(rng, &base, temper).with_kind(Kind::counter(temper));
         let seed = rng.u64(..);
@@ -78,9 +78,9 @@ impl Data {
                 continue;
             }
             let mut builder = base.to_builder();
-            let bound = if temper == Temper::Wild && rng.u8(..40) == 0 { "big" } else { bound };
+            let bound = if temper == ValuePattern::Wild && rng.u8(..40) == 0 { "big" } else { bound };
             builder.set("__name__", "latency_bucket").set("le", bound);
-            let decline = if temper == Temper::Wild && rng.u8(..16) == 0 { 0.5 } else { 1.0 };
+            let decline = if temper == ValuePattern::Wild && rng.u8(..16) == 0 { 0.5 } else { 1.0 };
             shape.scale = (i + 1) as f64 * decline;
             // The same random numbers for each, so that a larger bucket counts more.
             self.add(builder.build(), shape.samples(&mut Rng::with_seed(seed), off_ms));
@@ -142,11 +142,11 @@ impl Series {
     }
 }
 
-fn random_labels(rng: &mut Rng, temper: Temper) -> LabelSet {
+fn random_labels(rng: &mut Rng, temper: ValuePattern) -> LabelSet {
     let name = NAMES[rng.usize(..NAMES.len())];
     let mut pairs = vec![("__name__", name)];
     // A metric has one type, if it has one as a label at all. 2.42 knows no such labels.
-    if name == "created" && temper == Temper::Wild {
+    if name == "created" && temper == ValuePattern::Wild {
         pairs.push(("__type__", "gauge"));
     }
     for (name, values, share) in [
@@ -158,7 +158,7 @@ fn random_labels(rng: &mut Rng, temper: Temper) -> LabelSet {
         ("a.dotted", &["1"][..], 5),
     ] {
         // Names were not yet free in 2.42.
-        let is_known = temper == Temper::Wild || !name.contains('.');
+        let is_known = temper == ValuePattern::Wild || !name.contains('.');
         if rng.u8(..100) < share && is_known {
             pairs.push((name, values[rng.usize(..values.len())]));
         }
@@ -168,7 +168,7 @@ fn random_labels(rng: &mut Rng, temper: Temper) -> LabelSet {
 
 #[test]
 fn a_data_set_survives_its_load_script() {
-    let mut data = Data::random(&mut Rng::with_seed(1), Temper::Wild);
+    let mut data = Data::random(&mut Rng::with_seed(1), ValuePattern::Wild);
     data.series.extend(Data::random_native(&mut Rng::with_seed(1)).series);
     let script = Script::parse(&data.load_script()).expect("a script");
     let CommandKind::Load(load) = &script.commands[0].kind else { panic!("no load") };

@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 use fastrand::Rng;
 
 use crate::case::{Case, Verdict};
-use crate::data::{Data, Temper};
+use crate::data::{Data, ValuePattern};
 use crate::generate::{Dialect, Generator};
 use crate::prometheus::Prometheus;
 
@@ -64,10 +64,10 @@ impl Tally {
     /// The engine against the plain evaluator.
     async fn take(&mut self, seed: u64) {
         let mut rng = Rng::with_seed(seed);
-        let data = Data::random(&mut rng, Temper::Wild);
+        let data = Data::random(&mut rng, ValuePattern::Wild);
         for _ in 0..EXPRESSIONS_PER_SEED {
             let text = Generator::new(&mut rng, Dialect::Today).expression();
-            let case = Case::random(&mut rng, text, Temper::Wild);
+            let case = Case::random(&mut rng, text, ValuePattern::Wild);
             self.take_case(seed, case, &data).await;
         }
     }
@@ -78,7 +78,7 @@ impl Tally {
         let data = Data::random_native(&mut rng);
         for _ in 0..EXPRESSIONS_PER_SEED {
             let text = Generator::new(&mut rng, Dialect::Today).native_expression();
-            let case = Case { native: true, ..Case::random(&mut rng, text, Temper::Wild) };
+            let case = Case { native: true, ..Case::random(&mut rng, text, ValuePattern::Wild) };
             self.take_case(seed, case, &data).await;
         }
     }
@@ -95,12 +95,12 @@ impl Tally {
     /// The engine against Prometheus.
     async fn take_with_prometheus(&mut self, seed: u64) {
         let mut rng = Rng::with_seed(seed);
-        let data = Data::random(&mut rng, Temper::Mild);
+        let data = Data::random(&mut rng, ValuePattern::Mild);
         let prometheus = Prometheus::start().expect("prometheus starts");
         prometheus.write(&data).expect("prometheus takes samples");
         for _ in 0..EXPRESSIONS_PER_SEED {
             let text = Generator::new(&mut rng, Dialect::Old).expression();
-            let case = Case { delayed_names: false, ..Case::random(&mut rng, text, Temper::Mild) };
+            let case = Case { delayed_names: false, ..Case::random(&mut rng, text, ValuePattern::Mild) };
             let expected = prometheus.ask(&case).expect("prometheus answers");
             let verdict = case.verdict_of(&data, expected).await;
             self.count(&verdict);

@@ -42,7 +42,7 @@ fn series() -> One {
 }
 
 /// The times in each batch that the series is sent in.
-fn sent(options: &str, sent_ms: i64, again: &[i64], late: &[i64]) -> (Vec<Vec<i64>>, Left) {
+fn sent(options: &str, sent_ms: i64, again: &[i64], late: &[i64]) -> (Vec<Vec<i64>>, SkippedSamples) {
     let destination = destinations(&format!("{{url: 'http://h'{options}}}"), &Arc::new(ManualClock::at(0))).remove(0);
     let mut filler = Filler::new(&destination);
     filler.begin(1, destination.config.protobuf_message);
@@ -53,7 +53,7 @@ fn sent(options: &str, sent_ms: i64, again: &[i64], late: &[i64]) -> (Vec<Vec<i6
         behind
     };
     let position = Position { round: 1, sent_ms, watermark_ms: 99, resend: noted(again), behind: Behind::default() };
-    let wanted = Wanted { position, behind: noted(late), part: Part::Whole };
+    let wanted = RoundSelection { position, behind: noted(late), part: Part::Whole };
     assert_eq!(filler.fill(&mut series, 0, &wanted).unwrap(), 1);
     let full = std::iter::from_fn(|| filler.next_full()).collect::<Vec<_>>();
     let batches = full.into_iter().chain(filler.finish()).map(|(_, batch)| {
@@ -87,7 +87,7 @@ fn histograms_go_where_they_are_wanted_and_known() {
     assert_eq!((batches, left.custom_buckets.histograms), (vec![vec![6, 7, 8]], 1));
     let (batches, left) =
         sent(", send_native_histograms: true, protobuf_message: io.prometheus.write.v2.Request", 5, &[], &[]);
-    assert_eq!((batches, left), (vec![vec![6, 7, 8, 9]], Left::default()));
+    assert_eq!((batches, left), (vec![vec![6, 7, 8, 9]], SkippedSamples::default()));
     let (batches, left) =
         sent(", write_relabel_configs: [{source_labels: [__name__], regex: m, action: drop}]", 5, &[], &[]);
     assert_eq!((batches.len(), left.dropped_series.floats), (0, 2));
@@ -133,7 +133,7 @@ fn histograms_with_custom_buckets_are_sent_as_the_classic_ones_that_they_were() 
     filler.begin(1, destination.config.protobuf_message);
     let (resend, behind) = (Behind::default(), Behind::default());
     let position = Position { round: 1, sent_ms: 0, watermark_ms: 99, resend, behind };
-    let wanted = Wanted { position, behind: Behind::default(), part: Part::Whole };
+    let wanted = RoundSelection { position, behind: Behind::default(), part: Part::Whole };
     assert_eq!(filler.fill(&mut series, 0, &wanted).unwrap(), 1);
     let (_, batch) = filler.finish().next().unwrap();
     let shown = batch.series().map(|series| {

@@ -18,7 +18,7 @@ use crate::status::call_error;
 use crate::wire::{DownloadPart, DownloadQuestion, Opening, UploadPart, download_part, put_caller, upload_part};
 
 /// A transfer under way: its place among those to the node, and in the metric.
-type Place = (OwnedSemaphorePermit, OneOf);
+type TransferSlot = (OwnedSemaphorePermit, OneOf);
 
 impl PeerConnection {
     /// Sends all pieces, then waits for the answer. Dropping it ends the upload at the other side.
@@ -56,7 +56,7 @@ impl PeerConnection {
         let parts = client.download(question).await.map_err(|status| call_error(self.node, &status))?.into_inner();
         let node = self.node;
         Ok(unfold(Some((parts, place)), move |open| async move {
-            let (mut parts, place): (Streaming<DownloadPart>, Place) = open?;
+            let (mut parts, place): (Streaming<DownloadPart>, TransferSlot) = open?;
             match next_piece(&mut parts).await {
                 Ok(Some(piece)) => Some((Ok(piece), Some((parts, place)))),
                 Ok(None) => None,
@@ -82,7 +82,7 @@ impl PeerConnection {
         }
     }
 
-    fn place(&self) -> Result<Place, CallError> {
+    fn place(&self) -> Result<TransferSlot, CallError> {
         let permit = Arc::clone(&self.transfers).try_acquire_owned().map_err(|_| {
             let max = self.shared.options.transfers_max;
             self.unreachable(format!("too many transfers with it at once: {max} uploads and downloads"))

@@ -61,7 +61,7 @@ impl Exchange {
             }
             Kind::Ping => Some(Frame::new(Kind::Pong, frame.id, Bytes::new())),
             // Of one who answers, not of a caller.
-            Kind::Answer | Kind::Refusal | Kind::TurnedAway | Kind::Pong => None,
+            Kind::Answer | Kind::Rejection | Kind::ResourceExhausted | Kind::Pong => None,
         }
     }
 
@@ -71,13 +71,17 @@ impl Exchange {
         let shared = &self.state.shared;
         let (id, options) = (frame.id, &shared.options);
         let Ok(method) = u16::try_from(frame.method).map(Method) else {
-            return Some(Frame::new(Kind::TurnedAway, id, Bytes::from_static(b"method numbers are below 65536")));
+            return Some(Frame::new(
+                Kind::ResourceExhausted,
+                id,
+                Bytes::from_static(b"method numbers are below 65536"),
+            ));
         };
         let (calls_max, bytes_max) = (options.serving_calls_max, options.serving_bytes_max);
         let Some(mut serving) = self.from.record.begin_call(frame.body.len(), calls_max, bytes_max) else {
             shared.metrics.refused.with_label_values(&["busy"]).inc();
             let reason = format!("too many calls of this caller at once: {calls_max} calls or {bytes_max} bytes");
-            return Some(Frame::new(Kind::TurnedAway, id, reason.into()));
+            return Some(Frame::new(Kind::ResourceExhausted, id, reason.into()));
         };
         shared.metrics.served_calls.count(method);
         let service = Arc::clone(&self.state.service);
@@ -108,10 +112,10 @@ fn answer(id: u64, outcome: Outcome, bytes_max: usize) -> Frame {
     match outcome {
         Ok(body) if body.len() > bytes_max => {
             let reason = format!("an answer of {} bytes is larger than any may be ({bytes_max})", body.len());
-            Frame::new(Kind::Refusal, id, reason.into())
+            Frame::new(Kind::Rejection, id, reason.into())
         }
         Ok(body) => Frame::new(Kind::Answer, id, body),
-        Err(error) => Frame::new(Kind::Refusal, id, truncated(error.to_string()).into()),
+        Err(error) => Frame::new(Kind::Rejection, id, truncated(error.to_string()).into()),
     }
 }
 

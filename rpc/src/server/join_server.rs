@@ -11,7 +11,7 @@ use crate::identity::{AuthError, PeerMembership, check_certificate};
 use crate::introduction::Introduction;
 use crate::status::{invalid_argument, permission_denied, refused};
 use crate::wire;
-use crate::wire::door_server::Door;
+use crate::wire::door_server::Door as JoinService;
 
 pub(super) struct JoinServer {
     pub(super) state: Arc<ServerState>,
@@ -41,7 +41,7 @@ impl JoinServer {
 }
 
 #[tonic::async_trait]
-impl Door for JoinServer {
+impl JoinService for JoinServer {
     /// Answers removed nodes too: what they learn is that they were.
     async fn probe(&self, request: Request<wire::Introduction>) -> Result<Response<wire::Introduction>, Status> {
         self.identify(request.into_inner()).map_err(|refusal| self.refused(&refusal))?;

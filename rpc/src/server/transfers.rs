@@ -26,10 +26,10 @@ pub(super) struct PeerHandler {
 }
 
 /// A transfer that is served: its place among its caller's, and in the metric.
-type Place = (TransferPermit, OneOf);
+type TransferSlot = (TransferPermit, OneOf);
 
 impl PeerHandler {
-    fn place(&self, from: &AuthenticatedCaller) -> Result<Place, Status> {
+    fn place(&self, from: &AuthenticatedCaller) -> Result<TransferSlot, Status> {
         let shared = &self.state.shared;
         let max = shared.options.transfers_max;
         let serving = from.record.begin_transfer(max).ok_or_else(|| {
@@ -107,7 +107,7 @@ fn received(
 /// The pieces as they are sent; `place` is held until the last one is.
 fn download_parts(
     pieces: ByteStream,
-    place: Place,
+    place: TransferSlot,
 ) -> impl Stream<Item = Result<DownloadPart, Status>> + Send + 'static {
     stream_parts(pieces).map(move |sent| {
         let _held = &place;

@@ -10,11 +10,11 @@ use tokio_util::sync::CancellationToken;
 pub(super) struct UnidentifiedConnections {
     max: usize,
     gauge: IntGauge,
-    places: Mutex<Places>,
+    places: Mutex<Slots>,
 }
 
 #[derive(Default)]
-struct Places {
+struct Slots {
     next: u64,
     taken: BTreeMap<u64, CancellationToken>,
 }

@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_of_many_parallel_calls_gets_its_own_answer() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, _two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let one = &one;
     let calls = (0..2000u64).map(|n| async move {
@@ -22,7 +22,7 @@ async fn each_of_many_parallel_calls_gets_its_own_answer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_are_begun_in_the_order_in_which_they_were_made() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     one.reaches(NodeId(2)).await;
     // One task polls them in order; answers come in any.
@@ -35,7 +35,7 @@ async fn calls_are_begun_in_the_order_in_which_they_were_made() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_that_waits_holds_up_no_other() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let waits = one.spawn_call(NodeId(2), WAIT, "late".into());
     until("the call waits", || two.script.held() == 1).await;
@@ -48,7 +48,7 @@ async fn a_call_that_waits_holds_up_no_other() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_given_up_by_its_caller_is_dropped_by_its_service() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let waits = one.spawn_call(NodeId(2), WAIT, Bytes::new());
     until("the call waits", || two.script.held() == 1).await;
@@ -64,7 +64,7 @@ async fn a_call_given_up_by_its_caller_is_dropped_by_its_service() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusals_and_panics_are_answers_too() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, _two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let refused = |reason: &str| Err(CallError::Rejected { reason: reason.to_owned() });
     assert_eq!(one.call(NodeId(2), REFUSE, "").await, refused("not for node 0000000000000001"));
@@ -85,7 +85,7 @@ async fn refusals_and_panics_are_answers_too() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_works_on_a_bounded_number_of_calls_of_another() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let one = TestNode::start(NodeId(1), &book).await;
     let two = TestNode::start_with(NodeId(2), &book, "127.0.0.1:0", |setup| setup.options.serving_calls_max = 3).await;
     let waiting: Vec<_> = (0..3).map(|_| one.spawn_call(NodeId(2), WAIT, Bytes::new())).collect();
@@ -100,7 +100,7 @@ async fn a_node_works_on_a_bounded_number_of_calls_of_another() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_can_call_itself() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let one = TestNode::start(NodeId(1), &book).await;
     assert_eq!(one.call(NodeId(1), ECHO, "me").await, Ok("me".into()));
 }

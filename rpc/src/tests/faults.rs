@@ -11,7 +11,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn calls_in_flight_are_lost_when_the_other_side_dies_and_it_is_found_when_it_is_back() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let waiting: Vec<_> = (0..20).map(|_| one.spawn_call(NodeId(2), WAIT, "x".into())).collect();
     until("all wait", || two.script.held() == 20).await;
@@ -76,7 +76,7 @@ async fn pass(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, stalled: Arc<Atom
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_stops_reading_fills_its_own_queue_only() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let patient = |setup: &mut NetworkOptions| {
         setup.options.queue_bytes_max = 8 << 20;
         setup.options.silence_max = Duration::from_secs(3600);
@@ -119,7 +119,7 @@ async fn a_peer_that_stops_reading_fills_its_own_queue_only() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_accepts_and_says_nothing_is_down() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let hasty = |setup: &mut NetworkOptions| setup.options.connect_timeout = Duration::from_millis(50);
     let one = TestNode::start_with(NodeId(1), &book, "127.0.0.1:0", hasty).await;
     let _two = TestNode::start(NodeId(2), &book).await;
@@ -138,7 +138,7 @@ async fn a_peer_that_accepts_and_says_nothing_is_down() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_on_a_connection_that_answers_garbage_fails() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let one = TestNode::start(NodeId(1), &book).await;
     let liar = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     book.member(NodeId(2), &liar.local_addr().expect("bound").to_string());
@@ -154,7 +154,7 @@ async fn a_call_on_a_connection_that_answers_garbage_fails() {
 /// Lets a fixed number of calls be made at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_nodes_call_each_other() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let mut nodes = Vec::new();
     for node in 1..=6 {
         nodes.push(TestNode::start(NodeId(node), &book).await);

@@ -21,13 +21,13 @@ fn fresh(node: NodeId) -> Introduction {
 }
 
 /// A node in no cluster, and one that serves.
-async fn outsider(book: &Book) -> (Network, TestNode) {
+async fn outsider(book: &AddressBook) -> (Network, TestNode) {
     (Network::new(setup(NodeId(1), book, &Registry::new())).expect("a network"), TestNode::start(NodeId(2), book).await)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fresh_node_learns_who_is_there_and_is_taken_in() {
-    let (outsider, two) = outsider(&Book::default()).await;
+    let (outsider, two) = outsider(&AddressBook::default()).await;
     let outsider = Arc::new(outsider);
     // From a task, as nodes do.
     let probe = tokio::spawn({
@@ -43,7 +43,7 @@ async fn a_fresh_node_learns_who_is_there_and_is_taken_in() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_does_not_belong_is_probed_but_not_taken_in() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (outsider, two) = outsider(&book).await;
     let other = Introduction { name: "test".to_owned(), ..fresh(NodeId(1)) };
     assert_eq!(outsider.probe(&two.address, &other).await.expect("it says who it is").name, "main");
@@ -57,7 +57,7 @@ async fn who_does_not_belong_is_probed_but_not_taken_in() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_there_is_silence_and_not_a_refusal() {
-    let (outsider, two) = outsider(&Book::default()).await;
+    let (outsider, two) = outsider(&AddressBook::default()).await;
     two.network.close().await;
     let silent = outsider.probe(&two.address, &fresh(NodeId(1))).await;
     assert!(matches!(silent, Err(ProbeError::Unreachable { .. })), "{silent:?}");
@@ -65,7 +65,7 @@ async fn nobody_there_is_silence_and_not_a_refusal() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn questions_of_strangers_are_small_and_in_a_known_version() {
-    let (outsider, two) = outsider(&Book::default()).await;
+    let (outsider, two) = outsider(&AddressBook::default()).await;
     let ask = async |question: wire::Introduction| {
         let opened = open(&outsider.shared, &two.address).await.expect("a connection");
         let mut join_handler = DoorClient::new(opened.channel);

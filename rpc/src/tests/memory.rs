@@ -7,7 +7,12 @@ use super::*;
 use crate::transport::memory::Memory;
 
 impl Memory {
-    pub(super) async fn node(&self, node: NodeId, book: &Book, change: impl FnOnce(&mut NetworkOptions)) -> TestNode {
+    pub(super) async fn node(
+        &self,
+        node: NodeId,
+        book: &AddressBook,
+        change: impl FnOnce(&mut NetworkOptions),
+    ) -> TestNode {
         let memory = self.clone();
         TestNode::start_with(node, book, &format!("127.0.0.1:{}", node.0), move |setup| {
             setup.transport = Arc::new(memory);

@@ -26,13 +26,13 @@ impl Authority {
     }
 }
 
-async fn node(node: NodeId, book: &Book, tls: TlsOptions) -> TestNode {
+async fn node(node: NodeId, book: &AddressBook, tls: TlsOptions) -> TestNode {
     TestNode::start_with(node, book, "127.0.0.1:0", |setup| setup.security = Security::Mutual(tls)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_with_certificates_of_one_authority_talk() {
-    let (book, authority) = (Book::default(), Authority::new());
+    let (book, authority) = (AddressBook::default(), Authority::new());
     let one = node(NodeId(1), &book, authority.certify("127.0.0.1")).await;
     let two = node(NodeId(2), &book, authority.certify("127.0.0.1")).await;
     assert_eq!(one.call(NodeId(2), ECHO, vec![5; 100_000]).await, Ok(vec![5; 100_000].into()));
@@ -51,7 +51,7 @@ async fn nodes_with_certificates_of_one_authority_talk() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_of_another_authority_is_refused_by_both_sides() {
-    let (book, authority, other) = (Book::default(), Authority::new(), Authority::new());
+    let (book, authority, other) = (AddressBook::default(), Authority::new(), Authority::new());
     let one = node(NodeId(1), &book, authority.certify("127.0.0.1")).await;
     let two = node(NodeId(2), &book, other.certify("127.0.0.1")).await;
     let failed = reason(one.call(NodeId(2), ECHO, "").await.expect_err("not one authority"));
@@ -66,7 +66,7 @@ async fn a_certificate_of_another_authority_is_refused_by_both_sides() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_has_to_name_the_host_of_its_node() {
-    let (book, authority) = (Book::default(), Authority::new());
+    let (book, authority) = (AddressBook::default(), Authority::new());
     let one = node(NodeId(1), &book, authority.certify("127.0.0.1")).await;
     let two = node(NodeId(2), &book, authority.certify("two.example")).await;
     let failed = reason(one.call(NodeId(2), ECHO, "").await.expect_err("not its host"));
@@ -81,10 +81,10 @@ async fn a_certificate_has_to_name_the_host_of_its_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_cannot_speak_as_another() {
-    let (book, authority) = (Book::default(), Authority::new());
+    let (book, authority) = (AddressBook::default(), Authority::new());
     let one = node(NodeId(1), &book, authority.certify("127.0.0.1")).await;
     // Node 3 has a good certificate of its own, and says that it is node 2.
-    let others = Book::default();
+    let others = AddressBook::default();
     others.member(NodeId(1), &one.address);
     let mut setup = setup(NodeId(2), &others, &Registry::new());
     setup.security = Security::Mutual(authority.certify("three.example"));
@@ -97,7 +97,7 @@ async fn a_member_cannot_speak_as_another() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_certificates_are_used_without_a_restart() {
-    let (book, old, new) = (Book::default(), Authority::new(), Authority::new());
+    let (book, old, new) = (AddressBook::default(), Authority::new(), Authority::new());
     let one = node(NodeId(1), &book, old.certify("127.0.0.1")).await;
     let two = node(NodeId(2), &book, new.certify("127.0.0.1")).await;
     reason(one.call(NodeId(2), ECHO, "").await.expect_err("not one authority"));
@@ -109,7 +109,7 @@ async fn new_certificates_are_used_without_a_restart() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn renewed_files_are_used_and_bad_ones_leave_the_old_ones_in_use() {
-    let (book, old, new) = (Book::default(), Authority::new(), Authority::new());
+    let (book, old, new) = (AddressBook::default(), Authority::new(), Authority::new());
     let files = Arc::new(Mutex::new(old.certify("127.0.0.1")));
     let read = Arc::clone(&files);
     let one = TestNode::start_with(NodeId(1), &book, "127.0.0.1:0", |setup| {
@@ -139,7 +139,7 @@ async fn renewed_files_are_used_and_bad_ones_leave_the_old_ones_in_use() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn plain_and_tls_do_not_mix() {
-    let (book, authority) = (Book::default(), Authority::new());
+    let (book, authority) = (AddressBook::default(), Authority::new());
     let one = TestNode::start(NodeId(1), &book).await;
     let two = node(NodeId(2), &book, authority.certify("127.0.0.1")).await;
     reason(one.call(NodeId(2), ECHO, "").await.expect_err("plain to TLS"));
@@ -150,7 +150,7 @@ async fn plain_and_tls_do_not_mix() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_tls_nothing_leaves_the_machine_unless_it_is_allowed() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let script = Arc::new(Script::default());
     let network = Network::new(setup(NodeId(1), &book, &Registry::new())).expect("a network");
     network.set_cluster_id(CLUSTER_ID);
@@ -169,7 +169,7 @@ async fn without_tls_nothing_leaves_the_machine_unless_it_is_allowed() {
 fn unusable_certificates_are_named() {
     let (good, other) = (Authority::new().certify("a"), Authority::new().certify("a"));
     let check = |tls: TlsOptions, words: &str| {
-        let mut setup = setup(NodeId(1), &Book::default(), &Registry::new());
+        let mut setup = setup(NodeId(1), &AddressBook::default(), &Registry::new());
         setup.security = Security::Mutual(tls);
         let error = Network::new(setup).expect_err(words).to_string();
         assert!(error.contains(words), "{error}");

@@ -19,7 +19,7 @@ fn header(count: usize) -> Bytes {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_upload_arrives_whole() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let mut digest = crc32fast::Hasher::new();
     (0..1024).for_each(|n| digest.update(&piece(n)));
@@ -30,7 +30,7 @@ async fn a_large_upload_arrives_whole() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upload_whose_pieces_fail_is_an_error_at_both_ends() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let failed = CallError::Rejected { reason: "the disk is gone".to_owned() };
     let pieces = stream::iter([Ok(piece(0)), Err(failed.clone())]).boxed();
@@ -40,7 +40,7 @@ async fn an_upload_whose_pieces_fail_is_an_error_at_both_ends() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_upload_given_up_by_its_sender_is_dropped_by_its_service() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     for method in [SINK, STUCK] {
         let network = Arc::clone(&one.network);
@@ -57,7 +57,7 @@ async fn an_upload_given_up_by_its_sender_is_dropped_by_its_service() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_reader_bounds_what_is_sent_and_holds_up_nothing() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let mut download = one.network.download(NodeId(2), SOURCE, header(2048)).await.expect("a download");
     assert_eq!(download.next().await, Some(Ok(piece(0))));
@@ -76,7 +76,7 @@ async fn a_slow_reader_bounds_what_is_sent_and_holds_up_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn as_many_stalled_downloads_as_there_may_be_hold_up_no_call() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let few = |setup: &mut NetworkOptions| setup.options.transfers_max = 8;
     let one = TestNode::start_with(NodeId(1), &book, "127.0.0.1:0", few).await;
     let two = TestNode::start_with(NodeId(2), &book, "127.0.0.1:0", few).await;
@@ -97,7 +97,7 @@ async fn as_many_stalled_downloads_as_there_may_be_hold_up_no_call() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn any_number_of_transfers_may_be_given_up_on_one_connection() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     for n in 0..12 {
         let mut open = Vec::new();
@@ -121,7 +121,7 @@ async fn any_number_of_transfers_may_be_given_up_on_one_connection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_that_fails_says_why_and_where() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, _two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let refused = |reason: &str| CallError::Rejected { reason: reason.to_owned() };
     let none = one.network.download(NodeId(2), STUCK, Bytes::new()).await.map(drop);
@@ -133,7 +133,7 @@ async fn a_download_that_fails_says_why_and_where() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_download_cut_off_by_the_other_sides_death_is_lost_not_short() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let mut download = one.network.download(NodeId(2), SOURCE, header(4096)).await.expect("a download");
     assert_eq!(download.next().await, Some(Ok(piece(0))));
@@ -144,7 +144,7 @@ async fn a_download_cut_off_by_the_other_sides_death_is_lost_not_short() {
 
 #[tokio::test(start_paused = true)]
 async fn uploads_keep_to_their_rate() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let memory = Memory::default();
     let rate = NonZeroU64::new(MIB as u64);
     let one = memory.node(NodeId(1), &book, |setup| setup.options.upload_bytes_per_second = rate).await;

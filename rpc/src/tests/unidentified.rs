@@ -12,7 +12,7 @@ use crate::transport::memory::Memory;
 
 /// What a node hears that calls node 2 as `change` makes it.
 async fn refusal(change: impl FnOnce(&mut NetworkOptions), cluster_id: &str) -> String {
-    let book = Book::default();
+    let book = AddressBook::default();
     let two = TestNode::start(NodeId(2), &book).await;
     let mut setup = setup(NodeId(1), &book, &Registry::new());
     change(&mut setup);
@@ -38,8 +38,8 @@ async fn a_node_of_another_cluster_is_told_so() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_node_is_told_how_to_come_back() {
-    let others = Book::default();
-    let book = Book::default();
+    let others = AddressBook::default();
+    let book = AddressBook::default();
     let two = TestNode::start(NodeId(2), &book).await;
     others.member(NodeId(2), &two.address);
     book.put(NodeId(1), PeerMembership::Removed);
@@ -52,7 +52,7 @@ async fn a_removed_node_is_told_how_to_come_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_has_the_address_of_another_is_not_taken_for_it() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     book.member(NodeId(3), &two.address);
     let refused = reason(one.call(NodeId(3), ECHO, "").await.expect_err("refused"));
@@ -61,7 +61,7 @@ async fn a_node_that_has_the_address_of_another_is_not_taken_for_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_outside_any_cluster_neither_calls_nor_serves() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let one = TestNode::start(NodeId(1), &book).await;
     let outside = Network::new(setup(NodeId(2), &book, &Registry::new())).expect("a network");
     let script = Arc::new(Script::default());
@@ -94,7 +94,7 @@ async fn ask(from: &TestNode, to: &str, caller: Option<Caller>) -> Status {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_speaks_another_version_or_does_not_say_who_it_is_is_refused_unread() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let caller = one.network.shared.identity.caller(NodeId(2)).expect("in a cluster");
     let newer = Caller { protocol_min: 8, protocol_max: 9, ..caller };
@@ -109,7 +109,7 @@ async fn who_speaks_another_version_or_does_not_say_who_it_is_is_refused_unread(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_of_every_kind_disturbs_nobody() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let mut random = fastrand::Rng::with_seed(3);
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -136,9 +136,9 @@ async fn garbage_of_every_kind_disturbs_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_flood_of_silent_connections_pushes_out_its_own() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let narrow = |setup: &mut NetworkOptions| {
-        setup.options.strangers_max = 8;
+        setup.options.unidentified_max = 8;
         setup.options.introduction_timeout = Duration::from_secs(3600);
     };
     let (one, two) =
@@ -163,7 +163,7 @@ async fn a_flood_of_silent_connections_pushes_out_its_own() {
 
 #[tokio::test(start_paused = true)]
 async fn a_connection_on_which_nobody_says_who_it_is_is_closed() {
-    let (book, memory) = (Book::default(), Memory::default());
+    let (book, memory) = (AddressBook::default(), Memory::default());
     let two = memory.node(NodeId(2), &book, |_| ()).await;
     let began = tokio::time::Instant::now();
     let mut silent = memory.connect(&two.address).await.expect("it listens");
@@ -175,7 +175,7 @@ async fn a_connection_on_which_nobody_says_who_it_is_is_closed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn connections_are_bounded() {
-    let book = Book::default();
+    let book = AddressBook::default();
     let few = |setup: &mut NetworkOptions| setup.options.connections_max = 2;
     let (one, three) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(3), &book).await);
     let two = TestNode::start_with(NodeId(2), &book, "127.0.0.1:0", few).await;

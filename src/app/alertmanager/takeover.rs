@@ -43,7 +43,7 @@ impl OwnAlertmanager {
                 warn!(file = %file.display(), error, again, "silences of another Alertmanager were not taken over, or not all");
             }
         }
-        tell(&file, &left_out);
+        warn_left_out(&file, &left_out);
     }
 
     /// Receivers that know of an alert are not told again, and hear its end.
@@ -55,7 +55,7 @@ impl OwnAlertmanager {
             info!(file = %file.display(), entries, "took over what another Alertmanager has told");
         }
         left_out.extend(not_placed);
-        tell(&file, &left_out);
+        warn_left_out(&file, &left_out);
     }
 }
 
@@ -71,7 +71,7 @@ fn read(file: &Path) -> Option<Vec<u8>> {
     }
 }
 
-fn tell(file: &Path, left_out: &[String]) {
+fn warn_left_out(file: &Path, left_out: &[String]) {
     for reason in left_out.iter().take(LINES_MAX) {
         warn!(file = %file.display(), reason, "not taken over from another Alertmanager");
     }

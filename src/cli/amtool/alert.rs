@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::super::put;
+use super::super::print_text;
 use super::model::PostableAlert;
-use super::{Session, given};
+use super::{Session, values};
 
 /// States of alerts that `query` can be asked for: flag, its letter, the parameter of the API.
 const STATES: [(&str, char); 4] = [("inhibited", 'i'), ("silenced", 's'), ("active", 'a'), ("unprocessed", 'u')];
@@ -70,26 +70,26 @@ pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<Exit
 }
 
 async fn query(session: &Session, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let filter = given::matcher_texts(matches, "matchers", session.grammar);
+    let filter = values::matcher_texts(matches, "matchers", session.grammar);
     let asks_for_none = !STATES.iter().any(|(state, _)| matches.get_flag(state));
     let is_shown = |state: &str| matches.get_flag(state) || (asks_for_none && state == "active");
     let mut query: Vec<(&str, &str)> =
         STATES.iter().map(|(state, _)| (*state, if is_shown(state) { "true" } else { "false" })).collect();
-    query.extend(given::one(matches, "receiver").map(|receiver| ("receiver", receiver)));
+    query.extend(values::one(matches, "receiver").map(|receiver| ("receiver", receiver)));
     query.extend(filter.iter().map(|matcher| ("filter", matcher.as_str())));
     let mut alerts = session.api.alerts(&query).await?;
-    put(session.show.alerts(&mut alerts))?;
+    print_text(session.show.alerts(&mut alerts))?;
     Ok(ExitCode::SUCCESS)
 }
 
 async fn add(session: &Session, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
-    let labels = given::matcher_texts(matches, "labels", session.grammar);
+    let labels = values::matcher_texts(matches, "labels", session.grammar);
     let alert = PostableAlert {
-        annotations: given::labels("annotations", &given::all(matches, "annotation"), session.grammar)?,
-        ends_at: given::time(matches, "end")?,
-        starts_at: given::time(matches, "start")?,
-        generator_url: given::one(matches, "generator-url").unwrap_or_default().to_owned(),
-        labels: given::labels("labels", &labels, session.grammar)?,
+        annotations: values::labels("annotations", &values::all(matches, "annotation"), session.grammar)?,
+        ends_at: values::time(matches, "end")?,
+        starts_at: values::time(matches, "start")?,
+        generator_url: values::one(matches, "generator-url").unwrap_or_default().to_owned(),
+        labels: values::labels("labels", &labels, session.grammar)?,
     };
     session.api.post_alert(&alert).await?;
     Ok(ExitCode::SUCCESS)

@@ -10,7 +10,7 @@ use pharos_alerting::template::notification::Templates;
 use pharos_config::fs::Disk;
 
 use super::super::check::rules::want_files;
-use super::super::{files, files_arg, put, say, tell};
+use super::super::{eprint_line, files, files_arg, print_line, print_text};
 use super::{features, grammar, load};
 
 /// Read where no file is named.
@@ -46,26 +46,26 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 /// Whether all is well with a file and its templates.
 fn check(file: &Path, grammar: Grammar) -> anyhow::Result<bool> {
-    put(format_args!("Checking '{}'", file.display()))?;
+    print_text(format_args!("Checking '{}'", file.display()))?;
     let config = match load(file, grammar) {
         Ok(config) => config,
         Err(error) => {
-            say(format_args!("  FAILED: {error:#}\n"))?;
+            print_line(format_args!("  FAILED: {error:#}\n"))?;
             return Ok(false);
         }
     };
-    say("  SUCCESS\nFound:\n - global config\n - route")?;
-    say(format_args!(" - {} inhibit rules", config.inhibit_rules.len()))?;
-    say(format_args!(" - {} receivers", config.receivers.len()))?;
-    say(format_args!(" - {} templates", config.templates.len()))?;
+    print_line("  SUCCESS\nFound:\n - global config\n - route")?;
+    print_line(format_args!(" - {} inhibit rules", config.inhibit_rules.len()))?;
+    print_line(format_args!(" - {} receivers", config.receivers.len()))?;
+    print_line(format_args!(" - {} templates", config.templates.len()))?;
     let templates = Templates::read(&Disk, &config.templates);
     if !config.templates.is_empty() {
         match &templates {
-            Ok(_) => say("  SUCCESS")?,
-            Err(error) => say(format_args!("  FAILED: {error}"))?,
+            Ok(_) => print_line("  SUCCESS")?,
+            Err(error) => print_line(format_args!("  FAILED: {error}"))?,
         }
     }
-    say("")?;
-    config.warnings.iter().for_each(|warning| tell(format_args!("{}: WARNING: {warning}", file.display())));
+    print_line("")?;
+    config.warnings.iter().for_each(|warning| eprint_line(format_args!("{}: WARNING: {warning}", file.display())));
     Ok(templates.is_ok())
 }

@@ -4,10 +4,10 @@
 mod api;
 mod arguments;
 mod columns;
-mod given;
 mod model;
 mod session;
 mod show;
+mod values;
 
 mod alert;
 pub mod check;
@@ -27,7 +27,7 @@ use pharos_alerting::matcher::Grammar;
 use pharos_config::fs::{Disk, read_text};
 
 use self::session::{Session, wait_for};
-use super::{EXIT_USAGE, put, tell};
+use super::{EXIT_USAGE, eprint_line, print_text};
 
 /// What `pharos` does as well, by the same names.
 pub const COMMANDS_OF_PHAROS: [fn() -> Command; 2] = [alert::command, silence::command];
@@ -48,7 +48,7 @@ pub const PHAROS: Caller = Caller { name: "pharos", usage: EXIT_USAGE, url: Some
 /// Runs the arguments, the first of which is the program's name.
 pub fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
     let fail = |error: &anyhow::Error| {
-        tell(format_args!("{}: error: {error:#}", caller.name));
+        eprint_line(format_args!("{}: error: {error:#}", caller.name));
         ExitCode::FAILURE
     };
     let mut settings = match arguments::settings(&arguments::files()) {
@@ -85,11 +85,11 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
             "alert" => alert::run(&session, matches).await,
             "silence" => silence::run(&session, matches).await,
             "cluster" => {
-                put(session.show.cluster(&mut session.api.status().await?.cluster))?;
+                print_text(session.show.cluster(&mut session.api.status().await?.cluster))?;
                 Ok(ExitCode::SUCCESS)
             }
             _ => {
-                put(session.show.config(&session.api.status().await?))?;
+                print_text(session.show.config(&session.api.status().await?))?;
                 Ok(ExitCode::SUCCESS)
             }
         }

@@ -10,8 +10,8 @@ use pharos_alerting::template::notification::Templates;
 use pharos_config::fs::{Disk, read_text};
 use serde_json::Value;
 
-use super::super::put;
-use super::given;
+use super::super::print_text;
+use super::values;
 
 const GLOB: &str = "template.glob";
 const TEXT: &str = "template.text";
@@ -38,16 +38,16 @@ pub fn command() -> Command {
 pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (_, matches) = matches.subcommand().expect("clap requires the subcommand");
     let now = Utc::now();
-    let data = match given::one(matches, DATA) {
+    let data = match values::one(matches, DATA) {
         Some(file) => {
             serde_json::from_str(&read_text(&Disk, Path::new(file)).with_context(|| format!("open {file}"))?)?
         }
         None => example(now),
     };
-    let templates = Templates::read(&Disk, &given::all(matches, GLOB)).map_err(anyhow::Error::msg)?;
+    let templates = Templates::read(&Disk, &values::all(matches, GLOB)).map_err(anyhow::Error::msg)?;
     let template = matches.get_one::<String>(TEXT).expect("clap requires it");
-    let is_html = given::one(matches, TYPE) == Some("html");
-    put(templates.render(template, &data, now.timestamp_millis(), is_html).map_err(anyhow::Error::msg)?)?;
+    let is_html = values::one(matches, TYPE) == Some("html");
+    print_text(templates.render(template, &data, now.timestamp_millis(), is_html).map_err(anyhow::Error::msg)?)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -12,7 +12,7 @@ use pharos_model::matcher::{MatchOp, all_match};
 use pharos_model::{LabelSet, LabelSetBuilder};
 
 use super::super::check::rules::want_files;
-use super::super::{say, tell};
+use super::super::{eprint_line, print_line};
 use super::session::{self, Session, wait_for};
 use super::tree::Branch;
 use super::{config_file, grammar, load};
@@ -44,7 +44,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     match chosen {
         Some(("test", matches)) => test(&tree, matches, grammar),
         _ => {
-            say(format_args!("Routing tree:\n{}", whole(tree.root()).draw()))?;
+            print_line(format_args!("Routing tree:\n{}", whole(tree.root()).draw()))?;
             Ok(ExitCode::SUCCESS)
         }
     }
@@ -55,7 +55,7 @@ fn config(flags: &ArgMatches, grammar: Grammar) -> anyhow::Result<Config> {
     match (flags.get_one::<PathBuf>("config.file"), session::url(flags)) {
         (Some(file), url) => {
             if url.is_some() {
-                tell("Warning: --config.file flag overrides the --alertmanager.url.");
+                eprint_line("Warning: --config.file flag overrides the --alertmanager.url.");
             }
             want_files(std::slice::from_ref(file))?;
             load(file, grammar)
@@ -75,14 +75,14 @@ fn config(flags: &ArgMatches, grammar: Grammar) -> anyhow::Result<Config> {
 fn test(tree: &Tree, matches: &ArgMatches, grammar: Grammar) -> anyhow::Result<ExitCode> {
     let alert = labels(matches.get_many::<String>("labels").into_iter().flatten(), grammar)?;
     if matches.get_flag("tree") {
-        say(format_args!("Matching routes:\n{}\n", taken(tree.root(), &alert).draw()))?;
+        print_line(format_args!("Matching routes:\n{}\n", taken(tree.root(), &alert).draw()))?;
     }
     let receivers: Vec<&str> = tree.find(&alert).iter().map(|node| &*node.receiver).collect();
     let receivers = receivers.join(",");
-    say(&receivers)?;
+    print_line(&receivers)?;
     match matches.get_one::<String>("verify.receivers") {
         Some(expected) if !expected.is_empty() && *expected != receivers => {
-            say("WARNING: Expected receivers did not match resolved receivers.")?;
+            print_line("WARNING: Expected receivers did not match resolved receivers.")?;
             Ok(ExitCode::FAILURE)
         }
         _ => Ok(ExitCode::SUCCESS),

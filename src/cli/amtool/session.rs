@@ -8,10 +8,10 @@ use clap::{Arg, ArgAction, ArgMatches};
 use pharos_alerting::matcher::Grammar;
 
 use super::super::client::config_file_arg;
-use super::super::tell;
+use super::super::eprint_line;
 use super::api::Api;
 use super::show::{Output, Show};
-use super::{features, given, grammar};
+use super::{features, grammar, values};
 use crate::build_info::ALERTMANAGER_VERSION;
 
 pub const URL: &str = "alertmanager.url";
@@ -51,21 +51,21 @@ pub fn flags() -> Vec<Arg> {
 
 /// The URL that was given.
 pub fn url(matches: &ArgMatches) -> Option<&str> {
-    given::one(matches, URL)
+    values::one(matches, URL)
 }
 
 impl Session {
     pub fn new(matches: &ArgMatches) -> anyhow::Result<Self> {
         let url = url(matches).ok_or_else(|| anyhow!("required flag --{URL} not provided"))?;
-        let output = match given::one(matches, "output").unwrap_or_default() {
+        let output = match values::one(matches, "output").unwrap_or_default() {
             "simple" => Output::Simple,
             "extended" => Output::Extended,
             "json" => Output::Json,
             other => bail!("enum value must be one of simple,extended,json, got '{other}'"),
         };
-        let show = Show { output, date_format: given::one(matches, DATE_FORMAT).unwrap_or_default().to_owned() };
-        let checks_version =
-            !matches.get_flag(NO_VERSION_CHECK) && given::one(matches, VERSION_CHECK).is_none_or(|text| text == "true");
+        let show = Show { output, date_format: values::one(matches, DATE_FORMAT).unwrap_or_default().to_owned() };
+        let checks_version = !matches.get_flag(NO_VERSION_CHECK)
+            && values::one(matches, VERSION_CHECK).is_none_or(|text| text == "true");
         Ok(Self { api: Api::new(url, matches)?, show, grammar: grammar(matches)?, checks_version })
     }
 
@@ -77,7 +77,9 @@ impl Session {
         let Ok(status) = self.api.status().await else { return };
         let (own, its) = (ALERTMANAGER_VERSION, status.version_info.version);
         if release(own) != release(&its) {
-            tell(format_args!("Warning: amtool version ({own}) and alertmanager version ({its}) are different."));
+            eprint_line(format_args!(
+                "Warning: amtool version ({own}) and alertmanager version ({its}) are different."
+            ));
         }
     }
 }
@@ -89,9 +91,9 @@ fn release(version: &str) -> Vec<&str> {
 
 /// Waits for what a command does, as long as `--timeout` allows.
 pub fn wait_for<T>(matches: &ArgMatches, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    let text = given::one(matches, TIMEOUT).unwrap_or_default();
+    let text = values::one(matches, TIMEOUT).unwrap_or_default();
     let limit: Duration =
-        given::span(text)?.to_std().map_err(|_| anyhow!("--{TIMEOUT}={text}: must not be negative"))?;
+        values::span(text)?.to_std().map_err(|_| anyhow!("--{TIMEOUT}={text}: must not be negative"))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         match tokio::time::timeout(limit, work).await {

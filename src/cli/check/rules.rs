@@ -13,7 +13,7 @@ use pharos_model::labels::quote;
 use pharos_model::text;
 use pharos_promql::ParserOptions;
 
-use super::super::{features, files, files_arg, say, tell};
+use super::super::{eprint_line, features, files, files_arg, print_line};
 use super::{EXIT_LINT, flag};
 
 pub fn command() -> Command {
@@ -67,7 +67,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         match lint {
             "all" | "duplicate-rules" => lints_duplicates = true,
             "none" | "" => {}
-            unknown => say(format_args!("WARNING: unknown lint option: {}", quote(unknown)))?,
+            unknown => print_line(format_args!("WARNING: unknown lint option: {}", quote(unknown)))?,
         }
     }
     let checks =
@@ -103,14 +103,14 @@ impl Checks {
     pub fn files(&self, files: &[PathBuf]) -> io::Result<Outcome> {
         let mut worst = Outcome::Holds;
         for file in files {
-            say(format_args!("Checking {}", file.display()))?;
+            print_line(format_args!("Checking {}", file.display()))?;
             worst = worst.max(self.text(read_text(&Disk, file), Some(file))?);
         }
         Ok(worst)
     }
 
     fn standard_input(&self) -> io::Result<Outcome> {
-        say("Checking standard input")?;
+        print_line("Checking standard input")?;
         let mut bytes = Vec::new();
         io::stdin().lock().read_to_end(&mut bytes)?;
         self.text(text::decode(bytes), None)
@@ -121,27 +121,27 @@ impl Checks {
         let checked = match read.and_then(|text| read_groups(&text, self.unknown, &self.parser)) {
             Ok(checked) => checked,
             Err(errors) => {
-                tell("  FAILED:");
+                eprint_line("  FAILED:");
                 let file = file.map_or(String::new(), |file| format!("{}: ", file.display()));
-                errors.iter().for_each(|error| tell(format_args!("{file}{error}")));
+                errors.iter().for_each(|error| eprint_line(format_args!("{file}{error}")));
                 return Ok(Outcome::Fails);
             }
         };
         if checked.has_more_documents {
-            tell("  WARNING: the file has more than one YAML document: what follows the first is not read");
+            eprint_line("  WARNING: the file has more than one YAML document: what follows the first is not read");
         }
         let outcome = match found_twice(&checked).filter(|_| self.lints_duplicates) {
             Some(found) => {
-                tell(format_args!("  FAILED:\nlint error {found}"));
+                eprint_line(format_args!("  FAILED:\nlint error {found}"));
                 Outcome::Lint
             }
             None => {
                 let rules: usize = checked.groups.iter().map(|group| group.rules.len()).sum();
-                say(format_args!("  SUCCESS: {rules} rules found"))?;
+                print_line(format_args!("  SUCCESS: {rules} rules found"))?;
                 Outcome::Holds
             }
         };
-        say("")?;
+        print_line("")?;
         Ok(outcome)
     }
 }

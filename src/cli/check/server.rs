@@ -8,7 +8,7 @@ use clap::{Arg, ArgMatches, Command};
 use http::{HeaderMap, Method, StatusCode};
 
 use super::super::client::{NoAnswer, Transport, base, config_file_arg};
-use super::super::tell;
+use super::super::eprint_line;
 
 /// Longest wait for an answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,6 +36,6 @@ pub fn run(name: &str, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         Ok((status, text)) => (ExitCode::FAILURE, format!("FAILED: {url} answers {status}: {}", text.trim_end())),
         Err(error) => (ExitCode::FAILURE, format!("FAILED: {url}: {:#}", anyhow::Error::new(error))),
     };
-    tell(format_args!("  {text}"));
+    eprint_line(format_args!("  {text}"));
     Ok(outcome)
 }

@@ -16,7 +16,7 @@ use pharos_model::{LabelSet, duration};
 use prometheus::Registry;
 use serde_json::{Map, Value, json};
 
-use super::super::{put, tell};
+use super::super::{eprint_line, print_text};
 use crate::app::{client_context, discovery_options};
 use crate::log;
 
@@ -49,13 +49,13 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let loaded = match load(file, &Disk, &|name| std::env::var(name).ok()) {
         Ok(loaded) => loaded,
         Err(error) => {
-            tell(format_args!("Cannot load config {error}"));
+            eprint_line(format_args!("Cannot load config {error}"));
             return Ok(ExitCode::FAILURE);
         }
     };
     let Some(job) = loaded.scrape_configs.iter().find(|job| job.job_name == *name) else {
-        tell(format_args!("Job {name} not found. Select one of:"));
-        loaded.scrape_configs.iter().for_each(|job| tell(format_args!("\t{}", job.job_name)));
+        eprint_line(format_args!("Job {name} not found. Select one of:"));
+        loaded.scrape_configs.iter().for_each(|job| eprint_line(format_args!("\t{}", job.job_name)));
         return Ok(ExitCode::FAILURE);
     };
     let timeout: Duration = *matches.get_one("timeout").expect("it has a default");
@@ -63,7 +63,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let mut found = runtime.block_on(find(job, timeout))?;
     runtime.shutdown_background();
     found.sort_by(|a, b| a.discovered.cmp(&b.discovered));
-    put(printed(&found))?;
+    print_text(printed(&found))?;
     Ok(ExitCode::SUCCESS)
 }
 

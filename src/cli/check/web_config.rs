@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{ArgMatches, Command};
 use pharos_config::fs::Disk;
 
-use super::super::{files, files_arg, say};
+use super::super::{files, files_arg, print_line};
 use crate::http::web_config;
 
 pub fn command() -> Command {
@@ -21,12 +21,12 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
         match web_config::check(file, &Disk) {
             Ok(warnings) => {
                 for warning in warnings {
-                    say(format_args!("{} WARNING: {warning}", file.display()))?;
+                    print_line(format_args!("{} WARNING: {warning}", file.display()))?;
                 }
-                say(format_args!("{} SUCCESS", file.display()))?;
+                print_line(format_args!("{} SUCCESS", file.display()))?;
             }
             Err(error) => {
-                say(format_args!("{} FAILED: {error}", file.display()))?;
+                print_line(format_args!("{} FAILED: {error}", file.display()))?;
                 code = ExitCode::FAILURE;
             }
         }

@@ -13,10 +13,10 @@ use serde_json::Value;
 
 use super::super::client::{Client, ClientError};
 use super::super::table::{self, plain, shown};
-use super::super::{put, say};
+use super::super::{print_line, print_text};
 use super::duration;
 use super::progress::Wait;
-use super::uptake::{Wanted, uptake};
+use super::uptake::{ExpectedConfig, uptake};
 use crate::app::config::CONFIG_DOCUMENT;
 
 pub fn command() -> Command {
@@ -104,14 +104,14 @@ async fn list(client: &Client) -> anyhow::Result<ExitCode> {
             time(&newest["at_ms"]),
         ]);
     }
-    say(shown(&table))?;
+    print_line(shown(&table))?;
     Ok(ExitCode::SUCCESS)
 }
 
 async fn get(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let answer = client.get(&path(matches, "", &["version"])).await?;
     // As it is, without another line end.
-    put(answer["data"]["content"].as_str().context("the server does not say what is in it")?)?;
+    print_text(answer["data"]["content"].as_str().context("the server does not say what is in it")?)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -126,7 +126,7 @@ async fn history(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCo
         let back = version["rolled_back_to"].as_u64().map(|to| format!("back to {to}")).unwrap_or_default();
         table.add_row([text(&version["version"]), text(&version["bytes"]), time(&version["at_ms"]), back]);
     }
-    say(shown(&table))?;
+    print_line(shown(&table))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -137,7 +137,7 @@ async fn push(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
         None => {
             let current = current(client, matches).await?;
             if current.as_ref().is_some_and(|(_, current)| *current == content) {
-                say(format_args!("document {} says that already", name(matches)))?;
+                print_line(format_args!("document {} says that already", name(matches)))?;
                 return Ok(ExitCode::SUCCESS);
             }
             current.map_or(0, |(version, _)| version)
@@ -163,14 +163,14 @@ async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyho
     for warning in answer["warnings"].as_array().into_iter().flatten() {
         eprintln!("warning: {}", warning.as_str().unwrap_or_default());
     }
-    say(format_args!("document {} is at version {} now", name(matches), text(&answer["data"]["version"])))?;
+    print_line(format_args!("document {} is at version {} now", name(matches), text(&answer["data"]["version"])))?;
     // Nodes do not tell of others.
     if name(matches) != CONFIG_DOCUMENT {
         return Ok(ExitCode::SUCCESS);
     }
     let wanted = match current(client, matches).await?.filter(|(_, content)| !content.trim().is_empty()) {
-        Some((version, _)) => Wanted::Document(version),
-        None => Wanted::Files,
+        Some((version, _)) => ExpectedConfig::Document(version),
+        None => ExpectedConfig::Files,
     };
     let after = "the nodes apply it all the same: pharos cluster status shows which use another one".to_owned();
     let timeout = matches.get_one::<Duration>("timeout").copied();
@@ -180,9 +180,9 @@ async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyho
 async fn diff(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let answer = client.get(&path(matches, "/diff", &["from", "to"])).await?;
     let data = &answer["data"];
-    say(format_args!("--- {} version {}\n+++ {0} version {}", name(matches), data["from"], data["to"]))?;
+    print_line(format_args!("--- {} version {}\n+++ {0} version {}", name(matches), data["from"], data["to"]))?;
     for line in data["lines"].as_array().into_iter().flatten() {
-        say(line.as_str().unwrap_or_default())?;
+        print_line(line.as_str().unwrap_or_default())?;
     }
     Ok(ExitCode::SUCCESS)
 }

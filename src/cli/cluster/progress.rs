@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use super::super::client::{Client, ClientError};
-use super::super::say;
+use super::super::print_line;
 use super::read;
 use super::wait_state::WaitState;
 use pharos_cluster::status::ClusterStatus;
@@ -48,7 +48,7 @@ impl Wait<'_> {
         line.end()?;
         match ended {
             Ok(text) => {
-                say(text)?;
+                print_line(text)?;
                 Ok(ExitCode::SUCCESS)
             }
             Err(text) => {
@@ -109,13 +109,13 @@ impl Line {
         }
         if self.last != left {
             left.clone_into(&mut self.last);
-            say(left)?;
+            print_line(left)?;
         }
         Ok(())
     }
 
     fn end(&mut self) -> io::Result<()> {
-        if std::mem::take(&mut self.is_open) { say("") } else { Ok(()) }
+        if std::mem::take(&mut self.is_open) { print_line("") } else { Ok(()) }
     }
 }
 

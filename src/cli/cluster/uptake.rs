@@ -8,7 +8,7 @@ use crate::app::config::{ConfigReport, Origin};
 
 /// What nodes are to go by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ExpectedConfig {
     /// This version of the document, or a newer one.
     Document(u64),
     /// Their own files: the document was taken back.
@@ -16,17 +16,19 @@ pub enum Wanted {
 }
 
 /// Nodes that are silent are not waited for: they take the newest version when they are back. `said` is the status as the server said it.
-pub fn uptake(status: &ClusterStatus, said: &Value, wanted: Wanted) -> WaitState {
+pub fn uptake(status: &ClusterStatus, said: &Value, wanted: ExpectedConfig) -> WaitState {
     let (mut waited_for, mut refusing, mut silent) = (Vec::new(), Vec::new(), Vec::new());
     for (at, node) in status.nodes.iter().enumerate() {
         let name = node.id.short(status.nodes.iter().map(|node| &node.id));
         let report = serde_json::from_value::<ConfigReport>(said["nodes"][at]["config"].clone());
         match (report, wanted) {
             _ if !node.alive => silent.push(name),
-            (Ok(ConfigReport { origin: Origin::Document { version }, .. }), Wanted::Document(wanted))
+            (Ok(ConfigReport { origin: Origin::Document { version }, .. }), ExpectedConfig::Document(wanted))
                 if version >= wanted => {}
-            (Ok(ConfigReport { origin: Origin::File, .. }), Wanted::Files) => {}
-            (Ok(ConfigReport { refused: Some(version), .. }), Wanted::Document(wanted)) if version >= wanted => {
+            (Ok(ConfigReport { origin: Origin::File, .. }), ExpectedConfig::Files) => {}
+            (Ok(ConfigReport { refused: Some(version), .. }), ExpectedConfig::Document(wanted))
+                if version >= wanted =>
+            {
                 refusing.push(name);
             }
             _ => waited_for.push(name),
@@ -60,7 +62,7 @@ mod tests {
     use super::*;
 
     /// Nodes by what they say; one that says nothing is silent.
-    fn look(configs: &[Value], wanted: Wanted) -> WaitState {
+    fn look(configs: &[Value], wanted: ExpectedConfig) -> WaitState {
         let node = |(at, config): (usize, &Value)| {
             json!({
                 "id": NodeName::from(NodeId((at as u64 + 1) << 60)), "state": "active", "since_ms": 0, "zone": "", "peer": "", "http": "",
@@ -81,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_document_is_waited_for_until_every_node_that_is_heard_has_taken_or_refused_it() {
-        let wanted = Wanted::Document(3);
+        let wanted = ExpectedConfig::Document(3);
         let waits = look(&[document(2), document(3), Value::Null], wanted);
         assert!(
             matches!(&waits, WaitState::Waits { left, .. } if left.contains("on 10000000; silent") && left.ends_with("30000000")),
@@ -90,13 +92,16 @@ mod tests {
         assert_eq!(look(&[document(4), document(3)], wanted), WaitState::Done("in force on all nodes".to_owned()));
         let refuses = json!({"source": "document", "version": 2, "hash": "", "applied": false, "refused": 3});
         assert!(matches!(look(&[refuses.clone(), document(3)], wanted), WaitState::Failed(_)));
-        assert!(matches!(look(&[refuses], Wanted::Document(4)), WaitState::Waits { .. }), "it has not tried that one");
+        assert!(
+            matches!(look(&[refuses], ExpectedConfig::Document(4)), WaitState::Waits { .. }),
+            "it has not tried that one"
+        );
     }
 
     #[test]
     fn a_document_that_was_taken_back_leaves_the_files() {
         let file = json!({"source": "file", "hash": "", "applied": true});
-        assert!(matches!(look(&[file.clone(), document(2)], Wanted::Files), WaitState::Waits { .. }));
-        assert!(matches!(look(&[file], Wanted::Files), WaitState::Done(_)));
+        assert!(matches!(look(&[file.clone(), document(2)], ExpectedConfig::Files), WaitState::Waits { .. }));
+        assert!(matches!(look(&[file], ExpectedConfig::Files), WaitState::Done(_)));
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use super::super::tell;
+use super::super::eprint_line;
 
 /// Between two lines.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -34,7 +34,7 @@ impl Progress {
             *told = Instant::now();
             let done = self.bytes_done.load(Ordering::Relaxed) + sent;
             let percent = (100 * done / self.bytes.max(1)).min(99);
-            tell(format_args!("{percent} %, {all} samples"));
+            eprint_line(format_args!("{percent} %, {all} samples"));
         }
     }
 

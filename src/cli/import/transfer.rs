@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::super::client::{Client, ClientError};
 use super::parts::{PartSource, Parts, SeriesByPartition};
 use super::progress::Progress;
-use super::{tell, time};
+use super::{eprint_line, time};
 use crate::import::block_name;
 use crate::node::ImportState;
 
@@ -155,7 +155,7 @@ async fn retried<T>(ask: impl AsyncFn() -> Result<T, ClientError>) -> Result<T, 
                 }
                 tokio::time::sleep(pause).await;
                 if pause < PAUSE_MAX && pause * 2 >= PAUSE_MAX {
-                    tell(format_args!("waiting: {}", with_causes(&error)));
+                    eprint_line(format_args!("waiting: {}", with_causes(&error)));
                 }
                 pause = (pause * 2).min(PAUSE_MAX);
             }

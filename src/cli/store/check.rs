@@ -9,7 +9,7 @@ use pharos_storage::inspect::{CheckDepth, Finding, FindingKind, check_file};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::super::say;
+use super::super::print_line;
 use super::super::table::{bytes, plain, right, shown, time};
 use super::opened::OpenedStore;
 
@@ -26,7 +26,7 @@ pub async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<E
     });
     let found: Vec<_> = stream::iter(checks).buffered(FILES_AT_ONCE).try_collect().await?;
     let found: Vec<_> = found.into_iter().flatten().collect();
-    let (retired, unnamed) = (Rest::of(opened.contents.retired()), Rest::of(opened.contents.unnamed()));
+    let (retired, unnamed) = (OtherObjects::of(opened.contents.retired()), OtherObjects::of(opened.contents.unnamed()));
     let unreadable = &opened.contents.unreadable;
     if matches.get_flag("json") {
         let problems = found.iter().map(|problem| json!(problem));
@@ -35,22 +35,22 @@ pub async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<E
         });
         let problems: Vec<Value> = problems.chain(lists).collect();
         let found = json!({"files": files.len(), "problems": problems, "retired": retired, "unnamed": unnamed});
-        say(serde_json::to_string_pretty(&found)?)?;
+        print_line(serde_json::to_string_pretty(&found)?)?;
         return Ok(ExitCode::from(u8::from(!problems.is_empty())));
     }
     if !found.is_empty() {
-        say(table(&found))?;
+        print_line(table(&found))?;
     }
     let size = bytes(files.iter().map(|(_, file)| file.bytes + file.index_bytes).sum());
     let depth = if depth == CheckDepth::Data { "all data read" } else { "indexes read, --deep reads the data too" };
-    say(format_args!("{} data files, {size}; {depth}: {}", files.len(), verdict(&found)))?;
+    print_line(format_args!("{} data files, {size}; {depth}: {}", files.len(), verdict(&found)))?;
     if retired.objects > 0 {
-        say(format_args!(
+        print_line(format_args!(
             "{retired} were replaced or are out of retention, and are deleted after --object-store.delete-delay"
         ))?;
     }
     if unnamed.objects > 0 {
-        say(format_args!(
+        print_line(format_args!(
             "{unnamed} are in no list: a running cluster is just writing them, or deletes them by itself"
         ))?;
     }
@@ -68,12 +68,12 @@ pub struct Problem {
 
 /// Objects besides the current files.
 #[derive(Serialize)]
-struct Rest {
+struct OtherObjects {
     objects: usize,
     bytes: u64,
 }
 
-impl Rest {
+impl OtherObjects {
     fn of<'a>(objects: impl Iterator<Item = (&'a str, u64)>) -> Self {
         objects.fold(Self { objects: 0, bytes: 0 }, |rest, (_, bytes)| Self {
             objects: rest.objects + 1,
@@ -82,7 +82,7 @@ impl Rest {
     }
 }
 
-impl fmt::Display for Rest {
+impl fmt::Display for OtherObjects {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} objects with {}", self.objects, bytes(self.bytes))
     }

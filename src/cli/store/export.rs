@@ -15,7 +15,7 @@ use pharos_tsdb_block::{BlockWriter, WrittenBlock, ulid};
 use ring::digest::{SHA256, digest};
 
 use super::super::table::time;
-use super::super::{say, tell};
+use super::super::{eprint_line, print_line};
 use super::opened::OpenedStore;
 
 /// Longest time of a block. The longest data files are aligned to it, so that each is read for one block.
@@ -79,20 +79,20 @@ pub async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow::Resul
         let name = name(&opened, &export, *range)?;
         let progress = format!("{}/{} {name}", at + 1, spans.len());
         if folder.join(&name).exists() {
-            say(format_args!("{progress}: is there already"))?;
+            print_line(format_args!("{progress}: is there already"))?;
             continue;
         }
         let written = write_newest(&mut opened, &export, &name, *range).await?;
         let (from, to) = (time(written.min_ts), time(written.max_ts));
         match written.stats.num_samples {
-            0 => say(format_args!("{progress}: no samples"))?,
-            count => say(format_args!("{progress}: {count} samples from {from} to {to}"))?,
+            0 => print_line(format_args!("{progress}: no samples"))?,
+            count => print_line(format_args!("{progress}: {count} samples from {from} to {to}"))?,
         }
         samples += written.stats.num_samples;
         blocks += u64::from(written.stats.num_samples > 0);
     }
-    say(format_args!("exported {samples} samples in {blocks} blocks"))?;
-    Ok(ExitCode::from(u8::from(tell_of_missing(&opened))))
+    print_line(format_args!("exported {samples} samples in {blocks} blocks"))?;
+    Ok(ExitCode::from(u8::from(warn_of_missing(&opened))))
 }
 
 /// Data files, with the lists that they stand in.
@@ -193,15 +193,17 @@ async fn write(
 }
 
 /// Says what is not in the blocks because it is lost or not known.
-fn tell_of_missing(opened: &OpenedStore) -> bool {
+fn warn_of_missing(opened: &OpenedStore) -> bool {
     let lost: u64 =
         opened.manifests().flat_map(|manifest| manifest.lost_in(opened.range)).map(|lost| lost.samples).sum();
     if lost > 0 {
-        tell(format_args!("warning: {lost} samples are missing: their data files were lost and taken out of the list"));
+        eprint_line(format_args!(
+            "warning: {lost} samples are missing: their data files were lost and taken out of the list"
+        ));
     }
     let unknown = opened.unreadable().count();
     if unknown > 0 {
-        tell(format_args!("error: the samples of {unknown} partitions are missing, see above"));
+        eprint_line(format_args!("error: the samples of {unknown} partitions are missing, see above"));
     }
     lost > 0 || unknown > 0
 }

@@ -8,23 +8,23 @@ use pharos_storage::manifest::{FileEntry, Manifest};
 use serde_json::{Value, json};
 
 use super::super::table::{bytes, plain, right, shown, time};
-use super::super::{put, say};
+use super::super::{print_line, print_text};
 use super::opened::OpenedStore;
 use super::sql;
 
 pub fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let files = opened.files();
     if matches.get_flag("sql") {
-        put(sql::statement(opened, &files)?)?;
+        print_text(sql::statement(opened, &files)?)?;
     } else if matches.get_flag("json") {
         let files: Vec<Value> = files.iter().map(|(manifest, file)| as_json(manifest, file)).collect();
-        say(serde_json::to_string_pretty(&json!({"files": files}))?)?;
+        print_line(serde_json::to_string_pretty(&json!({"files": files}))?)?;
     } else if matches.get_flag("files") {
-        say(each(&files))?;
-        say(summary(&files))?;
+        print_line(each(&files))?;
+        print_line(summary(&files))?;
     } else {
-        say(by_time(&files))?;
-        say(summary(&files))?;
+        print_line(by_time(&files))?;
+        print_line(summary(&files))?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -11,8 +11,8 @@ use pharos_storage::manifest::{FileEntry, Manifest};
 use pharos_storage::object::{Bucket, ObjectMetrics};
 use prometheus::Registry;
 
+use super::super::eprint_line;
 use super::super::server::install_crypto;
-use super::super::tell;
 
 /// Folder of the objects below a node's storage path.
 const OBJECTS_DIR: &str = "objects";
@@ -45,7 +45,7 @@ impl OpenedStore {
         let contents = StoreContents::read(&bucket).await?;
         let opened = Self { bucket, base, contents, range, tenant };
         for lost in opened.unreadable() {
-            tell(format_args!(
+            eprint_line(format_args!(
                 "warning: the data files of tenant {}, partition {} are not known: {}. The partition's leader lists them again once it runs",
                 lost.tenant, lost.partition, lost.reason
             ));

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::super::client::{Client, config_file_arg};
-use super::super::{put, say, tell};
+use super::super::{eprint_line, print_line, print_text};
 use super::check::{Problem, table};
 
 /// All data may have to be read.
@@ -55,20 +55,20 @@ pub async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let answer = client.get(&format!("admin/store/check?deep={deep}")).await?["data"].take();
     let Checked { files, problems } = serde_json::from_value(answer).context("read the answer")?;
     if problems.is_empty() {
-        say(format_args!("{files} data files, nothing to repair"))?;
+        print_line(format_args!("{files} data files, nothing to repair"))?;
         return Ok(ExitCode::SUCCESS);
     }
-    say(table(&problems))?;
+    print_line(table(&problems))?;
     let lost: Vec<&Finding> =
         problems.iter().map(|problem| &problem.finding).filter(|one| one.kind.is_loss()).collect();
     let samples: u64 = lost.iter().map(|finding| finding.samples).sum();
-    say(format_args!(
+    print_line(format_args!(
         "{} indexes will be made anew; {} data files with {samples} samples will be taken out of the list for good",
         problems.len() - lost.len(),
         lost.len()
     ))?;
     if !matches.get_flag("yes") && !confirmed()? {
-        tell("nothing was changed");
+        eprint_line("nothing was changed");
         return Ok(ExitCode::FAILURE);
     }
     let mut left = 0;
@@ -81,7 +81,7 @@ pub async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
                 format!("not repaired: {error}")
             }
         };
-        say(format_args!("{}: {done}", finding.key))?;
+        print_line(format_args!("{}: {done}", finding.key))?;
     }
     Ok(ExitCode::from(u8::from(left > 0)))
 }
@@ -100,7 +100,7 @@ fn confirmed() -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
         bail!("nobody can be asked here: --yes does it without asking");
     }
-    put("Go on? [y/N] ")?;
+    print_text("Go on? [y/N] ")?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
     Ok(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()))

@@ -11,7 +11,7 @@ use pharos_model::duration;
 use serde_json::Value;
 
 use super::super::client::{Client, config_file_arg};
-use super::super::say;
+use super::super::print_line;
 use super::super::table::{bytes, plain, right, shown, time};
 
 /// The indexes of all files may have to be read.
@@ -52,9 +52,9 @@ pub async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let answer = client.post("status/retention", &form).await?;
     let data = &answer["data"];
     if matches.get_flag("json") {
-        say(serde_json::to_string_pretty(data)?)?;
+        print_line(serde_json::to_string_pretty(data)?)?;
     } else {
-        say(table(data["rules"].as_array().map_or(&[], Vec::as_slice)))?;
+        print_line(table(data["rules"].as_array().map_or(&[], Vec::as_slice)))?;
     }
     Ok(ExitCode::SUCCESS)
 }

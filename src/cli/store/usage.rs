@@ -8,7 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_storage::inspect::{Usage, usage_by_label};
 use serde_json::{Value, json};
 
-use super::super::say;
+use super::super::print_line;
 use super::super::table::{bytes, plain, right, shown};
 use super::opened::OpenedStore;
 
@@ -37,12 +37,12 @@ pub async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<E
     if matches.get_flag("json") {
         let values = as_json("value", &values[..limit.min(values.len())]);
         let usage = json!({"tenants": as_json("tenant", &tenants), "label": label, "values": values});
-        say(serde_json::to_string_pretty(&usage)?)?;
+        print_line(serde_json::to_string_pretty(&usage)?)?;
         return Ok(ExitCode::SUCCESS);
     }
-    say(table("tenant", &tenants, usize::MAX))?;
+    print_line(table("tenant", &tenants, usize::MAX))?;
     let column = if label == "__name__" { "metric" } else { label };
-    say(format_args!("\n{}", table(column, &values, limit)))?;
+    print_line(format_args!("\n{}", table(column, &values, limit)))?;
     Ok(ExitCode::SUCCESS)
 }
 

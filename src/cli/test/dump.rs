@@ -6,21 +6,21 @@ use pharos_model::labels::quote;
 use pharos_model::number::format_f;
 use pharos_query::{Series, Value};
 
-use super::super::tell;
+use super::super::eprint_line;
 use super::store::MemoryStore;
 
-pub async fn tell_all(store: &MemoryStore, test: &Test) {
+pub async fn print_all(store: &MemoryStore, test: &Test) {
     // PromQL's ranges are whole seconds here.
     let length_ms = (test.length_ms() / 1000 + 1) * 1000;
     let length = go_duration(length_ms * 1_000_000);
     let expression = format!("{{__name__=~\".+\"}}[{length}]");
     match store.value(&expression, test.start + length_ms).await {
         Ok(Value::Matrix(all)) => {
-            tell(format_args!("DEBUG: Dump of all data (input_series and rules) at {length}:"));
-            tell(all.iter().map(shown).collect::<Vec<_>>().join("\n"));
+            eprint_line(format_args!("DEBUG: Dump of all data (input_series and rules) at {length}:"));
+            eprint_line(all.iter().map(shown).collect::<Vec<_>>().join("\n"));
         }
-        Ok(other) => tell(format_args!("DEBUG: Got unexpected type {other:?}")),
-        Err(error) => tell(format_args!("DEBUG: Failed query exec, expr: {}, err: {error}", quote(&expression))),
+        Ok(other) => eprint_line(format_args!("DEBUG: Got unexpected type {other:?}")),
+        Err(error) => eprint_line(format_args!("DEBUG: Failed query exec, expr: {}, err: {error}", quote(&expression))),
     }
 }
 

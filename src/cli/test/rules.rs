@@ -19,7 +19,7 @@ use pharos_model::regex::SearchRegex;
 use pharos_query::EngineOptions;
 
 use super::super::check::{flag, rules as check};
-use super::super::{features, files, files_arg, say, tell};
+use super::super::{eprint_line, features, files, files_arg, print_line};
 use super::junit::{self, Suite};
 use super::store::MemoryStore;
 use super::{dump, runtime};
@@ -76,22 +76,22 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     });
     let (runtime, mut suites, mut code) = (runtime()?, Vec::new(), ExitCode::SUCCESS);
     for file in files {
-        say(format_args!("Processing test file: {}", file.display()))?;
+        print_line(format_args!("Processing test file: {}", file.display()))?;
         // On a thread of the runtime: the stack of this one is not ours to choose.
         let settings = Arc::clone(&settings);
         let suite = runtime.block_on(runtime.spawn(async move { settings.file(&file).await }))?;
         let problems = suite.problems();
         if problems.is_empty() {
-            say("  SUCCESS")?;
+            print_line("  SUCCESS")?;
         } else {
-            tell("  FAILED:");
+            eprint_line("  FAILED:");
             for problem in problems {
-                tell(problem);
-                say("")?;
+                eprint_line(problem);
+                print_line("")?;
             }
             code = ExitCode::FAILURE;
         }
-        say("")?;
+        print_line("")?;
         suites.push(suite);
     }
     if let Some(path) = matches.get_one::<PathBuf>("junit") {
@@ -160,14 +160,14 @@ impl Settings {
     ) -> Vec<String> {
         let begun = Instant::now();
         if self.is_debug {
-            tell(format_args!("DEBUG: Starting test {name}"));
+            eprint_line(format_args!("DEBUG: Starting test {name}"));
         }
         let failures = match groups {
             Ok(groups) => self.test_over(test, file, groups).await,
             Err(errors) => errors.clone(),
         };
         if self.is_debug {
-            tell(format_args!("DEBUG: Test {name} finished, took {:?}", begun.elapsed()));
+            eprint_line(format_args!("DEBUG: Test {name} finished, took {:?}", begun.elapsed()));
         }
         failures
     }
@@ -186,7 +186,7 @@ impl Settings {
         };
         let outcome = run.test(test, &store).await;
         if self.is_debug && outcome.is_complete {
-            dump::tell_all(&store, test).await;
+            dump::print_all(&store, test).await;
         }
         outcome.failures
     }
@@ -205,7 +205,7 @@ fn rule_files(tests: &Path, file: &TestFile) -> Result<Vec<PathBuf>, String> {
             _ => format!("{pattern}: {}", fs::problem(&error)),
         })?;
         if files.is_empty() {
-            tell(format_args!("  WARNING: no file match pattern {pattern}"));
+            eprint_line(format_args!("  WARNING: no file match pattern {pattern}"));
         }
         found.extend(files.into_iter().filter(|file| known.insert(file.clone())));
     }

@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 
 use super::super::api::json_response;
-use super::super::held::until_sent;
+use super::super::guarded_body::until_sent;
 use super::super::params::Params;
-use super::answer::{Refusal, WRONG_TYPE};
+use super::answer::{Rejection, WRONG_TYPE};
 use super::time::Time;
 use super::{body, choice};
 use crate::app::{App, look_up};
@@ -29,11 +29,11 @@ use crate::http::error::ApiError;
 /// Longest list of alerts in one request. Prometheus sends 256 at a time.
 const ALERTS_BYTES_MAX: usize = 32 << 20;
 
-pub async fn alerts(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Refusal> {
+pub async fn alerts(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Rejection> {
     list(&app, &uri, Snapshot::alerts).await
 }
 
-pub async fn groups(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Refusal> {
+pub async fn groups(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Rejection> {
     list(&app, &uri, Snapshot::groups).await
 }
 
@@ -42,7 +42,7 @@ async fn list<T: Serialize + 'static>(
     app: &App,
     uri: &Uri,
     see: fn(&Snapshot, &AlertFilter) -> T,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Rejection> {
     let params = Params::of(uri.query().unwrap_or_default());
     let choice = choice::of_alerts(&params, app.flags.alertmanager.grammar)?;
     let work = |memory: Arc<Account>| {
@@ -80,8 +80,8 @@ pub async fn post(
     State(HttpState { app, bodies, metrics, .. }): State<HttpState>,
     headers: HeaderMap,
     body: Body,
-) -> Result<StatusCode, Refusal> {
-    let alertmanager = app.alertmanager.get().ok_or_else(Refusal::not_configured)?;
+) -> Result<StatusCode, Rejection> {
+    let alertmanager = app.alertmanager.get().ok_or_else(Rejection::not_configured)?;
     let alerts: Option<Vec<Option<PostableAlert>>> =
         body::read(&bodies, &headers, (body, ALERTS_BYTES_MAX), "alerts").await?;
     let alerts = alerts.unwrap_or_default().into_iter().enumerate();
@@ -97,17 +97,17 @@ pub async fn post(
         return Ok(StatusCode::OK);
     }
     let reasons: Vec<String> = posted.invalid.iter().map(ToString::to_string).collect();
-    Err(Refusal::bad_request(reasons.join("\n")))
+    Err(Rejection::bad_request(reasons.join("\n")))
 }
 
 impl PostableAlert {
     /// `at` is its place in the list.
-    pub(super) fn posted(self, at: usize) -> Result<PostedAlert, Refusal> {
-        let labels = self.labels.ok_or_else(|| Refusal::missing(&format!("{at}.labels")))?;
+    pub(super) fn posted(self, at: usize) -> Result<PostedAlert, Rejection> {
+        let labels = self.labels.ok_or_else(|| Rejection::missing(&format!("{at}.labels")))?;
         let generator_url = self.generator_url.unwrap_or_default();
         if !generator_url.is_empty() && !is_uri(&generator_url) {
             let message = format!("{at}.generatorURL in body must be of type uri: {}", quote(&generator_url));
-            return Err(Refusal::Schema { code: WRONG_TYPE, message });
+            return Err(Rejection::Schema { code: WRONG_TYPE, message });
         }
         Ok(PostedAlert {
             labels: texts(labels),

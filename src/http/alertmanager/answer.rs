@@ -23,7 +23,7 @@ pub const TOO_FEW_ITEMS: u16 = 612;
 
 /// Why something was not done.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     Text {
         status: StatusCode,
         text: String,
@@ -38,7 +38,7 @@ pub enum Refusal {
     NotFound,
 }
 
-impl Refusal {
+impl Rejection {
     pub fn bad_request(text: impl ToString) -> Self {
         Self::Text { status: StatusCode::BAD_REQUEST, text: text.to_string(), retry_after: None }
     }
@@ -54,7 +54,7 @@ impl Refusal {
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for Rejection {
     fn into_response(self) -> Response {
         let (status, body, retry_after) = match self {
             Self::Text { status, text, retry_after } => (status, json!(text), retry_after),
@@ -71,19 +71,19 @@ impl IntoResponse for Refusal {
     }
 }
 
-impl From<ApiError> for Refusal {
+impl From<ApiError> for Rejection {
     fn from(error: ApiError) -> Self {
         Self::Text { status: error.status(), text: error.message, retry_after: error.retry_after }
     }
 }
 
-impl From<BodyError> for Refusal {
+impl From<BodyError> for Rejection {
     fn from(error: BodyError) -> Self {
         Self::Text { status: error.status(), text: error.to_string(), retry_after: error.retry_after() }
     }
 }
 
-impl From<WriteError> for Refusal {
+impl From<WriteError> for Rejection {
     fn from(error: WriteError) -> Self {
         match error {
             WriteError::Refused(SilenceError::NotFound) => {
@@ -108,13 +108,13 @@ pub fn json(value: &impl Serialize) -> Response {
     json_response(body)
 }
 
-pub async fn unknown_path(uri: Uri) -> Refusal {
-    Refusal::Schema { code: 404, message: format!("path /api/v2{} was not found", uri.path()) }
+pub async fn unknown_path(uri: Uri) -> Rejection {
+    Rejection::Schema { code: 404, message: format!("path /api/v2{} was not found", uri.path()) }
 }
 
 pub fn wrong_method(method: &Method, allowed: &'static str) -> Response {
     let message = format!("method {method} is not allowed, but [{allowed}] are");
-    let mut response = Refusal::Schema { code: 405, message }.into_response();
+    let mut response = Rejection::Schema { code: 405, message }.into_response();
     response.headers_mut().insert(header::ALLOW, HeaderValue::from_static(allowed));
     response
 }

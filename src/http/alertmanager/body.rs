@@ -5,7 +5,7 @@ use http::{HeaderMap, header};
 use pharos_model::labels::quote;
 use serde::de::DeserializeOwned;
 
-use super::answer::Refusal;
+use super::answer::Rejection;
 use crate::http::body::BodyReader;
 
 const JSON: &str = "application/json";
@@ -18,25 +18,25 @@ pub async fn read<T: DeserializeOwned>(
     headers: &HeaderMap,
     (body, bytes_max): (Body, usize),
     name: &str,
-) -> Result<T, Refusal> {
+) -> Result<T, Rejection> {
     let body = bodies.read(body, bytes_max).await?;
     parse(headers, &body.bytes, name)
 }
 
-pub(super) fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8], name: &str) -> Result<T, Refusal> {
+pub(super) fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8], name: &str) -> Result<T, Rejection> {
     if body.is_empty() {
-        return Err(Refusal::missing(name));
+        return Err(Rejection::missing(name));
     }
     let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let media_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     if media_type != JSON {
         let media_type = quote(if media_type.is_empty() { BYTES } else { &media_type });
         let message = format!("unsupported media type {media_type}, only [{JSON}] are allowed");
-        return Err(Refusal::Schema { code: 415, message });
+        return Err(Rejection::Schema { code: 415, message });
     }
     // What follows the first value is not looked at.
     T::deserialize(&mut serde_json::Deserializer::from_slice(body)).map_err(|error| {
         let message = format!("parsing {name} body from \"\" failed, because {error}");
-        Refusal::Schema { code: 400, message }
+        Rejection::Schema { code: 400, message }
     })
 }

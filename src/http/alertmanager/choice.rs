@@ -5,16 +5,16 @@ use pharos_alerting::matcher::{Grammar, matcher, parse_matcher};
 use pharos_model::{MatchOp, Matcher};
 
 use super::super::params::Params;
-use super::answer::Refusal;
+use super::answer::Rejection;
 
 /// `muted` is asked of groups alone.
-pub fn of_alerts(params: &Params, grammar: Grammar) -> Result<AlertFilter, Refusal> {
-    let matchers = matchers(params, "filter", grammar).map_err(Refusal::bad_request)?;
+pub fn of_alerts(params: &Params, grammar: Grammar) -> Result<AlertFilter, Rejection> {
+    let matchers = matchers(params, "filter", grammar).map_err(Rejection::bad_request)?;
     // Errors show the pattern so.
     let whole = params.get("receiver").map(|pattern| format!("^(?:{pattern})$"));
     let receiver = whole.map(|pattern| matcher(MatchOp::Regex, "receiver", &pattern)).transpose();
     let receiver =
-        receiver.map_err(|error| Refusal::bad_request(format!("failed to parse receiver param: {error}")))?;
+        receiver.map_err(|error| Rejection::bad_request(format!("failed to parse receiver param: {error}")))?;
     Ok(AlertFilter {
         matchers,
         receiver,
@@ -26,14 +26,14 @@ pub fn of_alerts(params: &Params, grammar: Grammar) -> Result<AlertFilter, Refus
     })
 }
 
-pub fn of_receivers(params: &Params, grammar: Grammar) -> Result<Vec<Matcher>, Refusal> {
+pub fn of_receivers(params: &Params, grammar: Grammar) -> Result<Vec<Matcher>, Rejection> {
     let matchers = matchers(params, "receiver_matchers", grammar);
-    matchers.map_err(|error| Refusal::bad_request(format!("failed to parse receiver_matchers param: {error}")))
+    matchers.map_err(|error| Rejection::bad_request(format!("failed to parse receiver_matchers param: {error}")))
 }
 
-pub fn of_silences(params: &Params, grammar: Grammar) -> Result<SilenceFilter, Refusal> {
+pub fn of_silences(params: &Params, grammar: Grammar) -> Result<SilenceFilter, Rejection> {
     Ok(SilenceFilter {
-        matchers: matchers(params, "filter", grammar).map_err(Refusal::bad_request)?,
+        matchers: matchers(params, "filter", grammar).map_err(Rejection::bad_request)?,
         active: is_on(params, "active"),
         pending: is_on(params, "pending"),
         expired: is_on(params, "expired"),

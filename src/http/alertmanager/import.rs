@@ -10,7 +10,7 @@ use pharos_alerting::mute::silence::Silence;
 use serde::Deserialize;
 use tracing::info;
 
-use super::answer::Refusal;
+use super::answer::Rejection;
 use super::silences::PostableSilence;
 use super::time::Time;
 use super::{answer, body};
@@ -31,7 +31,7 @@ pub async fn silences(
     State(HttpState { app, bodies, .. }): State<HttpState>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Rejection> {
     let known: Vec<KnownSilence> = body::read(&bodies, &headers, (body, BODY_BYTES_MAX), "silences").await?;
     let grammar = app.flags.alertmanager.grammar;
     let silences = known.into_iter().map(|one| one.complete(grammar)).collect::<Result<Vec<_>, _>>()?;
@@ -41,11 +41,11 @@ pub async fn silences(
 }
 
 impl KnownSilence {
-    pub(super) fn complete(self, grammar: Grammar) -> Result<Silence, Refusal> {
-        let updated_at = self.updated_at.ok_or_else(|| Refusal::missing("updatedAt"))?.0;
+    pub(super) fn complete(self, grammar: Grammar) -> Result<Silence, Rejection> {
+        let updated_at = self.updated_at.ok_or_else(|| Rejection::missing("updatedAt"))?.0;
         let posted = self.silence.posted(grammar)?;
         Ok(Silence {
-            id: posted.id.ok_or_else(|| Refusal::missing("id"))?,
+            id: posted.id.ok_or_else(|| Rejection::missing("id"))?,
             matchers: posted.matchers,
             starts_at: posted.starts_at.unwrap_or(updated_at),
             ends_at: posted.ends_at,

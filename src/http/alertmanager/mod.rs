@@ -21,7 +21,7 @@ use http::{HeaderValue, Method, header};
 
 use crate::app::App;
 use crate::http::HttpState;
-use answer::Refusal;
+use answer::Rejection;
 
 /// Routes below `/api/v2`.
 pub fn routes(state: &HttpState) -> Router<HttpState> {
@@ -51,7 +51,7 @@ pub fn routes(state: &HttpState) -> Router<HttpState> {
 async fn guard(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let mut response = match app.alertmanager.get() {
         Some(_) => next.run(request).await,
-        None => Refusal::not_configured().into_response(),
+        None => Rejection::not_configured().into_response(),
     };
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response

@@ -19,7 +19,7 @@ use tracing::info;
 
 use super::super::params::Params;
 use super::alerts::texts;
-use super::answer::{Refusal, TOO_FEW_ITEMS, WRONG_TYPE};
+use super::answer::{Rejection, TOO_FEW_ITEMS, WRONG_TYPE};
 use super::time::Time;
 use super::{answer, body, choice};
 use crate::app::App;
@@ -29,7 +29,7 @@ use crate::node::silences::{WriteError, is_uuid};
 /// Of a body: what is written of it is as long as the text without JSON's escapes.
 const BODY_BYTES_MAX: usize = 8 * SILENCE_BYTES_MAX;
 
-pub async fn silences(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Refusal> {
+pub async fn silences(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Rejection> {
     let params = Params::of(uri.query().unwrap_or_default());
     let choice = choice::of_silences(&params, app.flags.alertmanager.grammar)?;
     let now = app.clock.now_ms();
@@ -37,20 +37,20 @@ pub async fn silences(State(app): State<Arc<App>>, uri: Uri) -> Result<Response,
     Ok(answer::json(&seen))
 }
 
-pub async fn silence(State(app): State<Arc<App>>, Path(id): Path<String>) -> Result<Response, Refusal> {
+pub async fn silence(State(app): State<Arc<App>>, Path(id): Path<String>) -> Result<Response, Rejection> {
     let (id, now) = (uuid(id)?, app.clock.now_ms());
     let seen = app.alertmanager.silences().read(|all| all.get(&id).map(|silence| api::silence(silence, now)));
-    Ok(answer::json(&seen.ok_or(Refusal::NotFound)?))
+    Ok(answer::json(&seen.ok_or(Rejection::NotFound)?))
 }
 
-pub async fn expire(State(app): State<Arc<App>>, Path(id): Path<String>) -> Result<StatusCode, Refusal> {
+pub async fn expire(State(app): State<Arc<App>>, Path(id): Path<String>) -> Result<StatusCode, Rejection> {
     let id = uuid(id)?;
     match app.alertmanager.silences().expire(&id).await {
         Ok(()) => {
             log(&app, &id, "silence expired");
             Ok(StatusCode::OK)
         }
-        Err(WriteError::Refused(SilenceError::NotFound)) => Err(Refusal::NotFound),
+        Err(WriteError::Refused(SilenceError::NotFound)) => Err(Rejection::NotFound),
         Err(error) => Err(error.into()),
     }
 }
@@ -59,7 +59,7 @@ pub async fn post(
     State(HttpState { app, bodies, .. }): State<HttpState>,
     headers: HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Rejection> {
     let posted: Option<PostableSilence> = body::read(&bodies, &headers, (body, BODY_BYTES_MAX), "silence").await?;
     let posted = posted.unwrap_or_default().posted(app.flags.alertmanager.grammar)?;
     let id = app.alertmanager.silences().post(posted).await?;
@@ -77,9 +77,9 @@ fn log(app: &App, id: &str, what: &str) {
     }
 }
 
-fn uuid(id: String) -> Result<String, Refusal> {
+fn uuid(id: String) -> Result<String, Rejection> {
     let message = || format!("silenceID in path must be of type uuid: {}", quote(&id));
-    if is_uuid(&id) { Ok(id) } else { Err(Refusal::Schema { code: WRONG_TYPE, message: message() }) }
+    if is_uuid(&id) { Ok(id) } else { Err(Rejection::Schema { code: WRONG_TYPE, message: message() }) }
 }
 
 /// A silence as clients send it. `null` is what is missing.
@@ -106,23 +106,23 @@ struct PostableMatcher {
 
 impl PostableSilence {
     /// What is missing is told in the order of the names.
-    pub(super) fn posted(self, grammar: Grammar) -> Result<PostedSilence, Refusal> {
-        let comment = self.comment.ok_or_else(|| Refusal::missing("comment"))?;
-        let created_by = self.created_by.ok_or_else(|| Refusal::missing("createdBy"))?;
-        let ends_at = self.ends_at.ok_or_else(|| Refusal::missing("endsAt"))?.0;
-        let matchers = self.matchers.ok_or_else(|| Refusal::missing("matchers"))?;
+    pub(super) fn posted(self, grammar: Grammar) -> Result<PostedSilence, Rejection> {
+        let comment = self.comment.ok_or_else(|| Rejection::missing("comment"))?;
+        let created_by = self.created_by.ok_or_else(|| Rejection::missing("createdBy"))?;
+        let ends_at = self.ends_at.ok_or_else(|| Rejection::missing("endsAt"))?.0;
+        let matchers = self.matchers.ok_or_else(|| Rejection::missing("matchers"))?;
         if matchers.is_empty() {
             let message = "matchers in body should have at least 1 items".to_owned();
-            return Err(Refusal::Schema { code: TOO_FEW_ITEMS, message });
+            return Err(Rejection::Schema { code: TOO_FEW_ITEMS, message });
         }
         let complete = |(at, one): (usize, Option<PostableMatcher>)| one.unwrap_or_default().complete(at);
         let matchers = matchers.into_iter().enumerate().map(complete).collect::<Result<Vec<_>, _>>()?;
-        let starts_at = self.starts_at.ok_or_else(|| Refusal::missing("startsAt"))?.0;
+        let starts_at = self.starts_at.ok_or_else(|| Rejection::missing("startsAt"))?.0;
         let compile = |(at, (op, name, value)): (usize, _)| compile(at, (op, name, value), grammar);
         let matchers = matchers.into_iter().enumerate().map(compile).collect::<Result<_, _>>();
         Ok(PostedSilence {
             id: self.id.filter(|id| !id.is_empty()),
-            matchers: matchers.map_err(Refusal::bad_request)?,
+            matchers: matchers.map_err(Rejection::bad_request)?,
             starts_at: Some(starts_at),
             ends_at,
             created_by,
@@ -133,8 +133,8 @@ impl PostableSilence {
 }
 
 impl PostableMatcher {
-    fn complete(self, at: usize) -> Result<(MatchOp, String, String), Refusal> {
-        let missing = |field: &str| Refusal::missing(&format!("matchers.{at}.{field}"));
+    fn complete(self, at: usize) -> Result<(MatchOp, String, String), Rejection> {
+        let missing = |field: &str| Rejection::missing(&format!("matchers.{at}.{field}"));
         let is_regex = self.is_regex.ok_or_else(|| missing("isRegex"))?;
         let name = self.name.ok_or_else(|| missing("name"))?;
         let value = self.value.ok_or_else(|| missing("value"))?;

@@ -11,13 +11,13 @@ use pharos_model::NodeId;
 use serde_json::{Value, json};
 
 use super::super::params::Params;
-use super::answer::{self, Refusal};
+use super::answer::{self, Rejection};
 use super::choice;
 use crate::app::App;
 use crate::build_info;
 
-pub async fn status(State(app): State<Arc<App>>) -> Result<Response, Refusal> {
-    let alertmanager = app.alertmanager.get().ok_or_else(Refusal::not_configured)?;
+pub async fn status(State(app): State<Arc<App>>) -> Result<Response, Rejection> {
+    let alertmanager = app.alertmanager.get().ok_or_else(Rejection::not_configured)?;
     let (config, cluster) =
         alertmanager.inspect(|view| (view.dispatcher.active_config().clone(), cluster(&app, &view)));
     Ok(answer::json(&json!({
@@ -50,8 +50,8 @@ fn cluster(app: &App, view: &View<'_>) -> Value {
     json!({"name": own.to_string(), "peers": peers, "status": status})
 }
 
-pub async fn receivers(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Refusal> {
-    let alertmanager = app.alertmanager.get().ok_or_else(Refusal::not_configured)?;
+pub async fn receivers(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Rejection> {
+    let alertmanager = app.alertmanager.get().ok_or_else(Rejection::not_configured)?;
     let params = Params::of(uri.query().unwrap_or_default());
     let matchers = choice::of_receivers(&params, app.flags.alertmanager.grammar)?;
     let active_config = alertmanager.inspect(|view| view.dispatcher.active_config().clone());

@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 
 use super::super::params::Params;
 use super::alerts::PostableAlert;
-use super::answer::Refusal;
+use super::answer::Rejection;
 use super::import::KnownSilence;
 use super::silences::PostableSilence;
 use super::{body, choice};
 
-async fn shown(refusal: Refusal) -> (u16, Value) {
+async fn shown(refusal: Rejection) -> (u16, Value) {
     let response = refusal.into_response();
     let status = response.status().as_u16();
     let body = response.into_body().collect().await.unwrap().to_bytes();
@@ -25,12 +25,12 @@ fn json_headers() -> HeaderMap {
     HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static("application/json; charset=utf-8"))])
 }
 
-fn silence(body: &str) -> Result<PostedSilence, Refusal> {
+fn silence(body: &str) -> Result<PostedSilence, Rejection> {
     let posted: Option<PostableSilence> = body::parse(&json_headers(), body.as_bytes(), "silence")?;
     posted.unwrap_or_default().posted(Grammar::Either)
 }
 
-fn alerts(headers: &HeaderMap, body: &str) -> Result<usize, Refusal> {
+fn alerts(headers: &HeaderMap, body: &str) -> Result<usize, Rejection> {
     let posted: Option<Vec<Option<PostableAlert>>> = body::parse(headers, body.as_bytes(), "alerts")?;
     let posted = posted.unwrap_or_default().into_iter().enumerate();
     let posted = posted.map(|(at, alert)| alert.unwrap_or_default().posted(at)).collect::<Result<Vec<_>, _>>()?;
@@ -64,7 +64,7 @@ async fn silences_to_be_taken_over_have_an_id_and_a_time() {
     }
 }
 
-async fn shown_refusal<T: std::fmt::Debug>(result: Result<T, Refusal>) -> (u16, Value) {
+async fn shown_refusal<T: std::fmt::Debug>(result: Result<T, Rejection>) -> (u16, Value) {
     shown(result.unwrap_err()).await
 }
 

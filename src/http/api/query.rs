@@ -12,11 +12,11 @@ use pharos_query::engine::QueryRange;
 use pharos_query::resolution::{Resolution, UnknownResolution};
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 
-use super::super::asker::Asker;
 use super::super::error::ApiError;
-use super::super::held::until_sent;
+use super::super::guarded_body::until_sent;
 use super::super::json;
 use super::super::params::Params;
+use super::super::request_origin::RequestOrigin;
 use super::tenants::{remark_on_nothing, remarked};
 use super::{json_response, success, tenant_of};
 use crate::app::{App, look_up};
@@ -29,7 +29,7 @@ const POINTS_MAX: i64 = 11_000;
 pub async fn instant(
     State(app): State<Arc<App>>,
     headers: HeaderMap,
-    Asker(origin): Asker,
+    RequestOrigin(origin): RequestOrigin,
     params: Params,
 ) -> Result<Response, ApiError> {
     let limit = params.limit()?;
@@ -45,7 +45,7 @@ pub async fn instant(
 pub async fn range(
     State(app): State<Arc<App>>,
     headers: HeaderMap,
-    Asker(origin): Asker,
+    RequestOrigin(origin): RequestOrigin,
     params: Params,
 ) -> Result<Response, ApiError> {
     let limit = params.limit()?;

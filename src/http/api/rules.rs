@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::super::error::ApiError;
-use super::super::held::until_sent;
+use super::super::guarded_body::until_sent;
 use super::super::params::Params;
 use super::success;
 use crate::app::{App, look_up};

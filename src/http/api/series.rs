@@ -12,7 +12,7 @@ use pharos_query::memory::Account;
 use pharos_query::source::RemoteSelector;
 
 use super::super::error::ApiError;
-use super::super::held::until_sent;
+use super::super::guarded_body::until_sent;
 use super::super::json::{self, List};
 use super::super::params::Params;
 use super::tenants::remark_on_nothing;
@@ -24,7 +24,7 @@ use crate::node::IndexRequest;
 const ESCAPED_PREFIX: &str = "U__";
 
 pub async fn labels(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
-    let asked = Asked::of(&app, &headers, &params)?;
+    let asked = SeriesRequest::of(&app, &headers, &params)?;
     let (mut names, memory) = look_up(&app, |memory| app.node.label_names(asked.paid_by(memory))).await?;
     let mut warnings = truncate(names.len(), asked.limit, |limit| names.truncate(limit));
     warnings.extend(asked.labels_elsewhere(&app).await?);
@@ -41,7 +41,7 @@ pub async fn label_values(
     if name.is_empty() {
         return Err(ApiError::bad_data(format!("invalid label name: {}", quote(&name))));
     }
-    let asked = Asked::of(&app, &headers, &params)?;
+    let asked = SeriesRequest::of(&app, &headers, &params)?;
     let (mut values, memory) = look_up(&app, |memory| app.node.label_values(&name, asked.paid_by(memory))).await?;
     let mut warnings = truncate(values.len(), asked.limit, |limit| values.truncate(limit));
     warnings.extend(asked.labels_elsewhere(&app).await?);
@@ -52,7 +52,7 @@ pub async fn series(State(app): State<Arc<App>>, headers: HeaderMap, params: Par
     if params.all("match[]").next().is_none() {
         return Err(ApiError::bad_data("no match[] parameter provided"));
     }
-    let asked = Asked::of(&app, &headers, &params)?;
+    let asked = SeriesRequest::of(&app, &headers, &params)?;
     let ((mut found, elsewhere), memory) = look_up(&app, |memory| asked.series(&app, memory)).await?;
     let mut warnings = truncate(found.len(), asked.limit, |limit| found.truncate(limit));
     warnings.extend(elsewhere);
@@ -60,14 +60,14 @@ pub async fn series(State(app): State<Arc<App>>, headers: HeaderMap, params: Par
 }
 
 /// What the three endpoints are asked alike.
-struct Asked {
+struct SeriesRequest {
     tenant: TenantId,
     matcher_sets: Vec<Vec<Matcher>>,
     range: TimeRange,
     limit: Option<usize>,
 }
 
-impl Asked {
+impl SeriesRequest {
     fn of(app: &App, headers: &HeaderMap, params: &Params) -> Result<Self, ApiError> {
         let (limit, range) = (params.limit()?, params.range()?);
         let matcher_sets = params.selective_matcher_sets(&app.parser_options)?;

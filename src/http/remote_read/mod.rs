@@ -24,7 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::ApiError;
-use super::held::until_sent;
+use super::guarded_body::until_sent;
 use crate::app::{App, look_up};
 use crate::flags::ReadLimits;
 use crate::http::HttpState;
@@ -49,16 +49,16 @@ impl ReadGate {
         Ok(Self { turns: Arc::new(Semaphore::new(turns)), queries })
     }
 
-    async fn enter(&self) -> Turn {
+    async fn enter(&self) -> ReadPermit {
         self.queries.inc();
         let counted = Counted(self.queries.clone());
         let permit = Arc::clone(&self.turns).acquire_owned().await.expect("the gate is never closed");
-        Turn { _permit: permit, _counted: counted }
+        ReadPermit { _permit: permit, _counted: counted }
     }
 }
 
 /// Until the answer is sent.
-struct Turn {
+struct ReadPermit {
     _permit: OwnedSemaphorePermit,
     _counted: Counted,
 }
@@ -72,20 +72,20 @@ impl Drop for Counted {
 }
 
 /// Why nothing is read.
-enum Refusal {
+enum Rejection {
     Api(ApiError),
     Body(BodyError),
     Request(RequestError),
     TooManySamples { max: usize },
 }
 
-impl From<ApiError> for Refusal {
+impl From<ApiError> for Rejection {
     fn from(error: ApiError) -> Self {
         Self::Api(error)
     }
 }
 
-impl IntoResponse for Refusal {
+impl IntoResponse for Rejection {
     fn into_response(self) -> Response {
         let text = match self {
             Self::Api(error) => return error.into_plain(),
@@ -109,12 +109,12 @@ async fn answer(
     HttpState { app, bodies, .. }: &HttpState,
     headers: &HeaderMap,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Rejection> {
     let tenant = tenant_of(headers)?;
     let external = app.external_labels();
     let request = {
-        let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Refusal::Body)?;
-        Request::read(&body.bytes, &external).map_err(Refusal::Request)?
+        let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
+        Request::read(&body.bytes, &external).map_err(Rejection::Request)?
     };
     let read_path = headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default();
     let mut outcomes = Vec::with_capacity(request.queries.len());
@@ -156,11 +156,11 @@ async fn select(app: &App, (tenant, read_path): (&TenantId, &str), selection: Se
     Ok(Selected { series, memory: Box::new(memory) })
 }
 
-fn in_one_message(app: &App, outcomes: Vec<Selected>, external: &LabelSet) -> Result<Response, Refusal> {
+fn in_one_message(app: &App, outcomes: Vec<Selected>, external: &LabelSet) -> Result<Response, Rejection> {
     if let Some(max) = app.flags.remote_read.samples_max {
         let samples = |series: &Series| series.samples.len() + series.histograms.len();
         if outcomes.iter().any(|selected| selected.series.iter().map(samples).sum::<usize>() > max) {
-            return Err(Refusal::TooManySamples { max });
+            return Err(Rejection::TooManySamples { max });
         }
     }
     let results = outcomes.iter().map(|selected| samples::result(&selected.series, external)).collect();

@@ -251,12 +251,12 @@ fn add(response: &mut Response, headers: HeaderMap) {
 
 /// Everything that is served, behind [`Access`] if there is any.
 #[derive(Clone, Debug)]
-pub struct Guarded {
+pub struct ProtectedService {
     pub gate: StartupService,
     pub access: Option<Arc<Access>>,
 }
 
-impl<B> Service<Request<B>> for Guarded
+impl<B> Service<Request<B>> for ProtectedService
 where
     B: http_body::Body<Data = Bytes> + Send + 'static,
     B::Error: Into<axum::BoxError>,

@@ -110,7 +110,7 @@ impl Cluster {
             notice: Mutex::default(),
             damage: Damage::default(),
             expiry: SeriesExpiry::default(),
-            keeper: Keeper::new(Arc::new(Disk), dir.path(), clocks[0].1.clone()),
+            keeper: ClockFile::new(Arc::new(Disk), dir.path(), clocks[0].1.clone()),
         };
         let engine = Engine::new(source, EngineOptions::default(), first).unwrap();
         Self { true_clock: ManualClock::at(BEGAN_MS), clocks, first: maintenance, engine, kept: Vec::new(), _dir: dir }

@@ -127,7 +127,7 @@ impl<'a> Splitter<'a> {
         self.open[partition].get_or_insert_with(|| {
             let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), self.terms.limits);
             record.use_start_timestamps(self.terms.starts);
-            record.say_time(self.terms.time);
+            record.set_time(self.terms.time);
             record.set_delta(self.batch.is_delta);
             let expected = self.expected[partition];
             record.reserve_known(expected);

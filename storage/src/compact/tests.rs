@@ -289,18 +289,18 @@ async fn who_relies_on_samples_has_nothing_to_read_anew_but_what_was_deleted() {
     let node = TestNode::new();
     sealed(&node, 1).await;
     let reader = node.reader();
-    let (relied, _) = reader.rely(&tenant(), i64::MAX, None).await.unwrap();
+    let (relied, _) = reader.changes_since(&tenant(), i64::MAX, None).await.unwrap();
     node.compact(owner(1)).await.unwrap();
-    assert_eq!(reader.rely(&tenant(), i64::MAX, Some(relied)).await.unwrap().1, []);
+    assert_eq!(reader.changes_since(&tenant(), i64::MAX, Some(relied)).await.unwrap().1, []);
     // Another node that has not looked since before a deletion finds neither the tombstone nor the files.
     let node = TestNode::new();
     sealed(&node, 1).await;
     let elsewhere = node.peer();
-    let (relied, _) = elsewhere.reader().rely(&tenant(), i64::MAX, None).await.unwrap();
+    let (relied, _) = elsewhere.reader().changes_since(&tenant(), i64::MAX, None).await.unwrap();
     delete(&node, "steady", TimeRange::new(0, SLICE_MS)).await;
     node.compact(owner(1)).await.unwrap();
     assert!(node.manifest().await.tombstones.is_empty());
-    let amended = elsewhere.reader().rely(&tenant(), i64::MAX, Some(relied)).await.unwrap().1;
+    let amended = elsewhere.reader().changes_since(&tenant(), i64::MAX, Some(relied)).await.unwrap().1;
     assert!(amended.iter().any(|range| range.contains(0)), "{amended:?}");
 }
 

@@ -62,9 +62,9 @@ pub async fn check_file(bucket: &Bucket, file: &FileEntry, depth: CheckDepth) ->
     Ok(found.map(finding))
 }
 
-type Found = Option<(FindingKind, String)>;
+type FileFinding = Option<(FindingKind, String)>;
 
-async fn check_data(bucket: &Bucket, file: &FileEntry, depth: CheckDepth) -> Result<Found, ReadError> {
+async fn check_data(bucket: &Bucket, file: &FileEntry, depth: CheckDepth) -> Result<FileFinding, ReadError> {
     let size = match bucket.size(&file.key).await {
         Err(ObjectError::NotFound { .. }) => {
             return Ok(Some((FindingKind::DataMissing, "it does not exist".to_owned())));
@@ -84,7 +84,7 @@ async fn check_data(bucket: &Bucket, file: &FileEntry, depth: CheckDepth) -> Res
     }
 }
 
-async fn check_index(bucket: &Bucket, file: &FileEntry) -> Result<Found, ReadError> {
+async fn check_index(bucket: &Bucket, file: &FileEntry) -> Result<FileFinding, ReadError> {
     let bytes = match bucket.get(&file.index_key()).await {
         Err(ObjectError::NotFound { .. }) => {
             return Ok(Some((FindingKind::IndexMissing, "it does not exist".to_owned())));

@@ -23,12 +23,12 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// In whose name this process changes manifests.
 #[derive(Debug)]
 pub(super) struct Leadership {
-    tenants: Mutex<HashMap<TenantId, Lead>>,
+    tenants: Mutex<HashMap<TenantId, WriterState>>,
     unlisted: Retries<TenantId>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Lead {
+struct WriterState {
     newest: Option<WriterTerm>,
     /// A swap was begun whose outcome is not known: it may still happen.
     in_doubt: bool,
@@ -45,7 +45,7 @@ impl Leadership {
         self.unlisted.clear();
     }
 
-    fn update(&self, tenant: &TenantId, change: impl FnOnce(&mut Lead)) -> Lead {
+    fn update(&self, tenant: &TenantId, change: impl FnOnce(&mut WriterState)) -> WriterState {
         let mut tenants = self.tenants.lock();
         let lead = tenants.entry(tenant.clone()).or_default();
         change(lead);

@@ -203,7 +203,7 @@ impl CheckpointStore {
         for (i, (name, _)) in damaged.iter().enumerate() {
             match self.load(*name) {
                 Ok(loaded) => {
-                    tell_losses(&loaded.state);
+                    log_losses(&loaded.state);
                     return Ok((Some(loaded), &damaged[..i]));
                 }
                 Err(error) if is_damage(&error) => {}
@@ -387,7 +387,7 @@ pub(super) fn first_segment(state: &State) -> u32 {
 }
 
 /// Says from when to when there were samples in chunk files that are not whole.
-fn tell_losses(state: &State) {
+fn log_losses(state: &State) {
     let mut from_ms = None;
     for (segment, coverage) in state.files.with_coverage() {
         let to_ms = coverage.iter().map(|of_head| of_head.newest_ts).max();

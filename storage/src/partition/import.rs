@@ -21,7 +21,7 @@ use crate::fs::{File, FileSystem};
 #[derive(Debug)]
 pub struct Import {
     sections: SectionStream,
-    arrived: Arrived,
+    arrived: ReceivedSections,
     pub(super) generation: u32,
     /// Once all of it has come and was found whole.
     pub(super) state: Option<State>,
@@ -29,7 +29,7 @@ pub struct Import {
 
 /// Sections as they come. Takes its files away when it is dropped, unless they are in use.
 #[derive(Debug)]
-struct Arrived {
+struct ReceivedSections {
     files: Arc<dyn FileSystem>,
     options: PartitionOptions,
     chunks: PathBuf,
@@ -44,7 +44,7 @@ struct Arrived {
 impl Import {
     /// `chunks` is an empty folder for it alone, of a `generation` that nothing else has.
     pub(super) fn new(files: Arc<dyn FileSystem>, options: PartitionOptions, chunks: PathBuf, generation: u32) -> Self {
-        let arrived = Arrived {
+        let arrived = ReceivedSections {
             files,
             options,
             chunks,
@@ -86,7 +86,7 @@ impl Import {
     }
 }
 
-impl Arrived {
+impl ReceivedSections {
     fn take(&mut self, kind: u8, part: Part<'_>) -> io::Result<()> {
         match (kind, part) {
             (SECTION_CHECKPOINT, Part::Begin(_)) if self.checkpoint.is_empty() => Ok(()),
@@ -123,7 +123,7 @@ impl Arrived {
     }
 }
 
-impl Drop for Arrived {
+impl Drop for ReceivedSections {
     fn drop(&mut self) {
         if self.is_installed {
             return;

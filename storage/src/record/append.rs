@@ -177,7 +177,7 @@ impl AppendRecordBuilder {
     }
 
     /// Says what time it is. Programs that speak only the first version of the protocol between nodes do not read such a record.
-    pub fn say_time(&mut self, time: RecordTime) {
+    pub fn set_time(&mut self, time: RecordTime) {
         self.time = time;
     }
 

@@ -189,7 +189,7 @@ const TIMED: &[u8] = include_bytes!("../../testdata/append-timed.bin");
 fn a_record_may_say_its_time() {
     let record = |time| {
         let mut builder = AppendRecordBuilder::new(TenantId::anonymous(), LIMITS);
-        builder.say_time(time);
+        builder.set_time(time);
         builder.push_known(SeriesRef(3), 1_000, 1.5);
         builder.push_fresh(&labels(1), 1_000, 2.5);
         builder.finish()
@@ -314,7 +314,7 @@ fn a_record_of_differences_says_so_before_all_else() {
     for time in [RecordTime::UNKNOWN, time] {
         let record = |is_delta| {
             let mut builder = AppendRecordBuilder::new(TenantId::anonymous(), LIMITS);
-            builder.say_time(time);
+            builder.set_time(time);
             builder.set_delta(is_delta);
             builder.push_fresh(&labels(1), 5, 2.0);
             builder.finish()

@@ -49,10 +49,10 @@ impl RetainedFile {
 
 /// What is known of data files since their indexes were read, and since when much is out of retention.
 #[derive(Debug, Default)]
-pub struct SeriesExpiry(Mutex<HashMap<(PartitionId, TenantId), Known>>);
+pub struct SeriesExpiry(Mutex<HashMap<(PartitionId, TenantId), TenantExpiry>>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct TenantExpiry {
     rules: Arc<SeriesRetention>,
     files: HashMap<String, Arc<[Usage]>>,
     notice: Notice,

@@ -74,14 +74,14 @@ impl PartitionReader {
 
     /// Has changes to samples at or before a time noted from now on: what is selected after this has all that are not noted. `since`
     /// is what an earlier call returned; the ranges are where samples have changed since.
-    pub async fn rely(
+    pub async fn changes_since(
         &self,
         tenant: &TenantId,
         until_ms: TimestampMs,
         since: Option<PartitionVersion>,
     ) -> Result<(PartitionVersion, Vec<TimeRange>), ReadError> {
         let mut files = self.catalog.track_changes(tenant, until_ms, since.map(|since| since.files)).await?;
-        let head = self.partition.rely(tenant, until_ms, since.map(|since| since.head));
+        let head = self.partition.changes_since(tenant, until_ms, since.map(|since| since.head));
         files.amended.extend(head.amended);
         Ok((PartitionVersion { head: head.revision, files: files.revision }, files.amended))
     }

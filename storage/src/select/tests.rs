@@ -67,9 +67,9 @@ async fn an_estimate_is_near_what_is_read() {
 
 /// Where samples up to the end of the second slice have changed in the course of something.
 async fn amended(node: &TestNode, change: impl Future<Output = ()>) -> Vec<TimeRange> {
-    let (before, _) = node.reader().rely(&tenant(), 2 * SLICE_MS - 1, None).await.unwrap();
+    let (before, _) = node.reader().changes_since(&tenant(), 2 * SLICE_MS - 1, None).await.unwrap();
     change.await;
-    node.reader().rely(&tenant(), TimeRange::ALL.start_ms, Some(before)).await.unwrap().1
+    node.reader().changes_since(&tenant(), TimeRange::ALL.start_ms, Some(before)).await.unwrap().1
 }
 
 #[tokio::test]

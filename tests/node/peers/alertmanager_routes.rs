@@ -20,9 +20,9 @@ const VALUES: [&str; 10] = ["a", "b", "ab", "a b", "\"q\"", "ü", "x\\y", "1.5",
 const PATTERNS: [&str; 9] = ["a|b", "a.*", ".+", ".*", "", "(a|x).?", "[^a]+", "\\w+", "(?i)A"];
 
 /// The same on every machine.
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % end
@@ -118,9 +118,9 @@ fn a_node_routes_as_an_alertmanager() {
     }
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("alertmanager.yml");
-    std::fs::write(&config, Dice(0).config()).unwrap();
+    std::fs::write(&config, Rng(0).config()).unwrap();
     let (real, node) = start(&config);
-    let mut dice = Dice(1);
+    let mut dice = Rng(1);
     let label_sets: Vec<_> = (0..LABEL_SETS).map(|_| dice.labels()).collect();
     let alerts = label_sets.iter().map(|labels| json!({"labels": labels, "endsAt": "2099-01-01T00:00:00Z"}));
     let alerts = Value::from_iter(alerts).to_string();
@@ -130,7 +130,7 @@ fn a_node_routes_as_an_alertmanager() {
         assert_eq!(status, 200, "{answer}");
     }
     for tree in 0..TREES {
-        std::fs::write(&config, Dice(tree).config()).unwrap();
+        std::fs::write(&config, Rng(tree).config()).unwrap();
         for address in [&real.address, &node.address] {
             let (status, answer) = send("POST /-/reload HTTP/1.1", address, &[], b"").unwrap();
             assert_eq!(status, 200, "tree {tree}: {answer}");

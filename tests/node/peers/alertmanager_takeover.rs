@@ -12,10 +12,10 @@ use crate::command_line::text;
 use crate::harness::{BINARY, Node, binary, eventually, free_port, installed, send};
 
 /// What the receiver was told, as `firing Down`.
-type Told = Arc<Mutex<Vec<String>>>;
+type Notifications = Arc<Mutex<Vec<String>>>;
 
-async fn receiver() -> (TestServer, Told) {
-    let told = Told::default();
+async fn receiver() -> (TestServer, Notifications) {
+    let told = Notifications::default();
     let seen = told.clone();
     let server = TestServer::start_reading(move |_, body| {
         let message: Value = serde_json::from_slice(body).unwrap();
@@ -59,7 +59,7 @@ fn queries(real: &Peer) -> f64 {
 }
 
 /// Leaves its files in `data` below the folder.
-fn real(folder: &Path, told: &Told) -> Value {
+fn real(folder: &Path, told: &Notifications) -> Value {
     let port = free_port();
     let mut real = Peer::start(
         Command::new("prometheus-alertmanager")

@@ -61,7 +61,7 @@ fn any_work() -> impl Strategy<Value = Work> {
 
 /// A life of the process: work, then an end.
 #[derive(Clone, Debug)]
-struct Life {
+struct Incarnation {
     work: Vec<Work>,
     /// The power goes in this operation.
     power_after: u64,
@@ -70,9 +70,9 @@ struct Life {
     seed: u64,
 }
 
-fn any_life() -> impl Strategy<Value = Life> {
+fn any_life() -> impl Strategy<Value = Incarnation> {
     (prop::collection::vec(any_work(), 1..60), 0..120u64, any::<bool>(), any::<u64>())
-        .prop_map(|(work, power_after, killed, seed)| Life { work, power_after, killed, seed })
+        .prop_map(|(work, power_after, killed, seed)| Incarnation { work, power_after, killed, seed })
 }
 
 /// What one group's log should hold.
@@ -136,7 +136,7 @@ fn ask(log: &Log, model: &mut Model, work: &Work, serial: u64) -> Option<Pending
 }
 
 /// Lives one life. `models` are what the logs hold at its start, and at its end what they hold after the crash.
-fn live(sim: &Sim, life: &Life, models: &mut [Model], serial: &mut u64) -> Result<Sim, TestCaseError> {
+fn live(sim: &Sim, life: &Incarnation, models: &mut [Model], serial: &mut u64) -> Result<Sim, TestCaseError> {
     sim.lose_power_after(life.power_after, life.seed);
     // For each group, what its log is after each of its records, and how many of them are certain.
     let mut histories: Vec<Vec<Model>> = models.iter().map(|model| vec![model.clone()]).collect();

@@ -27,7 +27,7 @@ use std::path::Path;
 
 use pharos_config::block::Validate as _;
 use pharos_model::labels::quote;
-use pharos_yaml::{Node, Place};
+use pharos_yaml::{Node, Position};
 
 use super::global::Global;
 use super::http::HttpClientConfig;
@@ -156,7 +156,7 @@ kinds! {
 #[derive(Debug, Default)]
 pub(super) struct RawReceiver {
     pub(super) name: String,
-    pub(super) place: Place,
+    pub(super) place: Position,
     labels: BTreeMap<String, String>,
     integrations: Vec<Located<Integration>>,
 }
@@ -203,7 +203,7 @@ impl RawReceiver {
     }
 
     /// Completes the integrations; their paths are relative to `dir`, the folder of the file.
-    pub(super) fn complete(self, global: &Global, dir: &Path) -> Result<Receiver, (Place, String)> {
+    pub(super) fn complete(self, global: &Global, dir: &Path) -> Result<Receiver, (Position, String)> {
         let Self { name, labels, integrations, .. } = self;
         let mut complete = Vec::with_capacity(integrations.len());
         for Located { value: mut integration, place } in integrations {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use pharos_model::LabelSet;
 
-use super::{Alone, at_slot, context, of_rule};
+use super::{SingleNode, at_slot, context, of_rule};
 use crate::alerts::Alert;
 use crate::alerts::merge::PostedAlert;
 use crate::import::nflog::{NflogEntry, alert_hash};
@@ -26,8 +26,8 @@ fn notified(route: &str, (receiver, kind): (&str, &str), job: &str) -> NflogEntr
     }
 }
 
-fn heir(notified: Vec<NflogEntry>) -> Alone {
-    let mut node = Alone::new();
+fn heir(notified: Vec<NflogEntry>) -> SingleNode {
+    let mut node = SingleNode::new();
     node.now = 100;
     let entries = notified.len();
     assert_eq!(node.dispatcher.import_log(notified, &context(100)), (entries, Vec::new()));
@@ -62,7 +62,7 @@ fn an_imported_notification_is_not_repeated_before_the_end() {
 /// Another node has taken it over, and its state comes only after the alert.
 #[test]
 fn an_alert_of_a_rule_that_goes_on_is_recognized() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     let labels = LabelSet::from_pairs([("alertname", "Down"), ("job", "a")]);
     let alert = Arc::new(Alert { labels, ..Alert::clone(&of_rule(0)) });
     for second in [100, 102] {
@@ -106,7 +106,7 @@ fn an_alert_that_begins_long_after_is_another() {
 
 #[test]
 fn what_cannot_be_imported_is_named() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     let notified = vec![
         notified("{}", ("all", "slack"), "a"),
         notified("{}", ("gone", "webhook"), "a"),

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{Alone, PeerMessage, context};
+use super::{PeerMessage, SingleNode, context};
 
 #[test]
 fn messages_between_nodes_keep_their_names() {
@@ -13,7 +13,7 @@ fn messages_between_nodes_keep_their_names() {
 
 #[test]
 fn the_api_keeps_the_names_of_notifications() {
-    let mut alone = Alone::new();
+    let mut alone = SingleNode::new();
     alone.post("alertname=Down team=db", 600);
     alone.told_until(10);
     let groups = serde_json::to_value(alone.dispatcher.notifications(&context(alone.now))).unwrap();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use pharos_model::LabelSet;
 
-use super::{Alone, CONFIG, active_config, at_slot, context, of_rule};
+use super::{CONFIG, SingleNode, active_config, at_slot, context, of_rule};
 use crate::alerts::Alert;
 
 /// Both routes have the same key, and come to the same labels for an alert without a job.
@@ -26,7 +26,7 @@ receivers:
 
 #[test]
 fn routes_with_one_key_that_group_by_other_labels_each_notify_their_receiver() {
-    let mut node = Alone::with(SAME_KEY);
+    let mut node = SingleNode::with(SAME_KEY);
     node.post("alertname=Down team=db", 90);
     assert_eq!(
         node.told_until(30),
@@ -53,8 +53,8 @@ fn source() -> Arc<Alert> {
 
 #[test]
 fn an_alert_of_a_rule_keeps_others_quiet_though_it_was_posted_too_and_that_is_over() {
-    let mut node = Alone::new();
-    let evaluated = |node: &mut Alone, second: i64| {
+    let mut node = SingleNode::new();
+    let evaluated = |node: &mut SingleNode, second: i64| {
         node.dispatcher.evaluated(&"g".into(), at_slot(second * 1000), [source()].into(), &context(second));
     };
     evaluated(&mut node, 0);
@@ -69,13 +69,13 @@ fn an_alert_of_a_rule_keeps_others_quiet_though_it_was_posted_too_and_that_is_ov
 fn an_alert_whose_rule_group_is_gone_keeps_no_other_quiet() {
     let group: Arc<str> = "rules.yml;g".into();
     let groups = BTreeMap::from([(group.clone(), Duration::from_secs(3600))]);
-    let removed = |node: &mut Alone| node.dispatcher.set_rule_groups(&BTreeMap::new(), &context(30));
-    let without = |node: &mut Alone| {
+    let removed = |node: &mut SingleNode| node.dispatcher.set_rule_groups(&BTreeMap::new(), &context(30));
+    let without = |node: &mut SingleNode| {
         node.dispatcher.evaluated(&"rules.yml;g".into(), at_slot(30_000), [].into(), &context(30));
     };
-    let cases: [fn(&mut Alone); 2] = [removed, without];
+    let cases: [fn(&mut SingleNode); 2] = [removed, without];
     for gone in cases {
-        let mut node = Alone::new();
+        let mut node = SingleNode::new();
         node.dispatcher.set_rule_groups(&groups, &context(0));
         node.dispatcher.evaluated(&group, at_slot(0), [source()].into(), &context(0));
         node.post("alertname=I job=x severity=info team=db", 1000);
@@ -87,7 +87,7 @@ fn an_alert_whose_rule_group_is_gone_keeps_no_other_quiet() {
 
 #[test]
 fn a_group_that_no_route_leads_to_is_forgotten_though_its_alert_fires_again() {
-    let mut node = Alone::new();
+    let mut node = SingleNode::new();
     node.post("alertname=Down job=b team=db", 60);
     assert_eq!(node.told_until(200).len(), 1);
     node.config = CONFIG.replace("receiver: db}", "receiver: all}").leak();

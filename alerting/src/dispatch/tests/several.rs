@@ -18,7 +18,7 @@ const RULE_GROUP: &str = "rules.yml;g";
 
 type ReportAlerts = fn(&mut Dispatcher, &Arc<str>, AsOfEvaluation, Arc<[Arc<Alert>]>, &Context) -> Vec<Command>;
 
-struct Several {
+struct TestCluster {
     nodes: Vec<Dispatcher>,
     now: i64,
     /// When each node last had contact with most others.
@@ -31,7 +31,7 @@ struct Several {
     rules_sent: usize,
 }
 
-impl Several {
+impl TestCluster {
     fn new() -> Self {
         let mut several = Self {
             nodes: Vec::new(),
@@ -135,7 +135,7 @@ const FIRST: &str = "30 db/webhook: b firing,  resolved (first notification)";
 #[test]
 fn a_node_that_was_cut_off_or_stood_still_learns_that_an_alert_went_on() {
     for (cut_off, stands_still) in [(1, false), (2, false), (1, true), (2, true)] {
-        let mut nodes = Several { stands_still, ..Several::new() };
+        let mut nodes = TestCluster { stands_still, ..TestCluster::new() };
         while nodes.now < 1500 {
             if nodes.now >= 20 && nodes.now % 20 == 0 {
                 nodes.post(0, 20, nodes.now + 80);
@@ -154,7 +154,7 @@ fn a_node_that_was_cut_off_or_stood_still_learns_that_an_alert_went_on() {
 #[test]
 fn an_alert_may_fire_again_when_only_some_nodes_remember_it() {
     for asked in 0..NODES {
-        let mut nodes = Several::new();
+        let mut nodes = TestCluster::new();
         while nodes.now < 1700 {
             match nodes.now {
                 now @ (20..100 | 1200..) if now % 20 == 0 => {
@@ -176,7 +176,7 @@ fn an_alert_may_fire_again_when_only_some_nodes_remember_it() {
 #[test]
 fn a_group_that_others_knew_first_goes_by_its_route() {
     for late in 0..NODES {
-        let (asked, mut nodes) = (usize::from(late == 0), Several::new());
+        let (asked, mut nodes) = (usize::from(late == 0), TestCluster::new());
         while nodes.now < 1500 {
             match nodes.now {
                 400 => nodes.cut_off = Some(late),
@@ -203,7 +203,7 @@ fn a_group_that_others_knew_first_goes_by_its_route() {
 fn an_end_that_one_node_has_sent_outlives_its_restart() {
     // Who asks first what changed, it or the others, is a matter of their order.
     for node in 0..NODES {
-        let mut nodes = Several::new();
+        let mut nodes = TestCluster::new();
         let mut disk = Vec::new();
         while nodes.now < 900 {
             match nodes.now {
@@ -232,7 +232,7 @@ fn an_end_that_one_node_has_sent_outlives_its_restart() {
 fn an_end_counts_though_its_node_does_not_know_the_beginning() {
     // It knows that the alert had ended before, or not even that.
     for cut_off_at in [110, 90] {
-        let mut nodes = Several::new();
+        let mut nodes = TestCluster::new();
         while nodes.now < 900 {
             match nodes.now {
                 now if now == cut_off_at => nodes.cut_off = Some(2),
@@ -252,7 +252,7 @@ fn an_end_counts_though_its_node_does_not_know_the_beginning() {
 #[test]
 fn a_resolved_alert_does_not_come_back_where_no_peer_is_alive() {
     for cut_off in 0..NODES {
-        let mut nodes = Several::new();
+        let mut nodes = TestCluster::new();
         while nodes.now < 900 {
             match nodes.now {
                 20 => nodes.post(0, 20, 100),
@@ -271,7 +271,7 @@ fn a_resolved_alert_does_not_come_back_where_no_peer_is_alive() {
 
 #[test]
 fn an_alert_that_ended_while_a_node_was_away_does_not_come_back_with_it() {
-    let (mut nodes, mut disk) = (Several::new(), Vec::new());
+    let (mut nodes, mut disk) = (TestCluster::new(), Vec::new());
     while nodes.now < 1500 {
         match nodes.now {
             20 => nodes.post(0, 20, 2000),
@@ -299,7 +299,7 @@ fn an_alert_that_ended_while_a_node_was_away_does_not_come_back_with_it() {
 
 #[test]
 fn an_end_is_remembered_while_a_node_is_away() {
-    let (mut nodes, mut disk) = (Several::new(), Vec::new());
+    let (mut nodes, mut disk) = (TestCluster::new(), Vec::new());
     while nodes.now < 1500 {
         match nodes.now {
             20 => nodes.post(0, 20, 2000),
@@ -340,7 +340,7 @@ fn a_repeat_does_not_come_early_where_a_node_has_known_its_group_for_less_time()
         annotations: BTreeMap::new(),
     };
     for late in 0..NODES {
-        let mut nodes = Several::new();
+        let mut nodes = TestCluster::new();
         while nodes.now < 890 {
             let started = if nodes.now == 0 { 0..NODES } else { late..late + usize::from(nodes.now == 400) };
             for node in started {
@@ -359,7 +359,7 @@ fn a_repeat_does_not_come_early_where_a_node_has_known_its_group_for_less_time()
 
 #[test]
 fn alerts_of_rules_are_sent_when_they_change_and_to_those_who_lack_them() {
-    let mut nodes = Several::new();
+    let mut nodes = TestCluster::new();
     let over = || Arc::new(Alert { end: End::Resolved(70_000), ..Alert::clone(&of_rule(80)) });
     while nodes.now < 160 {
         nodes.pass_a_second();
@@ -401,7 +401,7 @@ fn a_former_leader_that_stood_still_does_not_take_its_old_alerts_for_those_of_no
     let text = CONFIG.replace(", send_resolved: false", "");
     let fires = || Arc::new(Alert { starts_at: 120_000, ..Alert::clone(&of_rule(120)) });
     for former in 0..NODES {
-        let mut nodes = Several { stands_still: true, ..Several::new() };
+        let mut nodes = TestCluster { stands_still: true, ..TestCluster::new() };
         for node in 0..NODES {
             let ctx = nodes.context(node);
             nodes.nodes[node] = Dispatcher::new(node as u64, options(), active_config(&text), Vec::new(), &ctx);

@@ -35,12 +35,12 @@ impl Clock for RuntimeClock {
 }
 
 #[derive(Debug)]
-struct Lead {
+struct TestLeadership {
     is_leader: AtomicBool,
     changes: watch::Sender<u64>,
 }
 
-impl Leadership for Lead {
+impl Leadership for TestLeadership {
     fn is_leader(&self, _: &str, _: &str) -> bool {
         self.is_leader.load(Ordering::SeqCst)
     }
@@ -67,7 +67,7 @@ impl Notifier for NotifiedState {
 struct Bench {
     manager: RuleManager,
     store: Arc<Metrics>,
-    lead: Arc<Lead>,
+    lead: Arc<TestLeadership>,
     notified: Arc<NotifiedState>,
     registry: Registry,
     clock: Arc<RuntimeClock>,
@@ -83,7 +83,7 @@ impl Bench {
             (Arc::new(Metrics::default()), Arc::new(NotifiedState::default()), Registry::new());
         store.put("up", "1", 0, 1.0);
         let clock = Arc::new(RuntimeClock { started: Instant::now(), ahead_ms: AtomicI64::new(0) });
-        let lead = Arc::new(Lead { is_leader: AtomicBool::new(true), changes: watch::Sender::new(0) });
+        let lead = Arc::new(TestLeadership { is_leader: AtomicBool::new(true), changes: watch::Sender::new(0) });
         let ports = Ports {
             store: store.clone(),
             log,

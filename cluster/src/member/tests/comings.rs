@@ -5,7 +5,7 @@ use crate::group::GroupError;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_fresh_nodes_with_the_same_list_become_one_cluster() {
-    let village = Village::of(&[1, 2, 3]).await;
+    let village = TestCluster::of(&[1, 2, 3]).await;
     let clusters: BTreeSet<String> =
         village.members.values().map(|member| member.node().cluster().id.clone()).collect();
     assert_eq!(clusters.len(), 1, "{clusters:?}");
@@ -19,7 +19,7 @@ async fn three_fresh_nodes_with_the_same_list_become_one_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fourth_node_gets_its_share_with_what_was_written_before() {
-    let mut village = Village::of(&[1, 2, 3]).await;
+    let mut village = TestCluster::of(&[1, 2, 3]).await;
     village.write(1, "x").await;
     village.start(vec![coming(4, 2)]).await;
     village.rests(&[1, 2, 3, 4]).await;
@@ -42,7 +42,7 @@ async fn a_fourth_node_gets_its_share_with_what_was_written_before() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_and_then_all_of_them_are_started_again() {
     let ports = [1, 2, 3];
-    let mut village = Village::of(&ports).await;
+    let mut village = TestCluster::of(&ports).await;
     let ids: Vec<NodeId> = ports.iter().map(|port| village.id(*port)).collect();
     village.write(1, "x").await;
     village.kill(2).await;
@@ -61,7 +61,7 @@ async fn one_node_and_then_all_of_them_are_started_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_one_is_joined_by_others_when_it_listens() {
-    let mut village = Village::default();
+    let mut village = TestCluster::default();
     // As a program without any network opens it.
     let sim = Sim::new();
     let dir = crate::node::NodeDir::lock(Arc::new(sim.clone()), Path::new("/node")).unwrap();
@@ -90,7 +90,7 @@ async fn a_node_of_one_is_joined_by_others_when_it_listens() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_hear_each_other_before_they_need_to() {
-    let mut village = Village::of(&[1, 2, 3]).await;
+    let mut village = TestCluster::of(&[1, 2, 3]).await;
     let heard = |one: u16, other: u16| {
         let (network, id) = (village.members[&one].network(), village.id(other));
         network.since_last_message(id).is_some_and(|silence| silence < Duration::from_secs(1))
@@ -106,7 +106,7 @@ async fn followers_hear_each_other_before_they_need_to() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_first_node_founds_nothing_while_the_others_start_again() {
     let ports = [1, 2, 3];
-    let mut village = Village::of(&ports).await;
+    let mut village = TestCluster::of(&ports).await;
     village.write(2, "x").await;
     let cluster = village.members[&2].node().cluster().id.clone();
     for port in ports {
@@ -124,7 +124,7 @@ async fn a_wiped_first_node_founds_nothing_while_the_others_start_again() {
 /// What a node found of itself when it was killed between its admission and the end of its first start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_was_killed_in_its_first_start_goes_on() {
-    let mut village = Village::default();
+    let mut village = TestCluster::default();
     village.start(vec![listed(1, &[1, 2]), listed(2, &[1, 2])]).await;
     village.rests(&[1, 2]).await;
     village.kill(2).await;
@@ -142,7 +142,7 @@ async fn a_voter_that_was_killed_in_its_first_start_goes_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_remembers_who_took_it_in_before_it_takes_part() {
-    let mut village = Village::of(&[1]).await;
+    let mut village = TestCluster::of(&[1]).await;
     let mut options = village.options(coming(2, 1));
     options.node.leader_wait_max = Duration::ZERO;
     let sim = Sim::new();

@@ -8,7 +8,7 @@ use crate::meta::Cluster;
 use crate::node::NodeDir;
 
 /// Flips a bit of a record in a segment of a node that does not run.
-fn flip(village: &Village, port: u16, segment: u64, which: impl FnOnce(&Scan<'_>) -> u32) {
+fn flip(village: &TestCluster, port: u16, segment: u64, which: impl FnOnce(&Scan<'_>) -> u32) {
     let path = segment::path(Path::new("/node/log"), segment);
     let mut bytes = village.sims[&port].content(&path).unwrap();
     let at = which(&segment::scan(&bytes, segment, SegmentPosition::Last)) as usize;
@@ -17,7 +17,7 @@ fn flip(village: &Village, port: u16, segment: u64, which: impl FnOnce(&Scan<'_>
 }
 
 /// So much that the first segment ends.
-async fn fill_a_segment(village: &Village) -> Vec<String> {
+async fn fill_a_segment(village: &TestCluster) -> Vec<String> {
     let large: Vec<String> = (0..6).map(|at| at.to_string().repeat(15_000)).collect();
     for command in &large {
         village.write(1, command).await;
@@ -30,7 +30,7 @@ async fn fill_a_segment(village: &Village) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_replica_of_a_partition_is_made_anew_by_itself() {
     let ports = [1, 2, 3];
-    let mut village = Village::of(&ports).await;
+    let mut village = TestCluster::of(&ports).await;
     let mut written = fill_a_segment(&village).await;
     let id = village.id(3);
     village.kill(3).await;
@@ -57,7 +57,7 @@ async fn a_damaged_replica_of_a_partition_is_made_anew_by_itself() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_cannot_read_what_it_has_hands_over_and_is_made_anew() {
     let ports = [1, 2, 3];
-    let village = Village::of(&ports).await;
+    let village = TestCluster::of(&ports).await;
     village.write(1, "x").await;
     village.has(&ports, &["x"]).await;
     village.rests(&ports).await;
@@ -78,7 +78,7 @@ async fn a_leader_that_cannot_read_what_it_has_hands_over_and_is_made_anew() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_metadata_may_be_damaged_comes_back_as_another() {
     let ports = [1, 2, 3];
-    let mut village = Village::of(&ports).await;
+    let mut village = TestCluster::of(&ports).await;
     let mut written = fill_a_segment(&village).await;
     let old = village.id(3);
     village.kill(3).await;

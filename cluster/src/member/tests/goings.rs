@@ -4,7 +4,7 @@ use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_is_drained_and_removed() {
-    let mut village = Village::of(&[1, 2, 3]).await;
+    let mut village = TestCluster::of(&[1, 2, 3]).await;
     village.start(vec![coming(4, 1)]).await;
     village.rests(&[1, 2, 3, 4]).await;
     village.write(2, "x").await;
@@ -32,7 +32,7 @@ async fn a_node_is_drained_and_removed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_node_that_starts_while_nobody_can_tell_it_learns_it_later() {
-    let mut village = Village::of(&[1, 2, 3, 4]).await;
+    let mut village = TestCluster::of(&[1, 2, 3, 4]).await;
     let gone = village.id(1);
     village.members[&2].change_members(MemberChange::Drain(gone)).await.unwrap();
     village.rests(&[2, 3, 4]).await;
@@ -50,7 +50,7 @@ async fn a_removed_node_that_starts_while_nobody_can_tell_it_learns_it_later() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wiped_node_at_the_same_address_takes_the_place_of_the_old_one() {
-    let mut village = Village::of(&[1, 2, 3]).await;
+    let mut village = TestCluster::of(&[1, 2, 3]).await;
     village.write(1, "x").await;
     let old = village.id(3);
     village.kill(3).await;
@@ -67,7 +67,7 @@ async fn a_wiped_node_at_the_same_address_takes_the_place_of_the_old_one() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_stops_hands_its_leads_over() {
-    let mut village = Village::of(&[1, 2, 3]).await;
+    let mut village = TestCluster::of(&[1, 2, 3]).await;
     let leads = async || {
         let status = village.members[&1].status().await;
         status.nodes.iter().all(|node| node.leaders > 0)

@@ -6,7 +6,7 @@ use super::*;
 
 const OLD: Versions = Versions { oldest: 1, newest: 1 };
 
-impl Village {
+impl TestCluster {
     async fn speaks(&self, ports: &[u16], protocol: u32) {
         let all = async || ports.iter().all(|port| self.members[port].node().protocol() == protocol);
         eventually("the protocol is in force everywhere", all).await;
@@ -22,7 +22,7 @@ impl Village {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_newer_protocol_comes_into_force_with_the_last_node_that_is_upgraded() {
-    let mut village = Village { spoken: OLD, ..Village::default() };
+    let mut village = TestCluster { spoken: OLD, ..TestCluster::default() };
     village.start(vec![listed(1, &[1, 2]), listed(2, &[1, 2])]).await;
     village.rests(&[1, 2]).await;
     village.upgrade(1, Versions::default()).await.unwrap();
@@ -37,7 +37,7 @@ async fn a_newer_protocol_comes_into_force_with_the_last_node_that_is_upgraded()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_an_old_program_is_refused_once_a_newer_protocol_is_in_force() {
-    let mut village = Village::of(&[1, 2]).await;
+    let mut village = TestCluster::of(&[1, 2]).await;
     village.speaks(&[1, 2], PROTOCOL).await;
     let refused = village.upgrade(2, OLD).await.unwrap_err().to_string();
     assert!(refused.contains("speaks protocol versions") && refused.contains("upgrade the older one"), "{refused}");

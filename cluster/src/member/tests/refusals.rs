@@ -4,8 +4,8 @@ use super::*;
 
 /// The reason why one of two nodes, which wait for each other, is refused.
 async fn refusal_of_one(one: BootstrapFlags, other: BootstrapFlags) -> String {
-    let mut here = Village::default();
-    let mut there = Village { memory: here.memory.clone(), started: 50, ..Village::default() };
+    let mut here = TestCluster::default();
+    let mut there = TestCluster { memory: here.memory.clone(), started: 50, ..TestCluster::default() };
     let mut refused = tokio::select! {
         refused = here.try_start(vec![one]) => refused,
         refused = there.try_start(vec![other]) => refused,
@@ -24,7 +24,7 @@ async fn fresh_nodes_of_other_names_or_lists_found_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_does_not_come_to_a_cluster_of_another_name() {
-    let mut village = Village::default();
+    let mut village = TestCluster::default();
     village.start(vec![listed(1, &[1])]).await;
     let other = BootstrapFlags { name: "test".to_owned(), ..coming(2, 1) };
     let refused = village.try_start(vec![other]).await.remove(0).unwrap_err().to_string();

@@ -3,7 +3,7 @@
 use super::*;
 use crate::meta::{MetaError, SilenceError, SilenceWrite};
 
-impl Village {
+impl TestCluster {
     async fn silence(&self, port: u16, id: &str, expected: u64, content: &str) -> Result<(), SilenceError> {
         let write = SilenceWrite { expected, keep_until_ms: i64::MAX, content: content.to_owned() };
         let meta = self.members[&port].node().meta().clone();
@@ -25,7 +25,7 @@ impl Village {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silences_survive_a_lost_minority_and_a_full_restart() {
     let ports = [1, 2, 3];
-    let mut village = Village::of(&ports).await;
+    let mut village = TestCluster::of(&ports).await;
     eventually("silences can be written", async || village.silence(1, "a", 0, "one").await.is_ok()).await;
     village.has_silences(&ports, &["one"]).await;
     village.kill(1).await;
@@ -43,7 +43,7 @@ async fn silences_survive_a_lost_minority_and_a_full_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silences_wait_until_every_node_knows_them() {
     let before = Versions { oldest: 1, newest: 3 };
-    let mut village = Village { spoken: before, ..Village::default() };
+    let mut village = TestCluster { spoken: before, ..TestCluster::default() };
     village.start(vec![listed(1, &[1])]).await;
     let refused = village.silence(1, "a", 0, "one").await.unwrap_err();
     assert_eq!(refused, MetaError::Protocol { needed: 4, in_force: 3 }.into());

@@ -26,20 +26,20 @@ const TIMES: RaftTimes = RaftTimes {
 };
 
 /// A node of the cluster.
-struct House {
+struct TestNode {
     running: Running,
     _service: Arc<dyn Service>,
 }
 
 #[derive(Default)]
-struct Town {
+struct TestCluster {
     web: MemoryNetwork,
     sims: BTreeMap<NodeId, Sim>,
-    houses: BTreeMap<NodeId, House>,
+    houses: BTreeMap<NodeId, TestNode>,
     partitions: u16,
 }
 
-impl Town {
+impl TestCluster {
     /// A cluster of these nodes, which are voters of all groups; the first leads.
     async fn of(nodes: &[NodeId], partitions: u16) -> Self {
         let mut town = Self { partitions, ..Self::default() };
@@ -160,7 +160,7 @@ async fn start_in(
     id: NodeId,
     start: StartMode,
     partitions: u16,
-) -> Result<House, NodeError> {
+) -> Result<TestNode, NodeError> {
     let service = Arc::new(GroupService::default());
     let reachable: Arc<dyn Service> = Arc::clone(&service) as _;
     let removing = sim.clone();
@@ -180,7 +180,7 @@ async fn start_in(
         times: TIMES,
         ..ClusterOptions::alone()
     };
-    Ok(House { running: try_start(sim, options).await?, _service: reachable })
+    Ok(TestNode { running: try_start(sim, options).await?, _service: reachable })
 }
 
 /// Waits until something is so.
@@ -212,7 +212,7 @@ async fn drop_log_of(group: &Group) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_command_is_answered_when_a_majority_has_it_and_reaches_all() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 2).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 2).await;
     for (at, command) in numbered(20).into_iter().enumerate() {
         assert_eq!(town.propose(NodeId(1), 1, command).await.unwrap(), (at + 1).to_string());
     }
@@ -239,7 +239,7 @@ async fn a_command_is_answered_when_a_majority_has_it_and_reaches_all() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_five_nodes_two_may_be_gone() {
-    let mut town = Town::of(&[1, 2, 3, 4, 5].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2, 3, 4, 5].map(NodeId), 1).await;
     town.propose(NodeId(4), 0, "before").await.unwrap();
     town.kill(NodeId(1), None).await;
     town.kill(NodeId(2), Some(7)).await;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::history::{Access, Moment, What};
+use super::super::history::{Access, Moment, OperationResult};
 
 /// All accesses of one document.
 pub(in super::super) fn check(document: &str, accesses: &[Access]) -> Vec<String> {
@@ -32,8 +32,10 @@ pub(in super::super) fn check(document: &str, accesses: &[Access]) -> Vec<String
 /// The version that the access proves to have been there.
 fn seen(access: &Access) -> Option<(u64, &str)> {
     match &access.what {
-        What::Read { version, content } | What::Wrote { version, content } => Some((*version, content)),
-        What::Conflict { .. } | What::Unknown { .. } => None,
+        OperationResult::Read { version, content } | OperationResult::Wrote { version, content } => {
+            Some((*version, content))
+        }
+        OperationResult::Conflict { .. } | OperationResult::Unknown { .. } => None,
     }
 }
 
@@ -43,11 +45,11 @@ fn unwritten(document: &str, accesses: &[Access], contents: &BTreeMap<u64, &str>
     let mut refused = BTreeSet::new();
     for access in accesses {
         match &access.what {
-            What::Wrote { content, .. } | What::Unknown { content } => {
+            OperationResult::Wrote { content, .. } | OperationResult::Unknown { content } => {
                 began.entry(content).or_insert(access.began);
             }
-            What::Conflict { content, .. } => drop(refused.insert(content.as_str())),
-            What::Read { .. } => {}
+            OperationResult::Conflict { content, .. } => drop(refused.insert(content.as_str())),
+            OperationResult::Read { .. } => {}
         }
     }
     let mut wrong: Vec<String> = contents
@@ -70,10 +72,10 @@ fn unwritten(document: &str, accesses: &[Access], contents: &BTreeMap<u64, &str>
 /// Accesses that saw less than one that had ended before they began.
 fn going_back(document: &str, accesses: &[Access]) -> Vec<String> {
     let version = |access: &Access| match &access.what {
-        What::Read { version, .. } | What::Wrote { version, .. } => Some(*version),
+        OperationResult::Read { version, .. } | OperationResult::Wrote { version, .. } => Some(*version),
         // It was there when this was refused.
-        What::Conflict { current, .. } => Some(*current),
-        What::Unknown { .. } => None,
+        OperationResult::Conflict { current, .. } => Some(*current),
+        OperationResult::Unknown { .. } => None,
     };
     let mut ends: Vec<(Moment, u64)> =
         accesses.iter().filter_map(|access| Some((access.ended?, version(access)?))).collect();
@@ -85,14 +87,14 @@ fn going_back(document: &str, accesses: &[Access]) -> Vec<String> {
     }
     let mut wrong = Vec::new();
     for access in accesses {
-        if let What::Conflict { expected, current, .. } = &access.what
+        if let OperationResult::Conflict { expected, current, .. } = &access.what
             && expected == current
         {
             wrong.push(format!("{document}: refused at the version that it expected, {access:?}"));
         }
         let before = ends.partition_point(|(ended, _)| *ended < access.began);
         let Some((known, least)) = version(access).zip(before.checked_sub(1).map(|at| ends[at].1)) else { continue };
-        let makes_one = matches!(access.what, What::Wrote { .. });
+        let makes_one = matches!(access.what, OperationResult::Wrote { .. });
         if known < least || (makes_one && known == least) {
             wrong.push(format!("{document}: version {least} was known before {access:?} began"));
         }
@@ -104,24 +106,24 @@ fn going_back(document: &str, accesses: &[Access]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn access(began: Moment, ended: Moment, what: What) -> Access {
+    fn access(began: Moment, ended: Moment, what: OperationResult) -> Access {
         Access { began, ended: Some(ended), what }
     }
 
-    fn read(version: u64, content: &str) -> What {
-        What::Read { version, content: content.to_owned() }
+    fn read(version: u64, content: &str) -> OperationResult {
+        OperationResult::Read { version, content: content.to_owned() }
     }
 
-    fn wrote(version: u64, content: &str) -> What {
-        What::Wrote { version, content: content.to_owned() }
+    fn wrote(version: u64, content: &str) -> OperationResult {
+        OperationResult::Wrote { version, content: content.to_owned() }
     }
 
     fn unknown(began: Moment, content: &str) -> Access {
-        Access { began, ended: None, what: What::Unknown { content: content.to_owned() } }
+        Access { began, ended: None, what: OperationResult::Unknown { content: content.to_owned() } }
     }
 
-    fn conflict(expected: u64, current: u64, content: &str) -> What {
-        What::Conflict { expected, current, content: content.to_owned() }
+    fn conflict(expected: u64, current: u64, content: &str) -> OperationResult {
+        OperationResult::Conflict { expected, current, content: content.to_owned() }
     }
 
     #[test]

@@ -65,10 +65,10 @@ fn address_labels(at: &EndpointAddress, port: &ServicePort, is_ready: &str, read
 
 /// The pods that a group has met, in the order of their names.
 #[derive(Default)]
-pub(super) struct Pods<'a>(BTreeMap<String, Met<'a>>);
+pub(super) struct Pods<'a>(BTreeMap<String, EndpointPod<'a>>);
 
 /// A pod behind an endpoint.
-pub(super) struct Met<'a> {
+pub(super) struct EndpointPod<'a> {
     pod: &'a Pod,
     labels: MetaLabels,
     /// Ports that are targets already.
@@ -77,19 +77,19 @@ pub(super) struct Met<'a> {
 
 impl<'a> Pods<'a> {
     /// The pod that a reference names, if it is one and known.
-    pub(super) fn find(&mut self, target: Option<&Reference>, reader: &Reader<'a>) -> Option<&mut Met<'a>> {
+    pub(super) fn find(&mut self, target: Option<&Reference>, reader: &Reader<'a>) -> Option<&mut EndpointPod<'a>> {
         let target = target.filter(|target| &*target.kind == POD)?;
         let key = format!("{}/{}", target.namespace, target.name);
         if !self.0.contains_key(&key) {
             let pod = reader.pod(&target.namespace, &target.name)?;
-            self.0.insert(key.clone(), Met { pod, labels: common_labels(pod, reader), ports: Vec::new() });
+            self.0.insert(key.clone(), EndpointPod { pod, labels: common_labels(pod, reader), ports: Vec::new() });
         }
         self.0.get_mut(&key)
     }
 
     /// Targets for the ports that no endpoint is for.
     pub(super) fn add_other_ports(&self, group: &mut TargetGroup) {
-        for Met { pod, labels, ports } in self.0.values().filter(|met| !met.pod.status.pod_ip.is_empty()) {
+        for EndpointPod { pod, labels, ports } in self.0.values().filter(|met| !met.pod.status.pod_ip.is_empty()) {
             for (container, is_init) in containers(pod) {
                 for port in container.ports.iter().filter(|port| !ports.contains(&port.container_port)) {
                     let mut target = labels.clone();
@@ -102,7 +102,7 @@ impl<'a> Pods<'a> {
     }
 }
 
-impl Met<'_> {
+impl EndpointPod<'_> {
     /// Adds the pod's labels to a target, and those of the container that listens there. `protocol` is the endpoint's, where that
     /// is what counts.
     pub(super) fn add_to(&mut self, target: &mut MetaLabels, port: i32, protocol: Option<&str>) {

@@ -61,8 +61,13 @@ impl Running {
         let config = parse(config).unwrap_or_else(|error| panic!("{config}: {error}")).unwrap();
         let mut discovery = KubernetesDiscovery::new(config, &options).unwrap_or_else(|error| panic!("{error}"));
         let short = Duration::from_millis(1);
-        discovery.pace =
-            Pace { retry_min: short, retry_max: short * 4, join_min: short, join_max: short, ..Pace::default() };
+        discovery.pace = BackoffOptions {
+            retry_min: short,
+            retry_max: short * 4,
+            join_min: short,
+            join_max: short,
+            ..BackoffOptions::default()
+        };
         let (queue, reports) = mpsc::channel(8);
         let reporter = Reporter { job: "k".into(), provider: 0, queue: queue.downgrade(), options };
         let mut task = JoinSet::new();

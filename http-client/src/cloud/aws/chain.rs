@@ -27,7 +27,7 @@ const PROFILES_MAX: usize = 8;
 /// Keys as metadata services and programs hand them out.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Given {
+struct IssuedKeys {
     access_key_id: String,
     secret_access_key: Secret,
     #[serde(alias = "SessionToken")]
@@ -275,7 +275,7 @@ fn form(action: &str, role: &str, session_name: &str) -> Vec<(String, String)> {
 fn given(who: &'static str, text: &str) -> Result<Keys, CloudError> {
     // The parser's message could repeat a key.
     let broken = || CloudError::Broken { who, problem: "it has no credentials".into() };
-    let given: Given = serde_json::from_str(text).map_err(|_| broken())?;
+    let given: IssuedKeys = serde_json::from_str(text).map_err(|_| broken())?;
     let end = given.expiration.as_deref().map(DateTime::parse_from_rfc3339).transpose().map_err(|_| broken())?;
     let token = given.token.unwrap_or_default();
     let expires_at = end.map(|end| end.timestamp_millis());

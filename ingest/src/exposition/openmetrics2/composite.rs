@@ -44,7 +44,7 @@ pub(super) struct Point {
 
 /// What a histogram's value is told as.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Told {
+pub(super) struct HistogramSeries {
     pub native: Option<FloatHistogram>,
     pub points: Vec<Point>,
 }
@@ -159,7 +159,7 @@ pub(super) fn histogram(
     text: &str,
     hint: CounterResetHint,
     forms: HistogramConversion,
-) -> Result<Told, ParseErrorKind> {
+) -> Result<HistogramSeries, ParseErrorKind> {
     let names = if hint == CounterResetHint::Gauge { GAUGE } else { COUNTER };
     let known = [
         names.count,
@@ -182,13 +182,13 @@ pub(super) fn histogram(
     let classic = || classic(&fields, names, has_native);
     if has_native && forms.native {
         let points = if has_classic && forms.always_classic { classic()? } else { Vec::new() };
-        return Ok(Told { native: Some(native(&fields, names, hint)?), points });
+        return Ok(HistogramSeries { native: Some(native(&fields, names, hint)?), points });
     }
     if forms.classic_as_native {
         let points = if forms.always_classic { classic()? } else { Vec::new() };
-        return Ok(Told { native: Some(with_custom_buckets(&fields, names, hint)?), points });
+        return Ok(HistogramSeries { native: Some(with_custom_buckets(&fields, names, hint)?), points });
     }
-    Ok(Told { native: None, points: classic()? })
+    Ok(HistogramSeries { native: None, points: classic()? })
 }
 
 /// The samples of a classic histogram. Of a native one without classic buckets that is the one without a bound.

@@ -24,7 +24,7 @@ use super::{
 mod composite;
 
 pub use composite::CompositeError;
-use composite::{Point, Told};
+use composite::{HistogramSeries, Point};
 
 /// Stands between the parts of a series key: no text has it.
 const KEY_SEPARATOR: u8 = 0xff;
@@ -52,7 +52,7 @@ pub(super) struct Parser<'a> {
     /// Places of points that are buckets, each with that of an exemplar that was counted there first.
     in_buckets: BTreeSet<(usize, usize)>,
     /// What of the last line is still to be told: the native histogram, then the points from `next_point` on.
-    told: Told,
+    told: HistogramSeries,
     next_point: usize,
     key: Vec<u8>,
 }
@@ -82,7 +82,7 @@ impl<'a> Parser<'a> {
             start: None,
             exemplars: Vec::new(),
             in_buckets: BTreeSet::new(),
-            told: Told::default(),
+            told: HistogramSeries::default(),
             next_point: 0,
             key: Vec::new(),
         }
@@ -103,7 +103,7 @@ impl<'a> Parser<'a> {
                 Ok(None) => self.is_done = true,
                 Err(kind) => {
                     self.is_done = true;
-                    self.told = Told::default();
+                    self.told = HistogramSeries::default();
                     self.next_point = 0;
                     return Err(at_line(self.body, lexer.pos, kind));
                 }
@@ -202,12 +202,12 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    fn composite(&self, value: &[u8]) -> Result<Told> {
+    fn composite(&self, value: &[u8]) -> Result<HistogramSeries> {
         let text = std::str::from_utf8(value).map_err(|_| CompositeError::Malformed)?;
         match self.metric_type {
             MetricType::Histogram => composite::histogram(text, CounterResetHint::Unknown, self.forms),
             MetricType::GaugeHistogram => composite::histogram(text, CounterResetHint::Gauge, self.forms),
-            MetricType::Summary => Ok(Told { native: None, points: composite::summary(text)? }),
+            MetricType::Summary => Ok(HistogramSeries { native: None, points: composite::summary(text)? }),
             _ => Err(self.misfit()),
         }
     }

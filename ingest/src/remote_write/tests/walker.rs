@@ -10,7 +10,7 @@ use crate::wire::WireError;
 
 /// What a request says, as far as the walker tells it.
 #[derive(Debug, PartialEq)]
-enum Said {
+enum DecodedEvent {
     Series { labels: Option<String>, samples: Vec<(i64, u64)>, exemplars: Vec<(i64, u64)>, histograms: usize },
     Metadata(Vec<u8>, Vec<u8>, Vec<u8>),
 }
@@ -18,12 +18,12 @@ enum Said {
 const LIMITS: LabelLimits = LabelLimits { labels_max: 0, name_bytes_max: 0, value_bytes_max: 0, set_bytes_max: 0 };
 
 /// Series before metadata: the order between the two kinds of a request means nothing.
-fn walk(body: &[u8]) -> Result<Vec<Said>, WireError> {
+fn walk(body: &[u8]) -> Result<Vec<DecodedEvent>, WireError> {
     let (mut series, mut metadata) = (Vec::new(), Vec::new());
     let mut walker = RequestReader::new(body);
     while let Some(item) = walker.next()? {
         match item {
-            RequestField::Series(found) => series.push(Said::Series {
+            RequestField::Series(found) => series.push(DecodedEvent::Series {
                 labels: match labels::of_series(found.labels, &LIMITS) {
                     Ok(labels) => Some(labels.to_string()),
                     Err(labels::LabelsError::Series(_)) => None,
@@ -34,7 +34,7 @@ fn walk(body: &[u8]) -> Result<Vec<Said>, WireError> {
                 histograms: found.histograms,
             }),
             RequestField::Metadata(found) => {
-                metadata.push(Said::Metadata(found.family.into(), found.help.into(), found.unit.into()));
+                metadata.push(DecodedEvent::Metadata(found.family.into(), found.help.into(), found.unit.into()));
             }
         }
     }
@@ -42,11 +42,11 @@ fn walk(body: &[u8]) -> Result<Vec<Said>, WireError> {
     Ok(series)
 }
 
-fn expected(request: &WriteRequest) -> Vec<Said> {
+fn expected(request: &WriteRequest) -> Vec<DecodedEvent> {
     let series = request.timeseries.iter().map(|series| {
         let mut samples: Vec<_> = series.samples.iter().map(|s| (s.timestamp, s.value.to_bits())).collect();
         samples.sort_by_key(|(timestamp, _)| *timestamp);
-        Said::Series {
+        DecodedEvent::Series {
             labels: label_set(&series.labels),
             samples,
             exemplars: series.exemplars.iter().map(|e| (e.timestamp, e.value.to_bits())).collect(),
@@ -55,7 +55,7 @@ fn expected(request: &WriteRequest) -> Vec<Said> {
     });
     let metadata = request.metadata.iter();
     series
-        .chain(metadata.map(|m| Said::Metadata(m.metric_family_name.clone(), m.help.clone(), m.unit.clone())))
+        .chain(metadata.map(|m| DecodedEvent::Metadata(m.metric_family_name.clone(), m.help.clone(), m.unit.clone())))
         .collect()
 }
 
@@ -117,8 +117,8 @@ prop_compose! {
     }
 }
 
-fn has_unread_parts(said: &Said) -> bool {
-    matches!(said, Said::Series { exemplars, histograms, .. } if *histograms > 0 || !exemplars.is_empty())
+fn has_unread_parts(said: &DecodedEvent) -> bool {
+    matches!(said, DecodedEvent::Series { exemplars, histograms, .. } if *histograms > 0 || !exemplars.is_empty())
 }
 
 proptest! {
@@ -173,7 +173,7 @@ fn damage_behind_a_label_that_is_refused_is_damage() {
     let (refused, damaged) = (label(&[0x0a, 1, b'a', 0x12, 1, 0xff]), label(&[0x0a, 1, b'b', 0x12, 9, b'c']));
     let request = |labels: &[u8]| [&[0x0a, labels.len() as u8], labels].concat();
     let said = walk(&request(&refused)).unwrap();
-    assert!(matches!(said[..], [Said::Series { labels: None, .. }]), "{said:?}");
+    assert!(matches!(said[..], [DecodedEvent::Series { labels: None, .. }]), "{said:?}");
     assert!(walk(&request(&[refused, damaged].concat())).is_err());
 }
 

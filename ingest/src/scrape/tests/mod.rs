@@ -40,7 +40,7 @@ use super::*;
 /// A store that keeps everything, and can be told to misbehave.
 #[derive(Debug)]
 pub(super) struct Recorder {
-    kept: Mutex<Kept>,
+    kept: Mutex<StoredSample>,
     appends: watch::Sender<usize>,
     /// While it is true, appends wait.
     held: watch::Sender<bool>,
@@ -48,7 +48,7 @@ pub(super) struct Recorder {
 }
 
 #[derive(Debug, Default)]
-struct Kept {
+struct StoredSample {
     series: Vec<(LabelSet, Vec<Sample>)>,
     handles: HashMap<LabelSet, SeriesHandle>,
     exemplars: Vec<SeriesExemplar>,
@@ -88,7 +88,7 @@ impl Sink for Recorder {
     }
 }
 
-impl Kept {
+impl StoredSample {
     fn append(&mut self, batch: SampleBatch) -> Result<AppendOutcome, AppendError> {
         assert_eq!(batch.tenant, TenantId::anonymous());
         assert!(!std::mem::take(&mut self.panics), "as the test wants it");

@@ -297,7 +297,8 @@ async fn classic_histograms_are_stored_as_native_ones() {
     let world = World::scraping(&server, "convert_classic_histograms_to_nhcb: true").await;
     world.sink.wait_for("scraped three times", |sink| sink.count(UP) >= 3).await;
     // By labels, then by handle; and once more by labels, when the handle is stale.
-    let find = |kept: &Kept| *kept.handles.iter().find(|(labels, _)| labels.metric_name() == Some("h")).unwrap().1;
+    let find =
+        |kept: &StoredSample| *kept.handles.iter().find(|(labels, _)| labels.metric_name() == Some("h")).unwrap().1;
     let handle = find(&world.sink.kept.lock());
     world.sink.kept.lock().stale.push(handle);
     world.sink.wait_for("scraped again", |sink| sink.kept.lock().stale.is_empty() && sink.count(UP) >= 5).await;

@@ -30,7 +30,7 @@ pub(super) enum Cause {
 
 /// What may explain something, from its beginning until all is healed.
 #[derive(Clone, Debug)]
-pub(super) struct Trouble<'a> {
+pub(super) struct FaultSpan<'a> {
     cause: Cause,
     nodes: &'a [String],
     /// Whether it may have struck others too.
@@ -39,8 +39,8 @@ pub(super) struct Trouble<'a> {
 }
 
 /// Faults first: they explain more than the contact that was lost by them.
-pub(super) fn troubles(events: &[Event]) -> Vec<Trouble<'_>> {
-    let mut troubles: Vec<Trouble<'_>> = Vec::new();
+pub(super) fn troubles(events: &[Event]) -> Vec<FaultSpan<'_>> {
+    let mut troubles: Vec<FaultSpan<'_>> = Vec::new();
     for event in events {
         match &event.action {
             Action::Fault(it) => {
@@ -48,7 +48,7 @@ pub(super) fn troubles(events: &[Event]) -> Vec<Trouble<'_>> {
                 let Some(cause) = fault.and_then(Cause::of) else { continue };
                 // While one node leaves, another one may be killed.
                 let may_strike_any = it.whole && matches!(fault, Some(Fault::Replace | Fault::Resize));
-                troubles.push(Trouble { cause, nodes: &it.nodes, may_strike_any, times: event.t_ns..u64::MAX });
+                troubles.push(FaultSpan { cause, nodes: &it.nodes, may_strike_any, times: event.t_ns..u64::MAX });
             }
             Action::Heal(_) => {
                 let open = troubles.last_mut().filter(|last| last.times.end == u64::MAX);
@@ -59,7 +59,7 @@ pub(super) fn troubles(events: &[Event]) -> Vec<Trouble<'_>> {
     }
     let lost = events.iter().filter(|event| event.action == Action::ContactLost);
     let lost = lost.map(|event| event.t_ns.saturating_sub(CONTACT_NS)..event.t_ns);
-    troubles.extend(lost.map(|times| Trouble { cause: Cause::NoContact, nodes: &[], may_strike_any: true, times }));
+    troubles.extend(lost.map(|times| FaultSpan { cause: Cause::NoContact, nodes: &[], may_strike_any: true, times }));
     troubles
 }
 
@@ -101,7 +101,7 @@ impl Cause {
     }
 
     /// Why `event` says again what `before` has said.
-    pub(super) fn find(before: &Event, event: &Event, troubles: &[Trouble<'_>]) -> Option<Self> {
+    pub(super) fn find(before: &Event, event: &Event, troubles: &[FaultSpan<'_>]) -> Option<Self> {
         if before.kind == Kind::Info {
             return Some(Self::NoAnswer);
         }
@@ -110,7 +110,7 @@ impl Cause {
     }
 }
 
-impl Trouble<'_> {
+impl FaultSpan<'_> {
     fn explains(&self, before: &Event, event: &Event) -> bool {
         if matches!(self.cause, Cause::Split | Cause::NoContact) {
             return self.times.start <= event.t_ns && before.t_ns <= self.times.end.saturating_add(AGREE_NS);

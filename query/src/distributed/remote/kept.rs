@@ -10,7 +10,7 @@ use pharos_model::clock::ManualClock;
 use pharos_model::{Clock, CounterResetHint, FloatHistogram, LabelSet, Sample, TenantId};
 
 use super::*;
-use crate::distributed::worker_request::{Noted, WorkerResponse, decode};
+use crate::distributed::worker_request::{WorkerResponse, WorkerRevision, decode};
 use crate::distributed::{FixedPlacement, WorkerId};
 use crate::engine::{Engine, EngineOptions, ExplainRequest, ExplainTimes, QueryOptions, QueryRange};
 use crate::source::Revision;
@@ -186,7 +186,7 @@ fn kept() -> impl Iterator<Item = (&'static str, Kept)> {
 fn lasting(answer: &[u8]) -> WorkerResponse {
     match decode(answer).unwrap() {
         WorkerResponse::Relied { noted, amended } => {
-            WorkerResponse::Relied { noted: Noted { revision: Revision::Whole(0), ..noted }, amended }
+            WorkerResponse::Relied { noted: WorkerRevision { revision: Revision::Whole(0), ..noted }, amended }
         }
         other => other,
     }

@@ -26,7 +26,7 @@ pub(super) struct Read {
 
 /// Where a part of a plan runs.
 #[derive(Clone, Copy)]
-enum Place {
+enum Location {
     Here,
     /// As this task of its stage.
     Task(usize),
@@ -42,14 +42,14 @@ enum Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    fn of(plan: &'a Arc<dyn ExecutionPlan>, place: Place) -> Self {
+    fn of(plan: &'a Arc<dyn ExecutionPlan>, place: Location) -> Self {
         if let Some(operator) = plan.downcast_ref::<OperatorExec>() {
             return Self::Operator(operator);
         }
         if let Some(received) = plan.downcast_ref::<ReceiveExec>() {
             return Self::Received(received);
         }
-        if let Place::Task(task) = place
+        if let Location::Task(task) = place
             && let Some(leaf) = leaf_of(plan, task)
         {
             return Self::Passing(leaf);
@@ -61,11 +61,11 @@ impl<'a> Node<'a> {
 /// Every scan below a node, itself first.
 pub(super) fn reads(plan: &Arc<dyn ExecutionPlan>, tenant: &TenantId) -> Vec<Read> {
     let mut found = Vec::new();
-    collect_reads(plan, Place::Here, tenant, &mut found);
+    collect_reads(plan, Location::Here, tenant, &mut found);
     found
 }
 
-fn collect_reads(plan: &Arc<dyn ExecutionPlan>, place: Place, tenant: &TenantId, found: &mut Vec<Read>) {
+fn collect_reads(plan: &Arc<dyn ExecutionPlan>, place: Location, tenant: &TenantId, found: &mut Vec<Read>) {
     match Node::of(plan, place) {
         Node::Operator(node) => {
             let operator = node.operator();
@@ -75,7 +75,7 @@ fn collect_reads(plan: &Arc<dyn ExecutionPlan>, place: Place, tenant: &TenantId,
             node.children().into_iter().for_each(|child| collect_reads(child, place, tenant, found));
         }
         Node::Received(received) => received.working().into_iter().for_each(|(task, _)| {
-            collect_reads(received.children()[0], Place::Task(task), tenant, found);
+            collect_reads(received.children()[0], Location::Task(task), tenant, found);
         }),
         Node::Passing(below) => collect_reads(below, place, tenant, found),
     }
@@ -91,28 +91,28 @@ pub(super) struct Tree {
 
 impl Tree {
     pub(super) fn of(mut self, plan: &Arc<dyn ExecutionPlan>) -> Explained {
-        self.explained(plan, Place::Here, &mut VecDeque::new())
+        self.explained(plan, Location::Here, &mut VecDeque::new())
     }
 
     /// `given` is what the operators of a task gave.
     fn explained(
         &mut self,
         plan: &Arc<dyn ExecutionPlan>,
-        place: Place,
+        place: Location,
         given: &mut VecDeque<OperatorStats>,
     ) -> Explained {
         match Node::of(plan, place) {
             Node::Operator(node) => {
                 let figures = match place {
-                    Place::Here => node.metrics().map(|metrics| measured(&metrics)).unwrap_or_default(),
-                    Place::Task(_) => given.pop_front().unwrap_or_default(),
+                    Location::Here => node.metrics().map(|metrics| measured(&metrics)).unwrap_or_default(),
+                    Location::Task(_) => given.pop_front().unwrap_or_default(),
                 };
                 self.operator(node, figures, |tree, child| tree.explained(child, place, given))
             }
             Node::Received(received) => {
                 let of_task = |(task, share): (usize, WorkerPartitions)| {
                     let mut given = received.figures(task).into();
-                    let part = self.explained(received.children()[0], Place::Task(task), &mut given);
+                    let part = self.explained(received.children()[0], Location::Task(task), &mut given);
                     (share, part)
                 };
                 merged(received.working().into_iter().map(of_task).collect())

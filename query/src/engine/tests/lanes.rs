@@ -46,7 +46,7 @@ fn memory_is_paid_for_on_several_threads_as_on_one() {
 
 /// One partition of two batches, whose first series wait for each other.
 #[derive(Debug)]
-struct Meeting {
+struct Rendezvous {
     state: Arc<Met>,
     series_count: usize,
 }
@@ -69,7 +69,7 @@ struct MeetingSelection {
 struct MeetingBatch(Arc<Met>);
 
 #[async_trait]
-impl SeriesSource for Meeting {
+impl SeriesSource for Rendezvous {
     fn partitions(&self) -> usize {
         1
     }
@@ -148,7 +148,7 @@ impl SeriesBatch for MeetingBatch {
 #[test]
 fn a_large_selection_is_evaluated_side_by_side() {
     let state = Arc::new(Met::default());
-    let source = Meeting { state: Arc::clone(&state), series_count: 10_000 };
+    let source = Rendezvous { state: Arc::clone(&state), series_count: 10_000 };
     let engine = engine(source, EngineOptions { parallelism: 2, ..EngineOptions::default() });
     let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(3).enable_time().build().unwrap();
     instant(&engine.with_runtime(threads.handle().clone()), "m").unwrap();
@@ -161,7 +161,7 @@ fn few_series_are_not_looked_at_any_closer() {
         let state = Arc::new(Met::default());
         // Nobody is waited for.
         *state.arrived.lock().unwrap() = 2;
-        let source = Meeting { state: Arc::clone(&state), series_count };
+        let source = Rendezvous { state: Arc::clone(&state), series_count };
         instant(&engine(source, EngineOptions { parallelism, ..EngineOptions::default() }), "m").unwrap();
         assert_eq!(state.estimates.load(Ordering::SeqCst), 0);
     }

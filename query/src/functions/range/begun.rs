@@ -16,7 +16,7 @@ pub(super) fn between_ends(
     ends: Ends,
     out: &mut StepWriter<'_>,
 ) {
-    let begun = Begun::new(series);
+    let begun = ZeroedSamples::new(series);
     // What is read is the samples alone.
     let mut ignored = 0;
     let windows = Windows::new(&begun.ts, grid, window, &mut ignored).map(|mut window| {
@@ -29,13 +29,13 @@ pub(super) fn between_ends(
 
 /// Samples with a 0 where a counter began.
 #[derive(Default)]
-struct Begun {
+struct ZeroedSamples {
     ts: Vec<TimestampMs>,
     values: Vec<f64>,
     is_beginning: Vec<bool>,
 }
 
-impl Begun {
+impl ZeroedSamples {
     fn new(series: SamplesWithStart<'_>) -> Self {
         let mut begun = Self::default();
         for at in 0..series.start_ts.len() {
@@ -61,7 +61,8 @@ mod tests {
     fn begun(samples: &[(TimestampMs, TimestampMs)]) -> Vec<TimestampMs> {
         let (start_ts, ts): (Vec<_>, Vec<_>) = samples.iter().copied().unzip();
         let values = vec![1.0; ts.len()];
-        let begun = Begun::new(SamplesWithStart { samples: Samples { ts: &ts, values: &values }, start_ts: &start_ts });
+        let begun =
+            ZeroedSamples::new(SamplesWithStart { samples: Samples { ts: &ts, values: &values }, start_ts: &start_ts });
         begun
             .ts
             .into_iter()

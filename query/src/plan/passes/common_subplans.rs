@@ -14,9 +14,9 @@ use crate::plan::{Op, Plan, SharedPlan, SubqueryWindow};
 
 /// Puts an [`Op::Share`] above each part that is evaluated for more than one place.
 pub(super) fn merge_common_subplans(plan: &Plan) -> Plan {
-    let mut known = Known::default();
+    let mut known = SubplanTable::default();
     let root = known.tag(plan, QUERY);
-    let mut places = Places { of: vec![0; known.parts.len()], seen: HashSet::new() };
+    let mut places = UseCounts { of: vec![0; known.parts.len()], seen: HashSet::new() };
     places.count(&root, &known);
     let mut rewrite = Rewrite { known: &known, places: &places.of, shares: HashMap::new() };
     rewrite.part(&root)
@@ -44,7 +44,7 @@ struct Tagged<'a> {
 }
 
 #[derive(Default)]
-struct Known<'a> {
+struct SubplanTable<'a> {
     scopes: HashMap<(ScopeId, Scope), ScopeId>,
     ids: HashMap<(Op, Vec<PartId>, ScopeId), PartId>,
     parts: Vec<Part<'a>>,
@@ -58,7 +58,7 @@ struct Part<'a> {
     reads_series: bool,
 }
 
-impl<'a> Known<'a> {
+impl<'a> SubplanTable<'a> {
     fn tag(&mut self, plan: &'a Plan, scope: ScopeId) -> Tagged<'a> {
         let changed = match &plan.op {
             Op::RangeOverSubquery { window, .. } => Some(Scope::Subquery(*window)),
@@ -99,13 +99,13 @@ impl<'a> Known<'a> {
 }
 
 /// How many places use each part, when a part that is shared uses what is below it once.
-struct Places {
+struct UseCounts {
     of: Vec<u32>,
     seen: HashSet<PartId>,
 }
 
-impl Places {
-    fn count(&mut self, tagged: &Tagged<'_>, known: &Known<'_>) {
+impl UseCounts {
+    fn count(&mut self, tagged: &Tagged<'_>, known: &SubplanTable<'_>) {
         self.of[tagged.part] += 1;
         if self.seen.insert(tagged.part) || !known.can_share(tagged) {
             tagged.inputs.iter().for_each(|input| self.count(input, known));
@@ -114,7 +114,7 @@ impl Places {
 }
 
 struct Rewrite<'a> {
-    known: &'a Known<'a>,
+    known: &'a SubplanTable<'a>,
     places: &'a [u32],
     /// What is shared so far.
     shares: HashMap<PartId, Shared>,

@@ -8,7 +8,7 @@ use pharos_model::histogram::{CUSTOM_BUCKETS_SCHEMA, Span};
 use pharos_model::sample::stale_nan;
 use pharos_model::{CounterResetHint, FloatHistogram, Sample, TimestampMs};
 
-use super::{Data, SPAN_MS, Series, Temper, random_labels};
+use super::{Data, SPAN_MS, Series, ValuePattern, random_labels};
 
 /// Powers of four, where buckets of all schemas end: of one that ends later upstream counts observations twice, when it is made
 /// a coarser one.
@@ -37,7 +37,7 @@ impl Data {
         for _ in 0..rng.usize(3..12) {
             let name = ["latency_seconds", "latency_seconds", "size_bytes", "mixed"][rng.usize(..4)];
             let labels =
-                random_labels(rng, Temper::Wild).without("__type__").to_builder().set("__name__", name).build();
+                random_labels(rng, ValuePattern::Wild).without("__type__").to_builder().set("__name__", name).build();
             if data.series.iter().all(|series| series.labels != labels) {
                 let counter = Counter::random(rng, name);
                 let (samples, histograms) = counter.samples(rng, name == "mixed");

@@ -4,7 +4,7 @@ use fastrand::Rng;
 use pharos_model::sample::stale_nan;
 use pharos_model::{LabelSet, Sample};
 
-use super::{SPAN_MS, Temper};
+use super::{SPAN_MS, ValuePattern};
 
 /// What a series looks like over time.
 #[derive(Clone, Copy, Debug)]
@@ -31,18 +31,18 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    pub(super) fn counter(temper: Temper) -> Self {
-        let is_wild = temper == Temper::Wild;
+    pub(super) fn counter(temper: ValuePattern) -> Self {
+        let is_wild = temper == ValuePattern::Wild;
         Self::Counter { base: if is_wild { 0.0 } else { 10_000.0 }, resets: is_wild }
     }
 }
 
 impl Shape {
-    pub(super) fn random(rng: &mut Rng, labels: &LabelSet, temper: Temper) -> Self {
+    pub(super) fn random(rng: &mut Rng, labels: &LabelSet, temper: ValuePattern) -> Self {
         let interval_ms = [10_000, 15_000, 15_000, 30_000, 60_000, 97_000][rng.usize(..6)];
         let jitter_ms = [0, 0, 0, 2000, interval_ms / 3000 * 1000][rng.usize(..5)];
         let kind = match (labels.metric_name().unwrap_or_default(), rng.u8(..10)) {
-            (_, 0) if temper == Temper::Wild => Kind::Odd,
+            (_, 0) if temper == ValuePattern::Wild => Kind::Odd,
             (_, 1) => Kind::Constant,
             ("created", _) => Kind::Date,
             ("memory" | "temperature", _) => Kind::Gauge,

@@ -8,7 +8,7 @@ use pharos_promql::ast::{Aggregate, AggregateOp};
 use super::arithmetic::{mean, quantile, sum};
 use super::labels::text_of;
 use super::rows::{Element, Grid, Row, Rows, assemble, is_metadata, vector_at};
-use super::{Plain, Refusal, Result, both};
+use super::{Plain, Rejection, Result, both};
 
 impl Plain<'_> {
     pub(super) fn aggregate(&self, aggregate: &Aggregate, grid: &Grid) -> Result<Rows> {
@@ -71,7 +71,7 @@ impl Plain<'_> {
     fn count_values(&self, aggregate: &Aggregate, param: &Expr, grid: &Grid) -> Result<Rows> {
         let name = text_of(param);
         if name.is_empty() {
-            return Err(Refusal::new("invalid label name"));
+            return Err(Rejection::new("invalid label name"));
         }
         let mut by_value = aggregate.clone();
         if !by_value.without {

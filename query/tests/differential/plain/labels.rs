@@ -6,13 +6,13 @@ use pharos_promql::ast::Call;
 use pharos_promql::{Expr, ExprKind};
 
 use super::rows::{Element, Grid, Rows, is_metadata, merge};
-use super::{Plain, Refusal, Result};
+use super::{Plain, Rejection, Result};
 
 impl Plain<'_> {
     pub(super) fn label_replace(&self, call: &Call, grid: &Grid) -> Result<Rows> {
         let [destination, replacement, source, pattern] = [1, 2, 3, 4].map(|i| text_of(&call.args[i]));
         let Ok(matcher) = Matcher::new(MatchOp::Regex, source.as_str(), pattern.as_str()) else {
-            return Err(Refusal::new(format!("invalid regular expression in label_replace(): {pattern}")));
+            return Err(Rejection::new(format!("invalid regular expression in label_replace(): {pattern}")));
         };
         check_name("destination", "label_replace", &destination)?;
         let regex = matcher.regex().expect("made with a pattern");
@@ -43,7 +43,7 @@ impl Plain<'_> {
 
 fn check_name(what: &str, function: &str, name: &str) -> Result<()> {
     if name.is_empty() {
-        return Err(Refusal::new(format!("invalid {what} label name in {function}(): {name}")));
+        return Err(Rejection::new(format!("invalid {what} label name in {function}(): {name}")));
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use pharos_promql::ast::{Binary, Cardinality, VectorMatching};
 
 use super::binary::Outcome;
 use super::rows::{Element, is_metadata, without_metadata};
-use super::{Plain, Refusal, Result, SAME_LABELSET, both};
+use super::{Plain, Rejection, Result, SAME_LABELSET, both};
 
 /// `on (...)` or `ignoring (...)`, with what `group_left` and `group_right` add.
 pub(super) struct Matcher<'a>(pub &'a VectorMatching);
@@ -67,14 +67,14 @@ impl Plain<'_> {
         let mut pairs: Vec<Pair<V>> = matches(&many, &one, matcher).into_iter().filter_map(answer).collect();
         let unmatched = unmatched(&one, &pairs, matcher);
         pairs.extend(unmatched.into_iter().filter_map(answer));
-        if let Err(Refusal(mut reasons)) =
+        if let Err(Rejection(mut reasons)) =
             both(refuse_duplicates(&one, matcher), refuse_second_matches(&pairs, matching))
         {
             // Which the engine may find first.
             if (1..pairs.len()).any(|i| pairs[..i].iter().any(|other| other.labels == pairs[i].labels)) {
                 reasons.push(SAME_LABELSET.into());
             }
-            return Err(Refusal(reasons));
+            return Err(Rejection(reasons));
         }
         Ok(pairs.into_iter().filter_map(|pair| self.pair_result(binary, pair)).collect())
     }
@@ -147,7 +147,7 @@ fn unmatched<V: Clone + From<f64>>(one: &[Element<V>], pairs: &[Pair<V>], matche
 fn refuse_duplicates<V>(one: &[Element<V>], matcher: &Matcher<'_>) -> Result<()> {
     let signatures: Vec<LabelSet> = one.iter().map(|element| matcher.signature(&element.labels)).collect();
     match (1..signatures.len()).any(|i| signatures[..i].contains(&signatures[i])) {
-        true => Err(Refusal::new("found duplicate series for the match group")),
+        true => Err(Rejection::new("found duplicate series for the match group")),
         false => Ok(()),
     }
 }
@@ -161,9 +161,9 @@ fn refuse_second_matches<V>(pairs: &[Pair<V>], matching: &VectorMatching) -> Res
     };
     match (pairs.iter().enumerate().any(is_second), is_one_to_one) {
         (false, _) => Ok(()),
-        (true, true) => Err(Refusal::new(
+        (true, true) => Err(Rejection::new(
             "multiple matches for labels: many-to-one matching must be explicit (group_left/group_right)",
         )),
-        (true, false) => Err(Refusal::new("multiple matches for labels: grouping labels must ensure unique matches")),
+        (true, false) => Err(Rejection::new("multiple matches for labels: grouping labels must ensure unique matches")),
     }
 }

@@ -56,9 +56,9 @@ pub(crate) struct Settings {
 /// Why there is no answer. Each text is one that the query may fail with: which of two failing operands is reported is
 /// nobody's promise.
 #[derive(Clone, Debug)]
-pub(crate) struct Refusal(pub Vec<String>);
+pub(crate) struct Rejection(pub Vec<String>);
 
-pub(crate) type Result<T> = std::result::Result<T, Refusal>;
+pub(crate) type Result<T> = std::result::Result<T, Rejection>;
 
 /// Series and their samples.
 pub(crate) type Matrix = Vec<(LabelSet, Vec<(TimestampMs, f64)>)>;
@@ -153,7 +153,7 @@ impl Plain<'_> {
     }
 }
 
-impl Refusal {
+impl Rejection {
     fn new(text: impl Into<String>) -> Self {
         Self(vec![text.into()])
     }
@@ -163,9 +163,9 @@ impl Refusal {
 fn both<A, B>(left: Result<A>, right: Result<B>) -> Result<(A, B)> {
     match (left, right) {
         (Ok(left), Ok(right)) => Ok((left, right)),
-        (Err(Refusal(mut left)), Err(Refusal(right))) => {
+        (Err(Rejection(mut left)), Err(Rejection(right))) => {
             left.extend(right);
-            Err(Refusal(left))
+            Err(Rejection(left))
         }
         (Err(refusal), _) | (_, Err(refusal)) => Err(refusal),
     }
@@ -177,8 +177,8 @@ fn all<T>(results: impl Iterator<Item = Result<T>>) -> Result<Vec<T>> {
     for result in results {
         match result {
             Ok(value) => done.push(value),
-            Err(Refusal(more)) => reasons.extend(more),
+            Err(Rejection(more)) => reasons.extend(more),
         }
     }
-    if reasons.is_empty() { Ok(done) } else { Err(Refusal(reasons)) }
+    if reasons.is_empty() { Ok(done) } else { Err(Rejection(reasons)) }
 }

@@ -12,7 +12,7 @@ use pharos_promql::ast::{Aggregate, AggregateOp};
 use super::aggregate::{extremes, group_labels};
 use super::arithmetic::nan_first;
 use super::rows::{Element, Grid, Rows, assemble, vector_at};
-use super::{Plain, Refusal, Result};
+use super::{Plain, Rejection, Result};
 
 impl Plain<'_> {
     pub(super) fn pick(&self, aggregate: &Aggregate, rows: Rows, params: &[f64], grid: &Grid) -> Result<Rows> {
@@ -42,7 +42,7 @@ impl Plain<'_> {
 
     fn check_ratio(&self, aggregate: &Aggregate, params: &[f64]) -> Result<bool> {
         if params.iter().any(|ratio| ratio.is_nan()) {
-            return Err(Refusal::new("Ratio value is NaN"));
+            return Err(Rejection::new("Ratio value is NaN"));
         }
         let (min, max) = extremes(params);
         let about = aggregate.param.as_deref().expect("a pick has a parameter").without_parens().span;
@@ -59,13 +59,13 @@ impl Plain<'_> {
 /// Whether any step asks for a series at all.
 fn check_count(params: &[f64]) -> Result<bool> {
     if params.iter().any(|k| k.is_nan()) {
-        return Err(Refusal::new("Parameter value is NaN"));
+        return Err(Rejection::new("Parameter value is NaN"));
     }
     let (min, max) = extremes(params);
     match () {
         () if max < 1.0 => Ok(false),
-        () if min <= -(2f64.powi(63)) => Err(Refusal::new(format!("Scalar value {} underflows", format_g(min)))),
-        () if max >= 2f64.powi(63) => Err(Refusal::new(format!("Scalar value {} overflows", format_g(max)))),
+        () if min <= -(2f64.powi(63)) => Err(Rejection::new(format!("Scalar value {} underflows", format_g(min)))),
+        () if max >= 2f64.powi(63) => Err(Rejection::new(format!("Scalar value {} overflows", format_g(max)))),
         () => Ok(true),
     }
 }

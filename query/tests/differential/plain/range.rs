@@ -6,7 +6,7 @@ use pharos_promql::{Expr, FunctionId, ValueType};
 
 use super::rows::{Grid, Row, Rows, distinct};
 use super::select::{RangeSeries, RangeVector};
-use super::{Plain, Refusal, Result, both, labels, windows};
+use super::{Plain, Rejection, Result, both, labels, windows};
 
 /// What a function sees of one series at one step.
 pub(super) struct Window<'a> {
@@ -86,7 +86,7 @@ impl Plain<'_> {
             FunctionId::DoubleExponentialSmoothing => {
                 for (factor, what) in scalars.iter().zip(["smoothing", "trend"]) {
                     if *factor <= 0.0 || *factor >= 1.0 {
-                        return Err(Refusal::new(format!("invalid {what} factor. Expected: 0 < ")));
+                        return Err(Rejection::new(format!("invalid {what} factor. Expected: 0 < ")));
                     }
                 }
             }
@@ -116,7 +116,7 @@ fn check_modifier(vector: &RangeVector, call: &Call) -> Result<()> {
         RangeVector { smoothed: true, .. } if !fits_smoothed => "smoothed",
         _ => return Ok(()),
     };
-    Err(Refusal::new(format!("{modifier} modifier can only be used with")))
+    Err(Rejection::new(format!("{modifier} modifier can only be used with")))
 }
 
 /// One where no row has a value.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::{Matrix, Plain, Refusal, Result, SAME_LABELSET, all};
+use super::{Matrix, Plain, Rejection, Result, SAME_LABELSET, all};
 
 /// Evenly spaced evaluation times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ pub(super) fn assemble<V: Clone>(
                 if grid.steps == 1 && plain.settings.delayed_names {
                     plain.leave_open();
                 }
-                return Err(Refusal::new(SAME_LABELSET));
+                return Err(Rejection::new(SAME_LABELSET));
             }
         }
     }
@@ -120,7 +120,7 @@ pub(super) fn merge<V>(rows: Rows<V>) -> Result<Rows<V>> {
         };
         for (own, value) in known.values.iter_mut().zip(row.values) {
             match (&own, &value) {
-                (Some(_), Some(_)) => return Err(Refusal::new(SAME_LABELSET)),
+                (Some(_), Some(_)) => return Err(Rejection::new(SAME_LABELSET)),
                 (None, Some(_)) => *own = value,
                 (_, None) => {}
             }
@@ -133,7 +133,7 @@ pub(super) fn merge<V>(rows: Rows<V>) -> Result<Rows<V>> {
 pub(super) fn distinct<V>(rows: Rows<V>) -> Result<Rows<V>> {
     for (i, row) in rows.iter().enumerate() {
         if rows[..i].iter().any(|other| other.labels == row.labels) {
-            return Err(Refusal::new(SAME_LABELSET));
+            return Err(Rejection::new(SAME_LABELSET));
         }
     }
     Ok(rows)

@@ -9,7 +9,7 @@ use pharos_promql::{Expr, ExprKind};
 
 use super::rate::interpolate;
 use super::rows::{Grid, Row, Rows, without_metadata};
-use super::{Matrix, Plain, Refusal, Result, SAME_LABELSET};
+use super::{Matrix, Plain, Rejection, Result, SAME_LABELSET};
 use crate::data::Series;
 
 /// One series of a range vector.
@@ -58,7 +58,7 @@ impl RangeVector {
         for (_, samples) in &mut found {
             samples.sort_by_key(|(ts, _)| *ts);
             if samples.windows(2).any(|pair| pair[0].0 == pair[1].0) {
-                return Err(Refusal::new(SAME_LABELSET));
+                return Err(Rejection::new(SAME_LABELSET));
             }
         }
         Ok(found)

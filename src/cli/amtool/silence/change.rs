@@ -5,9 +5,9 @@ use chrono::Utc;
 use clap::ArgMatches;
 use pharos_model::matcher::MatchOp;
 
-use super::super::super::say;
+use super::super::super::print_line;
 use super::super::model::{Matcher, PostableSilence, Silence, Time};
-use super::super::{Session, given};
+use super::super::{Session, values};
 use super::REQUIRE_COMMENT;
 use super::author::username;
 use super::query::show;
@@ -16,31 +16,31 @@ use super::query::show;
 const DURATION: &str = "1h";
 
 pub async fn add(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
-    let texts = given::matcher_texts(matches, "matchers", session.grammar);
-    let matchers: Vec<Matcher> = given::matchers(&texts, session.grammar)?.iter().map(said).collect();
+    let texts = values::matcher_texts(matches, "matchers", session.grammar);
+    let matchers: Vec<Matcher> = values::matchers(&texts, session.grammar)?.iter().map(said).collect();
     if matchers.is_empty() {
         bail!("no matchers specified");
     }
-    let starts_at = given::time(matches, "start")?.unwrap_or_else(|| Time(Utc::now().fixed_offset()));
-    let ends_at = match given::time(matches, "end")? {
+    let starts_at = values::time(matches, "start")?.unwrap_or_else(|| Time(Utc::now().fixed_offset()));
+    let ends_at = match values::time(matches, "end")? {
         Some(end) => end,
-        None => given::after(starts_at, given::one(matches, "duration").unwrap_or(DURATION))?,
+        None => values::after(starts_at, values::one(matches, "duration").unwrap_or(DURATION))?,
     };
-    let comment = given::one(matches, "comment").unwrap_or_default();
+    let comment = values::one(matches, "comment").unwrap_or_default();
     let is_required = !matches.get_flag("no-require-comment")
-        && given::one(matches, REQUIRE_COMMENT).is_none_or(|text| text == "true");
+        && values::one(matches, REQUIRE_COMMENT).is_none_or(|text| text == "true");
     if comment.is_empty() && is_required {
         bail!("comment required by config");
     }
     let silence = Silence {
-        annotations: given::labels("annotations", &given::all(matches, "annotation"), session.grammar)?,
+        annotations: values::labels("annotations", &values::all(matches, "annotation"), session.grammar)?,
         comment: comment.to_owned(),
         created_by: matches.get_one::<String>("author").cloned().unwrap_or_else(username),
         ends_at,
         matchers,
         starts_at,
     };
-    say(post(session, String::new(), silence).await?)?;
+    print_line(post(session, String::new(), silence).await?)?;
     Ok(())
 }
 
@@ -49,15 +49,15 @@ pub async fn update(session: &Session, matches: &ArgMatches) -> anyhow::Result<(
     for id in ids(matches)? {
         let mut known = session.api.silence(&id).await?;
         let silence = &mut known.silence;
-        if let Some(start) = given::time(matches, "start")? {
+        if let Some(start) = values::time(matches, "start")? {
             silence.starts_at = start;
         }
-        if let Some(end) = given::time(matches, "end")? {
+        if let Some(end) = values::time(matches, "end")? {
             silence.ends_at = end;
-        } else if let Some(duration) = given::one(matches, "duration") {
-            silence.ends_at = given::after(silence.starts_at, duration)?;
+        } else if let Some(duration) = values::one(matches, "duration") {
+            silence.ends_at = values::after(silence.starts_at, duration)?;
         }
-        if let Some(comment) = given::one(matches, "comment") {
+        if let Some(comment) = values::one(matches, "comment") {
             comment.clone_into(&mut silence.comment);
         }
         known.id = post(session, known.id, known.silence.clone()).await?;
@@ -81,7 +81,7 @@ async fn post(session: &Session, id: String, silence: Silence) -> anyhow::Result
 }
 
 fn ids(matches: &ArgMatches) -> anyhow::Result<Vec<String>> {
-    let ids = given::all(matches, "ids");
+    let ids = values::all(matches, "ids");
     if ids.is_empty() { bail!("no silence IDs specified") } else { Ok(ids) }
 }
 

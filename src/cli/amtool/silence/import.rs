@@ -13,9 +13,9 @@ use pharos_alerting::mute::silence::Silence;
 use pharos_model::text;
 use serde_json::{Map, Value};
 
-use super::super::super::{say, tell};
+use super::super::super::{eprint_line, print_line};
 use super::super::api::ApiError;
-use super::super::{Session, given};
+use super::super::{Session, values};
 
 const WORKERS: usize = 8;
 /// The file in the storage path of an Alertmanager.
@@ -25,7 +25,7 @@ const SILENCES_OF_REQUEST: usize = 100;
 const KEYS: [&str; 7] = ["id", "annotations", "comment", "createdBy", "endsAt", "matchers", "startsAt"];
 
 pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
-    let file = given::one(matches, "file");
+    let file = values::one(matches, "file");
     let bytes = read(file)?;
     if let Some(kept) = kept(file, &bytes) {
         return take_over(session, kept).await;
@@ -33,7 +33,7 @@ pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> 
     let text = text::decode(bytes)?;
     let silences: Vec<Map<String, Value>> =
         serde_json::from_str(&text).context("couldn't unmarshal input data, is it JSON?")?;
-    let workers = match given::one(matches, "worker") {
+    let workers = match values::one(matches, "worker") {
         Some(text) => text.parse().with_context(|| format!("--worker={text}"))?,
         None => WORKERS,
     };
@@ -46,10 +46,10 @@ pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> 
     let mut failed = 0;
     while let Some((id, posted)) = posts.next().await {
         match posted {
-            Ok(id) => say(id)?,
+            Ok(id) => print_line(id)?,
             Err(error) => {
                 failed += 1;
-                tell(format_args!("Error adding silence id='{id}': {:#}", anyhow::Error::from(error)));
+                eprint_line(format_args!("Error adding silence id='{id}': {:#}", anyhow::Error::from(error)));
             }
         }
     }
@@ -106,9 +106,9 @@ async fn take_over(session: &Session, kept: Imported<Silence>) -> anyhow::Result
         written += taken.written;
         left_out.extend(taken.left_out);
     }
-    say(format_args!(
+    print_line(format_args!(
         "{written} of {count} silences taken over; the others are known, or over for longer than they are shown"
     ))?;
-    left_out.iter().for_each(|reason| tell(format_args!("not taken over: {reason}")));
+    left_out.iter().for_each(|reason| eprint_line(format_args!("not taken over: {reason}")));
     if left_out.is_empty() { Ok(()) } else { bail!("the file was not taken over as a whole") }
 }

@@ -3,9 +3,9 @@
 use chrono::{DateTime, TimeDelta, Utc};
 use clap::ArgMatches;
 
-use super::super::super::{put, say};
+use super::super::super::{print_line, print_text};
 use super::super::model::KnownSilence;
-use super::super::{Session, given};
+use super::super::{Session, values};
 
 /// Which silences are shown.
 #[derive(Debug, Default)]
@@ -32,11 +32,11 @@ impl Choice<'_> {
 pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
     let choice = Choice {
         expired: matches.get_flag("expired"),
-        within: given::one(matches, "within").map(given::span).transpose()?.filter(|within| !within.is_zero()),
-        created_by: given::one(matches, "created-by"),
-        id: given::one(matches, "id"),
+        within: values::one(matches, "within").map(values::span).transpose()?.filter(|within| !within.is_zero()),
+        created_by: values::one(matches, "created-by"),
+        id: values::one(matches, "id"),
     };
-    let filter = given::matcher_texts(matches, "matchers", session.grammar);
+    let filter = values::matcher_texts(matches, "matchers", session.grammar);
     let mut silences = session.api.silences(&filter).await?;
     let now = Utc::now();
     silences.retain(|known| choice.takes(known, now));
@@ -46,9 +46,9 @@ pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> 
 /// All of them, or their ids alone.
 pub fn show(session: &Session, matches: &ArgMatches, silences: &mut [KnownSilence]) -> anyhow::Result<()> {
     if matches.get_flag("quiet") {
-        silences.iter().try_for_each(|known| say(&known.id))?;
+        silences.iter().try_for_each(|known| print_line(&known.id))?;
     } else {
-        put(session.show.silences(silences))?;
+        print_text(session.show.silences(silences))?;
     }
     Ok(())
 }

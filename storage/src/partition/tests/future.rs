@@ -9,7 +9,7 @@ const NOW_MS: i64 = 100 * HOUR_MS;
 /// Appends with an out-of-order window of 0 at a time.
 fn append_at(partition: &Partition, now_ms: Option<i64>, samples: &[(usize, i64, f64)]) -> AppendResponse {
     let mut builder = AppendRecordBuilder::new(tenant(), limits(0));
-    now_ms.into_iter().for_each(|now_ms| builder.say_time(RecordTime::of(now_ms, now_ms)));
+    now_ms.into_iter().for_each(|now_ms| builder.set_time(RecordTime::of(now_ms, now_ms)));
     samples.iter().for_each(|&(series, ts, value)| builder.push_fresh(&labels(series), ts, value));
     AppendResponse::decode(&partition.apply(&builder.finish())).unwrap()
 }

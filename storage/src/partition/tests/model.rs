@@ -302,7 +302,7 @@ impl Bench {
             samples.iter().partition(|(series, ..)| self.references.contains_key(series));
         let mut builder = AppendRecordBuilder::new(tenant(), limits(window_ms));
         builder.use_start_timestamps(StartTimestampMode { stored: true, zero_samples: false });
-        time_ms.into_iter().for_each(|now_ms| builder.say_time(RecordTime::of(now_ms, now_ms)));
+        time_ms.into_iter().for_each(|now_ms| builder.set_time(RecordTime::of(now_ms, now_ms)));
         let start = |series, ts| Some(start_of(series, ts)).filter(|start| *start != 0);
         for &&(series, ts, bits) in &known {
             match histogram_of(bits) {

@@ -6,7 +6,7 @@ use pharos_wal::fs::sim::Random;
 use super::*;
 
 /// Writes from all nodes until stopped; returns what was answered.
-async fn write(town: &Town, nodes: &[NodeId], count: usize, serial: &mut u64) -> Vec<Bytes> {
+async fn write(town: &TestCluster, nodes: &[NodeId], count: usize, serial: &mut u64) -> Vec<Bytes> {
     let mut acked = Vec::new();
     for _ in 0..count {
         *serial += 1;
@@ -26,7 +26,7 @@ fn assert_holds(found: &[Bytes], acked: &[Bytes]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_node_after_another_loses_power_and_nothing_answered_is_lost() {
-    let mut town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let (mut acked, mut serial) = (Vec::new(), 0);
     for round in 0..6u64 {
         acked.extend(write(&town, &[1, 2, 3].map(NodeId), 20, &mut serial).await);
@@ -48,7 +48,7 @@ async fn one_node_after_another_loses_power_and_nothing_answered_is_lost() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_lose_power_at_once_in_the_middle_of_writes_and_nothing_answered_is_lost() {
-    let mut town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let (mut acked, mut serial) = (Vec::new(), 0);
     for round in 0..5u64 {
         let mut random = Random(round);
@@ -90,7 +90,7 @@ async fn all_nodes_lose_power_at_once_in_the_middle_of_writes_and_nothing_answer
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_disk_takes_no_writes_is_replaced() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.propose(NodeId(1), 0, "before").await.unwrap();
     town.sims[&NodeId(1)].set_write_error(Some(std::io::ErrorKind::Other));
     // Its metadata group is what holds the log up; the partition's has nothing in flight.
@@ -115,7 +115,7 @@ async fn a_leader_whose_disk_takes_no_writes_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_that_lost_entries_others_count_on_does_not_take_part() {
-    let mut town = Town::of(&[1, 2, 3].map(NodeId), 2).await;
+    let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 2).await;
     for command in numbered(3) {
         town.propose(NodeId(1), 0, command).await.unwrap();
     }
@@ -138,7 +138,7 @@ async fn a_replica_that_lost_entries_others_count_on_does_not_take_part() {
     bytes[victim + 30] ^= 1;
     town.sims[&NodeId(3)].put(&path, bytes);
     town.start(NodeId(3), StartMode::Join).await;
-    let damaged = |town: &Town| town.node(NodeId(3)).damaged_replicas().into_iter().collect::<Vec<_>>();
+    let damaged = |town: &TestCluster| town.node(NodeId(3)).damaged_replicas().into_iter().collect::<Vec<_>>();
     assert_eq!(damaged(&town), [PartitionId(0)]);
     // The log is repaired by now, and does not show it any more.
     town.kill(NodeId(3), Some(1)).await;

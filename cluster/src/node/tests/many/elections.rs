@@ -5,7 +5,7 @@ use crate::method;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_cut_off_answers_nothing_and_another_takes_over() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.propose(NodeId(2), 0, "before").await.unwrap();
     town.web.isolate(NodeId(1));
     let lone = town.node(NodeId(1)).proposer(PartitionId(0));
@@ -31,7 +31,7 @@ async fn a_leader_that_is_cut_off_answers_nothing_and_another_takes_over() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_cut_off_comes_back_and_deposes_nobody() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 2).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 2).await;
     // It has to be the gate that keeps it quiet, not that it stood and lost.
     eventually(async || town.running(NodeId(3)).metrics.raft.elections_blocked.get() == 0).await;
     let before: Vec<_> = (0..2).map(|partition| town.group(NodeId(1), partition).status()).collect();
@@ -54,7 +54,7 @@ async fn a_node_that_was_cut_off_comes_back_and_deposes_nobody() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_hears_but_is_not_heard_is_replaced() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.web.cut_one_way(NodeId(1), NodeId(2));
     town.web.cut_one_way(NodeId(1), NodeId(3));
     assert_ne!(town.leader_among(&[2, 3].map(NodeId), 0).await, NodeId(1));
@@ -66,7 +66,7 @@ async fn a_leader_that_hears_but_is_not_heard_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_one_bridge_between_two_that_do_not_hear_each_other_writes_go_on() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.web.cut(NodeId(1), NodeId(2));
     for count in 1..=10 {
         town.propose(NodeId(3), 0, format!("{count}")).await.unwrap();
@@ -80,7 +80,7 @@ async fn with_one_bridge_between_two_that_do_not_hear_each_other_writes_go_on() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whoever_embeds_the_node_is_told_who_leads() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let group = group_of(PartitionId(0));
     let mut statuses = town.node(NodeId(2)).statuses();
     let first = statuses.wait_for(|all| all.get(&group).is_some_and(|s| s.leader == Some(NodeId(1)))).await.unwrap()
@@ -96,7 +96,7 @@ async fn whoever_embeds_the_node_is_told_who_leads() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn votes_and_entries_are_on_disk_before_they_are_answered_for() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     // Entries: nobody but the leader can write, so nothing is answered.
     eventually(async || (2..=3).all(|node| town.group(NodeId(1), 0).caught_up(NodeId(node), 0).unwrap())).await;
     for node in [2, 3] {

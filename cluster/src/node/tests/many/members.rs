@@ -10,7 +10,7 @@ fn set<const N: usize>(nodes: [NodeId; N]) -> BTreeSet<NodeId> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_becomes_a_learner_then_a_voter_then_nothing() {
-    let mut town = Town::of(&[1, 2].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     for command in numbered(10) {
         town.propose(NodeId(1), 0, command).await.unwrap();
     }
@@ -60,7 +60,7 @@ async fn a_node_becomes_a_learner_then_a_voter_then_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_made_anew_has_no_vote_before_it_has_a_newer_configuration() {
-    let mut town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let leader = town.group(NodeId(1), 0);
     leader.change_voters(set([1, 2].map(NodeId)), RemovedVoters::Entirely).await.unwrap();
     // As if it had been there for longer than those who take it in now know.
@@ -82,7 +82,7 @@ async fn a_replica_made_anew_has_no_vote_before_it_has_a_newer_configuration() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_may_remove_itself() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.propose(NodeId(1), 0, "x").await.unwrap();
     town.group(NodeId(1), 0).change_voters(set([2, 3].map(NodeId)), RemovedVoters::Entirely).await.unwrap();
     let next = town.leader_among(&[2, 3].map(NodeId), 0).await;
@@ -95,7 +95,7 @@ async fn a_leader_may_remove_itself() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_change_at_a_time_and_one_that_nobody_takes_is_told() {
-    let town = Arc::new(Town::of(&[1, 2, 3].map(NodeId), 1).await);
+    let town = Arc::new(TestCluster::of(&[1, 2, 3].map(NodeId), 1).await);
     town.web.isolate(NodeId(1));
     let first = {
         let group = town.group(NodeId(1), 0);
@@ -119,7 +119,7 @@ async fn one_change_at_a_time_and_one_that_nobody_takes_is_told() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_replica_gives_its_log_back() {
-    let mut town = Town::of(&[1, 2].map(NodeId), 2).await;
+    let mut town = TestCluster::of(&[1, 2].map(NodeId), 2).await;
     for _ in 0..40 {
         town.propose(NodeId(1), 1, vec![1; 10_000]).await.unwrap();
     }
@@ -142,7 +142,7 @@ async fn a_dropped_replica_gives_its_log_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dropped_replica_writes_nothing_where_its_store_was() {
-    let town = Town::of(&[1, 2].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     for command in numbered(10) {
         town.propose(NodeId(1), 0, command).await.unwrap();
     }
@@ -169,7 +169,7 @@ async fn a_node_that_nobody_takes_in_says_so() {
     let refused = try_start(&sim, options).await.unwrap_err().to_string();
     assert!(refused.starts_with("no metadata from the cluster within 50ms"), "{refused}");
     // Its directory is free, and can still be taken in.
-    let mut town = Town::of(&[NodeId(1)], 1).await;
+    let mut town = TestCluster::of(&[NodeId(1)], 1).await;
     town.sims.insert(NodeId(2), sim);
     town.join(NodeId(2)).await;
     town.take_in(NodeId(2), 0).await;

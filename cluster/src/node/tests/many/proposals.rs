@@ -5,7 +5,7 @@ use crate::method;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_answer_that_is_lost_is_an_unknown_outcome_unless_it_may_be_repeated() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.web.lose_answers(method::PROPOSE, true);
     let sending = patient(Duration::from_millis(300));
     let once = town.node(NodeId(2)).propose(PartitionId(0), Bytes::from("once"), sending).await.unwrap_err();
@@ -26,7 +26,7 @@ async fn an_answer_that_is_lost_is_an_unknown_outcome_unless_it_may_be_repeated(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_without_a_replica_finds_the_leader_and_remembers_it() {
-    let mut town = Town::of(&[1, 2].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     town.join(NodeId(3)).await;
     town.propose(NodeId(3), 0, "a").await.unwrap();
     town.group(NodeId(1), 0).transfer(NodeId(2)).await.unwrap();
@@ -41,7 +41,7 @@ async fn a_node_without_a_replica_finds_the_leader_and_remembers_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_the_embedders_comes_to_the_leader_from_any_node() {
-    let mut town = Town::of(&[1, 2].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     town.join(NodeId(3)).await;
     let leader = town.leader(0).await;
     for node in [1, 2, 3] {
@@ -55,7 +55,7 @@ async fn what_is_the_embedders_comes_to_the_leader_from_any_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusals_of_the_leader_are_told_as_they_are() {
-    let town = Town::of(&[1, 2].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     let large = town.propose(NodeId(2), 0, vec![0; 20_000]).await.unwrap_err();
     assert_eq!(large, ProposeError::TooLarge { bytes: 20_000, max: 16 << 10 });
     // It goes out, and nobody knows whether it comes in.
@@ -70,7 +70,7 @@ async fn refusals_of_the_leader_are_told_as_they_are() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_metadata_is_changed_and_read_from_every_node() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let tenant = TenantId::anonymous();
     for (version, node) in [(0, 2), (1, 3), (2, 1)] {
         let object = format!("object {version}");

@@ -9,7 +9,7 @@ use crate::method;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_after_a_write_sees_it_on_every_node() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     for (at, command) in numbered(30).into_iter().enumerate() {
         let (writer, reader) = (1 + at as u64 % 3, 1 + at as u64 / 3 % 3);
         town.propose(NodeId(writer), 0, command.clone()).await.unwrap();
@@ -23,7 +23,7 @@ async fn a_read_after_a_write_sees_it_on_every_node() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 8).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 8).await;
     let all = || (0..8).map(PartitionId);
     let sent = || (town.web.sent(method::READ_POINTS), town.web.sent(method::CONFIRM), town.web.sent(method::APPEND));
     let first = town.node(NodeId(2)).read_points(all(), SOON).await;
@@ -44,7 +44,7 @@ async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_its_voters_gives_no_read_point() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.web.cut_one_way(NodeId(2), NodeId(1));
     let points = town.node(NodeId(1)).read_points([PartitionId(0)], SOON).await;
     points[&PartitionId(0)].clone().unwrap();
@@ -56,7 +56,7 @@ async fn a_leader_without_its_voters_gives_no_read_point() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_is_started_again_in_its_term_reads_all_that_it_answered() {
-    let mut town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     for round in 1..=5 {
         let leader = town.leader(0).await;
         for command in numbered(10) {
@@ -75,7 +75,7 @@ async fn a_leader_that_is_started_again_in_its_term_reads_all_that_it_answered()
 /// Writers, readers, links that are cut, leads that change. A reader notes how many commands were answered before it asked; what it then
 /// finds has to be at least as long.
 async fn reads_are_never_stale(seed: u64) {
-    let town = Arc::new(Town::of(&[1, 2, 3].map(NodeId), 1).await);
+    let town = Arc::new(TestCluster::of(&[1, 2, 3].map(NodeId), 1).await);
     let acked = Arc::new(AtomicU64::new(0));
     let stop = Arc::new(AtomicBool::new(false));
     let reads = Arc::new(AtomicU64::new(0));

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Writes while a node is away, and drops the log that it lacks if told so.
-async fn leave_behind(town: &Town, away: NodeId, drop_log: bool) -> Vec<Bytes> {
+async fn leave_behind(town: &TestCluster, away: NodeId, drop_log: bool) -> Vec<Bytes> {
     town.web.isolate(away);
     for command in numbered(100) {
         town.propose(NodeId(1), 0, command).await.unwrap();
@@ -19,7 +19,7 @@ async fn leave_behind(town: &Town, away: NodeId, drop_log: bool) -> Vec<Bytes> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_lags_gets_the_log() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let expected = leave_behind(&town, NodeId(3), false).await;
     assert!(town.commands(NodeId(3), 0).is_empty());
     town.web.heal();
@@ -30,7 +30,7 @@ async fn a_follower_that_lags_gets_the_log() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_was_away_for_a_while_gets_the_log_though_checkpoints_cover_it() {
-    let mut town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let mut expected = leave_behind(&town, NodeId(3), false).await;
     for _ in 0..3 {
         for node in [1, 2] {
@@ -56,7 +56,7 @@ async fn a_follower_that_was_away_for_a_while_gets_the_log_though_checkpoints_co
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_lacks_what_is_dropped_gets_a_copy_and_keeps_it() {
-    let mut town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let mut expected = leave_behind(&town, NodeId(3), true).await;
     town.web.heal();
     town.wait_for_commands(NodeId(3), 0, &expected).await;
@@ -77,7 +77,7 @@ async fn a_follower_that_lacks_what_is_dropped_gets_a_copy_and_keeps_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn power_loss_while_a_copy_is_taken_in_leaves_a_replica_that_opens() {
-    let mut town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let mut expected = Vec::new();
     for operations in 0..12 {
         town.web.isolate(NodeId(3));
@@ -109,7 +109,7 @@ async fn power_loss_while_a_copy_is_taken_in_leaves_a_replica_that_opens() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_fresh_replica_begins_with_a_copy() {
-    let mut town = Town::of(&[1, 2].map(NodeId), 1).await;
+    let mut town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     for command in numbered(50) {
         town.propose(NodeId(2), 0, command).await.unwrap();
     }
@@ -126,7 +126,7 @@ async fn a_fresh_replica_begins_with_a_copy() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_a_copy_covers_is_not_in_flight_any_more() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let old = town.leader(0).await;
     let others: Vec<NodeId> = [1, 2, 3].map(NodeId).into_iter().filter(|&node| node != old).collect();
     town.web.isolate(old);
@@ -155,7 +155,7 @@ async fn what_a_copy_covers_is_not_in_flight_any_more() {
 }
 
 /// Writes more than older members take in a copy, while a node is away, and drops the log that it lacks.
-async fn leave_behind_much(town: &Town, away: NodeId) -> Vec<Bytes> {
+async fn leave_behind_much(town: &TestCluster, away: NodeId) -> Vec<Bytes> {
     town.web.isolate(away);
     let commands: Vec<Bytes> = (0..20).map(|at| Bytes::from(vec![at; 8 << 10])).collect();
     for command in &commands {
@@ -170,7 +170,7 @@ async fn leave_behind_much(town: &Town, away: NodeId) -> Vec<Bytes> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_may_have_any_size_once_all_members_take_it() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let expected = leave_behind_much(&town, NodeId(3)).await;
     let speak =
         |protocol| [1, 2].map(|node| town.node(NodeId(node)).context.protocol.store(protocol, Ordering::Relaxed));
@@ -186,7 +186,7 @@ async fn a_copy_may_have_any_size_once_all_members_take_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_after_a_copy_is_there_when_the_copy_is() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let leader = town.group(NodeId(1), 0);
     eventually(async || leader.caught_up(NodeId(3), 0) == Ok(true)).await;
     // As while a copy of what there is goes to node 3.

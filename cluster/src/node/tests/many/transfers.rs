@@ -5,7 +5,7 @@ use crate::group::LeaderTransferError;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lead_is_handed_over_under_load_and_nothing_is_lost() {
-    let town = Arc::new(Town::of(&[1, 2, 3].map(NodeId), 1).await);
+    let town = Arc::new(TestCluster::of(&[1, 2, 3].map(NodeId), 1).await);
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (1..=3u64)
         .flat_map(|node| (0..4).map(move |writer| (node, writer)))
@@ -44,7 +44,7 @@ async fn a_lead_is_handed_over_under_load_and_nothing_is_lost() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lead_that_cannot_be_handed_over_stays() {
-    let town = Town::of(&[1, 2, 3].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let group = town.group(NodeId(1), 0);
     assert_eq!(group.transfer(NodeId(9)).await, Err(LeaderTransferError::NotVoter { node: NodeId(9) }));
     assert_eq!(
@@ -63,7 +63,7 @@ async fn a_lead_that_cannot_be_handed_over_stays() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_five_voters_too_one_gets_the_lead() {
-    let town = Town::of(&[1, 2, 3, 4, 5].map(NodeId), 1).await;
+    let town = TestCluster::of(&[1, 2, 3, 4, 5].map(NodeId), 1).await;
     town.propose(NodeId(3), 0, "x").await.unwrap();
     town.group(NodeId(1), 0).transfer(NodeId(4)).await.unwrap();
     assert_eq!(town.leader(0).await, NodeId(4));

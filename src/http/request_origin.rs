@@ -14,9 +14,9 @@ pub struct ClientAddress(pub SocketAddr);
 
 /// The request that a query came with.
 #[derive(Clone, Debug)]
-pub struct Asker(pub Arc<QueryOrigin>);
+pub struct RequestOrigin(pub Arc<QueryOrigin>);
 
-impl<S: Sync> FromRequestParts<S> for Asker {
+impl<S: Sync> FromRequestParts<S> for RequestOrigin {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {

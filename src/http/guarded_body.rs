@@ -10,21 +10,25 @@ use http_body::{Frame, SizeHint};
 
 /// Keeps something until an answer is sent, or given up.
 pub fn until_sent(response: Response, kept: impl Send + Unpin + 'static) -> Response {
-    told_until_sent(response, kept, |_, _| ())
+    observed_until_sent(response, kept, |_, _| ())
 }
 
 /// The same, and tells it how many bytes each piece has that is sent.
-pub fn told_until_sent<T: Send + Unpin + 'static>(response: Response, kept: T, tell: fn(&mut T, usize)) -> Response {
-    response.map(|body| Body::new(Held { body, kept, tell }))
+pub fn observed_until_sent<T: Send + Unpin + 'static>(
+    response: Response,
+    kept: T,
+    observe: fn(&mut T, usize),
+) -> Response {
+    response.map(|body| Body::new(GuardedBody { body, kept, observe }))
 }
 
-struct Held<T> {
+struct GuardedBody<T> {
     body: Body,
     kept: T,
-    tell: fn(&mut T, usize),
+    observe: fn(&mut T, usize),
 }
 
-impl<T: Unpin> http_body::Body for Held<T> {
+impl<T: Unpin> http_body::Body for GuardedBody<T> {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -34,8 +38,8 @@ impl<T: Unpin> http_body::Body for Held<T> {
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
         if let Poll::Ready(Some(Ok(frame))) = &frame {
-            let Self { kept, tell, .. } = &mut *self;
-            tell(kept, frame.data_ref().map_or(0, Bytes::len));
+            let Self { kept, observe, .. } = &mut *self;
+            observe(kept, frame.data_ref().map_or(0, Bytes::len));
         }
         frame
     }

@@ -12,7 +12,7 @@ pub const CLOCK_DIFFERENCE_MAX_MS: i64 = 5_000;
 
 /// What other clocks say of the own one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Opinion {
+pub(super) enum ClockVote {
     /// A strict majority agrees on a clock with this start.
     Majority { start_ms: TimestampMs },
     /// Somebody differs from the own clock, and nobody has a majority.
@@ -46,16 +46,16 @@ impl Answers {
 
     /// What follows for an own clock with this start. `kept_ms` is the start that was agreed on before: a clock that was set since then
     /// may have left a majority that goes on without it, and then the node votes for the time from before.
-    pub(super) fn opinion(&self, own_ms: TimestampMs, kept_ms: Option<TimestampMs>) -> Opinion {
+    pub(super) fn opinion(&self, own_ms: TimestampMs, kept_ms: Option<TimestampMs>) -> ClockVote {
         let voting_for = |vote_ms: TimestampMs| {
             let others = self.clocks.iter().map(|clock| clock.start_ms);
             let clocks = others.chain(self.own_votes.then_some(vote_ms)).collect();
             majority(self.voters(), clocks, own_ms)
         };
         match voting_for(own_ms).or_else(|| voting_for(kept_ms?)) {
-            Some(start_ms) => Opinion::Majority { start_ms },
-            None if self.clocks.iter().any(|clock| !is_near(clock.start_ms, own_ms)) => Opinion::Disputed,
-            None => Opinion::Unknown,
+            Some(start_ms) => ClockVote::Majority { start_ms },
+            None if self.clocks.iter().any(|clock| !is_near(clock.start_ms, own_ms)) => ClockVote::Disputed,
+            None => ClockVote::Unknown,
         }
     }
 
@@ -99,25 +99,25 @@ mod tests {
 
     #[test]
     fn a_strict_majority_of_clocks_is_the_time() {
-        let majority = |start_ms| Opinion::Majority { start_ms };
+        let majority = |start_ms| ClockVote::Majority { start_ms };
         for (asked, own_votes, others, expected) in [
             (2, true, vec![3, -2], majority(0)),
             (2, true, vec![-DAY, -DAY + 7], majority(-DAY + 7)),
             (2, true, vec![DAY, 20], majority(20)),
-            (2, true, vec![DAY, -DAY], Opinion::Disputed),
-            (2, true, vec![DAY], Opinion::Disputed),
+            (2, true, vec![DAY, -DAY], ClockVote::Disputed),
+            (2, true, vec![DAY], ClockVote::Disputed),
             (2, true, vec![5], majority(5)),
-            (2, true, vec![], Opinion::Unknown),
-            (1, true, vec![DAY], Opinion::Disputed),
+            (2, true, vec![], ClockVote::Unknown),
+            (1, true, vec![DAY], ClockVote::Disputed),
             (1, true, vec![5], majority(5)),
-            (0, true, vec![], Opinion::Unknown),
+            (0, true, vec![], ClockVote::Unknown),
             (3, false, vec![DAY, DAY], majority(DAY)),
-            (1, false, vec![DAY], Opinion::Disputed),
+            (1, false, vec![DAY], ClockVote::Disputed),
             (4, true, vec![1, DAY, DAY, DAY], majority(DAY)),
-            (4, true, vec![1, DAY, DAY], Opinion::Disputed),
+            (4, true, vec![1, DAY, DAY], ClockVote::Disputed),
             // A chain: whoever is in the middle agrees with both sides.
             (2, true, vec![4 * SECOND, 8 * SECOND], majority(4 * SECOND)),
-            (2, false, vec![i64::MIN, i64::MAX], Opinion::Disputed),
+            (2, false, vec![i64::MIN, i64::MAX], ClockVote::Disputed),
         ] {
             let answers = answers(asked, own_votes, &others);
             assert_eq!(answers.opinion(0, None), expected, "{answers:?}");
@@ -127,9 +127,9 @@ mod tests {
     #[test]
     fn a_node_whose_clock_was_set_votes_for_the_time_from_before() {
         let one_of_two = answers(2, true, &[10]);
-        assert_eq!(one_of_two.opinion(DAY, Some(0)), Opinion::Majority { start_ms: 10 });
-        assert_eq!(one_of_two.opinion(DAY, Some(-DAY)), Opinion::Disputed);
-        assert_eq!(answers(2, true, &[]).opinion(DAY, Some(0)), Opinion::Unknown);
+        assert_eq!(one_of_two.opinion(DAY, Some(0)), ClockVote::Majority { start_ms: 10 });
+        assert_eq!(one_of_two.opinion(DAY, Some(-DAY)), ClockVote::Disputed);
+        assert_eq!(answers(2, true, &[]).opinion(DAY, Some(0)), ClockVote::Unknown);
     }
 
     #[test]

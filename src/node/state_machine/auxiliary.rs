@@ -18,7 +18,7 @@ const HEADER_BYTES: usize = MAGIC_BYTES + LENGTH_BYTES;
 
 /// What there is beside samples.
 #[derive(Debug, Default)]
-pub(super) struct Beside {
+pub(super) struct AuxiliaryState {
     pub(super) rules: ReplicatedGroups,
     pub(super) sent: Positions,
     pub(super) pushed: Groups,
@@ -36,7 +36,7 @@ pub(super) fn encode(rules: &ReplicatedGroups, sent: &Positions, pushed: &Groups
 }
 
 /// What is beside samples in a checkpoint, and the state of the Raft group after it.
-pub(super) fn split(bytes: &Bytes) -> Result<(Beside, Bytes), Malformed> {
+pub(super) fn split(bytes: &Bytes) -> Result<(AuxiliaryState, Bytes), Malformed> {
     let mut rest = bytes.clone();
     let mut parts = [const { Bytes::new() }; MAGICS.len()];
     for (magic, part) in MAGICS.iter().zip(&mut parts) {
@@ -49,7 +49,7 @@ pub(super) fn split(bytes: &Bytes) -> Result<(Beside, Bytes), Malformed> {
     let rules = ReplicatedGroups::decode(&parts[0]).map_err(|error| Malformed(error.to_string()))?;
     let sent = Positions::decode(&parts[1]).map_err(|error| Malformed(error.to_string()))?;
     let pushed = Groups::decode(&parts[2]).map_err(|error| Malformed(error.to_string()))?;
-    Ok((Beside { rules, sent, pushed }, rest))
+    Ok((AuxiliaryState { rules, sent, pushed }, rest))
 }
 
 /// Of the part that bytes begin with, if it is this one.
@@ -74,13 +74,13 @@ fn needed(bytes: &[u8]) -> usize {
 
 /// Takes what is beside samples off the front of a copy that comes in pieces.
 #[derive(Debug, Default)]
-pub(super) struct Arriving {
+pub(super) struct AuxiliaryReader {
     /// Of the front, until it is whole.
     bytes: Vec<u8>,
-    beside: Option<Beside>,
+    beside: Option<AuxiliaryState>,
 }
 
-impl Arriving {
+impl AuxiliaryReader {
     /// Returns what is about samples, if that is known yet.
     pub(super) fn write(&mut self, piece: &[u8]) -> Result<Option<Bytes>, CheckpointError> {
         if self.beside.is_some() {
@@ -96,7 +96,7 @@ impl Arriving {
         Ok(Some(rest))
     }
 
-    pub(super) fn finish(&mut self) -> Result<Beside, CheckpointError> {
+    pub(super) fn finish(&mut self) -> Result<AuxiliaryState, CheckpointError> {
         self.beside.take().ok_or_else(|| damaged("it ends before its samples".to_owned()))
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::{Sleep, sleep};
 use super::unread::Watch;
 
 /// A stream whose writes fail when the other side takes nothing for too long.
-pub struct Taking<S> {
+pub struct TimedWrites<S> {
     stream: S,
     watch: Watch,
     /// Since a write waits.
@@ -19,7 +19,7 @@ pub struct Taking<S> {
     has_given_up: bool,
 }
 
-impl<S> Taking<S> {
+impl<S> TimedWrites<S> {
     pub fn new(stream: S, watch: Watch) -> Self {
         Self { stream, watch, gives_up: None, has_given_up: false }
     }
@@ -39,13 +39,13 @@ impl<S> Taking<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Taking<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for TimedWrites<S> {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, read: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(context, read)
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Taking<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for TimedWrites<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.watched(context, written)
@@ -92,7 +92,7 @@ mod tests {
     async fn a_client_that_takes_nothing_is_given_up_and_a_slow_one_is_not() {
         let (near, mut far) = duplex(1);
         let send_timeout = SendTimeout::register(LIMIT, &Registry::new()).unwrap();
-        let mut near = Taking::new(near, send_timeout.with(([127, 0, 0, 1], 1).into()));
+        let mut near = TimedWrites::new(near, send_timeout.with(([127, 0, 0, 1], 1).into()));
         let slow = async {
             for _ in 0..4 {
                 sleep(LIMIT * 2 / 3).await;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::{AgreedClock, Kept};
+use super::{AgreedClock, SavedClock};
 use crate::blocking;
 
 const FILE: &str = "clock.json";
@@ -25,25 +25,25 @@ const KEEP_EVERY: Duration = Duration::from_secs(300);
 struct File {
     version: u32,
     #[serde(flatten)]
-    kept: Kept,
+    kept: SavedClock,
 }
 
 /// The file of one node. Only that node's process uses it.
 #[derive(Clone, Debug)]
-pub struct Keeper {
+pub struct ClockFile {
     fs: Arc<dyn Fs>,
     path: PathBuf,
     clock: Arc<AgreedClock>,
 }
 
-impl Keeper {
+impl ClockFile {
     /// `dir` is the node's directory.
     pub fn new(fs: Arc<dyn Fs>, dir: &Path, clock: Arc<AgreedClock>) -> Self {
         Self { fs, path: dir.join(FILE), clock }
     }
 
     /// What was kept by the last run. A file that cannot be read is as good as none.
-    pub fn load(&self) -> Option<Kept> {
+    pub fn load(&self) -> Option<SavedClock> {
         match self.read() {
             Ok(kept) => Some(kept),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -54,7 +54,7 @@ impl Keeper {
         }
     }
 
-    fn read(&self) -> io::Result<Kept> {
+    fn read(&self) -> io::Result<SavedClock> {
         let bytes = read_all(&*self.fs.open(&self.path)?)?;
         let file: File = serde_json::from_slice(&bytes)?;
         if file.version != VERSION {
@@ -99,9 +99,9 @@ mod tests {
     use super::super::ClockMetrics;
     use super::*;
 
-    fn keeper(disk: &Sim, own: &Arc<ManualClock>) -> Keeper {
+    fn keeper(disk: &Sim, own: &Arc<ManualClock>) -> ClockFile {
         let clock = AgreedClock::new(Arc::clone(own) as _, ClockMetrics::register(&Registry::new()).unwrap());
-        Keeper::new(Arc::new(disk.clone()), Path::new("/node"), Arc::new(clock))
+        ClockFile::new(Arc::new(disk.clone()), Path::new("/node"), Arc::new(clock))
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Time, network, disks and clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use super::node::{Node, active_config};
 use super::plan::{Disk, Plan, PlannedEvent, Receiver};
 use super::receiver::{ReceivedNotification, SendAttempt};
 use super::rules::{RULE_GROUPS, RuleGroup};
+use super::trace::Trace;
 use super::{EVALUATION_INTERVAL, GROUP_INTERVAL, Ms, SECOND};
 use crate::alerts::Alert;
 use crate::deliver::NodeId;
@@ -107,10 +107,11 @@ pub(super) struct Cluster {
     pub send_attempts: Vec<SendAttempt>,
     /// Times at which something happened after which nobody can know whether the receiver was notified.
     pub causes: Vec<(Ms, Ms)>,
+    pub trace: Trace,
 }
 
 impl Cluster {
-    pub(super) fn new(plan: Plan, fault: Option<Fault>) -> Self {
+    pub(super) fn new(plan: Plan, fault: Option<Fault>, trace: Trace) -> Self {
         let alerts = plan.alerts;
         let mut cluster = Self {
             rng: Rng::with_seed(plan.seed),
@@ -136,6 +137,7 @@ impl Cluster {
             notifications: Vec::new(),
             send_attempts: Vec::new(),
             causes: Vec::new(),
+            trace,
             plan,
         };
         for node in cluster.plan.nodes.clone() {
@@ -146,11 +148,10 @@ impl Cluster {
 
     pub(super) fn run(&mut self) {
         let mut events = std::mem::take(&mut self.plan.events).into_iter().peekable();
-        let mut past_events = Vec::new();
         while self.now < self.plan.until {
             self.now = self.next_step(events.peek().map(|(at, _)| *at));
-            while let Some((at, event)) = events.next_if(|(at, _)| *at <= self.now) {
-                past_events.push((at, event.clone()));
+            while let Some((_, event)) = events.next_if(|(at, _)| *at <= self.now) {
+                self.trace.note(self.now, || format!("{event:?}"));
                 self.apply_event(event);
             }
             if self.now % SECOND == 0 {
@@ -174,8 +175,8 @@ impl Cluster {
                 });
                 self.plant_forgotten_groups(node);
             }
+            self.trace_nodes();
         }
-        self.plan.events = past_events;
     }
 
     /// When something is due, or a node wants to look at what is. They look each second, too.
@@ -250,6 +251,7 @@ impl Cluster {
         }
         // If nobody else is there, all would be lost that was sent.
         let disk = if self.nodes.is_empty() { Disk::Kept } else { disk };
+        self.trace.note(self.now, || format!("node {node} dies, disk {disk:?}, at work: {was_at_work}"));
         let disk = gone.into_disk(disk, self.rng.f64());
         self.later(starts_at.max(self.now + 1), Scheduled::Starts { node, disk, was_at_work });
     }
@@ -258,6 +260,7 @@ impl Cluster {
         let clock = self.clock_of(node);
         let ctx = self.context(node, clock);
         self.quorum_at.remove(&node);
+        self.trace.note(self.now, || format!("node {node} starts"));
         self.nodes.insert(node, Node::new(node, clock, disk, self.active_config(), &ctx));
         *self.runs.entry(node).or_default() += 1;
         self.spread_silences();
@@ -348,21 +351,6 @@ impl Cluster {
         }
     }
 
-    /// What happened and what the receivers noted, by time.
-    pub(super) fn trace(&self) -> String {
-        let mut lines: Vec<_> = self.plan.events.iter().map(|(at, it)| (*at, format!("{it:?}"))).collect();
-        lines.extend(self.notifications.iter().map(|it| {
-            let ReceivedNotification { node, receiver, group, begun_at, firing, resolved, .. } = it;
-            let what = format!("{receiver} of group {group} since {begun_at}: {firing:?}, over {resolved:?}");
-            (it.at, format!("    node {node} tells receiver {what}"))
-        }));
-        lines.sort();
-        let Plan { clocks, message_delay_max, loss, .. } = &self.plan;
-        let mut trace = format!("clocks {clocks:?}, messages take up to {message_delay_max}, {loss} are lost\n");
-        lines.iter().for_each(|(at, line)| _ = writeln!(trace, "{at:>8} {line}"));
-        trace
-    }
-
     pub(super) fn later(&mut self, at: Ms, due: Scheduled) {
         self.scheduled_count += 1;
         self.due.insert((at, self.scheduled_count), due);
@@ -407,6 +395,7 @@ impl Cluster {
                 self.send_attempts[attempt].has_failed =
                     matches!(send_result, SendResult::Later { .. } | SendResult::Rejected(_));
                 self.send_attempts[attempt].is_acknowledged = matches!(send_result, SendResult::Accepted { .. });
+                self.trace.note(self.now, || format!("node {node}: attempt {attempt} ends {send_result:?}"));
                 let jitter = self.rng.f64();
                 self.act(node, |it, ctx| it.dispatcher.attempted(&key, send_result, jitter, ctx));
                 self.plant_after_answer(node, &key);
@@ -430,6 +419,7 @@ impl Cluster {
                 }
             }
             Scheduled::Reloads(node) => {
+                self.trace.note(self.now, || format!("node {node} reloads"));
                 let active_config = self.active_config();
                 self.act(node, |it, ctx| {
                     it.dispatcher.apply(active_config, ctx);
@@ -448,6 +438,7 @@ impl Cluster {
             }
             self.stop(notification.node, (self.now + away).min(self.plan.quiet_from), Disk::Kept);
         }
+        self.trace.note(self.now, || format!("{notification:?}"));
         self.notifications.push(notification);
     }
 

@@ -14,10 +14,12 @@ mod plan;
 mod receiver;
 mod rules;
 mod sources;
+mod trace;
 
 use cluster::Cluster;
 use fault::Fault;
 use plan::Plan;
+use trace::Trace;
 
 /// Milliseconds since the simulation began.
 type Ms = i64;
@@ -41,20 +43,25 @@ fn seeds(share: u64) -> std::ops::Range<u64> {
     from..from + variable("PHAROS_SIM_SEEDS").unwrap_or(SEEDS).div_ceil(share)
 }
 
-/// What is wrong with a run, and its story if something is.
-fn run(plan: Plan, fault: Option<Fault>) -> Option<String> {
-    let mut cluster = Cluster::new(plan, fault);
+fn run(plan: Plan, fault: Option<Fault>, trace: Trace) -> Cluster {
+    let mut cluster = Cluster::new(plan, fault, trace);
     cluster.run();
-    let violations = checker::violations(&cluster);
-    (!violations.is_empty()).then(|| format!("{}\n{}", cluster.trace(), violations.join("\n")))
+    cluster
+}
+
+fn fails(plan: Plan, fault: Option<Fault>) -> bool {
+    !checker::violations(&run(plan, fault, Trace::default())).is_empty()
 }
 
 #[track_caller]
 fn check(plan: fn(u64) -> Plan, seeds: impl Iterator<Item = u64>) {
-    let failed: Vec<_> = seeds.filter_map(|seed| Some((seed, run(plan(seed), None)?))).collect();
-    let Some((seed, trace)) = failed.first() else { return };
-    let all: Vec<_> = failed.iter().map(|(seed, _)| seed).collect();
-    panic!("seeds {all:?} fail; again: PHAROS_SIM_SEED={seed}\n{trace}");
+    let failed: Vec<_> = seeds.filter(|seed| fails(plan(*seed), None)).collect();
+    let Some(seed) = failed.first() else { return };
+    let cluster = run(plan(*seed), None, Trace::recording());
+    let Plan { clocks, message_delay_max, loss, .. } = &cluster.plan;
+    let network = format!("clocks {clocks:?}, messages take up to {message_delay_max}, {loss} are lost");
+    let (trace, violations) = (cluster.trace.text(), checker::violations(&cluster).join("\n"));
+    panic!("seeds {failed:?} fail; again: PHAROS_SIM_SEED={seed}\n{network}\n{trace}{violations}");
 }
 
 #[test]
@@ -80,7 +87,7 @@ fn so_it_is_with_hundreds_of_alerts_in_many_groups() {
 #[test]
 fn planted_faults_are_found() {
     for (fault, plan, seeds_max) in fault::ALL {
-        let found = (0..seeds_max).find(|seed| run(plan(*seed), Some(fault)).is_some());
+        let found = (0..seeds_max).find(|seed| fails(plan(*seed), Some(fault)));
         assert!(found.is_some(), "{fault:?} is not found in {seeds_max} seeds");
     }
 }

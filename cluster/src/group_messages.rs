@@ -342,8 +342,8 @@ mod tests {
                 let elect = TimeoutNow { group, term };
                 prop_assert_eq!(TimeoutNow::decode(&elect.encode()), Some(elect));
             }
-            let read_points = ReadIndexRequest { timeout, groups };
-            prop_assert_eq!(ReadIndexRequest::decode(&read_points.encode()), Some(read_points));
+            let read_indexes = ReadIndexRequest { timeout, groups };
+            prop_assert_eq!(ReadIndexRequest::decode(&read_indexes.encode()), Some(read_indexes));
             let confirm = ConfirmLeadership(asked);
             prop_assert_eq!(ConfirmLeadership::decode(&confirm.encode()), Some(confirm));
             prop_assert_eq!(decode_bools(&encode_bools(values.iter().copied())), Some(values));

@@ -8,7 +8,7 @@ pub(crate) const VOTE: Method = Method(2);
 pub(crate) const SNAPSHOT: Method = Method(3);
 /// Whether this node's votes still are the asking leader's.
 pub(crate) const CONFIRM: Method = Method(4);
-pub(crate) const READ_POINTS: Method = Method(5);
+pub(crate) const READ_INDEXES: Method = Method(5);
 pub(crate) const PROPOSE: Method = Method(6);
 /// To stand for election now, for the leader that asks wants to go.
 pub(crate) const ELECT: Method = Method(7);

@@ -48,7 +48,7 @@ pub struct RaftMetrics {
     pub damaged_dropped: IntCounter,
     pub elections_blocked: IntGauge,
     pub proposals_forwarded: IntCounter,
-    pub read_points: IntCounter,
+    pub read_indexes: IntCounter,
     pub read_points_unconfirmed: IntCounter,
     pub confirm_calls: IntCounter,
 }
@@ -136,7 +136,7 @@ impl RaftMetrics {
                 "pharos_raft_proposals_forwarded_total",
                 "Commands sent to leaders on other nodes.",
             )?,
-            read_points: counter(
+            read_indexes: counter(
                 registry,
                 "pharos_raft_read_points_total",
                 "Read indexes asked of this node as a leader.",

@@ -297,7 +297,7 @@ impl RaftNode {
 
     /// For each partition the entry up to which a replica has to be, for a read that begins now to see everything that was answered
     /// before. See [`Group::wait_applied`].
-    pub async fn read_points(
+    pub async fn read_indexes(
         &self,
         partitions: impl IntoIterator<Item = PartitionId>,
         timeout: Duration,

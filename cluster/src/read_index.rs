@@ -28,9 +28,9 @@ use crate::method;
 use crate::read_error::ReadError;
 
 /// A voter that does not confirm within this has not.
-const CONFIRM_MAX: Duration = Duration::from_secs(2);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// A leader that cannot give a read index within this says so.
-const POINT_MAX: Duration = Duration::from_secs(5);
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Confirms = CallBatcher<(GroupId, u64), bool, CallError>;
 type Points = CallBatcher<GroupId, Result<u64, ReadError>, CallError>;
@@ -105,8 +105,9 @@ impl ReadIndexer {
     async fn remote_read_index(&self, node: NodeId, group: GroupId) -> Result<u64, ReadError> {
         let router = Arc::clone(&self.router);
         let ask = move |groups: Vec<GroupId>| async move {
-            let request = group_messages::ReadIndexRequest { timeout: POINT_MAX, groups: groups.clone() };
-            let answer = router.call(node, method::READ_POINTS, request.encode(), POINT_MAX + CONFIRM_MAX).await?;
+            let request = group_messages::ReadIndexRequest { timeout: READ_INDEX_TIMEOUT, groups: groups.clone() };
+            let answer =
+                router.call(node, method::READ_INDEXES, request.encode(), READ_INDEX_TIMEOUT + CONFIRM_TIMEOUT).await?;
             group_messages::decode_read_indexes(&answer, &groups)
                 .ok_or(CallError::NoAnswer { node, reason: UNREADABLE.to_owned() })
         };
@@ -131,7 +132,7 @@ impl ReadIndexer {
             return Err(refused());
         }
         let index = group.applied_in_term(status.term, timeout).await?;
-        self.router.metrics.read_points.inc();
+        self.router.metrics.read_indexes.inc();
         self.confirm_leadership(&group, &status).await?;
         Ok(index)
     }
@@ -166,7 +167,8 @@ impl ReadIndexer {
         let router = Arc::clone(&self.router);
         let ask = move |asked: Vec<(GroupId, u64)>| async move {
             router.metrics.confirm_calls.inc();
-            let answer = router.call(voter, method::CONFIRM, ConfirmLeadership(asked).encode(), CONFIRM_MAX).await?;
+            let answer =
+                router.call(voter, method::CONFIRM, ConfirmLeadership(asked).encode(), CONFIRM_TIMEOUT).await?;
             group_messages::decode_bools(&answer)
                 .ok_or(CallError::NoAnswer { node: voter, reason: UNREADABLE.to_owned() })
         };

@@ -73,7 +73,7 @@ impl Service for GroupService {
             method::APPEND => serving.append(from, &body).await,
             method::VOTE => serving.vote(from, &body).await,
             method::CONFIRM => serving.confirm(from, &body),
-            method::READ_POINTS => serving.read_points(&body).await,
+            method::READ_INDEXES => serving.read_indexes(&body).await,
             method::PROPOSE => serving.propose(&body).await,
             method::ELECT => serving.elect(from, &body).await,
             _ => Err(refused("groups know no such call")),
@@ -134,7 +134,7 @@ impl Serving {
         Ok(group_messages::encode_bools(votes))
     }
 
-    async fn read_points(&self, body: &Bytes) -> Result<Bytes, CallError> {
+    async fn read_indexes(&self, body: &Bytes) -> Result<Bytes, CallError> {
         let ReadIndexRequest { timeout, groups } = readable(ReadIndexRequest::decode(body))?;
         let points = groups.iter().map(|&group| self.reads.leader_read_index(group, timeout));
         Ok(group_messages::encode_read_indexes(&join_all(points).await))

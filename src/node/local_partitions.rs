@@ -19,7 +19,7 @@ use pharos_storage::select::PartitionReader;
 use super::stores::Stores;
 
 /// Longest wait until the leaders of the partitions say what a read has to see. An election takes 1 to 3 s.
-const READ_POINT_MAX: Duration = Duration::from_secs(10);
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait until a replica here has applied that. One that takes longer catches up from far, and another one is read.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
@@ -126,7 +126,7 @@ impl Readers for LocalPartitions {
             let reader = |id| Ok(self.reader(id, self.stores.get(id).ok_or_else(|| elsewhere(id, "it is closed"))?));
             return ids.into_iter().map(reader).collect();
         }
-        let points = self.cluster.read_points(ids.iter().copied(), READ_POINT_MAX).await;
+        let points = self.cluster.read_indexes(ids.iter().copied(), READ_INDEX_TIMEOUT).await;
         let mut readers = Vec::with_capacity(ids.len());
         for id in ids {
             let index = match points.get(&id) {

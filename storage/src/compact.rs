@@ -12,7 +12,7 @@ mod plan;
 mod run;
 
 pub use plan::{INPUT_BYTES_MAX, INPUT_ROWS_MAX, INPUTS_MAX, Merge, MergeRule, merges};
-pub use run::{CompactError, Compactor, Joined, LeftOut};
+pub use run::{CompactError, Compacted, Compactor, LeftOut};
 
 #[cfg(test)]
 mod tests;

@@ -100,7 +100,7 @@ impl Importer {
         now_ms: TimestampMs,
     ) -> Result<u64, ImportError> {
         // What an attempt before has left is on its way out then, and has another name than what is written now.
-        self.catalog.begin_joining(tenant, owner, now_ms).await?;
+        self.catalog.begin_compaction(tenant, owner, now_ms).await?;
         let change = self.catalog.begin_change(tenant).await;
         let manifest = self.catalog.current(tenant).await?;
         let place = manifest.import_place(&part.block);
@@ -142,7 +142,7 @@ impl Importer {
             Err(error) => {
                 drop(change);
                 // Whether it has come into the manifest after all is found out with the next part.
-                self.catalog.note_not_joined(tenant, (&key, vec![key.clone()]), owner, now_ms).await;
+                self.catalog.note_not_compacted(tenant, (&key, vec![key.clone()]), owner, now_ms).await;
                 Err(error)
             }
         }

@@ -34,7 +34,7 @@ pub fn data_key(tenant: &TenantId, partition: PartitionId, span: BlockSpan, leve
 
 /// Key of a file that is joined of those that a version of the list names. So no attempt writes over what another one left, and what the
 /// key stands for is always the same.
-pub(crate) fn joined_key(
+pub(crate) fn compacted_key(
     tenant: &TenantId,
     partition: PartitionId,
     span: BlockSpan,

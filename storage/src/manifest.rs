@@ -9,9 +9,9 @@
 
 mod catalog;
 mod change;
+mod compaction;
 mod garbage;
 mod imports;
-mod joining;
 mod lost;
 mod orphan_gc;
 mod pointer;

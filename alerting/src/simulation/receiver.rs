@@ -75,7 +75,9 @@ impl Cluster {
             attempt.message.firing.iter().map(|it| (number(&it.labels), it.starts_at)).collect();
         let (attempt_number, over) = (self.send_attempts.len(), attempt.message.resolved.len());
         self.trace.note(self.now, || {
-            format!("node {node}: attempt {attempt_number} for receiver {receiver} group {group}: {firing:?}, {over} over")
+            format!(
+                "node {node}: attempt {attempt_number} for receiver {receiver} group {group}: {firing:?}, {over} over"
+            )
         });
         let tried = firing.keys().copied().collect();
         self.send_attempts.push(SendAttempt {

@@ -58,7 +58,8 @@ impl Cluster {
             let state = alert.map(|it| format!("since {}, fires: {}", it.starts_at, it.fires(ctx.as_of())));
             states.push((format!("alert {number}"), state.unwrap_or_default()));
         }
-        for (receiver, group) in (0..RECEIVERS.len()).flat_map(|it| (0..self.plan.groups).map(move |group| (it, group))) {
+        for (receiver, group) in (0..RECEIVERS.len()).flat_map(|it| (0..self.plan.groups).map(move |group| (it, group)))
+        {
             let state = dispatcher.log().get(&key(receiver, group)).map(|entry| {
                 let notified = entry.notified.values().map(|it| described(&it.alert, it.renotify));
                 format!("[{}] sent {} {:?}", notified.collect::<Vec<_>>().join(" "), entry.sent_flush, entry.writes)

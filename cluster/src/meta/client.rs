@@ -137,14 +137,14 @@ impl MetaClient {
     }
 
     /// After this returns, the local copy has everything that was answered when it was called.
-    async fn read_point(&self) -> Result<(), ReadError> {
+    async fn read_barrier(&self) -> Result<(), ReadError> {
         let index = self.reads.read_index(self.group.id(), self.timeout).await?;
         self.group.wait_applied(index, self.timeout).await
     }
 
     /// The cluster's name and partition count.
     pub async fn cluster(&self) -> Result<Cluster, MetaError> {
-        self.read_point().await?;
+        self.read_barrier().await?;
         self.machine.cluster().ok_or(MetaError::NoCluster)
     }
 
@@ -163,7 +163,7 @@ impl MetaClient {
 
     /// Members and placement with every change that was answered before.
     pub async fn read_topology(&self) -> Result<Arc<Topology>, MetaError> {
-        self.read_point().await?;
+        self.read_barrier().await?;
         Ok(Arc::clone(&self.machine.topology().borrow()))
     }
 
@@ -218,7 +218,7 @@ impl MetaClient {
 
     /// Documents with every change that was answered before.
     pub async fn read_documents(&self) -> Result<Arc<Documents>, MetaError> {
-        self.read_point().await?;
+        self.read_barrier().await?;
         Ok(Arc::clone(&self.machine.documents().borrow()))
     }
 
@@ -263,7 +263,7 @@ impl MetaClient {
 
     /// Silences with every change that was answered before.
     pub async fn read_silences(&self) -> Result<Arc<Silences>, MetaError> {
-        self.read_point().await?;
+        self.read_barrier().await?;
         Ok(Arc::clone(&self.machine.silences().borrow()))
     }
 
@@ -304,13 +304,13 @@ impl MetaClient {
         tenant: &TenantId,
         partitions: &[PartitionId],
     ) -> Result<Vec<Option<ManifestPointer>>, MetaError> {
-        self.read_point().await?;
+        self.read_barrier().await?;
         Ok(self.machine.manifests_of(tenant.as_str(), partitions))
     }
 
     /// All manifests, by partition and tenant.
     pub async fn manifests(&self) -> Result<Vec<ManifestRow>, MetaError> {
-        self.read_point().await?;
+        self.read_barrier().await?;
         Ok(self.machine.manifests())
     }
 

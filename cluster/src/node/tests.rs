@@ -323,7 +323,7 @@ async fn a_full_disk_refuses_commands_and_takes_them_again_without_a_restart() {
         assert!(written < 1000, "the disk never gets full");
     };
     assert!(matches!(refused, ProposeError::DiskFull { .. }), "{refused}");
-    let points = running.node.read_points([PartitionId(0)], Duration::from_secs(20)).await;
+    let points = running.node.read_indexes([PartitionId(0)], Duration::from_secs(20)).await;
     points[&PartitionId(0)].clone().unwrap();
     assert_eq!(running.commands(0).len(), written, "reads go on");
 

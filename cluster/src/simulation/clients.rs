@@ -55,7 +55,7 @@ impl Client {
             let own: Vec<PartitionId> = own.into_iter().collect();
             let Some(&partition) = own.get(self.random.usize(0..own.len().max(1))) else { continue };
             let before = self.history.lock().answers(partition.0);
-            let point = self.member.node().read_points([partition], TIMEOUT).await.remove(&partition);
+            let point = self.member.node().read_indexes([partition], TIMEOUT).await.remove(&partition);
             let Some(Ok(point)) = point else { continue };
             let store = self.stores.lock().get(&partition).cloned();
             let Some((group, store)) = self.member.node().replica(partition).zip(store) else { continue };

@@ -16,7 +16,7 @@ use tracing::warn;
 use super::{Maintenance, look_pause, tenants};
 
 /// The protocol between nodes since which files are joined. Older nodes that lead do not see that a slice is in a joined file.
-const JOINED_FILES_SINCE: u32 = 5;
+const COMPACTED_FILES_SINCE: u32 = 5;
 /// The protocol since which there are downsampled files. Older nodes cannot read a list that names one.
 const DOWNSAMPLED_FILES_SINCE: u32 = 6;
 /// A data file goes as a whole, so one has at most this part of what is kept. Prometheus has the same rule for its blocks.
@@ -61,7 +61,7 @@ impl Maintenance {
     /// join.
     pub(super) async fn compact(&self) {
         self.expiry.retain(|partition| self.held.owner(partition).is_some());
-        while self.held.cluster.protocol() >= JOINED_FILES_SINCE {
+        while self.held.cluster.protocol() >= COMPACTED_FILES_SINCE {
             let began = self.clock.monotonic();
             if self.compact_in_turn().await == 0 {
                 break;

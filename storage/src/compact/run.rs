@@ -10,7 +10,7 @@ use tracing::{info, warn};
 use super::encode::encode;
 use super::{Merge, MergeRule, merges};
 use crate::datafile::{FileCache, WriteError, write_together};
-use crate::keys::{downsampled_key, joined_key};
+use crate::keys::{compacted_key, downsampled_key};
 use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTerm};
 use crate::metrics::StorageMetrics;
 use crate::object::ObjectError;
@@ -61,7 +61,7 @@ pub struct LeftOut {
 
 /// What one run did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Joined {
+pub struct Compacted {
     pub files: usize,
     pub level: u8,
     pub samples: u64,
@@ -111,19 +111,19 @@ impl Compactor {
         tenant: &TenantId,
         owner: WriterTerm,
         closed_until_ms: TimestampMs,
-    ) -> Result<Option<Joined>, CompactError> {
+    ) -> Result<Option<Compacted>, CompactError> {
         let known = self.catalog.current(tenant).await?;
         if self.plan(tenant, &known, owner, closed_until_ms).is_none() {
             return Ok(None);
         }
-        let manifest = self.catalog.begin_joining(tenant, owner, self.clock.now_ms()).await?;
+        let manifest = self.catalog.begin_compaction(tenant, owner, self.clock.now_ms()).await?;
         let Some(job) = self.plan(tenant, &manifest, owner, closed_until_ms) else { return Ok(None) };
         let began = self.clock.monotonic();
         let joined = self.join(tenant, &job, owner).await;
         let first_key = &job.files[0].key;
         match joined {
             Ok(joined) => {
-                self.catalog.note_joined(first_key);
+                self.catalog.note_compacted(first_key);
                 self.metrics.compactions.inc();
                 self.metrics.compaction_seconds.observe((self.clock.monotonic() - began).as_secs_f64());
                 Ok(Some(joined))
@@ -131,7 +131,7 @@ impl Compactor {
             Err(error) => {
                 self.metrics.compactions_failed.inc();
                 let (now_ms, of) = (self.clock.now_ms(), (first_key.as_str(), job.keys.clone()));
-                if self.catalog.note_not_joined(tenant, of, owner, now_ms).await {
+                if self.catalog.note_not_compacted(tenant, of, owner, now_ms).await {
                     let partition = self.catalog.partition();
                     let error = &error as &dyn std::error::Error;
                     warn!(error, %tenant, %partition, "cannot compact data files, retrying. Nothing is lost, queries read them as they are");
@@ -151,22 +151,23 @@ impl Compactor {
     ) -> Option<Job> {
         let now_ms = self.clock.now_ms();
         let merges = merges(&manifest.files, closed_until_ms, &self.rule);
-        let may_join = |files: &[FileEntry]| self.catalog.may_join(&files[0].key, now_ms);
+        let may_compact = |files: &[FileEntry]| self.catalog.may_compact(&files[0].key, now_ms);
         let rewrites = self.retention.iter().flat_map(|retention| &retention.rewrite).filter_map(|key| {
             let at = manifest.files.iter().position(|file| file.key == *key)?;
             Some(Merge { level: manifest.files[at].level, files: at..at + 1 })
         });
-        let merge = merges.into_iter().chain(rewrites).find(|merge| may_join(&manifest.files[merge.files.clone()]))?;
+        let merge =
+            merges.into_iter().chain(rewrites).find(|merge| may_compact(&manifest.files[merge.files.clone()]))?;
         let files = manifest.files[merge.files].to_vec();
         let mut job = Job { manifest: Arc::clone(manifest), files, level: merge.level, keys: Vec::new() };
         let (partition, made_of) = (self.catalog.partition(), (owner, manifest.version));
-        let key = joined_key(tenant, partition, job.span(), job.level, made_of);
+        let key = compacted_key(tenant, partition, job.span(), job.level, made_of);
         let copies = self.resolutions_ms.iter().map(|resolution_ms| downsampled_key(&key, *resolution_ms));
         job.keys = std::iter::once(key.clone()).chain(copies).collect();
         Some(job)
     }
 
-    async fn join(&self, tenant: &TenantId, job: &Job, owner: WriterTerm) -> Result<Joined, CompactError> {
+    async fn join(&self, tenant: &TenantId, job: &Job, owner: WriterTerm) -> Result<Compacted, CompactError> {
         let Job { manifest, files, level, keys: made } = job;
         let bucket = self.catalog.bucket();
         let opened = open_files(bucket, &self.cache, manifest, files.clone()).await?;
@@ -177,7 +178,7 @@ impl Compactor {
         let encode = move |sinks, caller: &CancelCheck| encode(series, sinks, &resolutions_ms, caller);
         let written = write_together(bucket, made, encode).await?;
         job.check(written.first().map_or(0, |summary| summary.samples), left_out)
-            .inspect_err(|_| self.catalog.discard_joined(tenant, made))?;
+            .inspect_err(|_| self.catalog.discard_compacted(tenant, made))?;
         let resolutions_ms = std::iter::once(0).chain(self.resolutions_ms.iter().copied());
         let entries = written.iter().zip(made).zip(resolutions_ms).map(|((summary, key), resolution_ms)| FileEntry {
             level: *level,
@@ -201,7 +202,7 @@ impl Compactor {
         self.metrics.observe(tenant, self.catalog.partition(), &done);
         let (partition, start_ms, files) = (self.catalog.partition(), job.span().start_ms, files.len());
         info!(%tenant, %partition, start_ms, to_level = level, files, samples, bytes, "compacted data files");
-        Ok(Joined { files, level: *level, samples })
+        Ok(Compacted { files, level: *level, samples })
     }
 }
 

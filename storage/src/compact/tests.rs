@@ -219,7 +219,7 @@ async fn a_crash_at_any_write_loses_nothing_doubles_nothing_and_leaves_nothing()
             assert_eq!(node.dump().await, expected, "after {case}, resumed");
             if !restarts {
                 // What the attempt left is found with the next one.
-                node.catalog.begin_joining(&tenant(), next, 0).await.unwrap();
+                node.catalog.begin_compaction(&tenant(), next, 0).await.unwrap();
             }
             check_objects(&node, next).await;
             assert_eq!(node.dump().await, expected, "after {case}, without what was retired");

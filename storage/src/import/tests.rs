@@ -183,7 +183,7 @@ async fn a_crash_at_any_write_loses_nothing_doubles_nothing_and_leaves_nothing()
             assert_eq!(node.dump().await, expected(2 * DAY_MS), "after {case}");
             assert_eq!(node.manifest().await.files.len(), 2, "after {case}");
             if !restarts {
-                node.catalog.begin_joining(&tenant(), next, 0).await.unwrap();
+                node.catalog.begin_compaction(&tenant(), next, 0).await.unwrap();
             }
             check_objects(&node, next).await;
             assert_eq!(node.dump().await, expected(2 * DAY_MS), "after {case}, without what was left");

@@ -7,8 +7,8 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 
+use super::compaction::FailedCompactions;
 use super::garbage::Garbage;
-use super::joining::Joining;
 use super::orphan_gc::Leadership;
 use super::publish::Published;
 use super::{Change, Manifest, ManifestError, ManifestPointer, PointerError, PointerStore};
@@ -69,7 +69,7 @@ pub struct Catalog {
     pub(super) garbage: Garbage,
     pub(super) published: Published,
     pub(super) leadership: Leadership,
-    pub(super) joining: Joining,
+    pub(super) compaction: FailedCompactions,
     /// One lock for each tenant.
     changes: Mutex<HashMap<TenantId, Arc<tokio::sync::Mutex<()>>>>,
     cached: Mutex<HashMap<TenantId, Arc<Manifest>>>,
@@ -85,7 +85,7 @@ impl Catalog {
             garbage: Garbage::new(bucket.retries()),
             published: Published::new(bucket.retries()),
             leadership: Leadership::new(bucket.retries()),
-            joining: Joining::new(bucket.retries()),
+            compaction: FailedCompactions::new(bucket.retries()),
             bucket,
             changes: Mutex::default(),
             cached: Mutex::default(),
@@ -104,7 +104,7 @@ impl Catalog {
         self.garbage.resign();
         self.published.resign();
         self.leadership.resign();
-        self.joining.resign();
+        self.compaction.resign();
     }
 
     pub fn partition(&self) -> PartitionId {

@@ -159,7 +159,7 @@ impl Catalog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::keys::{downsampled_key, joined_key};
+    use crate::keys::{compacted_key, downsampled_key};
     use crate::manifest::data_key;
     use crate::test_node::{PARTITION, tenant};
 
@@ -176,7 +176,7 @@ mod tests {
             assert_eq!(Named::parse(&key), Some(named), "{key}");
         }
         let joined =
-            joined_key(&tenant(), PARTITION, BlockSpan::new(0, 100), 1, (WriterTerm { node: 12, term: 7 }, 345));
+            compacted_key(&tenant(), PARTITION, BlockSpan::new(0, 100), 1, (WriterTerm { node: 12, term: 7 }, 345));
         assert_eq!(joined, "v1/anonymous/00007/data/0-100-l1-v345-n12-t7.parquet");
         let owner = WriterTerm { node: 12, term: 7 };
         assert_eq!(

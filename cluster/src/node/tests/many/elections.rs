@@ -17,7 +17,7 @@ async fn a_leader_that_is_cut_off_answers_nothing_and_another_takes_over() {
     assert_ne!(next, NodeId(1));
     town.propose(NodeId(2), 0, "after").await.unwrap();
     assert!(!lone.is_finished());
-    let stale = town.node(NodeId(1)).read_points([PartitionId(0)], Duration::from_millis(300)).await;
+    let stale = town.node(NodeId(1)).read_indexes([PartitionId(0)], Duration::from_millis(300)).await;
     stale[&PartitionId(0)].clone().unwrap_err();
 
     town.web.heal();

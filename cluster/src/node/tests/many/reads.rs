@@ -13,7 +13,7 @@ async fn a_read_after_a_write_sees_it_on_every_node() {
     for (at, command) in numbered(30).into_iter().enumerate() {
         let (writer, reader) = (1 + at as u64 % 3, 1 + at as u64 / 3 % 3);
         town.propose(NodeId(writer), 0, command.clone()).await.unwrap();
-        let points = town.node(NodeId(reader)).read_points([PartitionId(0)], SOON).await;
+        let points = town.node(NodeId(reader)).read_indexes([PartitionId(0)], SOON).await;
         let index = points[&PartitionId(0)].clone().unwrap();
         town.group(NodeId(reader), 0).wait_applied(index, SOON).await.unwrap();
         assert_eq!(town.commands(NodeId(reader), 0).last(), Some(&command));
@@ -25,17 +25,17 @@ async fn a_read_after_a_write_sees_it_on_every_node() {
 async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 8).await;
     let all = || (0..8).map(PartitionId);
-    let sent = || (town.web.sent(method::READ_POINTS), town.web.sent(method::CONFIRM), town.web.sent(method::APPEND));
-    let first = town.node(NodeId(2)).read_points(all(), SOON).await;
+    let sent = || (town.web.sent(method::READ_INDEXES), town.web.sent(method::CONFIRM), town.web.sent(method::APPEND));
+    let first = town.node(NodeId(2)).read_indexes(all(), SOON).await;
     assert!(first.values().all(Result::is_ok) && first.len() == 8, "{first:?}");
     let (points, confirms, _) = sent();
-    town.node(NodeId(2)).read_points(all(), SOON).await;
+    town.node(NodeId(2)).read_indexes(all(), SOON).await;
     let (points, confirms) = (sent().0 - points, sent().1 - confirms);
     assert_eq!(points, 1);
     assert!((1..=2).contains(&confirms), "{confirms} calls to confirm");
     // At a leader, none but those to its voters, however many ask.
     let before = sent();
-    let asked: Vec<_> = (0..50).map(|_| town.node(NodeId(1)).read_points(all(), SOON)).collect();
+    let asked: Vec<_> = (0..50).map(|_| town.node(NodeId(1)).read_indexes(all(), SOON)).collect();
     futures::future::join_all(asked).await;
     assert_eq!(sent().0, before.0);
     assert!(sent().1 - before.1 <= 4, "{} calls to confirm", sent().1 - before.1);
@@ -46,10 +46,10 @@ async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
 async fn a_leader_without_its_voters_gives_no_read_point() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.web.cut_one_way(NodeId(2), NodeId(1));
-    let points = town.node(NodeId(1)).read_points([PartitionId(0)], SOON).await;
+    let points = town.node(NodeId(1)).read_indexes([PartitionId(0)], SOON).await;
     points[&PartitionId(0)].clone().unwrap();
     town.web.isolate(NodeId(1));
-    let points = town.node(NodeId(1)).read_points([PartitionId(0)], Duration::from_millis(500)).await;
+    let points = town.node(NodeId(1)).read_indexes([PartitionId(0)], Duration::from_millis(500)).await;
     points[&PartitionId(0)].clone().unwrap_err();
     town.stop().await;
 }
@@ -64,7 +64,7 @@ async fn a_leader_that_is_started_again_in_its_term_reads_all_that_it_answered()
         }
         town.kill(leader, None).await;
         town.start(leader, StartMode::Join).await;
-        let points = town.node(leader).read_points([PartitionId(0)], SOON).await;
+        let points = town.node(leader).read_indexes([PartitionId(0)], SOON).await;
         let index = points[&PartitionId(0)].clone().unwrap();
         town.group(leader, 0).wait_applied(index, SOON).await.unwrap();
         assert_eq!(town.commands(leader, 0).len(), round * 10);
@@ -99,7 +99,7 @@ async fn reads_are_never_stale(seed: u64) {
         tasks.push(tokio::spawn(async move {
             while !stop.load(Ordering::SeqCst) {
                 let before = acked.load(Ordering::SeqCst);
-                let points = town.node(NodeId(node)).read_points([PartitionId(0)], Duration::from_millis(700)).await;
+                let points = town.node(NodeId(node)).read_indexes([PartitionId(0)], Duration::from_millis(700)).await;
                 if let Ok(index) = points[&PartitionId(0)]
                     && town.group(NodeId(node), 0).wait_applied(index, Duration::from_millis(700)).await.is_ok()
                 {

@@ -11,12 +11,12 @@ use super::{Catalog, CommitError, Edit, Manifest, WriterTerm, index_key};
 use crate::retries::Retries;
 
 #[derive(Debug)]
-pub(super) struct Joining {
+pub(super) struct FailedCompactions {
     /// By the first of the files that were to be joined.
     failing: Retries<String>,
 }
 
-impl Joining {
+impl FailedCompactions {
     pub(super) fn new(failing: Retries<String>) -> Self {
         Self { failing }
     }
@@ -28,7 +28,7 @@ impl Joining {
 
 impl Catalog {
     /// The version whose files are to be joined, once this owner leads and what earlier attempts left is on its way out.
-    pub(crate) async fn begin_joining(
+    pub(crate) async fn begin_compaction(
         &self,
         tenant: &TenantId,
         owner: WriterTerm,
@@ -43,21 +43,21 @@ impl Catalog {
     }
 
     /// Whether files may be joined now, of which this is the first.
-    pub(crate) fn may_join(&self, first_key: &str, now_ms: TimestampMs) -> bool {
-        self.joining.failing.is_due(&first_key.to_owned(), now_ms)
+    pub(crate) fn may_compact(&self, first_key: &str, now_ms: TimestampMs) -> bool {
+        self.compaction.failing.is_due(&first_key.to_owned(), now_ms)
     }
 
-    pub(crate) fn note_joined(&self, first_key: &str) {
-        self.joining.failing.note_success(&first_key.to_owned());
+    pub(crate) fn note_compacted(&self, first_key: &str) {
+        self.compaction.failing.note_success(&first_key.to_owned());
     }
 
     /// Deletes joined files that no list has ever named.
-    pub(crate) fn discard_joined(&self, tenant: &TenantId, keys: &[String]) {
+    pub(crate) fn discard_compacted(&self, tenant: &TenantId, keys: &[String]) {
         self.garbage.add_leftovers(tenant, keys.iter().flat_map(|key| [key.clone(), index_key(key)]));
     }
 
     /// Takes note of joined files that may not have come into the manifest. Whether it is the first failure, which is to be said.
-    pub(crate) async fn note_not_joined(
+    pub(crate) async fn note_not_compacted(
         &self,
         tenant: &TenantId,
         (first_key, keys): (&str, Vec<String>),
@@ -68,6 +68,6 @@ impl Catalog {
             self.give_up(tenant, key, owner).await;
         }
         self.garbage.add_uncertain(tenant, keys.iter().flat_map(|key| [key.clone(), index_key(key)]));
-        self.joining.failing.note_failure(first_key.to_owned(), now_ms)
+        self.compaction.failing.note_failure(first_key.to_owned(), now_ms)
     }
 }

@@ -1,0 +1,64 @@
+//! What the nodes know together, in memory or on the disks of those that are down. Nothing is promised of what no copy is left of.
+
+use std::sync::Arc;
+
+use super::cluster::{Cluster, Scheduled};
+use super::node::{Node, RECEIVERS, key};
+use crate::alerts::{Alert, End};
+use crate::deliver::NodeId;
+use crate::deliver::notification_log::{Entry, LogKey};
+use crate::dispatch::Record;
+
+impl Cluster {
+    pub(super) fn keys(&self) -> impl Iterator<Item = LogKey> + use<> {
+        let groups = self.plan.groups;
+        (0..RECEIVERS.len()).flat_map(move |receiver| (0..groups).map(move |group| key(receiver, group)))
+    }
+
+    pub(super) fn logs_are_equal(&self) -> bool {
+        self.keys().all(|key| {
+            let entries: Vec<_> = self.nodes.values().map(|node| node.dispatcher.log().get(&key)).collect();
+            entries.windows(2).all(|pair| pair[0] == pair[1])
+        })
+    }
+
+    /// Whether a node has an entry of which another one has a version too, and neither was written with the other at hand.
+    pub(super) fn has_diverged(&self, node: NodeId) -> bool {
+        self.keys().any(|key| {
+            let Some(own) = self.nodes[&node].dispatcher.log().get(&key) else { return false };
+            let mut others = self.nodes.values().filter_map(|other| other.dispatcher.log().get(&key));
+            others.any(|other| !own.follows(other) && !other.follows(own))
+        })
+    }
+
+    /// A disk is lost, or set back: the only copy of a notification, or of an alert's end, may have been on it.
+    pub(super) fn note_losses(&mut self) {
+        let mut records: Vec<_> = self.nodes.values().flat_map(|node: &Node| node.dispatcher.records()).collect();
+        for due in self.due.values() {
+            if let Scheduled::Starts { disk, .. } = due {
+                records.extend(disk.iter().cloned());
+            }
+        }
+        let (mut entries, mut alerts): (Vec<(LogKey, Arc<Entry>)>, Vec<Arc<Alert>>) = Default::default();
+        for record in records {
+            match record {
+                Record::Entry(row) => entries.push((row.key, row.entry)),
+                Record::Alert(versioned) => alerts.push(versioned.alert),
+                Record::Resolved(_) => {}
+            }
+        }
+        for attempt in &mut self.send_attempts {
+            let has_it = |entry: &Entry| entry.writes.get(&attempt.node).is_some_and(|it| *it >= attempt.write);
+            attempt.is_forgotten |= !entries.iter().any(|(key, entry)| *key == attempt.key && has_it(entry));
+        }
+        for (number, known_over) in self.known_over.iter_mut().enumerate() {
+            let labels = self.plan.labels(number);
+            let mut known = alerts.iter().filter(|alert| alert.labels == labels).peekable();
+            let is_end = |alert: &Arc<Alert>| matches!(alert.end, End::Resolved(at) if Some(at) >= *known_over);
+            // Its source says it once more, as Prometheus does.
+            if known.peek().is_some() && !known.any(is_end) {
+                *known_over = None;
+            }
+        }
+    }
+}

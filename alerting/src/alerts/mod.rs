@@ -73,6 +73,11 @@ impl Alert {
         }
     }
 
+    /// Whether its source would have reported it again between two times, if it still fired.
+    pub(crate) fn is_overdue(&self, since: TimestampMs, now: TimestampMs) -> bool {
+        self.end.at().is_none_or(|at| now.saturating_sub(since) >= at.saturating_sub(self.updated_at))
+    }
+
     /// The same with the texts of another one where it has none of its own, so that memory has them once.
     pub(crate) fn sharing(self, other: &Self) -> Self {
         let Self { labels, annotations, generator_url, .. } = other;

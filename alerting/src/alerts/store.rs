@@ -12,9 +12,9 @@ use super::merge::{is_renewal, merge, reported_while_firing};
 use super::{Alert, AsOf, End};
 
 /// A posted alert that is over is known for so long, so that nodes that did not receive its end still do.
-const RESOLVED_RETENTION_MS: i64 = 15 * 60 * 1000;
+pub(crate) const RESOLVED_RETENTION_MS: i64 = 15 * 60 * 1000;
 /// The same while a node is away: it may come back with a disk on which the alert fires.
-const RESOLVED_RETENTION_AWAY_MS: i64 = 24 * 3600 * 1000;
+pub(crate) const RESOLVED_RETENTION_AWAY_MS: i64 = 24 * 3600 * 1000;
 const ALERT_NAME: &str = "alertname";
 
 /// Two sources may report the same labels: the alert fires as long as one of them says so.
@@ -274,14 +274,15 @@ impl Store {
         posted.into_iter().for_each(|posted| self.changes.forget(posted.change));
     }
 
-    /// Forgets posted alerts that are over, each `--alerts.gc-interval`. Whoever was notified of them is notified of their end all the same.
-    pub fn forget_resolved(&mut self, as_of: AsOf, is_node_away: bool) {
+    /// Forgets posted alerts that are over, each `--alerts.gc-interval`, but for those whose end somebody is owed.
+    pub fn forget_resolved(&mut self, as_of: AsOf, is_node_away: bool, is_owed: impl Fn(&LabelSet) -> bool) {
         let retention_ms = if is_node_away { RESOLVED_RETENTION_AWAY_MS } else { RESOLVED_RETENTION_MS };
         let changes = &mut self.changes;
         self.alerts.retain(|_, named| {
-            named.retain(|_, sources| {
-                let outdated =
-                    sources.posted.take_if(|posted| is_outdated(&posted.versioned.alert, as_of, retention_ms));
+            named.retain(|labels, sources| {
+                let outdated = sources
+                    .posted
+                    .take_if(|posted| is_outdated(&posted.versioned.alert, as_of, retention_ms) && !is_owed(labels));
                 outdated.into_iter().for_each(|posted| changes.forget(posted.change));
                 !sources.is_empty()
             });

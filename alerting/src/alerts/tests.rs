@@ -176,9 +176,9 @@ fn resolved_alerts_are_forgotten_and_firing_ones_are_not() {
     let mut store = Store::default();
     store.post(posted(Some(3), Some(9)).accept(accept_options(10)).unwrap(), at(10)).unwrap();
     store.replace_rule_group("rules.yml;a", &all(at_slot(1), [of_rule("b", 3, End::Open)]));
-    store.forget_resolved(at(23), false);
+    store.forget_resolved(at(23), false, |_| false);
     assert_eq!(store.iter(at(23)).count(), 2, "others may have missed its end");
-    store.forget_resolved(at(24), false);
+    store.forget_resolved(at(24), false, |_| false);
     let left: Vec<_> = store.iter(at(24)).map(|alert| alert.labels.get_or_empty("job")).collect();
     assert_eq!(left, ["b"]);
 }

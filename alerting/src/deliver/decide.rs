@@ -41,6 +41,8 @@ pub struct Flush {
     pub repeat_flushes: u64,
     /// Up to when the node has the alerts of all rule groups: one that began before and that it does not know is over. `None` if some are missing.
     pub rules_known_until: Option<TimestampMs>,
+    /// Since when sources can post to a node whose alerts this one has.
+    pub up_since: TimestampMs,
     pub as_of: AsOf,
 }
 
@@ -124,6 +126,7 @@ fn with(
 struct Now<'a> {
     as_of: AsOf,
     rules_known_until: Option<TimestampMs>,
+    up_since: TimestampMs,
     is_time_muted: bool,
     all: BTreeMap<&'a LabelSet, &'a GroupAlert>,
     /// Those that may be sent, by labels.
@@ -139,19 +142,21 @@ struct NotifiedBefore {
 }
 
 impl<'a> Now<'a> {
-    fn new(group: Group<'a>, Flush { as_of, rules_known_until, .. }: Flush) -> Self {
+    fn new(group: Group<'a>, Flush { as_of, rules_known_until, up_since, .. }: Flush) -> Self {
         let all: BTreeMap<_, _> = group.alerts.iter().map(|it| (&it.alert.labels, it)).collect();
         let may_be_notified = |it: &GroupAlert| !group.is_time_muted && !it.is_muted && it.alert.fires(as_of);
         let firing = all.values().filter(|it| may_be_notified(it)).map(|it| &it.alert).collect();
-        Self { as_of, rules_known_until, is_time_muted: group.is_time_muted, all, firing }
+        Self { as_of, rules_known_until, up_since, is_time_muted: group.is_time_muted, all, firing }
     }
 
     /// Nobody here knows the alert. If it is one of a rule, its group does not have it any more, unless a later evaluation than those that are known
-    /// here said so first. A posted one may just not have come here yet, and fires as long as its source had asked for when it was sent.
+    /// here said so first. A posted one may just not have come here yet, and fires as long as its source had asked for when it was sent;
+    /// that time begins anew after all nodes were down.
     fn is_resolved(&self, notified: &Alert) -> bool {
         let is_of_rule = notified.end == End::Open;
         let is_gone = || self.rules_known_until.is_some_and(|until| notified.updated_at.min(self.as_of.now) <= until);
-        self.as_of.has_quorum() && if is_of_rule { is_gone() } else { !notified.fires(self.as_of) }
+        let has_expired = || !notified.fires(self.as_of) && notified.is_overdue(self.up_since, self.as_of.now);
+        self.as_of.has_quorum() && if is_of_rule { is_gone() } else { has_expired() }
     }
 
     fn since_notified(&self, notified: &BTreeMap<LabelSet, NotifiedAlert>) -> NotifiedBefore {

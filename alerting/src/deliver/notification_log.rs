@@ -97,7 +97,7 @@ impl Entry {
     }
 
     /// Whether it was written with all changes of the other one at hand.
-    fn follows(&self, other: &Self) -> bool {
+    pub fn follows(&self, other: &Self) -> bool {
         other.writes.iter().all(|(node, number)| self.writes.get(node).is_some_and(|known| known >= number))
     }
 

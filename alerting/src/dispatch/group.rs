@@ -264,7 +264,7 @@ impl Dispatcher {
             .collect();
         let is_time_muted = !self.muted_by_intervals(group, as_of).is_empty();
         let (repeat_flushes, rules_known_until) = (group.route_options.repeat_flushes, self.rules_known_until());
-        let flush = Flush { number, repeat_flushes, rules_known_until, as_of };
+        let flush = Flush { number, repeat_flushes, rules_known_until, up_since: self.settling.up_since, as_of };
         let notified = self.log.get(key).map(|entry| &**entry);
         decide(Group { alerts: &alerts, is_time_muted }, integration, notified, flush)
     }

@@ -43,7 +43,7 @@ impl Dispatcher {
 
     fn take(&mut self, alert: Alert, ctx: &Context) -> Result<VersionedAlert, LimitReached> {
         let versioned = self.alerts.post(alert, ctx.as_of())?;
-        if self.settling.unconfirmed.remove(&versioned.alert.labels) {
+        if self.settling.unconfirmed.remove(&versioned.alert.labels).is_some() {
             self.alerts.republish(&versioned.alert.labels);
         }
         self.process(&versioned.alert, ctx);
@@ -53,7 +53,7 @@ impl Dispatcher {
     /// What another node knows of a posted alert, or this one's disk.
     pub(super) fn merge_posted(&mut self, versioned: VersionedAlert, ctx: &Context) {
         let labels = versioned.alert.labels.clone();
-        let was_unconfirmed = self.settling.unconfirmed.remove(&labels);
+        let was_unconfirmed = self.settling.unconfirmed.remove(&labels).is_some();
         match self.alerts.merge_posted(versioned, ctx.as_of()) {
             Some(alert) => self.process(&alert, ctx),
             // Others have asked for changes before it was certain that this one holds.

@@ -21,7 +21,7 @@ mod planted;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -280,7 +280,9 @@ impl Dispatcher {
     /// Forgets what is over and was notified. To be called each `--alerts.gc-interval`.
     pub fn forget_outdated(&mut self, ctx: &Context) {
         let as_of = ctx.as_of();
-        self.alerts.forget_resolved(as_of, ctx.alive_peers.len() + 1 < ctx.members);
+        let notified: HashSet<_> = self.log.since(0).flat_map(|(_, entry)| entry.notified.keys()).collect();
+        let is_node_away = ctx.alive_peers.len() + 1 < ctx.members;
+        self.alerts.forget_resolved(as_of, is_node_away, |labels| notified.contains(labels));
         let rule_groups = &self.rule_groups;
         self.alerts.forget_rule_groups(|name| name == unevaluated::GROUP || rule_groups.contains_key(name), as_of);
         let active_config = &self.active_config;

@@ -103,8 +103,11 @@ impl Dispatcher {
         let mut answer = |message| commands.push(Command::Send { to: from, message });
         match message {
             PeerMessage::Lease { key, message, entry, schedule } => {
-                entry.iter().for_each(|entry| self.merge_entry(&key, entry, schedule, ctx));
-                self.ensure_pipeline(&key, schedule);
+                self.ensure_pipeline(&key);
+                match entry {
+                    Some(entry) => self.merge_entry(&key, &entry, schedule, ctx),
+                    None => self.merge_schedule_of(&key, schedule),
+                }
                 self.handle(&key, Event::Message { from, message }, ctx, &mut commands);
             }
             PeerMessage::Begun { key, entry } => self.merge_entry(&key, &entry, None, ctx),
@@ -133,7 +136,12 @@ impl Dispatcher {
                 self.settling.read.insert(from, changes.up_to);
                 if !changes.is_last {
                     answer(PeerMessage::Fetch(changes.up_to));
-                } else if !self.settling.has_log {
+                    return commands;
+                }
+                if changes.is_settled {
+                    self.settling.up_since = self.settling.up_since.min(changes.up_to.run);
+                }
+                if !self.settling.has_log {
                     self.settling.peer_read(from, changes.is_settled, &ctx.alive_peers);
                     if self.settling.has_log {
                         self.forget_unconfirmed(changes.is_settled, ctx);
@@ -173,7 +181,7 @@ impl Dispatcher {
         let mut changed = self.alerts.changed_after(after.alerts).peekable();
         while let Some((number, versioned)) = changed.next_if(|_| size < ALERTS_MAX) {
             up_to.alerts = number;
-            if !self.settling.unconfirmed.contains(&versioned.alert.labels) {
+            if !self.settling.unconfirmed.contains_key(&versioned.alert.labels) {
                 size += 1;
                 alerts.push(versioned);
             }
@@ -183,47 +191,43 @@ impl Dispatcher {
         Changes { up_to: if is_last { self.newest() } else { up_to }, is_last, is_settled, entries, alerts }
     }
 
-    /// What was on disk here, and a node that knows everything does not have, has ended while this one was down. Without such a node it
-    /// still holds, and others receive it.
-    pub(super) fn forget_unconfirmed(&mut self, others_know: bool, ctx: &Context) {
-        let unconfirmed = std::mem::take(&mut self.settling.unconfirmed);
-        for labels in &unconfirmed {
-            if others_know {
-                self.alerts.remove_posted(labels);
-                self.unsaved.alert_resolved(labels);
-            } else {
-                self.alerts.republish(labels);
-            }
-        }
-        self.forget_inhibitors(&unconfirmed, ctx);
-    }
-
     pub(crate) fn schedule_of(&self, key: &LogKey) -> Option<Schedule> {
         self.groups.get(&self.pipelines.get(key)?.group)?.schedule
     }
 
+    /// Takes an entry, and the schedule that came with it. Flushes are counted on from the log when a group opens anew, so a schedule that
+    /// goes with an outdated entry may have counted further, and would bring repeats too early.
     pub(super) fn merge_entry(&mut self, key: &LogKey, entry: &Entry, schedule: Option<Schedule>, ctx: &Context) {
         let as_of = ctx.as_of();
         let entry = entry.sharing(|labels| self.alerts.get(labels, as_of));
-        if self.log.put(key, &entry) {
+        let is_outdated = self.log.get(key).is_some_and(|known| !entry.follows(known) && known.follows(&entry));
+        let is_news = self.log.put(key, &entry);
+        if is_news {
             let merged = self.log.get(key).expect("it was just put there").clone();
             self.track_notified(key, &merged, ctx);
         }
-        self.pipelines
-            .get(key)
-            .map(|pipeline| pipeline.group.clone())
-            .into_iter()
-            .for_each(|id| self.merge_schedule(&id, schedule));
+        let Some(id) = self.pipelines.get(key).map(|pipeline| pipeline.group.clone()) else { return };
+        if is_news && !self.settling.has_log && schedule.is_some() {
+            self.set_schedule(&id, schedule);
+        } else if !is_outdated {
+            self.merge_schedule(&id, schedule);
+        }
+        // The group may have opened here before its log came.
+        let flush = entry.version.flush;
+        if let Some(own) = self.schedule_of(key).filter(|own| own.is_opening && own.next < flush) {
+            self.set_schedule(&id, Some(Schedule { next: flush + 1, ..own }));
+        }
     }
 
     /// Others agree on leases for a group whose alerts have not come here yet. They need an answer.
-    fn ensure_pipeline(&mut self, key: &LogKey, schedule: Option<Schedule>) {
-        let known = self.pipelines.get(key).map(|pipeline| pipeline.group.clone());
-        let expected = || {
-            let parts = LogKeyParts::of(key)?;
-            self.ensure_group(&parts);
-            Some(parts.group)
-        };
-        known.or_else(expected).into_iter().for_each(|id| self.merge_schedule(&id, schedule));
+    fn ensure_pipeline(&mut self, key: &LogKey) {
+        if !self.pipelines.contains_key(key) {
+            LogKeyParts::of(key).into_iter().for_each(|parts| _ = self.ensure_group(&parts));
+        }
+    }
+
+    fn merge_schedule_of(&mut self, key: &LogKey, schedule: Option<Schedule>) {
+        let id = self.pipelines.get(key).map(|pipeline| pipeline.group.clone());
+        id.into_iter().for_each(|id| self.merge_schedule(&id, schedule));
     }
 }

@@ -9,6 +9,8 @@ use pharos_model::{LabelSet, TimestampMs};
 
 use super::peer_message::Read;
 use super::{Command, Context, Dispatcher, GOSSIP_INTERVAL, PeerMessage, RuleGroupHealth};
+use crate::alerts::Alert;
+use crate::alerts::store::{RESOLVED_RETENTION_AWAY_MS, RESOLVED_RETENTION_MS};
 use crate::deliver::NodeId;
 
 /// A node that has done nothing for so long was not alive to the others, and messages to it were lost.
@@ -21,13 +23,16 @@ pub(super) struct Settling {
     last_tick_at: Duration,
     /// Has read the log of a node that has all, or of all that are alive.
     pub has_log: bool,
+    /// The start of this node, or of the oldest one that has said all that it knows and lacks nothing.
+    pub up_since: TimestampMs,
     /// Nodes that have said all that they know, and lack something themselves.
     unsettled_peers: BTreeSet<NodeId>,
     /// Rule groups whose alerts have not come since.
     pub missing_rule_groups: BTreeSet<Arc<str>>,
     had_quorum: bool,
     /// Posted alerts that were on disk and which nobody has posted since: they may have ended meanwhile, and other nodes do not receive them.
-    pub unconfirmed: BTreeSet<LabelSet>,
+    /// Each as the disk had it.
+    pub unconfirmed: BTreeMap<LabelSet, Arc<Alert>>,
     /// Up to where each other node's log and posted alerts were read.
     pub read: BTreeMap<NodeId, Read>,
 }
@@ -38,10 +43,11 @@ impl Settling {
             since: ctx.monotonic,
             last_tick_at: ctx.monotonic,
             has_log: false,
+            up_since: ctx.now,
             unsettled_peers: BTreeSet::new(),
             missing_rule_groups: BTreeSet::new(),
             had_quorum: ctx.as_of().has_quorum(),
-            unconfirmed: BTreeSet::new(),
+            unconfirmed: BTreeMap::new(),
             read: BTreeMap::new(),
         }
     }
@@ -106,6 +112,20 @@ impl Dispatcher {
         self.settling.had_quorum = has_quorum;
     }
 
+    /// Decides on what was on disk here and no other node has. Unless one that knows everything shows it to be over, others receive it.
+    pub(super) fn forget_unconfirmed(&mut self, others_know: bool, ctx: &Context) {
+        let unconfirmed = std::mem::take(&mut self.settling.unconfirmed);
+        for (labels, alert) in &unconfirmed {
+            if others_know && has_ended_meanwhile(alert, self.settling.up_since, ctx.now) {
+                self.alerts.remove_posted(labels);
+                self.unsaved.alert_resolved(labels);
+            } else {
+                self.alerts.republish(labels);
+            }
+        }
+        self.forget_inhibitors(unconfirmed.keys(), ctx);
+    }
+
     pub(super) fn gossip(&mut self, ctx: &Context, commands: &mut Vec<Command>) {
         self.detect_standstill(ctx);
         if self.has_settled(ctx) {
@@ -118,4 +138,11 @@ impl Dispatcher {
             commands.extend(ctx.alive_peers.iter().map(|to| Command::Send { to: *to, message: message.clone() }));
         }
     }
+}
+
+/// Whether an alert from disk is over which nodes do not have that are up since a time. They may as well never have received it.
+fn has_ended_meanwhile(alert: &Alert, up_since: TimestampMs, now: TimestampMs) -> bool {
+    let age_ms = now.saturating_sub(alert.updated_at);
+    let end_would_be_known = age_ms < RESOLVED_RETENTION_MS && alert.end.at().is_some_and(|at| now < at);
+    age_ms >= RESOLVED_RETENTION_AWAY_MS || !end_would_be_known && alert.is_overdue(up_since, now)
 }

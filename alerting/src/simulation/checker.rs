@@ -41,17 +41,21 @@ fn wrongly_ended(view: &View<'_>) -> Vec<String> {
     let mut believed: BTreeMap<usize, Ms> = BTreeMap::new();
     let mut violations = Vec::new();
     for notification in &view.notifications {
-        for alert in &notification.resolved {
+        for (alert, started) in &notification.resolved {
             // It may have ended and begun again: then it is the end of the one that was sent.
             let is_that_one = |(start, end): &&(Ms, Ms)| {
                 believed.get(alert).is_none_or(|notified| start - SECOND <= *notified && notified < end)
             };
             let firing = &view.cluster.firing[*alert];
             let goes_on = firing.iter().find(is_that_one).is_some_and(|(_, end)| *end > notification.at);
-            if goes_on && holds_throughout(firing, notification.at - LAG, notification.at) {
+            // Each side of a split says what it knows, and the smaller one may not know that the alert has begun anew.
+            let has_ended =
+                |(start, end): &(Ms, Ms)| start - SECOND <= *started && started < end && *end <= notification.at;
+            let is_of_earlier = notification.is_from_minority && firing.iter().any(has_ended);
+            if goes_on && !is_of_earlier && holds_throughout(firing, notification.at - LAG, notification.at) {
                 violations.push(format!("{alert} fires, but was told to be over: {notification:?}"));
             }
-            if !view.may_have_heard_of(*alert, notification.begun_at) && !view.is_excused(notification.at) {
+            if !view.may_have_heard_of(*alert, notification.begun_at) && !view.is_in_doubt(*alert, 0..notification.at) {
                 violations
                     .push(format!("{alert} was told to be over, but nobody had said that it fires: {notification:?}"));
             }
@@ -97,9 +101,13 @@ fn notified_twice(view: &View<'_>) -> Vec<String> {
             believed.contains(alert)
                 || view.is_unanswered(*alert, ended.get(alert).copied().unwrap_or(0)..notification.begun_at)
         };
-        let has_news = notification.firing.iter().any(is_news) || notification.resolved.iter().any(may_believe);
+        let has_news = notification.firing.iter().any(is_news) || notification.resolved.keys().any(may_believe);
         let is_repeat = notification.at - last_at > REPEAT_INTERVAL / 2;
-        if is_known && !has_news && !is_repeat {
+        // An end that is owed in doubt is sent whenever the alert is over, however long after the cause that is.
+        let is_in_doubt =
+            |alert: &usize| view.is_in_doubt(*alert, ended.get(alert).copied().unwrap_or(0)..notification.at);
+        let ends_in_doubt = !notification.resolved.is_empty() && notification.resolved.keys().all(is_in_doubt);
+        if is_known && !has_news && !is_repeat && !ends_in_doubt {
             // Each cause excuses one, a split each that it lasts for.
             let excuse = causes.iter().position(|(from, until)| {
                 *from <= notification.at && notification.at <= until.saturating_add(4 * GROUP_INTERVAL)
@@ -115,9 +123,9 @@ fn notified_twice(view: &View<'_>) -> Vec<String> {
         (last_at, is_known) = (notification.at, view.cluster.send_attempts[notification.attempt].is_acknowledged);
         if is_known {
             known.extend(notification.firing.iter().map(|(alert, start)| (*alert, (*start, notification.begun_at))));
-            known.retain(|alert, _| !notification.resolved.contains(alert));
-            ended.extend(notification.resolved.iter().map(|alert| (*alert, notification.begun_at)));
-            believed.retain(|alert| !notification.resolved.contains(alert));
+            known.retain(|alert, _| !notification.resolved.contains_key(alert));
+            ended.extend(notification.resolved.keys().map(|alert| (*alert, notification.begun_at)));
+            believed.retain(|alert| !notification.resolved.contains_key(alert));
         }
     }
     violations
@@ -127,17 +135,14 @@ fn believed_at_the_end(view: &View<'_>) -> Vec<String> {
     let mut violations = Vec::new();
     for alert in &view.alerts {
         let says = |notification: &&&ReceivedNotification| {
-            notification.firing.contains_key(alert) || notification.resolved.contains(alert)
+            notification.firing.contains_key(alert) || notification.resolved.contains_key(alert)
         };
-        let believed = view
-            .notifications
-            .iter()
-            .rev()
-            .find(says)
-            .is_some_and(|notification| notification.firing.contains_key(alert));
+        let last = view.notifications.iter().rev().find(says);
+        let believed = last.is_some_and(|notification| notification.firing.contains_key(alert));
+        let is_forgotten = last.is_some_and(|it| view.cluster.send_attempts[it.attempt].is_forgotten);
         let end = view.cluster.plan.until;
         let fires = holds_throughout(&view.cluster.firing[*alert], end, end);
-        if believed && !fires {
+        if believed && !fires && !is_forgotten {
             violations.push(format!("the end of {alert} was never told to receiver {}", view.receiver));
         }
         if fires && !believed && !overlaps(&view.muted[alert], end - SECOND, end) {

@@ -28,6 +28,8 @@ const PEER_TIMEOUT: Ms = 5 * SECOND;
 const MESSAGE_TIMEOUT: Ms = 10 * SECOND;
 /// How often nodes forget what is outdated.
 const FORGET_INTERVAL: Ms = 300 * SECOND;
+/// Until all nodes have an entry, though messages are lost.
+const CONVERGENCE_MAX: Ms = 20 * SECOND;
 /// Until the last node has a new configuration.
 pub(super) const RELOAD_MAX: Ms = 60 * SECOND;
 
@@ -94,7 +96,7 @@ pub(super) struct Cluster {
     /// How long whoever sends something next is away then, and whether what it sent is over.
     dies_after_notifying: Option<(Ms, bool)>,
     /// By time and order.
-    due: BTreeMap<(Ms, u64), Scheduled>,
+    pub due: BTreeMap<(Ms, u64), Scheduled>,
     scheduled_count: u64,
     pub rule_groups: [RuleGroup; RULE_GROUPS],
     pub firing: Vec<Spans>,
@@ -146,9 +148,10 @@ impl Cluster {
         cluster
     }
 
+    /// To the end of the plan, and on until what is on its way between nodes then has come.
     pub(super) fn run(&mut self) {
         let mut events = std::mem::take(&mut self.plan.events).into_iter().peekable();
-        while self.now < self.plan.until {
+        while self.now < self.plan.until || self.now < self.plan.until + CONVERGENCE_MAX && !self.logs_are_equal() {
             self.now = self.next_step(events.peek().map(|(at, _)| *at));
             while let Some((_, event)) = events.next_if(|(at, _)| *at <= self.now) {
                 self.trace.note(self.now, || format!("{event:?}"));
@@ -252,8 +255,12 @@ impl Cluster {
         // If nobody else is there, all would be lost that was sent.
         let disk = if self.nodes.is_empty() { Disk::Kept } else { disk };
         self.trace.note(self.now, || format!("node {node} dies, disk {disk:?}, at work: {was_at_work}"));
+        let is_damaged = disk != Disk::Kept;
         let disk = gone.into_disk(disk, self.rng.f64());
         self.later(starts_at.max(self.now + 1), Scheduled::Starts { node, disk, was_at_work });
+        if is_damaged {
+            self.note_losses();
+        }
     }
 
     fn start(&mut self, node: NodeId, disk: Vec<Record>) {
@@ -391,7 +398,9 @@ impl Cluster {
             }
             Scheduled::PeerMessage { .. } => {}
             Scheduled::Received(notification) => self.received(notification),
-            Scheduled::Answered { node, run, key, attempt, send_result } if self.runs[&node] == run => {
+            Scheduled::Answered { node, run, key, attempt, send_result }
+                if self.runs[&node] == run && self.nodes.contains_key(&node) =>
+            {
                 self.send_attempts[attempt].has_failed =
                     matches!(send_result, SendResult::Later { .. } | SendResult::Rejected(_));
                 self.send_attempts[attempt].is_acknowledged = matches!(send_result, SendResult::Accepted { .. });
@@ -409,6 +418,10 @@ impl Cluster {
             Scheduled::Answered { .. } | Scheduled::Saved { .. } => {}
             Scheduled::Starts { node, disk, was_at_work } => {
                 self.start(node, disk);
+                // It and others have been up at different times, which is as good as a split.
+                if self.has_diverged(node) {
+                    self.causes.push((self.now, self.now + GROUP_INTERVAL));
+                }
                 if was_at_work {
                     // If nobody else had received what it began to send, its receiver is owed the end of that, whatever others sent meanwhile.
                     self.causes.push((self.now, self.now));

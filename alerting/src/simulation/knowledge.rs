@@ -39,7 +39,7 @@ impl Cluster {
                 records.extend(disk.iter().cloned());
             }
         }
-        let (mut entries, mut alerts): (Vec<(LogKey, Arc<Entry>)>, Vec<Arc<Alert>>) = Default::default();
+        let (mut entries, mut alerts) = (Vec::new(), Vec::new());
         for record in records {
             match record {
                 Record::Entry(row) => entries.push((row.key, row.entry)),

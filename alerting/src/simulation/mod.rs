@@ -9,6 +9,7 @@
 mod checker;
 mod cluster;
 mod fault;
+mod knowledge;
 mod node;
 mod plan;
 mod receiver;
@@ -82,6 +83,12 @@ fn so_it_is_for_hours_while_nodes_are_away_for_longer_than_ends_are_remembered()
 #[test]
 fn so_it_is_with_hundreds_of_alerts_in_many_groups() {
     check(Plan::many, seeds(10));
+}
+
+#[test]
+fn seeds_that_have_found_a_fault_stay_clean() {
+    check(Plan::faulty, [4159].into_iter());
+    check(Plan::long, [1025, 1224, 1467].into_iter());
 }
 
 #[test]

@@ -27,7 +27,10 @@ pub(super) struct ReceivedNotification {
     pub node: NodeId,
     /// Each alert with its start.
     pub firing: BTreeMap<usize, Ms>,
-    pub resolved: BTreeSet<usize>,
+    /// The same of those that are over.
+    pub resolved: BTreeMap<usize, Ms>,
+    /// Its node did not reach most others.
+    pub is_from_minority: bool,
     /// Its place among [`Cluster::send_attempts`].
     pub attempt: usize,
 }
@@ -35,6 +38,12 @@ pub(super) struct ReceivedNotification {
 /// An attempt to notify a receiver.
 #[derive(Debug)]
 pub(super) struct SendAttempt {
+    pub node: NodeId,
+    pub key: LogKey,
+    /// The number of the node's write that announced it.
+    pub write: u64,
+    /// The last copy of that write is gone with a disk.
+    pub is_forgotten: bool,
     pub receiver: usize,
     pub begun_at: Ms,
     pub firing: BTreeSet<usize>,
@@ -81,6 +90,10 @@ impl Cluster {
         });
         let tried = firing.keys().copied().collect();
         self.send_attempts.push(SendAttempt {
+            node,
+            key: key.clone(),
+            write: self.nodes[&node].dispatcher.log().get(key).map_or(0, |entry| entry.writes[&node]),
+            is_forgotten: false,
             receiver,
             begun_at: self.now,
             firing: tried,
@@ -88,18 +101,29 @@ impl Cluster {
             is_acknowledged: false,
         });
         if let Some(after) = received_after {
-            let mut resolved: BTreeSet<_> = attempt.message.resolved.iter().map(|it| number(&it.labels)).collect();
+            let mut resolved: BTreeMap<_, _> =
+                attempt.message.resolved.iter().map(|it| (number(&it.labels), it.starts_at)).collect();
             if self.fault == Some(Fault::UnsentAlertResolved) {
                 let came_and_went = |alert: &usize| {
                     let ended = |(_, end): &(Ms, Ms)| *end <= self.now && self.now - end < GROUP_INTERVAL;
                     self.plan.group_of(*alert) == group && self.firing[*alert].last().is_some_and(ended)
                 };
-                resolved.extend((0..self.plan.alerts).filter(came_and_went));
+                resolved.extend((0..self.plan.alerts).filter(came_and_went).map(|alert| (alert, 0)));
             }
             let at = self.now + after;
             let attempt = self.send_attempts.len() - 1;
-            let notification =
-                ReceivedNotification { receiver, group, at, begun_at: self.now, node, firing, resolved, attempt };
+            let (begun_at, is_from_minority) = (self.now, !self.has_quorum(node));
+            let notification = ReceivedNotification {
+                receiver,
+                group,
+                at,
+                begun_at,
+                node,
+                firing,
+                resolved,
+                is_from_minority,
+                attempt,
+            };
             self.later(at, Scheduled::Received(notification));
         }
         let (run, attempt) = (self.runs[&node], self.send_attempts.len() - 1);

@@ -30,7 +30,12 @@ fn step(integration: Integration, last: Option<&Entry>, number: FlushNumber, tru
     let alerts: Vec<_> = alerts.map(alert).collect();
     let as_of = AsOf { now: 100, quorum_at: if has("alone") { 0 } else { 100 } };
     let group = Group { alerts: &alerts, is_time_muted: has("quiet") };
-    decide(group, integration, last, Flush { number, repeat_flushes: 10, rules_known_until: Some(i64::MAX), as_of })
+    decide(
+        group,
+        integration,
+        last,
+        Flush { number, repeat_flushes: 10, up_since: i64::MIN, rules_known_until: Some(i64::MAX), as_of },
+    )
 }
 
 fn alert(text: &str) -> GroupAlert {
@@ -104,6 +109,7 @@ fn other_texts_alone_cause_no_notification_but_come_with_the_next() {
     let flush = Flush {
         number: 2,
         repeat_flushes: 10,
+        up_since: i64::MIN,
         rules_known_until: Some(i64::MAX),
         as_of: AsOf { now: 100, quorum_at: 100 },
     };
@@ -115,13 +121,29 @@ fn other_texts_alone_cause_no_notification_but_come_with_the_next() {
 }
 
 #[test]
+fn after_all_nodes_were_down_a_source_has_its_time_anew() {
+    let mut alert = alert("a");
+    *Arc::make_mut(&mut alert.alert) = Alert { updated_at: 0, end: End::ExpiresAt(200), ..Alert::clone(&alert.alert) };
+    let decide_on = |alerts: &[GroupAlert], last: Option<&Entry>, now| {
+        let as_of = AsOf { now, quorum_at: now };
+        let flush = Flush { number: 2, repeat_flushes: 10, rules_known_until: None, up_since: 1000, as_of };
+        decide(Group { alerts, is_time_muted: false }, WEBHOOK, last, flush)
+    };
+    let Decision::Send(first) = decide_on(&[alert], None, 100) else { panic!("it is new") };
+    assert_eq!(decide_on(&[], Some(&first.notified), 1199), Decision::Nothing);
+    let Decision::Send(end) = decide_on(&[], Some(&first.notified), 1200) else { panic!("its source is silent") };
+    assert_eq!(end.reason, Reason::AllResolved);
+}
+
+#[test]
 fn who_knows_older_evaluations_alone_does_not_take_an_alert_for_over() {
     // It has fired since 40, which the evaluation at 60 found out.
     let mut alert = alert("a@40");
     Arc::make_mut(&mut alert.alert).updated_at = 60;
     let decide_on = |alerts: &[GroupAlert], last: Option<&Entry>, known_until| {
         let as_of = AsOf { now: 100, quorum_at: 100 };
-        let flush = Flush { number: 2, repeat_flushes: 10, rules_known_until: Some(known_until), as_of };
+        let flush =
+            Flush { number: 2, repeat_flushes: 10, up_since: i64::MIN, rules_known_until: Some(known_until), as_of };
         decide(Group { alerts, is_time_muted: false }, WEBHOOK, last, flush)
     };
     let Decision::Send(first) = decide_on(&[alert], None, 60) else { panic!("it is new") };

@@ -298,6 +298,33 @@ fn an_alert_that_ended_while_a_node_was_away_does_not_come_back_with_it() {
 }
 
 #[test]
+fn an_alert_that_one_node_alone_has_accepted_outlives_its_restart() {
+    // The others have started with it, or have been up for longer than the alert lasts.
+    for (node, all_restart) in (0..NODES).flat_map(|node| [(node, false), (node, true)]) {
+        let mut nodes = TestCluster::new();
+        while nodes.now < 600 {
+            match nodes.now {
+                400 => {
+                    nodes.cut_off = Some(node);
+                    nodes.post(node, 400, 700);
+                }
+                405 => {
+                    nodes.cut_off = None;
+                    for restarted in (0..NODES).filter(|other| all_restart || *other == node) {
+                        let (disk, ctx) = (nodes.nodes[restarted].records(), nodes.context(restarted));
+                        nodes.nodes[restarted] =
+                            Dispatcher::new(restarted as u64, options(), active_config(CONFIG), disk, &ctx);
+                    }
+                }
+                _ => {}
+            }
+            nodes.pass_a_second();
+        }
+        assert_eq!(nodes.notified.len(), 1, "node {node}, all restart: {all_restart}: {:?}", nodes.notified);
+    }
+}
+
+#[test]
 fn an_end_is_remembered_while_a_node_is_away() {
     let (mut nodes, mut disk) = (TestCluster::new(), Vec::new());
     while nodes.now < 1500 {

@@ -2,18 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, GROUP_INTERVAL, Ms, RECEIVERS};
+use super::{Cluster, GROUP_INTERVAL, Ms};
 use crate::alerts::AsOf;
 use crate::deliver::schedule::Schedule;
-use crate::simulation::node::{Node, key};
+use crate::simulation::node::Node;
 
 pub(super) fn differences(cluster: &Cluster) -> Vec<String> {
     let mut violations = Vec::new();
     // One of them may have had its flush a moment before the end.
     let rhythm = |schedule: Schedule| schedule.since - schedule.next as Ms * GROUP_INTERVAL;
-    let keys =
-        (0..RECEIVERS.len()).flat_map(|receiver| (0..cluster.plan.groups).map(move |group| key(receiver, group)));
-    for key in keys {
+    for key in cluster.keys() {
         let of = |node: &Node| {
             let entry = node.dispatcher.log().get(&key).cloned();
             // Where nothing is sent, nodes exchange nothing of it: each has opened the group when it received an alert. The first one

@@ -68,9 +68,14 @@ impl<'a> View<'a> {
         send_attempts.filter(|it| !it.has_failed && !it.is_acknowledged).any(|it| it.firing.contains(&alert))
     }
 
-    /// Something has happened after which nobody knows.
-    pub(super) fn is_excused(&self, at: Ms) -> bool {
-        let is_cause = |(from, until): &(Ms, Ms)| *from <= at && at <= until.saturating_add(4 * GROUP_INTERVAL);
-        self.cluster.causes.iter().any(is_cause)
+    /// Somebody has tried to say that the alert fires, and in that time something has happened after which nobody knows what the receiver
+    /// believes.
+    pub(super) fn is_in_doubt(&self, alert: usize, times: Range<Ms>) -> bool {
+        let mut attempts = self.cluster.send_attempts.iter().take_while(|it| it.begun_at < times.end);
+        let Some(first) = attempts.find(|it| it.receiver == self.receiver && it.firing.contains(&alert)) else {
+            return false;
+        };
+        let since = times.start.max(first.begun_at);
+        self.cluster.causes.iter().any(|(from, until)| *from <= times.end && since <= *until)
     }
 }

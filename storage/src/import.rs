@@ -103,6 +103,7 @@ impl Importer {
         self.catalog.begin_compaction(tenant, owner, now_ms).await?;
         let change = self.catalog.begin_change(tenant).await;
         let manifest = self.catalog.current(tenant).await?;
+        self.catalog.note_importing(now_ms);
         let place = manifest.import_place(&part.block);
         if place == Some(part.to) {
             return Ok(0);
@@ -116,7 +117,7 @@ impl Importer {
             return Err(ImportError::Elsewhere { block: block.clone() });
         }
         let (block, from, to, partition) = (block.clone(), *from, *to, self.catalog.partition());
-        let key = imported_key(tenant, partition, *window, &block, (owner, manifest.version));
+        let key = imported_key(tenant, partition, (*window, 0), &block, (owner, manifest.version));
         let committed = async {
             let encode = move |sink: UploadWriter, caller: &CancelCheck| encode(&part, sink, caller);
             let written = write_objects(self.catalog.bucket(), &key, encode).await?;

@@ -77,16 +77,19 @@ pub(crate) fn pointer_key(tenant: &TenantId, partition: PartitionId, version: u6
     format!("{}/pointers/{version:020}.json", folder(tenant, partition))
 }
 
+/// In place of a block's name, of a file that is compacted of imported ones.
+pub(crate) const SEVERAL_BLOCKS: &str = "several";
+
 /// Key of a file that is made of a part of a block, begun at a version of the list.
 pub(crate) fn imported_key(
     tenant: &TenantId,
     partition: PartitionId,
-    window: BlockSpan,
+    (window, level): (BlockSpan, u8),
     block: &str,
     (owner, version): (WriterTerm, u64),
 ) -> String {
     let (BlockSpan { start_ms, end_ms }, WriterTerm { node, term }) = (window, owner);
-    format!("{}/data/{start_ms}-{end_ms}-l0-v{version}-i{block}-n{node}-t{term}.parquet", folder(tenant, partition))
+    format!("{}/data/{start_ms}-{end_ms}-l{level}-v{version}-i{block}-n{node}-t{term}.parquet", folder(tenant, partition))
 }
 
 pub(crate) fn is_imported(key: &str) -> bool {

@@ -155,6 +155,11 @@ pub enum Edit {
         matchers: Vec<Matcher>,
         range: TimeRange,
     },
+    /// Files, by key, of which the tombstones up to a version hide nothing.
+    NothingDeleted {
+        keys: Vec<String>,
+        version: u64,
+    },
     /// Nothing but the leader: what those before had under way can no longer become current.
     Fence,
 }
@@ -239,6 +244,11 @@ impl Manifest {
                 end_ms: range.end_ms,
                 version: next.version,
             }),
+            Edit::NothingDeleted { keys, version } => {
+                let keys = self.with_copies(keys);
+                let files = next.files.iter_mut().chain(&mut next.downsampled).filter(|file| keys.contains(&file.key));
+                files.for_each(|file| file.read_at_version = file.read_at_version.max(*version));
+            }
             Edit::Fence => {}
         }
         next.drop_idle_tombstones();
@@ -288,6 +298,15 @@ impl Manifest {
         let mut tombstones = std::mem::take(&mut self.tombstones);
         tombstones.retain(|tombstone| self.all_files().any(|file| tombstone.applies_to(file)));
         self.tombstones = tombstones;
+    }
+
+    pub fn has_tombstone_for(&self, file: &FileEntry) -> bool {
+        self.tombstones.iter().any(|tombstone| tombstone.applies_to(file))
+    }
+
+    /// How many files may still have samples that were deleted.
+    pub fn files_with_deleted(&self) -> usize {
+        self.all_files().filter(|file| self.has_tombstone_for(file)).count()
     }
 
     /// Whether a file of this level covers the span, or one that was joined of such files.

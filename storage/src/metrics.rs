@@ -43,6 +43,7 @@ pub struct StorageMetrics {
     pub index_cache_misses: IntCounter,
     pub index_cache_bytes: IntGauge,
     pub index_rebuilds: IntCounter,
+    pub files_with_deleted: IntGauge,
     /// Data files by level.
     pub files: IntGaugeVec,
     /// Downsampled data files by resolution.
@@ -59,6 +60,7 @@ pub struct StorageMetrics {
 struct Totals {
     files: i64,
     bytes: i64,
+    with_deleted: i64,
     by_level: BTreeMap<u8, i64>,
     /// Downsampled files and their bytes.
     by_resolution: BTreeMap<i64, (i64, i64)>,
@@ -74,7 +76,8 @@ impl Totals {
             *files += 1;
             *bytes += (file.bytes + file.index_bytes) as i64;
         }
-        Self { files: manifest.files.len() as i64, bytes: manifest.bytes() as i64, by_level, by_resolution }
+        let with_deleted = manifest.files_with_deleted() as i64;
+        Self { files: manifest.files.len() as i64, bytes: manifest.bytes() as i64, with_deleted, by_level, by_resolution }
     }
 
     /// How much more this is than what was before.
@@ -84,7 +87,8 @@ impl Totals {
             let own = self.by_resolution.entry(*resolution_ms).or_default();
             *own = (own.0 - files, own.1 - bytes);
         }
-        Self { files: self.files - before.files, bytes: self.bytes - before.bytes, ..self }
+        let with_deleted = self.with_deleted - before.with_deleted;
+        Self { files: self.files - before.files, bytes: self.bytes - before.bytes, with_deleted, ..self }
     }
 }
 
@@ -148,6 +152,10 @@ impl StorageMetrics {
                 "pharos_storage_index_rebuilds_total",
                 "Indexes that were missing or damaged and were rebuilt from their data file.",
             )?,
+            files_with_deleted: gauge(
+                "pharos_storage_files_with_deleted_samples",
+                "Data files that may still have samples which were deleted by request. They are being written anew.",
+            )?,
             files: keep(
                 registry,
                 IntGaugeVec::new(
@@ -209,6 +217,7 @@ impl StorageMetrics {
     fn add(&self, more: &Totals) {
         self.blocks_loaded.add(more.files);
         self.blocks_bytes.add(more.bytes);
+        self.files_with_deleted.add(more.with_deleted);
         for (level, files) in &more.by_level {
             self.files.with_label_values(&[&level.to_string()]).add(*files);
         }

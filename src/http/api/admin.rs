@@ -6,7 +6,6 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, StatusCode};
 use pharos_storage::deletion::DeleteError;
-use pharos_storage::manifest::{FileEntry, Manifest};
 use serde_json::json;
 
 use super::super::error::{ApiError, ErrorType};
@@ -55,20 +54,15 @@ fn delete_error(error: DeleteError) -> ApiError {
     }
 }
 
-fn files_with_deleted(manifest: &Manifest) -> usize {
-    let has_deleted = |file: &&FileEntry| manifest.tombstones.iter().any(|tombstone| tombstone.applies_to(file));
-    manifest.all_files().filter(has_deleted).count()
-}
-
-/// Deleted samples are hidden at once. Those in data files leave the disk with the file, which is not rewritten for them alone: that is said.
+/// Deleted samples are hidden at once. Data files that have them are written anew in the background: this says how many are left.
 pub async fn clean_tombstones(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
     enabled(&app)?;
     let manifests = app.node.manifests(&tenant_of(&headers)?).await?;
-    match manifests.iter().map(|manifest| files_with_deleted(manifest)).sum::<usize>() {
+    match manifests.iter().map(|manifest| manifest.files_with_deleted()).sum::<usize>() {
         0 => Ok(StatusCode::NO_CONTENT.into_response()),
         left => {
             let warning = format!(
-                "deleted samples are hidden, but {left} data files have them until they are joined with others or their retention ends"
+                "deleted samples are hidden, but {left} data files may have them until they are written anew in the background: ask again"
             );
             Ok(warned(&json!({}), &[warning]))
         }

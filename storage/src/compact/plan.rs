@@ -43,7 +43,7 @@ pub struct Merge {
 /// What there is to join, most urgent first: short files before long ones, and of those the newest, which most queries read.
 ///
 /// A level joins what lies in one of its windows once nothing can come into that any more: `closed_until_ms` is the time before which the
-/// head has no samples and takes none. A file is made anew once for each level at most. Files that cover the same time are joined together or not at
+/// head has no samples and takes none. Imported files need not wait for that, for they stand for no slice. A file is made anew once for each level at most. Files that cover the same time are joined together or not at
 /// all, so that it stays the same one that counts for a sample which several have.
 pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
     let groups = overlapping(files);
@@ -57,7 +57,8 @@ pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRul
             let end_ms = files.iter().map(|file| file.end_ms).max()?;
             let window = files[0].start_ms.div_euclid(width_ms);
             let is_within = (end_ms - 1).div_euclid(width_ms) == window;
-            let is_closed = window.saturating_add(1).saturating_mul(width_ms) <= closed_until_ms;
+            let is_closed = window.saturating_add(1).saturating_mul(width_ms) <= closed_until_ms
+                || files.iter().all(FileEntry::is_imported);
             (is_within && is_closed && files.iter().all(|file| file.level < level)).then_some(window)
         };
         let mut of_level = Vec::new();

@@ -1,16 +1,16 @@
-//! Joins what [`merges`] names.
+//! Compacts what [`merges`] names, and rewrites files that have samples which are deleted or out of retention.
 
 use std::sync::Arc;
 
-use pharos_model::{BlockSpan, Clock, TenantId, TimestampMs};
+use pharos_model::{Clock, TenantId, TimestampMs};
 use roaring::RoaringBitmap;
 use tokio::runtime::Handle;
 use tracing::{info, warn};
 
 use super::encode::encode;
+use super::job::Job;
 use super::{Merge, MergeRule, merges};
 use crate::datafile::{FileCache, WriteError, write_together};
-use crate::keys::{compacted_key, downsampled_key};
 use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTerm};
 use crate::metrics::StorageMetrics;
 use crate::object::ObjectError;
@@ -18,6 +18,9 @@ use crate::read::{CancelCheck, ReadError, run_blocking};
 use crate::retention::SeriesCutoff;
 use crate::seal::file_entry;
 use crate::select::{SelectedFile, SeriesInOrder, open_files};
+
+/// Imported files wait until no part has come for this share of a slice, or each few days of an import would make a file for good.
+const IMPORT_QUIET_PARTS: i64 = 24;
 
 /// Why files were not joined. They are there as before, and it can be tried again.
 #[derive(Debug, thiserror::Error)]
@@ -67,36 +70,6 @@ pub struct Compacted {
     pub samples: u64,
 }
 
-/// Files to be joined, of one version of the manifest.
-#[derive(Debug)]
-struct Job {
-    manifest: Arc<Manifest>,
-    files: Vec<FileEntry>,
-    level: u8,
-    /// Of the file that is made, and of its copies.
-    keys: Vec<String>,
-}
-
-impl Job {
-    fn span(&self) -> BlockSpan {
-        let end_ms = self.files.iter().map(|file| file.end_ms).max().expect("a merge has files");
-        BlockSpan::new(self.files[0].start_ms, end_ms)
-    }
-
-    /// Refuses a file that lacks samples or has too many, where the list alone says how many there are: no time is in two files, and none of
-    /// them is deleted.
-    fn check(&self, found: u64, left_out: u64) -> Result<(), CompactError> {
-        let are_apart = self.files.is_sorted_by(|a, b| a.max_ts < b.min_ts);
-        let deleted = |file: &FileEntry| self.manifest.tombstones.iter().any(|tombstone| tombstone.applies_to(file));
-        let expected = self.files.iter().map(|file| file.samples).sum::<u64>() - left_out;
-        if found == expected || !are_apart || self.files.iter().any(deleted) {
-            Ok(())
-        } else {
-            Err(CompactError::Samples { found, expected })
-        }
-    }
-}
-
 impl Compactor {
     /// Joins the files that are most urgent; `None` when there are none. `closed_until_ms` is the time before which the tenant's head has no
     /// samples and takes none. Dropping the future is as a crash: whatever was done, another run goes on.
@@ -113,13 +86,19 @@ impl Compactor {
         closed_until_ms: TimestampMs,
     ) -> Result<Option<Compacted>, CompactError> {
         let known = self.catalog.current(tenant).await?;
-        if self.plan(tenant, &known, owner, closed_until_ms).is_none() {
-            return Ok(None);
+        let mut with_deleted = None;
+        if self.plan(&known, closed_until_ms, None).is_none() {
+            with_deleted = self.next_with_deleted(tenant, &known, owner).await?;
+            if with_deleted.is_none() {
+                return Ok(None);
+            }
         }
         let manifest = self.catalog.begin_compaction(tenant, owner, self.clock.now_ms()).await?;
-        let Some(job) = self.plan(tenant, &manifest, owner, closed_until_ms) else { return Ok(None) };
+        let Some(merge) = self.plan(&manifest, closed_until_ms, with_deleted.as_ref()) else { return Ok(None) };
+        let writer = (tenant, self.catalog.partition(), owner);
+        let job = Job::new(&manifest, merge, writer, closed_until_ms, &self.resolutions_ms);
         let began = self.clock.monotonic();
-        let joined = self.join(tenant, &job, owner).await;
+        let joined = self.compact(tenant, &job, owner).await;
         let first_key = &job.files[0].key;
         match joined {
             Ok(joined) => {
@@ -141,34 +120,24 @@ impl Compactor {
         }
     }
 
-    /// The most urgent merge that has not failed lately.
-    fn plan(
-        &self,
-        tenant: &TenantId,
-        manifest: &Arc<Manifest>,
-        owner: WriterTerm,
-        closed_until_ms: TimestampMs,
-    ) -> Option<Job> {
+    /// The most urgent merge that has not failed lately. `with_deleted` is the key of a file that has deleted samples.
+    fn plan(&self, manifest: &Manifest, closed_until_ms: TimestampMs, with_deleted: Option<&String>) -> Option<Merge> {
         let now_ms = self.clock.now_ms();
-        let merges = merges(&manifest.files, closed_until_ms, &self.rule);
-        let may_compact = |files: &[FileEntry]| self.catalog.may_compact(&files[0].key, now_ms);
-        let rewrites = self.retention.iter().flat_map(|retention| &retention.rewrite).filter_map(|key| {
+        let is_importing = self.catalog.since_import_ms(now_ms) < (self.rule.slice_ms / IMPORT_QUIET_PARTS).unsigned_abs();
+        let may_compact = |files: &[FileEntry]| {
+            self.catalog.may_compact(&files[0].key, now_ms) && !(is_importing && files.iter().any(FileEntry::is_imported))
+        };
+        let rewrites = self.retention.iter().flat_map(|retention| &retention.rewrite).chain(with_deleted);
+        let rewrites = rewrites.filter_map(|key| {
             let at = manifest.files.iter().position(|file| file.key == *key)?;
             Some(Merge { level: manifest.files[at].level, files: at..at + 1 })
         });
-        let merge =
-            merges.into_iter().chain(rewrites).find(|merge| may_compact(&manifest.files[merge.files.clone()]))?;
-        let files = manifest.files[merge.files].to_vec();
-        let mut job = Job { manifest: Arc::clone(manifest), files, level: merge.level, keys: Vec::new() };
-        let (partition, made_of) = (self.catalog.partition(), (owner, manifest.version));
-        let key = compacted_key(tenant, partition, job.span(), job.level, made_of);
-        let copies = self.resolutions_ms.iter().map(|resolution_ms| downsampled_key(&key, *resolution_ms));
-        job.keys = std::iter::once(key.clone()).chain(copies).collect();
-        Some(job)
+        let mut all = merges(&manifest.files, closed_until_ms, &self.rule).into_iter().chain(rewrites);
+        all.find(|merge| may_compact(&manifest.files[merge.files.clone()]))
     }
 
-    async fn join(&self, tenant: &TenantId, job: &Job, owner: WriterTerm) -> Result<Compacted, CompactError> {
-        let Job { manifest, files, level, keys: made } = job;
+    async fn compact(&self, tenant: &TenantId, job: &Job, owner: WriterTerm) -> Result<Compacted, CompactError> {
+        let Job { manifest, files, level, keys: made, .. } = job;
         let bucket = self.catalog.bucket();
         let opened = open_files(bucket, &self.cache, manifest, files.clone()).await?;
         let cutoff = self.retention.as_ref().map(|retention| retention.cutoff.clone());
@@ -179,11 +148,12 @@ impl Compactor {
         let written = write_together(bucket, made, encode).await?;
         job.check(written.first().map_or(0, |summary| summary.samples), left_out)
             .inspect_err(|_| self.catalog.discard_compacted(tenant, made))?;
+        let span = job.span(written.first().and_then(|summary| summary.times).map_or(0, |(_, max_ts)| max_ts));
         let resolutions_ms = std::iter::once(0).chain(self.resolutions_ms.iter().copied());
         let entries = written.iter().zip(made).zip(resolutions_ms).map(|((summary, key), resolution_ms)| FileEntry {
             level: *level,
             resolution_ms,
-            ..file_entry(key.clone(), job.span(), owner, manifest.version, summary)
+            ..file_entry(key.clone(), span, owner, manifest.version, summary)
         });
         let mut downsampled: Vec<_> = entries.collect();
         let by = (!downsampled.is_empty()).then(|| downsampled.remove(0));
@@ -200,7 +170,7 @@ impl Compactor {
         self.metrics.compaction_read_bytes.inc_by(read);
         self.metrics.compaction_written_bytes.inc_by(bytes);
         self.metrics.observe(tenant, self.catalog.partition(), &done);
-        let (partition, start_ms, files) = (self.catalog.partition(), job.span().start_ms, files.len());
+        let (partition, start_ms, files) = (self.catalog.partition(), files[0].min_ts, files.len());
         info!(%tenant, %partition, start_ms, to_level = level, files, samples, bytes, "compacted data files");
         Ok(Compacted { files, level: *level, samples })
     }

@@ -128,7 +128,8 @@ async fn what_was_deleted_is_not_in_the_joined_file_and_what_is_deleted_meanwhil
     delete(&node, "late", TimeRange::new(0, DAY * SLICE_MS - 1)).await;
     expected.get_mut(&series("late")).unwrap().retain(|(ts, _)| *ts >= DAY * SLICE_MS);
     let pause = node.faults.pause_at("-l1-");
-    let mut compacting = pin!(node.compact(owner(1)));
+    let (compactor, tenant) = (node.compactor(), tenant());
+    let mut compacting = pin!(compactor.run(&tenant, owner(1), DAY * SLICE_MS));
     tokio::select! {
         done = &mut compacting => panic!("{done:?}"),
         () = pause.reached() => {}
@@ -136,7 +137,7 @@ async fn what_was_deleted_is_not_in_the_joined_file_and_what_is_deleted_meanwhil
     delete(&node, "steady", TimeRange::new(0, 2 * SLICE_MS - 1)).await;
     expected.get_mut(&series("steady")).unwrap().retain(|(ts, _)| *ts >= 2 * SLICE_MS);
     pause.end();
-    assert_eq!(compacting.await.unwrap(), 1);
+    assert!(compacting.await.unwrap().is_some());
     let manifest = node.manifest().await;
     assert_eq!(manifest.files[0].rows, 2, "the bytes of the first are gone");
     assert_eq!(manifest.tombstones.len(), 1, "and so is its tombstone");
@@ -152,7 +153,11 @@ async fn where_all_is_deleted_no_file_is_made() {
         delete(&node, name, TimeRange::ALL).await;
     }
     let expected = node.dump().await;
-    assert_eq!(node.compact(owner(1)).await.unwrap(), 1);
+    assert_eq!(
+        node.compact(owner(1)).await.unwrap(),
+        2,
+        "the day, and the slice behind it, which has one of the series"
+    );
     assert_eq!(levels(&node.manifest().await.files), [0]);
     assert_eq!(node.dump().await, expected);
 }
@@ -507,5 +512,42 @@ proptest! {
             }
             assert_eq!(found, model);
         });
+    }
+}
+
+#[tokio::test]
+async fn a_file_with_deleted_samples_is_written_anew_and_the_others_are_left_alone() {
+    let mut node = TestNode::new();
+    node.resolutions_ms = vec![SLICE_MS];
+    let mut expected = sealed(&node, 2).await;
+    node.compact(owner(1)).await.unwrap();
+    let before = node.manifest().await;
+    delete(&node, "short", TimeRange::ALL).await;
+    expected.remove(&series("short"));
+    assert_eq!(node.manifest().await.files_with_deleted(), 5, "three files and two copies");
+    assert_eq!(node.compact(owner(1)).await.unwrap(), 1);
+    let after = node.manifest().await;
+    assert_eq!((after.files[0].rows, after.downsampled[0].rows), (2, 2), "its bytes are gone");
+    let keys = |files: &[FileEntry]| files.iter().map(|file| file.key.clone()).collect::<Vec<_>>();
+    assert_eq!(keys(&after.files[1..]), keys(&before.files[1..]));
+    assert!(after.downsampled[1].is_copy_of(&after.files[1]), "the copy is still that of its file");
+    assert_eq!((after.tombstones.len(), node.metrics.files_with_deleted.get()), (0, 0));
+    assert_eq!(node.dump().await, expected);
+}
+
+#[tokio::test]
+async fn a_crash_while_deleted_samples_are_taken_out_brings_none_back() {
+    for (working, takes_effect) in (0..14).flat_map(|working| [(working, false), (working, true)]) {
+        let mut node = TestNode::new();
+        let mut expected = sealed_few(&node).await;
+        node.compact(owner(1)).await.unwrap();
+        delete(&node, "short", TimeRange::ALL).await;
+        expected.remove(&series("short"));
+        node.faults.fail_after(working, takes_effect);
+        let _ = node.compact(owner(1)).await;
+        node.restart();
+        assert_eq!(node.dump().await, expected, "after {working} writes");
+        node.compact(owner(2)).await.unwrap();
+        assert_eq!((node.manifest().await.tombstones.len(), node.dump().await), (0, expected), "after {working} writes");
     }
 }

@@ -97,6 +97,7 @@ async fn what_the_head_has_of_the_same_time_is_sealed_all_the_same() {
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     assert!(node.manifest().await.files.len() > 12);
     assert_eq!(node.dump().await, expected);
+    node.clock.advance(Duration::from_millis(SLICE_MS as u64));
     node.compact(owner(1)).await.unwrap();
     assert!(node.manifest().await.files.len() < 5, "imported files are joined with the others");
     assert_eq!(node.dump().await, expected);
@@ -240,4 +241,23 @@ async fn a_list_that_is_made_anew_has_the_imported_files() {
     let files = &node.manifest().await.files;
     assert!(files.iter().all(|file| file.end_ms == file.start_ms + 1 && file.end_ms == file.max_ts + 1), "{files:?}");
     assert_eq!(node.dump().await, expected(2 * DAY_MS));
+}
+
+#[tokio::test]
+async fn imported_days_are_compacted_without_a_head_and_keep_no_later_sample_from_being_sealed() {
+    let node = TestNode::new();
+    import(&node, first_day(), owner(1)).await.unwrap();
+    import(&node, second_day(), owner(1)).await.unwrap();
+    assert_eq!(node.compact(owner(1)).await.unwrap(), 0, "more parts may follow");
+    node.clock.advance(Duration::from_millis(SLICE_MS as u64));
+    assert_eq!(node.compact(owner(1)).await.unwrap(), 1);
+    assert_eq!(node.manifest().await.files.iter().map(|file| file.level).collect::<Vec<_>>(), [2]);
+
+    let mut all = expected(2 * DAY_MS);
+    for ts in [DAY_MS + 5, 3 * DAY_MS] {
+        node.append(&series("live"), ts, 1.0);
+        all.entry(series("live")).or_default().push((ts, 1.0_f64.to_bits()));
+    }
+    assert_eq!(node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 1);
+    assert_eq!(node.dump().await, all);
 }

@@ -7,7 +7,7 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 
-use super::compaction::FailedCompactions;
+use super::compaction::CompactionState;
 use super::garbage::Garbage;
 use super::orphan_gc::Leadership;
 use super::publish::Published;
@@ -69,7 +69,7 @@ pub struct Catalog {
     pub(super) garbage: Garbage,
     pub(super) published: Published,
     pub(super) leadership: Leadership,
-    pub(super) compaction: FailedCompactions,
+    pub(super) compaction: CompactionState,
     /// One lock for each tenant.
     changes: Mutex<HashMap<TenantId, Arc<tokio::sync::Mutex<()>>>>,
     cached: Mutex<HashMap<TenantId, Arc<Manifest>>>,
@@ -85,7 +85,7 @@ impl Catalog {
             garbage: Garbage::new(bucket.retries()),
             published: Published::new(bucket.retries()),
             leadership: Leadership::new(bucket.retries()),
-            compaction: FailedCompactions::new(bucket.retries()),
+            compaction: CompactionState::new(bucket.retries()),
             bucket,
             changes: Mutex::default(),
             cached: Mutex::default(),

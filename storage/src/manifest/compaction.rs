@@ -1,9 +1,10 @@
-//! Joined files that did not come into a manifest: when it is tried again, and how what they left is deleted.
+//! Compacted files that did not come into a manifest: when it is tried again, and how what they left is deleted.
 //!
 //! Whether the last change is current is sometimes not known, so an object may turn out to be named after all. The next version of this process
 //! decides it. Since a key has the version that the file was made of, no later attempt writes an object that is being deleted.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use pharos_model::{TenantId, TimestampMs};
 
@@ -11,14 +12,16 @@ use super::{Catalog, CommitError, Edit, Manifest, WriterTerm, index_key};
 use crate::retries::Retries;
 
 #[derive(Debug)]
-pub(super) struct FailedCompactions {
+pub(super) struct CompactionState {
     /// By the first of the files that were to be joined.
     failing: Retries<String>,
+    /// When a part of an import came last.
+    imported_at_ms: AtomicI64,
 }
 
-impl FailedCompactions {
+impl CompactionState {
     pub(super) fn new(failing: Retries<String>) -> Self {
-        Self { failing }
+        Self { failing, imported_at_ms: AtomicI64::new(TimestampMs::MIN) }
     }
 
     pub(super) fn resign(&self) {
@@ -45,6 +48,14 @@ impl Catalog {
     /// Whether files may be joined now, of which this is the first.
     pub(crate) fn may_compact(&self, first_key: &str, now_ms: TimestampMs) -> bool {
         self.compaction.failing.is_due(&first_key.to_owned(), now_ms)
+    }
+
+    pub(crate) fn note_importing(&self, now_ms: TimestampMs) {
+        self.compaction.imported_at_ms.store(now_ms, Ordering::Relaxed);
+    }
+
+    pub(crate) fn since_import_ms(&self, now_ms: TimestampMs) -> u64 {
+        now_ms.abs_diff(self.compaction.imported_at_ms.load(Ordering::Relaxed))
     }
 
     pub(crate) fn note_compacted(&self, first_key: &str) {

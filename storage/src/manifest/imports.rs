@@ -50,7 +50,7 @@ impl Catalog {
 }
 
 impl FileEntry {
-    /// Whether it is made of a block of another store, and not joined with other files yet.
+    /// Whether it is made of blocks of another store alone, and stands for no slice.
     pub fn is_imported(&self) -> bool {
         is_imported(&self.key)
     }

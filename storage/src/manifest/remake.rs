@@ -24,8 +24,7 @@ struct Named {
 }
 
 impl Named {
-    /// Reads `…/data/START-END-lLEVEL-nNODE-tTERM.parquet`, and the same with `-vVERSION`, `-vVERSION-rRESOLUTION` or `-vVERSION-iBLOCK` behind
-    /// the level.
+    /// Reads `…/data/START-END-lLEVEL-nNODE-tTERM.parquet`, and the same with `-vVERSION`, `-iBLOCK` and `-rRESOLUTION` behind the level.
     fn parse(key: &str) -> Option<Self> {
         let name = key.strip_suffix(".parquet")?.rsplit_once('/')?.1;
         let (times, level) = name.rsplit_once("-n")?.0.rsplit_once("-l")?;

@@ -63,8 +63,7 @@ fn stand_in<'a>(
 ) -> Option<&'a FileEntry> {
     let own = copies.iter().copied().filter(|copy| copy.resolution_ms <= resolution_ms && copy.is_copy_of(file));
     let coarsest = own.filter(|copy| is_usable(copy)).max_by_key(|copy| copy.resolution_ms)?;
-    let is_deleted_from = manifest.tombstones.iter().any(|tombstone| tombstone.applies_to(coarsest));
-    (!is_deleted_from && !overlaps_others(manifest, file)).then_some(coarsest)
+    (!manifest.has_tombstone_for(coarsest) && !overlaps_others(manifest, file)).then_some(coarsest)
 }
 
 /// The finest copies of files that are gone, where no file has samples of their time. One that is not usable comes all the same where there is no other:

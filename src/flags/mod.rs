@@ -78,6 +78,8 @@ pub struct ServerFlags {
     pub object_store: Option<String>,
     /// How long objects stay that no list of data files names any more.
     pub object_delete_delay: Duration,
+    /// `None` goes by the free disk.
+    pub cache_bytes: Option<u64>,
     pub retention_time: Option<Duration>,
     pub retention_bytes: Option<u64>,
     pub seal_interval: Duration,
@@ -213,6 +215,10 @@ impl ServerFlags {
             storage_path: PathBuf::from(&texts["storage.path"]),
             object_store: Some(texts["object-store"].clone()).filter(|url| !url.is_empty()),
             object_delete_delay: delete_delay(&read)?,
+            cache_bytes: match texts["storage.cache.size"].as_str() {
+                "" => None,
+                _ => Some(read.bytes("storage.cache.size")?),
+            },
             retention_time: read.duration_unless_zero(RETENTION_TIME)?,
             retention_bytes: read.bytes_unless_zero("storage.tsdb.retention.size")?,
             seal_interval: read.duration("storage.seal-interval")?,

@@ -154,6 +154,12 @@ pub(super) const FLAGS: &[Flag] = &[
         "Where data files live: file:///DIR or s3://BUCKET/PREFIX with the usual AWS_* environment. Default: inside --storage.path.",
     ),
     text(
+        "storage.cache.size",
+        "BYTES",
+        "",
+        "Disk inside --storage.path for indexes and pages of a bucket; 0 turns that off. Default: a tenth of what is free, at most 10GB.",
+    ),
+    text(
         DELETE_DELAY,
         "DURATION",
         "",

@@ -28,7 +28,7 @@ use tracing::{debug, warn};
 pub use self::compaction::has_downsampled;
 pub use self::damage::Damage;
 use super::local_partitions::LocalPartitions;
-use super::{Retention, WriteRouter};
+use super::{Retention, WriteRouter, disk_cache};
 use crate::flags::Downsampling;
 
 /// Looks for slices to seal, and for files to join, come this many times in the width of a slice, within the bounds below.
@@ -94,6 +94,7 @@ impl Tasks {
         let maintenance = Arc::new(maintenance);
         let keeping = (maintenance.keeper.clone(), stop.clone());
         let compacting = (maintenance.clone(), stop.clone());
+        let caching = (maintenance.held.clone(), look_pause(maintenance.slice), stop.clone());
         let (sealing, flushing) = ((maintenance.clone(), stop.clone()), (maintenance, stop.clone()));
         // None is vital: without them the node still takes samples and answers, for as long as there is room.
         let sealing = supervisor.run("seal", Need::Optional, move || seal_loop(sealing.0.clone(), sealing.1.clone()));
@@ -103,8 +104,16 @@ impl Tasks {
             compaction::compact_loop(compacting.0.clone(), compacting.1.clone())
         });
         let keeping = supervisor.run("time", Need::Optional, move || keep_time(keeping.0.clone(), keeping.1.clone()));
-        let running =
-            vec![tokio::spawn(sealing), tokio::spawn(flushing), tokio::spawn(compacting), tokio::spawn(keeping)];
+        let caching = supervisor.run("cache", Need::Optional, move || {
+            disk_cache::follow_loop(caching.0.clone(), caching.1, caching.2.clone())
+        });
+        let running = vec![
+            tokio::spawn(sealing),
+            tokio::spawn(flushing),
+            tokio::spawn(compacting),
+            tokio::spawn(keeping),
+            tokio::spawn(caching),
+        ];
         Self { stop, running: Mutex::new(running) }
     }
 

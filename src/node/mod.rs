@@ -12,6 +12,7 @@ mod alerts;
 mod ask_members;
 mod cluster_api;
 mod deletion;
+mod disk_cache;
 mod files;
 mod head_stats;
 mod import;
@@ -56,6 +57,7 @@ use pharos_query::distributed::{Channels, Placement, Worker, WorkerContext};
 use pharos_query::memory::MemoryBudget;
 use pharos_query::source::{Local, SeriesSource};
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
+use pharos_storage::disk_cache::DiskCacheMetrics;
 use pharos_storage::fs::OsFileSystem;
 use pharos_storage::manifest::Catalog;
 use pharos_storage::metrics::StorageMetrics;
@@ -215,11 +217,12 @@ impl Node {
             let grace_ms = i64::try_from(flags.object_delete_delay.as_millis()).unwrap_or(i64::MAX);
             Arc::new(Catalog::new(id, bucket.clone(), pointers.clone(), grace_ms))
         };
+        let disk_cache = disk_cache::open(flags, DiskCacheMetrics::register(&registry)?);
         let held = Arc::new(LocalPartitions {
             cluster: cluster.clone(),
             stores: stores.clone(),
             catalogs: (0..cluster.cluster().partitions).map(PartitionId).map(catalog).collect(),
-            cache: Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, storage_metrics.clone())),
+            cache: Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, storage_metrics.clone()).with_disk(disk_cache)),
             metrics: storage_metrics.clone(),
             is_clustered: member.is_some(),
         });

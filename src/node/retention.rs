@@ -153,6 +153,10 @@ fn disk_bytes(folder: &Path) -> Option<u64> {
     disk_of(folder).map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize))
 }
 
+pub(super) fn free_bytes(folder: &Path) -> Option<u64> {
+    disk_of(folder).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
 /// Free bytes, but for a tenth of the disk, which is left for what comes in.
 fn room(disk: &StatVfs) -> u64 {
     disk.f_bavail.saturating_sub(disk.f_blocks / 10).saturating_mul(disk.f_frsize)

@@ -89,7 +89,10 @@ pub(crate) fn imported_key(
     (owner, version): (WriterTerm, u64),
 ) -> String {
     let (BlockSpan { start_ms, end_ms }, WriterTerm { node, term }) = (window, owner);
-    format!("{}/data/{start_ms}-{end_ms}-l{level}-v{version}-i{block}-n{node}-t{term}.parquet", folder(tenant, partition))
+    format!(
+        "{}/data/{start_ms}-{end_ms}-l{level}-v{version}-i{block}-n{node}-t{term}.parquet",
+        folder(tenant, partition)
+    )
 }
 
 pub(crate) fn is_imported(key: &str) -> bool {

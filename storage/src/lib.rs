@@ -18,6 +18,7 @@ pub mod object;
 
 pub mod compact;
 pub mod deletion;
+pub mod disk_cache;
 pub mod downsample;
 pub mod import;
 pub mod inspect;

@@ -77,7 +77,13 @@ impl Totals {
             *bytes += (file.bytes + file.index_bytes) as i64;
         }
         let with_deleted = manifest.files_with_deleted() as i64;
-        Self { files: manifest.files.len() as i64, bytes: manifest.bytes() as i64, with_deleted, by_level, by_resolution }
+        Self {
+            files: manifest.files.len() as i64,
+            bytes: manifest.bytes() as i64,
+            with_deleted,
+            by_level,
+            by_resolution,
+        }
     }
 
     /// How much more this is than what was before.
@@ -229,7 +235,7 @@ impl StorageMetrics {
     }
 }
 
-fn keep<M: Collector + Clone + 'static>(registry: &Registry, metric: M) -> prometheus::Result<M> {
+pub(crate) fn keep<M: Collector + Clone + 'static>(registry: &Registry, metric: M) -> prometheus::Result<M> {
     registry.register(Box::new(metric.clone()))?;
     Ok(metric)
 }

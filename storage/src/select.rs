@@ -6,6 +6,7 @@
 mod batch;
 mod file_samples;
 mod in_order;
+mod prefetch;
 mod reader;
 mod resolution;
 mod selection;

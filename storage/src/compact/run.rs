@@ -123,9 +123,11 @@ impl Compactor {
     /// The most urgent merge that has not failed lately. `with_deleted` is the key of a file that has deleted samples.
     fn plan(&self, manifest: &Manifest, closed_until_ms: TimestampMs, with_deleted: Option<&String>) -> Option<Merge> {
         let now_ms = self.clock.now_ms();
-        let is_importing = self.catalog.since_import_ms(now_ms) < (self.rule.slice_ms / IMPORT_QUIET_PARTS).unsigned_abs();
+        let is_importing =
+            self.catalog.since_import_ms(now_ms) < (self.rule.slice_ms / IMPORT_QUIET_PARTS).unsigned_abs();
         let may_compact = |files: &[FileEntry]| {
-            self.catalog.may_compact(&files[0].key, now_ms) && !(is_importing && files.iter().any(FileEntry::is_imported))
+            self.catalog.may_compact(&files[0].key, now_ms)
+                && !(is_importing && files.iter().any(FileEntry::is_imported))
         };
         let rewrites = self.retention.iter().flat_map(|retention| &retention.rewrite).chain(with_deleted);
         let rewrites = rewrites.filter_map(|key| {

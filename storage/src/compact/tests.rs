@@ -548,6 +548,10 @@ async fn a_crash_while_deleted_samples_are_taken_out_brings_none_back() {
         node.restart();
         assert_eq!(node.dump().await, expected, "after {working} writes");
         node.compact(owner(2)).await.unwrap();
-        assert_eq!((node.manifest().await.tombstones.len(), node.dump().await), (0, expected), "after {working} writes");
+        assert_eq!(
+            (node.manifest().await.tombstones.len(), node.dump().await),
+            (0, expected),
+            "after {working} writes"
+        );
     }
 }

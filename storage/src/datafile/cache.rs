@@ -4,7 +4,7 @@
 //! by `Arc`, so the limit bounds what is kept for the next query, and eviction is by least recent use. Tables that indexes have in
 //! common are held once.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -12,9 +12,10 @@ use tracing::warn;
 
 use super::index::SharedTables;
 use super::reader::{DataFile, FileIdentity, IndexOrigin};
+use crate::disk_cache::{DiskCache, allocated};
 use crate::metrics::StorageMetrics;
-use crate::object::Bucket;
-use crate::read::ReadError;
+use crate::object::{Bucket, ObjectError};
+use crate::read::{ReadError, run_blocking};
 
 /// Default limit of memory for kept files, in bytes.
 pub const FILE_CACHE_BYTES_MAX: usize = 256 << 20;
@@ -25,6 +26,7 @@ pub struct FileCache {
     bytes_max: usize,
     metrics: StorageMetrics,
     kept: Mutex<CacheState>,
+    disk: Option<Arc<DiskCache>>,
     /// Downsampled copies that could not be read, by key, with the version of the manifest that named them then.
     unreadable: Mutex<HashMap<String, u64>>,
 }
@@ -49,7 +51,43 @@ struct Entry {
 
 impl FileCache {
     pub fn new(bytes_max: usize, metrics: StorageMetrics) -> Self {
-        Self { bytes_max, metrics, kept: Mutex::default(), unreadable: Mutex::default() }
+        Self { bytes_max, metrics, kept: Mutex::default(), disk: None, unreadable: Mutex::default() }
+    }
+
+    /// What is not in memory is looked for on disk, before the bucket is asked.
+    #[must_use]
+    pub fn with_disk(self, disk: Option<Arc<DiskCache>>) -> Self {
+        Self { disk, ..self }
+    }
+
+    pub fn has_disk(&self) -> bool {
+        self.disk.is_some()
+    }
+
+    /// Has the disk keep the indexes of these files, the first ones up to half of its size, and nothing of any other file.
+    pub(crate) async fn keep_on_disk(&self, bucket: &Bucket, files: &[(FileIdentity, u64)]) -> Result<(), ReadError> {
+        let Some(disk) = self.disk.clone() else { return Ok(()) };
+        let named: HashSet<_> = files.iter().map(|(file, _)| file.index_piece().file).collect();
+        let cleaned = Arc::clone(&disk);
+        run_blocking(move || {
+            cleaned.retain(&named);
+            Ok(())
+        })
+        .await?;
+        let mut left = disk.bytes_max() / 2;
+        for (file, index_bytes) in files {
+            let Some(rest) = left.checked_sub(allocated(*index_bytes)) else { break };
+            left = rest;
+            if !disk.touch(file.index_piece()) {
+                match bucket.get(&file.index_key).await {
+                    Ok(bytes) => disk.put(file.index_piece(), bytes).await,
+                    // It is rebuilt when somebody asks.
+                    Err(ObjectError::NotFound { .. }) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The open file, from memory if it is there.
@@ -59,7 +97,7 @@ impl FileCache {
             return Ok(file);
         }
         self.metrics.index_cache_misses.inc();
-        let (file, origin) = DataFile::open(bucket, identity).await?;
+        let (file, origin) = DataFile::open(bucket, self.disk.as_ref(), identity).await?;
         if origin == IndexOrigin::Rebuilt {
             self.metrics.index_rebuilds.inc();
         }

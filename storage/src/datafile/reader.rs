@@ -6,6 +6,7 @@
 
 mod aggregates;
 mod decoded;
+mod fetch;
 mod mixed;
 mod open;
 mod starts;
@@ -23,7 +24,6 @@ use super::index::Index;
 use super::page::PageMetadata;
 use super::page::values::{ByteStreamSplit, DeltaBinaryPacked, DeltaLengthByteArray, Plain, Values};
 use super::schema::SampleColumn;
-use crate::object::Bucket;
 use crate::read::histograms::{HistogramRequest, HistogramRun};
 use crate::read::{Aggregate, ReadError, SampleColumns};
 use bytes::Bytes;
@@ -284,28 +284,6 @@ impl DataFile {
         let column = of_values.last().unwrap_or(SampleColumn::Timestamps);
         let RowPosition { page, .. } = self.page_of(column, row);
         (page, u64::from(self.index.pages(column)[page].len))
-    }
-
-    /// Fetches pages and verifies each against the index.
-    pub(crate) async fn fetch(
-        &self,
-        bucket: &Bucket,
-        wanted: Vec<(SampleColumn, usize)>,
-    ) -> Result<Vec<(SampleColumn, usize, Bytes)>, ReadError> {
-        if wanted.is_empty() {
-            return Ok(Vec::new());
-        }
-        let marks = wanted.iter().map(|(column, page)| self.index.pages(*column)[*page]);
-        let ranges: Vec<_> = marks.clone().map(|mark| mark.offset..mark.offset + u64::from(mark.len)).collect();
-        let parts = bucket.get_ranges(&self.key, &ranges).await?;
-        let mut pages = Vec::with_capacity(wanted.len());
-        for (((column, page), mark), bytes) in wanted.iter().copied().zip(marks).zip(parts) {
-            if bytes.len() != mark.len as usize || crc32fast::hash(&bytes) != mark.crc {
-                return Err(self.error(format!("page at {} of column {} is damaged", mark.offset, column.path())));
-            }
-            pages.push((column, page, bytes));
-        }
-        Ok(pages)
     }
 
     fn error(&self, reason: impl Into<String>) -> ReadError {

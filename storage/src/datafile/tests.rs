@@ -81,7 +81,7 @@ async fn read_rows(
 
 /// Opens and reads everything.
 async fn read_all(bucket: &Bucket, identity: &FileIdentity) -> Result<(Rows, IndexOrigin), ReadError> {
-    let (file, origin) = DataFile::open(bucket, identity).await?;
+    let (file, origin) = DataFile::open(bucket, None, identity).await?;
     let mut sets = Vec::new();
     let mut bytes = Vec::new();
     for row in 0..file.index().len() as u32 {
@@ -201,7 +201,7 @@ proptest! {
         let range = TimeRange::new(start, start + len);
         let read = block_on(async {
             let bucket = bucket_with(file, Some(summary.index.clone())).await;
-            let (opened, _) = DataFile::open(&bucket, &identity(&summary)).await.unwrap();
+            let (opened, _) = DataFile::open(&bucket, None, &identity(&summary)).await.unwrap();
             let all: Vec<u32> = (0..rows.len() as u32).collect();
             read_rows(&bucket, opened, &all, range, 3).await.unwrap()
         });
@@ -247,7 +247,7 @@ async fn rows_scattered_over_many_pages_are_found() {
     let all: Vec<&SampleColumns> = rows.values().collect();
     for step in [1, 2, 7, 400, 2_999] {
         for at_once in [1, 5, 1_000] {
-            let (opened, _) = DataFile::open(&bucket, &identity(&summary)).await.unwrap();
+            let (opened, _) = DataFile::open(&bucket, None, &identity(&summary)).await.unwrap();
             assert!(opened.index().pages(super::schema::SampleColumn::Mantissas).len() > 1);
             let wanted: Vec<u32> = (0..rows.len() as u32).step_by(step).collect();
             let read = read_rows(&bucket, opened, &wanted, TimeRange::ALL, at_once).await.unwrap();
@@ -271,12 +271,12 @@ async fn rows_beyond_the_first_row_group_are_found() {
     let rows: Rows = (0..66_000).map(row).collect();
     let (summary, file) = write(&rows);
     let bucket = bucket_with(file, Some(summary.index.clone())).await;
-    let (opened, _) = DataFile::open(&bucket, &identity(&summary)).await.unwrap();
+    let (opened, _) = DataFile::open(&bucket, None, &identity(&summary)).await.unwrap();
     let wanted = [0, 65_535, 65_536, 65_999];
     let read = read_rows(&bucket, opened, &wanted, TimeRange::ALL, 2).await.unwrap();
     assert_eq!(read.iter().map(|samples| samples.values[0] * 4.0).collect::<Vec<_>>(), wanted.map(f64::from));
     bucket.delete(&index_key(KEY)).await.unwrap();
-    let (rebuilt, _) = DataFile::open(&bucket, &identity(&summary)).await.unwrap();
+    let (rebuilt, _) = DataFile::open(&bucket, None, &identity(&summary)).await.unwrap();
     assert!(rebuilt.index().encode() == summary.index, "the rebuilt index is another");
 }
 
@@ -318,7 +318,7 @@ async fn an_index_that_is_damaged_or_of_another_file_is_made_anew() {
         assert_eq!(bits(&read), bits(&rows));
     }
     let bucket = bucket_with(file, None).await;
-    let (rebuilt, _) = DataFile::open(&bucket, &identity(&summary)).await.unwrap();
+    let (rebuilt, _) = DataFile::open(&bucket, None, &identity(&summary)).await.unwrap();
     assert_eq!(rebuilt.index().encode(), Index::open(&summary.index).unwrap().encode());
 }
 

@@ -43,6 +43,7 @@ struct Countdown {
 /// What can be refused object by object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
+    Get,
     List,
     Write,
     Delete,
@@ -227,6 +228,7 @@ impl ObjectStore for FaultyStore {
 
     async fn get_opts(&self, location: &Path, options: GetOptions) -> Result<GetResult> {
         self.faults.step().await;
+        self.faults.check(Operation::Get, location.as_ref())?;
         self.inner.get_opts(location, options).await
     }
 

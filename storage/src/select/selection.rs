@@ -353,7 +353,8 @@ impl Selection {
             });
             missing.collect()
         };
-        let fetches = wanted.into_iter().map(|(file, wanted)| async move { file.fetch(&self.bucket, wanted).await });
+        let fetches =
+            wanted.into_iter().map(|(file, wanted)| async move { file.fetch_cached(&self.bucket, wanted).await });
         let pages: Vec<_> = stream::iter(fetches).buffered(FILES_AT_ONCE).try_collect().await?;
         let bytes: usize = pages.iter().flatten().map(|(_, _, bytes)| bytes.len()).sum();
         self.fetched_bytes.fetch_add(bytes as u64, Ordering::Relaxed);

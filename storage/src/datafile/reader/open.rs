@@ -1,10 +1,14 @@
 //! Opens a data file by its index, and makes the index anew when it is missing or damaged.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use tracing::warn;
 
 use super::super::index::{Index, SharedTables};
 use super::super::rebuild::rebuild_index;
 use super::super::schema::SampleColumn;
+use crate::disk_cache::{DiskCache, FileId, Piece};
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
 
@@ -15,6 +19,8 @@ pub(crate) struct DataFile {
     pub(super) index: Index,
     /// First row of each page of each sample column.
     pub(super) page_firsts: [Vec<u32>; SampleColumn::ALL.len()],
+    /// Where its pages may be, and by which name.
+    pub(super) disk: Option<(Arc<DiskCache>, FileId)>,
 }
 
 /// What the manifest says that a file is.
@@ -27,6 +33,12 @@ pub(crate) struct FileIdentity {
     pub rows: u64,
 }
 
+impl FileIdentity {
+    pub(crate) fn index_piece(&self) -> Piece {
+        Piece { file: FileId::new(&self.key, self.crc), offset: None }
+    }
+}
+
 /// Whether the index came from its object or had to be made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IndexOrigin {
@@ -36,21 +48,34 @@ pub(crate) enum IndexOrigin {
 
 impl DataFile {
     /// Opens a file. The index must be of exactly this file; else it is rebuilt, which reads the file once.
-    pub(crate) async fn open(bucket: &Bucket, identity: &FileIdentity) -> Result<(Self, IndexOrigin), ReadError> {
+    pub(crate) async fn open(
+        bucket: &Bucket,
+        disk: Option<&Arc<DiskCache>>,
+        identity: &FileIdentity,
+    ) -> Result<(Self, IndexOrigin), ReadError> {
+        let piece = identity.index_piece();
+        let file = |index| Self { disk: disk.map(|disk| (Arc::clone(disk), piece.file)), ..Self::new(identity, index) };
+        if let Some(disk) = disk
+            && let Some(bytes) = disk.get(&[piece]).await.pop().flatten()
+        {
+            match open_index(bytes, identity).await? {
+                Ok(index) => return Ok((file(index), IndexOrigin::Object)),
+                Err(_) => disk.remove(piece),
+            }
+        }
         let reason = match bucket.get(&identity.index_key).await {
-            Ok(bytes) => match run_blocking(move || Ok(Index::open(&bytes))).await? {
-                Ok(index) if index.check_identity(identity) => {
-                    return Ok((Self::new(identity, index), IndexOrigin::Object));
+            Ok(bytes) => match open_index(bytes.clone(), identity).await? {
+                Ok(index) => {
+                    disk.inspect(|disk| disk.offer(vec![(piece, bytes)]));
+                    return Ok((file(index), IndexOrigin::Object));
                 }
-                Ok(_) => "it belongs to another data file".to_owned(),
-                Err(error) => error.to_string(),
+                Err(reason) => reason,
             },
             Err(ObjectError::NotFound { .. }) => "it does not exist".to_owned(),
             Err(error) => return Err(error.into()),
         };
         warn!(index = %identity.index_key, reason, "rebuilding index from its data file");
-        let index = rebuild_index(bucket, identity).await?;
-        Ok((Self::new(identity, index), IndexOrigin::Rebuilt))
+        Ok((file(rebuild_index(bucket, identity).await?), IndexOrigin::Rebuilt))
     }
 
     fn new(identity: &FileIdentity, index: Index) -> Self {
@@ -63,7 +88,7 @@ impl DataFile {
             });
             firsts.collect()
         });
-        Self { key: identity.key.clone(), index, page_firsts }
+        Self { key: identity.key.clone(), index, page_firsts, disk: None }
     }
 
     /// Bytes held in memory.
@@ -77,6 +102,15 @@ impl DataFile {
         let own = self.index.own_bytes() + self.page_firsts.iter().map(|firsts| firsts.len() * 4).sum::<usize>();
         (own, common.acquire(&mut self.index))
     }
+}
+
+/// The index of this file, or why the bytes are not that.
+async fn open_index(bytes: Bytes, identity: &FileIdentity) -> Result<Result<Index, String>, ReadError> {
+    Ok(match run_blocking(move || Ok(Index::open(&bytes))).await? {
+        Ok(index) if index.check_identity(identity) => Ok(index),
+        Ok(_) => Err("it belongs to another data file".to_owned()),
+        Err(error) => Err(error.to_string()),
+    })
 }
 
 impl Index {

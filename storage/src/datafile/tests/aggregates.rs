@@ -30,7 +30,7 @@ fn write_downsampled(rows: &Fewer) -> (FileSummary, Vec<u8>) {
 }
 
 async fn read(bucket: &Bucket, identity: &FileIdentity, aggregate: Aggregate, range: TimeRange) -> Vec<SampleColumns> {
-    let (file, _) = DataFile::open(bucket, identity).await.unwrap();
+    let (file, _) = DataFile::open(bucket, None, identity).await.unwrap();
     let file = Arc::new(file);
     let mut reader = RowReader::new(Arc::clone(&file), aggregate == Aggregate::Last, aggregate);
     let all: Vec<u32> = (0..file.index().len() as u32).collect();

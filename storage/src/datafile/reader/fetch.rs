@@ -1,0 +1,65 @@
+//! Gets pages of a data file from the bucket or the disk cache. None is handed out that is not what the index says.
+
+use bytes::Bytes;
+
+use super::super::page::PageMetadata;
+use super::super::schema::SampleColumn;
+use super::DataFile;
+use crate::disk_cache::Piece;
+use crate::object::Bucket;
+use crate::read::ReadError;
+
+impl DataFile {
+    /// Fetches pages from the bucket.
+    pub(crate) async fn fetch(
+        &self,
+        bucket: &Bucket,
+        wanted: Vec<(SampleColumn, usize)>,
+    ) -> Result<Vec<(SampleColumn, usize, Bytes)>, ReadError> {
+        if wanted.is_empty() {
+            return Ok(Vec::new());
+        }
+        let marks = wanted.iter().map(|(column, page)| self.index.pages(*column)[*page]);
+        let ranges: Vec<_> = marks.clone().map(|mark| mark.offset..mark.offset + u64::from(mark.len)).collect();
+        let parts = bucket.get_ranges(&self.key, &ranges).await?;
+        let mut pages = Vec::with_capacity(wanted.len());
+        for (((column, page), mark), bytes) in wanted.iter().copied().zip(marks).zip(parts) {
+            if !is_intact(&bytes, mark) {
+                return Err(self.error(format!("page at {} of column {} is damaged", mark.offset, column.path())));
+            }
+            pages.push((column, page, bytes));
+        }
+        Ok(pages)
+    }
+
+    /// The same for queries, which are likely to come again.
+    pub(crate) async fn fetch_cached(
+        &self,
+        bucket: &Bucket,
+        wanted: Vec<(SampleColumn, usize)>,
+    ) -> Result<Vec<(SampleColumn, usize, Bytes)>, ReadError> {
+        let Some((disk, file)) = &self.disk else { return self.fetch(bucket, wanted).await };
+        let mark = |column, page: usize| self.index.pages(column)[page];
+        let piece = |column, page| Piece { file: *file, offset: Some(mark(column, page).offset) };
+        let pieces: Vec<_> = wanted.iter().map(|(column, page)| piece(*column, *page)).collect();
+        let (mut pages, mut missing) = (Vec::with_capacity(wanted.len()), Vec::new());
+        for ((column, page), cached) in wanted.into_iter().zip(disk.get(&pieces).await) {
+            match cached {
+                Some(bytes) if is_intact(&bytes, mark(column, page)) => pages.push((column, page, bytes)),
+                Some(_) => {
+                    disk.remove(piece(column, page));
+                    missing.push((column, page));
+                }
+                None => missing.push((column, page)),
+            }
+        }
+        let fetched = self.fetch(bucket, missing).await?;
+        disk.offer(fetched.iter().map(|(column, page, bytes)| (piece(*column, *page), bytes.clone())).collect());
+        pages.extend(fetched);
+        Ok(pages)
+    }
+}
+
+fn is_intact(bytes: &[u8], mark: PageMetadata) -> bool {
+    bytes.len() == mark.len as usize && crc32fast::hash(bytes) == mark.crc
+}

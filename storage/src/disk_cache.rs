@@ -1,0 +1,161 @@
+//! Indexes and pages of data files on the node's own disk, so that a restart does not send every query to the bucket.
+//!
+//! Nothing here is synced or trusted: who reads a piece verifies it, and [removes](DiskCache::remove) it where that fails. The folder may be
+//! emptied at any time. Layout: `docs/format/disk-cache.md`.
+
+mod lru;
+mod metrics;
+#[cfg(test)]
+mod tests;
+
+use std::collections::HashSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tracing::debug;
+
+use self::lru::Lru;
+pub(crate) use self::lru::{FileId, Piece, allocated};
+pub use self::metrics::DiskCacheMetrics;
+use crate::fs::FileSystem;
+
+/// Pages that wait to be written. Further ones are not cached: no query waits for the disk.
+const PENDING_BYTES_MAX: usize = 32 << 20;
+/// The version of the layout.
+const FOLDER: &str = "v1";
+
+#[derive(Debug)]
+pub struct DiskCache {
+    dir: PathBuf,
+    files: Arc<dyn FileSystem>,
+    lru: Mutex<Lru>,
+    pending_bytes: Arc<Semaphore>,
+    metrics: DiskCacheMetrics,
+}
+
+impl DiskCache {
+    /// Finds what an earlier process has left. `bytes_max` is told how much that is.
+    pub fn open(
+        dir: &Path,
+        files: Arc<dyn FileSystem>,
+        bytes_max: impl FnOnce(u64) -> u64,
+        metrics: DiskCacheMetrics,
+    ) -> io::Result<Self> {
+        let dir = dir.join(FOLDER);
+        files.create_dir_all(&dir)?;
+        let mut found: Vec<_> = files.list(&dir)?.iter().filter_map(|name| Piece::parse(name)).collect();
+        // When they were used is not known any more. Indexes count as the latest.
+        found.sort_by_key(|(piece, _)| piece.is_index());
+        let bytes_max = bytes_max(found.iter().map(|(_, len)| allocated(*len)).sum());
+        metrics.bytes_max.set(bytes_max as i64);
+        let pending_bytes = Arc::new(Semaphore::new(PENDING_BYTES_MAX));
+        let cache = Self { dir, files, lru: Mutex::new(Lru::new(bytes_max)), pending_bytes, metrics };
+        found.into_iter().for_each(|(piece, len)| cache.note(piece, len));
+        Ok(cache)
+    }
+
+    pub(crate) fn bytes_max(&self) -> u64 {
+        self.lru.lock().bytes_max()
+    }
+
+    /// Whether it is there. It counts as used.
+    pub(crate) fn touch(&self, piece: Piece) -> bool {
+        self.lru.lock().touch(piece).is_some()
+    }
+
+    /// Those of the pieces that are there, not verified.
+    pub(crate) async fn get(self: &Arc<Self>, pieces: &[Piece]) -> Vec<Option<Bytes>> {
+        let known: Vec<_> = {
+            let mut lru = self.lru.lock();
+            pieces.iter().map(|piece| Some((*piece, lru.touch(*piece)?))).collect()
+        };
+        let mut found = vec![None; pieces.len()];
+        if known.iter().any(Option::is_some) {
+            let cache = Arc::clone(self);
+            let read = move || known.into_iter().map(|known| cache.read(known?)).collect();
+            found = tokio::task::spawn_blocking(read).await.unwrap_or(found);
+        }
+        pieces.iter().zip(&found).for_each(|(piece, bytes)| self.metrics.count(*piece, bytes.is_some()));
+        found
+    }
+
+    fn read(&self, (piece, len): (Piece, u64)) -> Option<Bytes> {
+        let read = self.files.read(&self.dir.join(piece.name(len)));
+        read.inspect_err(|_| self.remove(piece)).ok().map(Bytes::from)
+    }
+
+    /// Writes a piece, and makes room for it.
+    pub(crate) async fn put(self: &Arc<Self>, piece: Piece, bytes: Bytes) {
+        let cache = Arc::clone(self);
+        let _ = tokio::task::spawn_blocking(move || cache.write(piece, &bytes)).await;
+    }
+
+    /// Writes pieces in the background, those that are worth it.
+    pub(crate) fn offer(self: &Arc<Self>, mut pieces: Vec<(Piece, Bytes)>) {
+        let mut lru = self.lru.lock();
+        pieces.retain(|(piece, bytes)| lru.admits(*piece, bytes.len() as u64));
+        drop(lru);
+        let bytes = u32::try_from(pieces.iter().map(|(_, bytes)| bytes.len()).sum::<usize>()).unwrap_or(u32::MAX);
+        match Arc::clone(&self.pending_bytes).try_acquire_many_owned(bytes) {
+            Ok(_) if pieces.is_empty() => {}
+            Ok(permit) => {
+                let cache = Arc::clone(self);
+                tokio::task::spawn_blocking(move || {
+                    pieces.iter().for_each(|(piece, bytes)| cache.write(*piece, bytes));
+                    drop(permit);
+                });
+            }
+            Err(_) => self.metrics.skipped.inc_by(pieces.len() as u64),
+        }
+    }
+
+    fn write(&self, piece: Piece, bytes: &[u8]) {
+        let path = self.dir.join(piece.name(bytes.len() as u64));
+        let write = || self.files.open(&path)?.write_all_at(bytes, 0);
+        // Somebody may have removed the folder.
+        match write().or_else(|_| self.files.create_dir_all(&self.dir).and_then(|()| write())) {
+            Ok(()) => self.note(piece, bytes.len() as u64),
+            Err(error) => {
+                self.metrics.skipped.inc();
+                debug!(%error, path = %path.display(), "cannot write to the disk cache, the bucket is read instead");
+                let _ = self.files.remove_file(&path);
+            }
+        }
+    }
+
+    fn note(&self, piece: Piece, len: u64) {
+        self.evict(|lru| lru.insert(piece, len));
+    }
+
+    /// Of a piece that is damaged.
+    pub(crate) fn remove(&self, piece: Piece) {
+        self.metrics.damaged.inc();
+        self.evict(|lru| lru.remove(piece).into_iter().collect());
+    }
+
+    /// Removes what belongs to other files. Blocks.
+    pub(crate) fn retain(&self, files: &HashSet<FileId>) {
+        self.evict(|lru| lru.retain(files));
+    }
+
+    fn evict(&self, change: impl FnOnce(&mut Lru) -> Vec<(Piece, u64)>) {
+        let mut lru = self.lru.lock();
+        let gone = change(&mut lru);
+        self.metrics.bytes.set(lru.bytes() as i64);
+        drop(lru);
+        for (piece, len) in gone {
+            // What stays is found again at the next start.
+            let _ = self.files.remove_file(&self.dir.join(piece.name(len)));
+        }
+    }
+
+    /// Until all that was offered is written.
+    #[cfg(test)]
+    pub(crate) async fn flushed(&self) {
+        drop(self.pending_bytes.acquire_many(PENDING_BYTES_MAX as u32).await);
+    }
+}

@@ -1,0 +1,165 @@
+//! Which pieces the disk cache has, which come in and which go. No IO.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use twox_hash::XxHash3_128;
+
+/// What a file takes at least, and grows by. It bounds the number of pieces too.
+const BLOCK_BYTES: u64 = 4096;
+/// Pages that found the cache full are remembered up to this number.
+const REFUSED_MAX: usize = 16_384;
+
+/// Stands for the content of a data file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct FileId(u128);
+
+/// The index of a data file, or one of its pages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Piece {
+    pub file: FileId,
+    /// Of a page in its file.
+    pub offset: Option<u64>,
+}
+
+impl FileId {
+    pub(crate) fn new(key: &str, crc: u32) -> Self {
+        Self(XxHash3_128::oneshot_with_seed(u64::from(crc), key.as_bytes()))
+    }
+}
+
+impl Piece {
+    pub(super) fn is_index(self) -> bool {
+        self.offset.is_none()
+    }
+
+    /// With its length, so that a listing says all.
+    pub(super) fn name(self, len: u64) -> String {
+        let what = self.offset.map_or_else(|| "index".to_owned(), |offset| offset.to_string());
+        format!("{:032x}-{what}-{len}", self.file.0)
+    }
+
+    pub(super) fn parse(name: &str) -> Option<(Self, u64)> {
+        let [file, what, len] = name.split('-').collect::<Vec<_>>()[..] else { return None };
+        let offset = if what == "index" { None } else { Some(what.parse().ok()?) };
+        Some((Self { file: FileId(u128::from_str_radix(file, 16).ok()?), offset }, len.parse().ok()?))
+    }
+}
+
+pub(crate) fn allocated(len: u64) -> u64 {
+    len.max(1).div_ceil(BLOCK_BYTES).saturating_mul(BLOCK_BYTES)
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Lru {
+    bytes_max: u64,
+    bytes: u64,
+    /// Each with its length and the number of its last use.
+    pieces: HashMap<Piece, (u64, u64)>,
+    by_use: BTreeMap<u64, Piece>,
+    uses: u64,
+    refused: HashSet<Piece>,
+}
+
+impl Lru {
+    pub(super) fn new(bytes_max: u64) -> Self {
+        Self { bytes_max, ..Self::default() }
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
+    /// Its length, if it is there.
+    pub(super) fn touch(&mut self, piece: Piece) -> Option<u64> {
+        let (len, used) = self.pieces.get_mut(&piece)?;
+        self.by_use.remove(used);
+        self.uses += 1;
+        *used = self.uses;
+        self.by_use.insert(self.uses, piece);
+        Some(*len)
+    }
+
+    /// A full cache takes a page when it is read for the second time, so that one query of all data does not empty it.
+    pub(super) fn admits(&mut self, piece: Piece, len: u64) -> bool {
+        if piece.is_index() || self.bytes + allocated(len) <= self.bytes_max || self.refused.remove(&piece) {
+            return true;
+        }
+        if self.refused.len() >= REFUSED_MAX {
+            self.refused.clear();
+        }
+        self.refused.insert(piece);
+        false
+    }
+
+    /// Answers with the pieces that have to go for it.
+    pub(super) fn insert(&mut self, piece: Piece, len: u64) -> Vec<(Piece, u64)> {
+        let mut gone: Vec<_> = self.remove(piece).filter(|(_, before)| *before != len).into_iter().collect();
+        if allocated(len) > self.bytes_max {
+            gone.push((piece, len));
+            return gone;
+        }
+        while self.bytes + allocated(len) > self.bytes_max
+            && let Some(oldest) = self.by_use.values().next().copied()
+        {
+            gone.extend(self.remove(oldest));
+        }
+        self.uses += 1;
+        self.bytes += allocated(len);
+        self.pieces.insert(piece, (len, self.uses));
+        self.by_use.insert(self.uses, piece);
+        gone
+    }
+
+    pub(super) fn remove(&mut self, piece: Piece) -> Option<(Piece, u64)> {
+        let (len, used) = self.pieces.remove(&piece)?;
+        self.by_use.remove(&used);
+        self.bytes -= allocated(len);
+        Some((piece, len))
+    }
+
+    /// Answers with the pieces of other files, which go.
+    pub(super) fn retain(&mut self, files: &HashSet<FileId>) -> Vec<(Piece, u64)> {
+        let others: Vec<_> = self.pieces.keys().filter(|piece| !files.contains(&piece.file)).copied().collect();
+        others.into_iter().filter_map(|piece| self.remove(piece)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn page(offset: u64) -> Piece {
+        Piece { file: FileId::new("a", 1), offset: Some(offset) }
+    }
+
+    #[test]
+    fn the_least_recently_used_go_first() {
+        let mut lru = Lru::new(3 * BLOCK_BYTES);
+        (0..3).for_each(|offset| assert_eq!(lru.insert(page(offset), 1), []));
+        assert_eq!(lru.touch(page(0)), Some(1));
+        assert_eq!(lru.insert(page(3), BLOCK_BYTES + 1), [(page(1), 1), (page(2), 1)]);
+        assert_eq!(lru.insert(page(4), 4 * BLOCK_BYTES), [(page(4), 4 * BLOCK_BYTES)], "it would never fit");
+        assert_eq!(lru.bytes(), 3 * BLOCK_BYTES);
+    }
+
+    #[test]
+    fn a_full_cache_takes_what_is_read_twice() {
+        let mut lru = Lru::new(BLOCK_BYTES);
+        assert!(lru.admits(page(0), 1));
+        lru.insert(page(0), 1);
+        assert_eq!([lru.admits(page(1), 1), lru.admits(page(2), 1), lru.admits(page(1), 1)], [false, false, true]);
+        assert!(lru.admits(Piece { offset: None, ..page(0) }, 1));
+    }
+
+    #[test]
+    fn names_are_those_of_the_format() {
+        let (index, file) = (Piece { file: FileId(0xab), offset: None }, format!("{:0>32}", "ab"));
+        assert_eq!(Piece::parse(&format!("{file}-index-7")), Some((index, 7)));
+        assert_eq!(Piece { offset: Some(4), ..index }.name(9), format!("{file}-4-9"));
+        assert_eq!(Piece::parse("notes.txt"), None);
+    }
+}

@@ -1,0 +1,19 @@
+//! Has indexes on the node's disk before a query wants them.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use crate::datafile::{FileCache, FileIdentity};
+use crate::manifest::Manifest;
+use crate::object::Bucket;
+use crate::read::ReadError;
+
+impl FileCache {
+    /// Brings the disk cache up to date with all manifests that this node reads: indexes come, the newest first, and what they do not name goes.
+    pub async fn follow_manifests(&self, bucket: &Bucket, manifests: &[Arc<Manifest>]) -> Result<(), ReadError> {
+        let mut files: Vec<_> = manifests.iter().flat_map(|manifest| manifest.all_files()).collect();
+        files.sort_by_key(|file| Reverse(file.max_ts));
+        let files: Vec<_> = files.into_iter().map(|file| (FileIdentity::from(file), file.index_bytes)).collect();
+        self.keep_on_disk(bucket, &files).await
+    }
+}

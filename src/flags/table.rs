@@ -151,7 +151,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "object-store",
         "URL",
         "",
-        "Where data files live: file:///DIR or s3://BUCKET/PREFIX with the usual AWS_* environment. Default: inside --storage.path.",
+        "Where data files live: file:///DIR, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX with the usual AWS_*, GOOGLE_* or AZURE_* environment. Default: inside --storage.path.",
     ),
     text(
         "storage.cache.size",

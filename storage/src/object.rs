@@ -1,11 +1,14 @@
-//! The object store: where data files, indexes and manifests live. A directory, or a bucket of an S3 service.
+//! The object store: where data files, indexes and manifests live. A directory, or a bucket of S3, Google or Azure.
 //!
 //! A [`Bucket`] adds to the `object_store` crate what this crate relies on: keys under a prefix, bounded retries and
 //! concurrency, counters, and for a directory that an object is on disk when its write has returned, which the crate
 //! itself does not promise. Without that a power loss after the head was dropped would lose samples.
 
 mod abandoned;
+mod azure;
 mod claim;
+mod clients;
+mod gcs;
 mod metrics;
 mod profile;
 mod s3;

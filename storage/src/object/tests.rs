@@ -1,3 +1,4 @@
+mod clouds;
 mod conflict;
 mod seaweed;
 
@@ -107,7 +108,7 @@ async fn an_upload_that_cannot_be_completed_leaves_no_parts() {
 
 #[test]
 fn urls_that_name_no_store_are_refused() {
-    for url in ["", "data", "file:relative", "file://relative", "s3://", "gs://bucket/x", "http://host/x"] {
+    for url in ["", "data", "file:relative", "file://relative", "s3://", "gs://", "ftp://bucket/x", "http://host/x"] {
         assert!(matches!(open(url, &[]), Err(UrlError::Unknown(_))), "{url}");
     }
 }

@@ -1,4 +1,4 @@
-//! Opens the store that a URL names: `file:///DIR` or `s3://BUCKET/PREFIX`.
+//! Opens the store that a URL names: `file:///DIR`, `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,13 +6,16 @@ use std::sync::Arc;
 
 use object_store::local::LocalFileSystem;
 
-use super::{Bucket, LocalRoot, ObjectMetrics, ProfileError, s3};
+use super::clients::Clients;
+use super::{Bucket, LocalRoot, ObjectMetrics, ProfileError, azure, gcs, s3};
 use crate::fs::FileSystem;
 
 /// Why a URL does not open.
 #[derive(Debug, thiserror::Error)]
 pub enum UrlError {
-    #[error("object store url `{0}` is neither file:///DIR nor s3://BUCKET/PREFIX")]
+    #[error(
+        "object store url `{0}` is neither file:///DIR nor s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
+    )]
     Unknown(String),
     #[error("object store directory {}", .dir.display())]
     Directory {
@@ -36,22 +39,26 @@ pub enum UrlError {
 
 impl Bucket {
     /// Opens a store. `environment` gives the `AWS_*` variables as the usual tools name them, a profile and an endpoint override
-    /// (`AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`, `AWS_ENDPOINT`) included; an endpoint with `http:` is allowed. A directory is created.
+    /// (`AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`, `AWS_ENDPOINT`) included; an endpoint with `http:` is allowed. The same goes for `GOOGLE_*` and `AZURE_*`.
+    /// A directory is created.
     pub fn open(
         url: &str,
         environment: impl IntoIterator<Item = (String, String)>,
         files: Arc<dyn FileSystem>,
         metrics: ObjectMetrics,
     ) -> Result<Self, UrlError> {
-        match url.split_once("://") {
-            Some(("file", dir)) if dir.starts_with('/') => open_directory(url, PathBuf::from(dir), files, metrics),
-            Some(("s3", rest)) if !rest.is_empty() => {
-                let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-                let s3::S3 { reads, writes } = s3::open(url, bucket, environment)?;
-                Ok(Bucket { writes, ..Bucket::new(reads, prefix, metrics) })
-            }
-            _ => Err(UrlError::Unknown(url.to_owned())),
-        }
+        let (scheme, rest) = url.split_once("://").unwrap_or_default();
+        let open = match scheme {
+            "file" if rest.starts_with('/') => return open_directory(url, PathBuf::from(rest), files, metrics),
+            "s3" if !rest.is_empty() => s3::open,
+            "gs" if !rest.is_empty() => gcs::open,
+            "az" if !rest.is_empty() => azure::open,
+            _ => return Err(UrlError::Unknown(url.to_owned())),
+        };
+        let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+        let environment = environment.into_iter().filter(|(_, value)| !value.is_empty()).collect();
+        let Clients { reads, writes } = open(url, bucket, &environment)?;
+        Ok(Bucket { writes, ..Bucket::new(reads, prefix, metrics) })
     }
 }
 

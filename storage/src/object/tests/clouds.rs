@@ -1,0 +1,74 @@
+//! Google's and Azure's stores: where requests go, as whom, and how they say that an object is to be created only once.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::request::Parts;
+use http::{HeaderValue, Method, Response, header};
+use parking_lot::Mutex;
+use pharos_test_server::{Body, TestServer, respond};
+
+use super::open;
+use crate::object::{Bucket, PutOutcome};
+
+/// Has one object at most, and keeps it where a request has this header.
+async fn service(condition: (&'static str, &'static str), exists: u16) -> TestServer {
+    let object = Arc::new(Mutex::new(None::<Bytes>));
+    TestServer::start_reading(move |request: &Parts, body: &Bytes| {
+        let mut object = object.lock();
+        let is_conditional = request.headers.get(condition.0).is_some_and(|value| value == condition.1);
+        match (&request.method, object.clone()) {
+            (&Method::PUT, Some(_)) if is_conditional => answer(exists, Bytes::new()),
+            (&Method::PUT, _) => {
+                *object = Some(body.clone());
+                answer(200, Bytes::new())
+            }
+            (_, Some(bytes)) => answer(200, bytes),
+            (_, None) => answer(404, Bytes::new()),
+        }
+    })
+    .await
+}
+
+fn answer(status: u16, bytes: Bytes) -> Response<Body> {
+    let length = bytes.len();
+    let mut response = respond(status, "application/octet-stream", bytes);
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_LENGTH, length.into());
+    headers.insert(header::ETAG, HeaderValue::from_static("\"1\""));
+    headers.insert(header::LAST_MODIFIED, HeaderValue::from_static("Mon, 02 Jan 2006 15:04:05 GMT"));
+    response
+}
+
+async fn creates_once(bucket: &Bucket) {
+    assert_eq!(bucket.create("a", Bytes::from_static(b"first")).await.unwrap(), PutOutcome::New);
+    assert_eq!(bucket.create("a", Bytes::from_static(b"second")).await.unwrap(), PutOutcome::Existed);
+    assert_eq!(bucket.get("a").await.unwrap(), "first");
+}
+
+#[tokio::test]
+async fn google_is_asked_by_generation() {
+    let server = service(("x-goog-if-generation-match", "0"), 412).await;
+    // An account that needs no token, so that nobody else is asked for one.
+    let account = serde_json::json!({
+        "gcs_base_url": format!("http://{}", server.address),
+        "disable_oauth": true,
+        "client_email": "",
+        "private_key": "",
+        "private_key_id": "",
+    });
+    let environment = [("GOOGLE_SERVICE_ACCOUNT_KEY", &*account.to_string()), ("GOOGLE_ALLOW_HTTP", "true")];
+    creates_once(&open("gs://metrics/prod", &environment).unwrap()).await;
+    assert_eq!(server.requests()[0].uri.path(), "/metrics/prod%2Fa");
+}
+
+#[tokio::test]
+async fn azure_is_asked_with_the_key_of_the_account() {
+    let server = service(("if-none-match", "*"), 409).await;
+    let endpoint = format!("http://{}/team", server.address);
+    let environment =
+        [("AZURE_STORAGE_ACCOUNT", "team"), ("AZURE_STORAGE_KEY", "a2V5"), ("AZURE_STORAGE_ENDPOINT", &endpoint)];
+    creates_once(&open("az://metrics/prod", &environment).unwrap()).await;
+    assert_eq!(server.requests()[0].uri.path(), "/team/metrics/prod/a");
+    assert!(server.last_header("authorization").starts_with("SharedKey team:"));
+}

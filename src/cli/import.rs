@@ -5,6 +5,7 @@
 
 mod parts;
 mod progress;
+mod source;
 mod transfer;
 
 use std::path::PathBuf;
@@ -14,11 +15,12 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_model::{TenantId, TimestampMs};
-use pharos_tsdb_block::{Block, blocks_below};
+use pharos_tsdb_block::Block;
 
 use super::client::{Client, ClientError, config_file_arg};
 use super::{eprint_line, print_line};
 use progress::Progress;
+use source::BlockSource;
 use transfer::{BlockOutcome, Transfer, TransferError};
 
 /// Longest wait for one answer: a node gives up sooner.
@@ -28,8 +30,16 @@ pub fn command() -> Command {
     Command::new("import")
         .about("Take the history of a Prometheus, Thanos or Mimir into a running cluster")
         .arg(Arg::new("folder").value_name("FOLDER").required(true).value_parser(value_parser!(PathBuf)).help(
-            "A block, or a folder with blocks: the data folder of a Prometheus, a copy of a Thanos bucket, of a Mimir tenant's folder.",
+            "A block, or a folder with blocks: the data folder of a Prometheus, or s3://, gs:// or az:// with a Thanos bucket or a Mimir tenant's folder.",
         ))
+        .arg(
+            Arg::new("download-dir")
+                .long("download-dir")
+                .value_name("DIR")
+                .default_value(".")
+                .value_parser(value_parser!(PathBuf))
+                .help("Where blocks of a bucket are downloaded to, one at a time."),
+        )
         .arg(
             Arg::new("url")
                 .long("url")
@@ -51,29 +61,24 @@ pub fn command() -> Command {
              Exit codes: 0 done, 1 something was not imported, 2 wrong use.\n\n\
              Examples:\n  \
              pharos import /var/lib/prometheus --dry-run\n  \
-             pharos import /var/lib/prometheus --url=http://node-1:9090",
+             pharos import /var/lib/prometheus --url=http://node-1:9090\n  \
+             pharos import s3://thanos --url=http://node-1:9090",
         )
 }
 
 pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let folder = matches.get_one::<PathBuf>("folder").expect("clap requires the folder");
-    let found = blocks_below(folder).map_err(anyhow::Error::from).context("look for blocks")?;
+    let download_dir = matches.get_one::<PathBuf>("download-dir").expect("it has a default");
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let (source, found) = runtime.block_on(BlockSource::open(folder, download_dir))?;
     if found.is_empty() {
         anyhow::bail!(
             "{} has no blocks: give the folder that has folders such as 01HV8Z2J4T0000000000000000 with a meta.json in them",
             folder.display()
         );
     }
-    let (mut blocks, mut failed) = (Vec::new(), 0);
-    for path in found {
-        match Block::open(&path) {
-            Ok(block) => blocks.push(block),
-            Err(error) => {
-                failed += 1;
-                eprint_line(format_args!("{}: {}", path.display(), pharos_model::causes::with_causes(&error)));
-            }
-        }
-    }
+    let failed = found.iter().filter_map(|block| block.as_ref().err()).inspect(|error| eprint_line(error)).count();
+    let mut blocks: Vec<_> = found.into_iter().flatten().collect();
     blocks.sort_by_key(|block| (block.meta.min_time, block.meta.max_time));
     if matches.get_flag("dry-run") {
         list(&blocks)?;
@@ -84,8 +89,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let url = matches.get_one::<String>("url").expect("it has a default");
     let client = Client::new(url, matches)?.with_tenant(tenant)?.with_timeout(ANSWER_MAX);
     let newest_ms = blocks.iter().map(|block| block.meta.max_time - 1).max().unwrap_or(TimestampMs::MIN);
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    runtime.block_on(import(&blocks, Transfer::new(client, id, newest_ms), failed))
+    runtime.block_on(import(&blocks, Transfer::new(source, client, id, newest_ms), failed))
 }
 
 async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize) -> anyhow::Result<ExitCode> {
@@ -115,7 +119,7 @@ async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize) -> anyh
                 failed += 1;
                 print_line(format_args!("{name}: not imported, or not as a whole: {text}"))?;
             }
-            Err(TransferError::Server(error)) => {
+            Err(error @ (TransferError::Server(_) | TransferError::Download(_))) => {
                 return Err(anyhow::Error::from(error).context(format!(
                     "block {} is not complete; run the same command again, it goes on where it stopped",
                     block.meta.ulid

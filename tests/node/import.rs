@@ -3,8 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
+use std::sync::Arc;
 
 use pharos_model::sample::is_stale;
+use pharos_storage::fs::OsFileSystem;
+use pharos_storage::object::{Bucket, ObjectMetrics};
+use pharos_test_server::seaweed::{Seaweed, environment};
+use prometheus::Registry;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -105,6 +110,35 @@ fn answers_are_those_of_the_samples_that_a_block_was_made_of() {
     assert!(again.status.success() && text(&again).contains("imported already"), "{}", text(&again));
     assert_eq!(node.data_files(), files);
     check(&found(&node));
+}
+
+#[test]
+fn blocks_come_from_a_bucket_and_leave_no_download() {
+    let own = tempfile::tempdir().unwrap();
+    let (store, downloads) = (own.path().join("weed"), own.path().join("downloads"));
+    [&store, &downloads].into_iter().for_each(|folder| std::fs::create_dir(folder).unwrap());
+    let Some(service) = Seaweed::start(&store) else { return };
+    let environment = environment(service.address).map(|(name, value)| (name.to_owned(), value));
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    let metrics = ObjectMetrics::register(&Registry::new()).unwrap();
+    let bucket = Bucket::open("s3://test/thanos", environment.clone(), Arc::new(OsFileSystem), metrics).unwrap();
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        for file in ["index", "tombstones", "chunks/000001", "meta.json"] {
+            let bytes = std::fs::read(kept_block().join(file)).unwrap();
+            bucket.put(&format!("01HF8Q2ZZZ000000000000TEST/{file}"), bytes.into()).await.unwrap();
+        }
+    });
+    let node = Node::start(NO_SCRAPES, &[]);
+    let from_bucket = |download_dir: &Path| {
+        let mut command = importing(Path::new("s3://test/thanos"), &node);
+        command.arg("--download-dir").arg(download_dir).envs(environment.clone()).output().unwrap()
+    };
+    let refused = from_bucket(&kept_block().join("index"));
+    assert!(!refused.status.success() && text(&refused).contains("--download-dir"), "{}", text(&refused));
+    let output = from_bucket(&downloads);
+    assert!(output.status.success(), "{}", text(&output));
+    check(&found(&node));
+    assert_eq!(std::fs::read_dir(&downloads).unwrap().count(), 0);
 }
 
 /// Blocks as of a Thanos with many sources: the same series with another instance in each.

@@ -15,6 +15,7 @@ use serde_json::Value;
 use super::super::client::{Client, ClientError};
 use super::parts::{PartSource, Parts, SeriesByPartition};
 use super::progress::Progress;
+use super::source::{BlockSource, DownloadError};
 use super::{eprint_line, time};
 use crate::import::block_name;
 use crate::node::ImportState;
@@ -35,6 +36,8 @@ pub enum TransferError {
     Block(#[from] BlockError),
     #[error(transparent)]
     Server(#[from] ClientError),
+    #[error(transparent)]
+    Download(#[from] DownloadError),
 }
 
 /// What became of a block.
@@ -52,6 +55,7 @@ pub enum BlockOutcome {
 /// A cluster that gets blocks.
 #[derive(Debug)]
 pub struct Transfer {
+    source: BlockSource,
     client: Client,
     tenant: TenantId,
     /// The newest sample of all blocks.
@@ -59,8 +63,8 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    pub fn new(client: Client, tenant: TenantId, newest_ms: TimestampMs) -> Self {
-        Self { client, tenant, newest_ms }
+    pub fn new(source: BlockSource, client: Client, tenant: TenantId, newest_ms: TimestampMs) -> Self {
+        Self { source, client, tenant, newest_ms }
     }
 
     pub async fn block(&self, block: &Block, progress: &Progress) -> Result<BlockOutcome, TransferError> {
@@ -78,6 +82,11 @@ impl Transfer {
         }
         let refused = (meta.min_time < keep_from_ms)
             .then(|| format!("samples before {} are not imported, they are {retention}", time(keep_from_ms)));
+        let is_done = |place: &Option<_>| place.is_some_and(|place| ImportPlace::from(place).until_ms >= meta.max_time);
+        if refused.is_none() && state.places.iter().all(is_done) {
+            return Ok(BlockOutcome::ThereAlready);
+        }
+        let _download = self.source.fetch(block).await?;
         let partitions = state.places.len() as u16;
         let (files, tenant, labels) = (block.files()?, self.tenant.clone(), external_labels.clone());
         let (files, series) = blocking(move || {

@@ -1,0 +1,129 @@
+//! Where blocks are: in a folder, or in a bucket, from which one at a time is downloaded.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use pharos_model::causes::with_causes;
+use pharos_storage::fs::OsFileSystem;
+use pharos_storage::object::{Bucket, ObjectError, ObjectMetrics, UPLOAD_PART_BYTES};
+use pharos_tsdb_block::{Block, Meta, blocks_below};
+use prometheus::Registry;
+
+use super::super::server::install_crypto;
+
+#[derive(Debug)]
+pub enum BlockSource {
+    Folder,
+    Bucket {
+        bucket: Box<Bucket>,
+        /// By where each block is downloaded to.
+        blocks: BTreeMap<PathBuf, RemoteBlock>,
+    },
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct RemoteBlock {
+    /// Of its keys: empty, or with a slash at its end.
+    prefix: String,
+    /// Those that are read, with their bytes.
+    files: Vec<(String, u64)>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum DownloadError {
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    #[error("cannot write to {}: --download-dir needs room for the largest block", .0.display())]
+    Disk(PathBuf, #[source] io::Error),
+}
+
+/// A block's copy, which goes with this.
+#[derive(Debug)]
+pub struct Download(PathBuf);
+
+impl Drop for Download {
+    fn drop(&mut self) {
+        // The next run takes away what stays.
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+impl BlockSource {
+    /// Each block, or why it cannot be read.
+    pub async fn open(place: &Path, download_dir: &Path) -> anyhow::Result<(Self, Vec<Result<Block, String>>)> {
+        let Some(url) = place.to_str().filter(|place| place.contains("://")) else {
+            let open = |path: PathBuf| {
+                Block::open(&path).map_err(|error| format!("{}: {}", path.display(), with_causes(&error)))
+            };
+            return Ok((Self::Folder, blocks_below(place).context("look for blocks")?.into_iter().map(open).collect()));
+        };
+        install_crypto();
+        let metrics = ObjectMetrics::register(&Registry::new())?;
+        let bucket = Bucket::open(url, std::env::vars(), Arc::new(OsFileSystem), metrics)?;
+        let (mut found, mut blocks) = (Vec::new(), BTreeMap::new());
+        for remote in blocks_among(&bucket.sizes("").await.context("look for blocks")?) {
+            let key = format!("{}meta.json", remote.prefix);
+            let meta = Meta::decode(&bucket.get(&key).await?).map_err(|reason| format!("{key}: {reason}"));
+            found.push(meta.map(|meta| {
+                let path = download_dir.join(format!("pharos-import-{}", meta.ulid));
+                let bytes = remote.files.iter().map(|(_, bytes)| bytes).sum();
+                blocks.insert(path.clone(), remote);
+                Block { path, meta, bytes }
+            }));
+        }
+        Ok((Self::Bucket { bucket: Box::new(bucket), blocks }, found))
+    }
+
+    /// Has the files of a block where its path says.
+    pub async fn fetch(&self, block: &Block) -> Result<Option<Download>, DownloadError> {
+        let Self::Bucket { bucket, blocks } = self else { return Ok(None) };
+        let (remote, failed) = (&blocks[&block.path], |error| DownloadError::Disk(block.path.clone(), error));
+        let download = Download(block.path.clone());
+        fs::create_dir_all(block.path.join("chunks")).map_err(failed)?;
+        for (name, bytes) in &remote.files {
+            let (key, mut file) =
+                (format!("{}{name}", remote.prefix), File::create(block.path.join(name)).map_err(failed)?);
+            for from in (0..*bytes).step_by(UPLOAD_PART_BYTES) {
+                let part = bucket.get_range(&key, from..(from + UPLOAD_PART_BYTES as u64).min(*bytes)).await?;
+                file.write_all(&part).map_err(failed)?;
+            }
+        }
+        Ok(Some(download))
+    }
+}
+
+/// As [`blocks_below`] finds them in a folder.
+fn blocks_among(objects: &BTreeMap<String, u64>) -> Vec<RemoteBlock> {
+    let is_near =
+        |prefix: &&str| prefix.is_empty() || prefix.strip_suffix('/').is_some_and(|it| !it.contains(['/', '.']));
+    let prefixes = objects.keys().filter_map(|key| key.strip_suffix("meta.json")).filter(is_near);
+    let is_read = |name: &str| {
+        let is_segment = name.strip_prefix("chunks/").is_some_and(|it| it.bytes().all(|byte| byte.is_ascii_digit()));
+        is_segment || name == "index" || name == "tombstones"
+    };
+    let block = |prefix: &str| {
+        let below =
+            objects.range(prefix.to_owned()..).map_while(|(key, bytes)| Some((key.strip_prefix(prefix)?, *bytes)));
+        let files = below.filter(|(name, _)| is_read(name)).map(|(name, bytes)| (name.to_owned(), bytes)).collect();
+        RemoteBlock { prefix: prefix.to_owned(), files }
+    };
+    prefixes.filter(|prefix| !objects.contains_key(&format!("{prefix}deletion-mark.json"))).map(block).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn blocks_are_whole_ones_right_below_that_are_not_about_to_be_deleted() {
+        let keys = "A/meta.json A/index A/chunks/000001 A/chunks/x A/no-compact-mark.json B/index C/meta.json \
+                    C/deletion-mark.json D.tmp/meta.json tenant/E/meta.json bucket-index.json.gz";
+        let objects = keys.split_whitespace().map(|key| (key.to_owned(), 1)).collect();
+        let files = vec![("chunks/000001".to_owned(), 1), ("index".to_owned(), 1)];
+        assert_eq!(blocks_among(&objects), [RemoteBlock { prefix: "A/".to_owned(), files }]);
+    }
+}

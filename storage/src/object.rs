@@ -43,6 +43,9 @@ use crate::retries::Retries;
 const CONFLICTS_MAX: usize = 8;
 const CONFLICT_PAUSE: Duration = Duration::from_millis(50);
 
+/// Ranges that are no further apart are fetched by one request.
+const GAP_BYTES_MAX: u64 = 256 << 10;
+
 /// Why an object could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum ObjectError {
@@ -157,9 +160,18 @@ impl Bucket {
 
     /// Several byte ranges of one object; ranges that lie close are fetched as one.
     pub async fn get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, ObjectError> {
-        let parts = self.is_durable("get_ranges", key, self.store.get_ranges(&self.path(key), ranges).await)?;
-        self.metrics.read("get_ranges", key, parts.iter().map(Bytes::len).sum());
-        Ok(parts)
+        if self.is_local() {
+            let parts = self.is_durable("get_ranges", key, self.store.get_ranges(&self.path(key), ranges).await)?;
+            self.metrics.read("get_ranges", key, parts.iter().map(Bytes::len).sum());
+            return Ok(parts);
+        }
+        // Counted as the service counts: each request, with what lies between the ranges.
+        let request = |range| async move {
+            let bytes = self.is_durable("get_ranges", key, self.store.get_range(&self.path(key), range).await)?;
+            self.metrics.read("get_ranges", key, bytes.len());
+            Ok(bytes)
+        };
+        object_store::coalesce_ranges(ranges, request, GAP_BYTES_MAX).await
     }
 
     /// One byte range of an object.

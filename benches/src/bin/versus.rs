@@ -7,7 +7,7 @@ use anyhow::{Result, bail};
 use clap::Parser;
 use pharos_benches::versus::process::Kind;
 use pharos_benches::versus::{
-    alerts, cluster, day, disk, queries, remote_write, report, rules, scrape, selectors, soak,
+    alerts, cluster, day, disk, history, queries, remote_write, report, rules, scrape, selectors, soak,
 };
 
 /// Feeds the same bytes to Pharos and to the installed peers, checks that the answers agree, prints ratios.
@@ -61,6 +61,21 @@ struct Arguments {
     /// Rules of the rules part, which is not among the parts unless named.
     #[arg(long, default_value_t = 5_000)]
     rules: usize,
+    /// Hosts of the history part, of 507 series each. It is not among the parts unless named.
+    #[arg(long, default_value_t = 20)]
+    history_hosts: usize,
+    /// Days of the history part.
+    #[arg(long, default_value_t = 365)]
+    history_days: i64,
+    /// Seconds between two samples of the history part.
+    #[arg(long, default_value_t = 60)]
+    history_interval_secs: i64,
+    /// An empty bucket for the history part, as `--object-store` has it.
+    #[arg(long)]
+    history_store: Option<String>,
+    /// Where the history part keeps its data for the next run, which then only asks.
+    #[arg(long)]
+    history_dir: Option<PathBuf>,
     /// Targets of the scrape part, 800 samples each, every 2 s.
     #[arg(long, default_value_t = 250)]
     targets: usize,
@@ -85,6 +100,8 @@ async fn main() -> Result<()> {
         }
     }
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64;
+    let scrapes_dir = std::env::var_os("PHAROS_SCRAPES").map(PathBuf::from);
+    let scrapes = scrapes_dir.clone().unwrap_or_default().join("node_exporter-240x2s.tar.xz");
     for part in &arguments.parts {
         let root = tempfile::tempdir()?;
         let folder = root.path();
@@ -98,13 +115,19 @@ async fn main() -> Result<()> {
                 let (warm, window) = (Duration::from_secs(warm), Duration::from_secs(window));
                 report::print("scraping", &scrape::run(&kinds, folder, arguments.targets, warm, window).await?);
             }
-            "disk" => match std::env::var_os("PHAROS_SCRAPES") {
-                None => println!("disk: skipped, PHAROS_SCRAPES is not set"),
-                Some(scrapes) => {
-                    let archive = PathBuf::from(scrapes).join("node_exporter-240x2s.tar.xz");
-                    report::print("at rest", &disk::run(&kinds, folder, &archive, now_ms).await?);
-                }
-            },
+            "disk" | "history" if scrapes_dir.is_none() => println!("{part}: skipped, PHAROS_SCRAPES is not set"),
+            "disk" => report::print("at rest", &disk::run(&kinds, folder, &scrapes, now_ms).await?),
+            "history" => {
+                let plan = history::Plan {
+                    hosts: arguments.history_hosts,
+                    days: arguments.history_days,
+                    interval_ms: arguments.history_interval_secs * 1000,
+                    object_store: arguments.history_store.clone(),
+                    folder: arguments.history_dir.clone().unwrap_or_else(|| folder.to_owned()),
+                    is_kept: arguments.history_dir.is_some(),
+                };
+                history::run(&kinds, &scrapes, &plan, now_ms).await?;
+            }
             "queries" => {
                 let figures =
                     queries::run(&kinds, folder, arguments.query_series, arguments.query_rounds, now_ms).await?;
@@ -148,7 +171,7 @@ async fn main() -> Result<()> {
             }
             other => {
                 bail!(
-                    "unknown part `{other}`: remote-write, scrape, disk, queries, selectors, day, cluster, soak, alerts, rules"
+                    "unknown part `{other}`: remote-write, scrape, disk, history, queries, selectors, day, history, cluster, soak, alerts, rules"
                 )
             }
         }

@@ -200,14 +200,13 @@ pub fn label_fields<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) ->
 pub fn series_fields(body: &mut Vec<u8>, label_fields: &[u8], samples: impl IntoIterator<Item = (TimestampMs, f64)>) {
     let mut fields = Vec::with_capacity(20);
     for (ts, value) in samples {
-        let mut sample = Vec::with_capacity(18);
-        sample.push(0x09);
-        sample.extend_from_slice(&value.to_le_bytes());
-        sample.push(0x10);
-        varint(&mut sample, ts as u64);
-        fields.push(0x12);
-        varint(&mut fields, sample.len() as u64);
-        fields.extend_from_slice(&sample);
+        // The length of a sample fits one byte.
+        let length_at = fields.len() + 1;
+        fields.extend_from_slice(&[0x12, 0, 0x09]);
+        fields.extend_from_slice(&value.to_le_bytes());
+        fields.push(0x10);
+        varint(&mut fields, ts as u64);
+        fields[length_at] = (fields.len() - length_at - 1) as u8;
     }
     body.push(0x0a);
     varint(body, (label_fields.len() + fields.len()) as u64);

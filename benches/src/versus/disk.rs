@@ -1,19 +1,16 @@
 //! Bytes at rest: real scrapes of a node_exporter, sealed.
 
-use std::io::Read as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail};
 use bytes::Bytes;
 
 use super::data::{label_fields, series_fields};
 use super::process::{Kind, Server};
 use super::report::Figure;
+use super::scrapes::{INTERVAL_MS, read_scrapes, samples_of};
 
-/// Distance of two scrapes in the archive.
-const INTERVAL_MS: i64 = 2000;
 /// How far back the first scrape is put: its slice is then over, and is sealed at once.
 const AGE_MS: i64 = 12 * 3600 * 1000;
 /// Looks at the data folder until the sealed files are there.
@@ -81,47 +78,13 @@ async fn merged_bytes(server: &Server) -> Result<u64> {
     }
 }
 
-/// The texts of the archive in the order of their names.
-fn read_scrapes(archive: &Path) -> Result<Vec<String>> {
-    let folder = tempfile::tempdir()?;
-    let status =
-        Command::new("tar").arg("-xJf").arg(archive).arg("-C").arg(folder.path()).stderr(Stdio::inherit()).status();
-    ensure!(status.context("run tar")?.success(), "tar could not read {}", archive.display());
-    let mut paths: Vec<_> = std::fs::read_dir(folder.path())?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
-    paths.retain(|path| path.extension().is_some_and(|extension| extension == "txt"));
-    paths.sort();
-    paths
-        .iter()
-        .map(|path| {
-            let mut text = String::new();
-            std::fs::File::open(path)?.read_to_string(&mut text)?;
-            Ok(text)
-        })
-        .collect()
-}
-
-/// One scrape as a compressed remote-write request, and its number of samples. The texts are machine-made: a line is a name,
-/// labels without escapes, and a value.
+/// One scrape as a compressed remote-write request, and its number of samples.
 fn request(text: &str, ts: i64) -> (Bytes, usize) {
     let (mut body, mut count) = (Vec::new(), 0);
-    for line in text.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
-        let Some((series, value)) = line.rsplit_once(' ') else { continue };
-        let Ok(value) = value.parse::<f64>() else { continue };
-        let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-        let mut pairs = vec![("__name__".to_owned(), name.to_owned())];
-        for label in labels.trim_end_matches('}').split("\",").filter(|label| !label.is_empty()) {
-            if let Some((name, value)) = label.split_once("=\"") {
-                pairs.push((name.to_owned(), value.trim_end_matches('"').to_owned()));
-            }
-        }
-        pairs.push(("instance".into(), "localhost:9100".into()));
-        pairs.push(("job".into(), "node".into()));
-        pairs.sort();
-        series_fields(
-            &mut body,
-            &label_fields(pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()))),
-            [(ts, value)],
-        );
+    for (mut labels, value) in samples_of(text) {
+        labels.extend([("instance", "localhost:9100"), ("job", "node")]);
+        labels.sort_unstable();
+        series_fields(&mut body, &label_fields(labels), [(ts, value)]);
         count += 1;
     }
     (snap::raw::Encoder::new().compress_vec(&body).expect("a body far below snappy's limit").into(), count)

@@ -225,7 +225,23 @@ impl Server {
         Ok(ticks as f64 / TICKS_PER_SECOND)
     }
 
-    /// The sum of a counter over its labels, as the server exposes it.
+    /// CPU seconds that `work` takes of the server, and what it gave.
+    pub async fn cpu_of<T>(&self, work: impl Future<Output = Result<T>>) -> Result<(f64, T)> {
+        let (before, threads) = (self.cpu_seconds()?, self.thread_cpu_ns()?);
+        let outcome = work.await?;
+        // Ticks are coarse, and the finer count lacks threads that have ended.
+        let since = |(thread, ns): (&PathBuf, &u64)| ns.saturating_sub(threads.get(thread).copied().unwrap_or(0));
+        let fine = self.thread_cpu_ns()?.iter().map(since).sum::<u64>() as f64 / 1e9;
+        Ok((fine.max(self.cpu_seconds()? - before - 2.0 / TICKS_PER_SECOND), outcome))
+    }
+
+    fn thread_cpu_ns(&self) -> Result<BTreeMap<PathBuf, u64>> {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.child.id()))?.flatten().map(|entry| entry.path());
+        let ns = |thread: &Path| fs::read_to_string(thread.join("schedstat")).ok()?.split(' ').next()?.parse().ok();
+        Ok(threads.filter_map(|thread| Some((thread.clone(), ns(&thread)?))).collect())
+    }
+
+    /// The sum of a counter over its labels, as the server exposes it. With a label in braces behind the name, of that label alone.
     pub async fn counter(&self, name: &str) -> Result<f64> {
         let text = self.client.get(self.url("/metrics")).send().await?.text().await?;
         let of_name = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
@@ -306,7 +322,7 @@ fn spawn((kind, program): (Kind, &Path), folder: &Path, port: u16, config: &str,
             command.arg(format!("-storageDataPath={}", data.display())).arg("-retentionPeriod=100y");
             command.arg(format!("-httpListenAddr={address}")).arg("-search.maxUniqueTimeseries=5000000");
             command.arg("-search.maxPointsPerTimeseries=100000").arg("-search.latencyOffset=0s");
-            command.arg("-search.disableCache=true");
+            command.arg("-search.disableCache=true").args(extra);
             if config.contains("scrape_configs") {
                 command.arg(format!("-promscrape.config={}", config_file.display()));
             }

@@ -1,0 +1,95 @@
+//! Months of data: what it takes at rest and to compact, and what dashboards over it cost, beside VictoriaMetrics.
+
+mod load;
+mod queries;
+mod series;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use pharos_model::TimestampMs;
+
+use super::process::{Kind, Server};
+use super::report::{self, Figure};
+use super::scrapes::read_scrapes;
+
+const DAY_MS: i64 = 86_400_000;
+/// Has the end of the history.
+const END_FILE: &str = "end_ms";
+/// In the folder of a server that has all of it.
+const DONE_FILE: &str = "done";
+const PHAROS_FLAGS: [&str; 3] =
+    ["--storage.downsampling", "--storage.tsdb.retention.time=10y", "--query.max-samples=100000000000"];
+/// An import waits while many old manifests are kept for queries.
+const LOADING_FLAGS: [&str; 2] = ["--query.timeout=20s", "--object-store.delete-delay=21s"];
+const VICTORIA_METRICS_FLAGS: [&str; 2] = ["-search.maxQueryDuration=1h", "-search.maxSamplesPerQuery=0"];
+
+#[derive(Debug)]
+pub struct Plan {
+    /// Of 507 series each.
+    pub hosts: usize,
+    pub days: i64,
+    pub interval_ms: i64,
+    /// Without it data files are in a folder.
+    pub object_store: Option<String>,
+    pub folder: PathBuf,
+    /// The folder outlives the run, with the blocks, and the next run only asks.
+    pub is_kept: bool,
+}
+
+pub async fn run(kinds: &[Kind], archive: &Path, plan: &Plan, now_ms: TimestampMs) -> Result<()> {
+    let end_file = plan.folder.join(END_FILE);
+    if !end_file.exists() {
+        std::fs::create_dir_all(&plan.folder)?;
+        std::fs::write(&end_file, (now_ms / DAY_MS * DAY_MS - DAY_MS).to_string())?;
+    }
+    let end_ms = std::fs::read_to_string(end_file)?.trim().parse()?;
+    let mut servers = Vec::new();
+    for &kind in kinds.iter().filter(|kind| **kind != Kind::Prometheus) {
+        let done_file = plan.folder.join(kind.name()).join(DONE_FILE);
+        if !done_file.exists() {
+            let server = start(kind, plan, &LOADING_FLAGS).await?;
+            report::print("history at rest", &fill(&server, archive, plan, end_ms).await?);
+            std::fs::write(done_file, "")?;
+        }
+        servers.push(start(kind, plan, &["--query.timeout=1h"]).await?);
+    }
+    if kinds.contains(&Kind::Pharos) {
+        report::print("queries of history", &queries::run(&mut servers, plan, end_ms).await?);
+    }
+    Ok(())
+}
+
+async fn start(kind: Kind, plan: &Plan, pharos_flags: &[&str]) -> Result<Server> {
+    let store = plan.object_store.as_ref().map(|url| format!("--object-store={url}"));
+    let flags: Vec<_> = match kind {
+        Kind::Pharos => PHAROS_FLAGS.iter().chain(pharos_flags).copied().chain(store.as_deref()).collect(),
+        _ => VICTORIA_METRICS_FLAGS.into(),
+    };
+    Server::start(kind, &plan.folder, "global: {}\n", &flags).await
+}
+
+async fn fill(server: &Server, archive: &Path, plan: &Plan, end_ms: TimestampMs) -> Result<Vec<Figure>> {
+    let mut series = series::of_hosts(&read_scrapes(archive)?, plan.hosts, plan.interval_ms);
+    let samples = load::feed(server, &mut series, plan, end_ms).await? as f64;
+    println!("{} series, {samples} samples", series.len());
+    if server.kind != Kind::Pharos {
+        let bytes = load::merged_bytes(server).await? as f64;
+        let values = [(server.kind, bytes / samples)].into();
+        return Ok(vec![Figure { values, ..Figure::new("a sample, index included", "bytes") }]);
+    }
+    let imported = server.cpu_seconds()?;
+    let peak_bytes = load::wait_until_compacted(server).await?;
+    let of_5m = server.counter(r#"pharos_storage_downsampled_bytes{resolution="5m"}"#).await?;
+    let of_1h = server.counter(r#"pharos_storage_downsampled_bytes{resolution="1h"}"#).await?;
+    let raw = server.counter("prometheus_tsdb_storage_blocks_bytes").await? - of_5m - of_1h;
+    Ok(vec![
+        Figure::of_pharos("data files", "", server.counter("pharos_storage_files").await?),
+        Figure::of_pharos("a sample, index included", "bytes", raw / samples),
+        Figure::of_pharos("copies of 5 minutes", "of all samples", of_5m / raw),
+        Figure::of_pharos("copies of an hour", "of all samples", of_1h / raw),
+        Figure::of_pharos("import, a sample", "CPU-us", imported * 1e6 / samples),
+        Figure::of_pharos("compaction, a sample", "CPU-us", (server.cpu_seconds()? - imported) * 1e6 / samples),
+        Figure::of_pharos("compaction, memory at its peak", "MB", peak_bytes as f64 / 1e6),
+    ])
+}

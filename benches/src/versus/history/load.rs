@@ -1,0 +1,98 @@
+//! Brings the history into the servers: blocks for `pharos import`, remote write for VictoriaMetrics.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use pharos_model::TimestampMs;
+use pharos_tsdb_block::chunk::SeriesSamples;
+use pharos_tsdb_block::{BlockWriter, ulid};
+
+use super::series::Series;
+use super::{DAY_MS, Plan};
+use crate::versus::data::{label_fields, series_fields};
+use crate::versus::process::{Kind, Server};
+
+/// The longest blocks of Thanos.
+const BLOCK_MS: i64 = 14 * DAY_MS;
+/// Longer than a node waits after an import, and between two looks for files to compact.
+const QUIET: Duration = Duration::from_secs(400);
+const POLL: Duration = Duration::from_secs(5);
+
+/// Says how many samples it was.
+pub(super) async fn feed(server: &Server, series: &mut [Series], plan: &Plan, end_ms: TimestampMs) -> Result<u64> {
+    let mut samples = 0;
+    for start_ms in (end_ms - plan.days * DAY_MS..end_ms).step_by(BLOCK_MS as usize) {
+        let ts: Vec<_> = (start_ms..end_ms.min(start_ms + BLOCK_MS)).step_by(plan.interval_ms as usize).collect();
+        match server.kind {
+            Kind::Pharos => as_block(server, series, &ts, plan).await?,
+            _ => by_remote_write(server, series, &ts).await?,
+        }
+        samples += (series.len() * ts.len()) as u64;
+        println!("{}: {} days to go", server.kind.name(), (end_ms - start_ms - BLOCK_MS).max(0) / DAY_MS);
+    }
+    Ok(samples)
+}
+
+async fn by_remote_write(server: &Server, series: &mut [Series], ts: &[TimestampMs]) -> Result<()> {
+    for series in series {
+        let labels = label_fields(series.labels.iter().map(|label| (label.name, label.value)));
+        let mut body = Vec::new();
+        series_fields(&mut body, &labels, ts.iter().map(|ts| (*ts, series.next_value())));
+        server.write_patiently(snap::raw::Encoder::new().compress_vec(&body)?.into()).await?;
+    }
+    Ok(())
+}
+
+async fn as_block(server: &Server, series: &mut [Series], ts: &[TimestampMs], plan: &Plan) -> Result<()> {
+    let texts = series.iter().flat_map(|it| it.labels.iter()).flat_map(|label| [label.name, label.value]);
+    let texts: BTreeSet<_> = texts.map(str::to_owned).collect();
+    let (blocks, name) = (plan.folder.join("blocks"), ulid(ts[0] as u64, [0; 10]));
+    let mut block = BlockWriter::create(&blocks, name.clone(), texts)?;
+    for series in series {
+        let values: Vec<_> = ts.iter().map(|_| series.next_value()).collect();
+        block.append(&series.labels, SeriesSamples { ts, values: &values, ..SeriesSamples::default() })?;
+    }
+    block.finish()?;
+    import(server, &blocks.join(&name)).await?;
+    if !plan.is_kept {
+        std::fs::remove_dir_all(blocks.join(name))?;
+    }
+    Ok(())
+}
+
+async fn import(server: &Server, block: &Path) -> Result<()> {
+    let mut command = std::process::Command::new(Kind::Pharos.program().context("it runs")?);
+    command.arg("import").arg(block).arg(format!("--url={}", server.url("")));
+    let output = tokio::task::spawn_blocking(move || command.output()).await??;
+    ensure!(output.status.success(), "pharos import: {output:?}");
+    Ok(())
+}
+
+/// Until the node has compacted nothing for a while. Says how much memory it had at most.
+pub(super) async fn wait_until_compacted(server: &Server) -> Result<u64> {
+    let compacted = async {
+        let (mut done, mut quiet, began) = (-1.0, Duration::ZERO, Instant::now());
+        // A node rests as long as it has worked.
+        while quiet < QUIET.max(began.elapsed() / 4) {
+            tokio::time::sleep(POLL).await;
+            let now = server.counter("pharos_storage_compaction_written_bytes_total").await?;
+            (done, quiet) = (now, if now == done { quiet + POLL } else { Duration::ZERO });
+        }
+        Ok(())
+    };
+    Ok(server.peak_bytes(compacted).await?.0)
+}
+
+/// Has VictoriaMetrics merge its parts, and says how large they are then.
+pub(super) async fn merged_bytes(server: &Server) -> Result<u64> {
+    server.flush().await?;
+    reqwest::get(server.url("/internal/force_merge")).await?;
+    loop {
+        tokio::time::sleep(POLL).await;
+        if server.counter("vm_active_merges").await? + server.counter("vm_active_force_merges").await? == 0.0 {
+            return Ok(server.disk_bytes(&|_| true));
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Dashboards over the history: each after a restart, and once more.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use pharos_model::TimestampMs;
+use serde_json::Value;
+
+use super::{DAY_MS, Plan};
+use crate::versus::process::{Kind, Server};
+use crate::versus::queries::seconds;
+use crate::versus::report::Figure;
+
+/// What a server does by itself after its start is over by then.
+const SETTLE: Duration = Duration::from_secs(3);
+/// How far the peers' `rate`, which is another function, may be from ours on average.
+const TOLERANCE: f64 = 0.05;
+
+/// `RANGE` is twice the step.
+const EXPRESSIONS: [(&str, &str); 4] = [
+    (
+        "rate, 1 series",
+        r#"rate(node_cpu_seconds_total{job="node",instance="host-000:9100",cpu="0",mode="idle"}[RANGE])"#,
+    ),
+    ("rate, 10 series", r#"rate(node_cpu_seconds_total{instance=~"host-00.:9100",cpu="0",mode="idle"}[RANGE])"#),
+    ("rate, all series", r#"count by (instance) (rate({job="node"}[RANGE]) >= 0)"#),
+    ("max_over_time, all series", r#"max by (instance) (max_over_time({job="node"}[RANGE]))"#),
+];
+
+pub(super) async fn run(servers: &mut [Server], plan: &Plan, end_ms: TimestampMs) -> Result<Vec<Figure>> {
+    let mut figures = Vec::new();
+    for (days, step_hours) in [(30.min(plan.days), 1), (plan.days, 12)] {
+        for (name, expression) in EXPRESSIONS {
+            let parameters = vec![
+                ("query", expression.replace("RANGE", &format!("{}h", 2 * step_hours))),
+                ("start", seconds(end_ms - days * DAY_MS + 2 * step_hours * 3_600_000)),
+                ("end", seconds(end_ms)),
+                ("step", format!("{step_hours}h")),
+            ];
+            let name = format!("{days} days, {name}");
+            let mut ours = None;
+            let mut of_query = Figures::new(&name);
+            for server in &mut *servers {
+                let mean = of_query.measure(server, &parameters).await?;
+                let ours = *ours.get_or_insert(mean);
+                ensure!(
+                    (mean / ours - 1.0).abs() < TOLERANCE,
+                    "{name}: {} has {mean}, we have {ours}",
+                    server.kind.name()
+                );
+            }
+            figures.extend(of_query.0);
+            if name.contains("rate, all") || name.contains("rate, 10") {
+                let mut of_copies = Figures::new(&format!("{name}, resolution=1h"));
+                of_copies
+                    .measure(&mut servers[0], &[parameters, vec![("resolution", "1h".to_owned())]].concat())
+                    .await?;
+                figures.extend(of_copies.0);
+            }
+        }
+    }
+    Ok(figures)
+}
+
+struct Figures([Figure; 6]);
+
+impl Figures {
+    fn new(name: &str) -> Self {
+        let kinds = [
+            ("cold", "CPU-ms"),
+            ("cold", "ms"),
+            ("cold", "requests"),
+            ("cold", "MB"),
+            ("warm", "CPU-ms"),
+            ("warm", "ms"),
+        ];
+        Self(kinds.map(|(when, unit)| Figure::new(format!("{name}, {when}"), unit)))
+    }
+
+    /// Answers with the mean of all points.
+    async fn measure(&mut self, server: &mut Server, parameters: &[(&str, String)]) -> Result<f64> {
+        server.kill_and_restart().await?;
+        tokio::time::sleep(SETTLE).await;
+        let [cold_cpu, cold_time, requests, bytes, warm_cpu, warm_time] = &mut self.0;
+        let mut answer = Value::Null;
+        for (cpu, time) in [(cold_cpu, cold_time), (warm_cpu, warm_time)] {
+            let (before, began) = (store_use(server).await?, Instant::now());
+            let seconds;
+            (seconds, answer) = server.cpu_of(server.query("/api/v1/query_range", parameters)).await?;
+            time.values.insert(server.kind, began.elapsed().as_secs_f64() * 1e3);
+            cpu.values.insert(server.kind, seconds * 1e3);
+            if server.kind == Kind::Pharos {
+                let after = store_use(server).await?;
+                requests.values.entry(Kind::Pharos).or_insert(after.0 - before.0);
+                bytes.values.entry(Kind::Pharos).or_insert((after.1 - before.1) / 1e6);
+            }
+        }
+        let points = answer.as_array().into_iter().flatten().filter_map(|series| series["values"].as_array()).flatten();
+        let values: Vec<f64> = points.filter_map(|point| point[1].as_str()?.parse().ok()).collect();
+        ensure!(!values.is_empty(), "{} has no answer to {parameters:?}", server.kind.name());
+        Ok(values.iter().sum::<f64>() / values.len() as f64)
+    }
+}
+
+/// Requests to the object store and their bytes so far.
+async fn store_use(server: &Server) -> Result<(f64, f64)> {
+    let requests = server.counter("pharos_object_store_operations_total").await?;
+    Ok((requests, server.counter("pharos_object_store_bytes_total").await?))
+}

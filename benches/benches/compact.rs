@@ -1,4 +1,4 @@
-//! What joining data files costs over a sample's whole life: four weeks of slices become days, then weeks. CPU time of the process, reading and
+//! What compacting data files costs over a sample's whole life: four weeks of slices become days, then weeks. CPU time of the process, reading and
 //! writing included, and what a sample takes at rest.
 
 use std::sync::Arc;

@@ -163,7 +163,7 @@ pub(super) const FLAGS: &[Flag] = &[
         DELETE_DELAY,
         "DURATION",
         "",
-        "How long data files stay after they were joined, deleted or fell out of retention. More than --query.timeout, for queries may still read them. Default: 15m, or 5m more than --query.timeout where that is longer.",
+        "How long data files stay after they were compacted, deleted or fell out of retention. More than --query.timeout, for queries may still read them. Default: 15m, or 5m more than --query.timeout where that is longer.",
     ),
     text(
         RETENTION_TIME,

@@ -1,4 +1,4 @@
-//! What keeps the stores in shape beside the traffic: sealing and retention, joining data files, and chunks that found no room.
+//! What keeps the stores in shape beside the traffic: sealing and retention, compacting data files, and chunks that found no room.
 
 mod compaction;
 mod damage;
@@ -31,7 +31,7 @@ use super::local_partitions::LocalPartitions;
 use super::{Retention, WriteRouter, disk_cache};
 use crate::flags::Downsampling;
 
-/// Looks for slices to seal, and for files to join, come this many times in the width of a slice, within the bounds below.
+/// Looks for slices to seal, and for files to compact, come this many times in the width of a slice, within the bounds below.
 const SEAL_LOOKS_PER_SLICE: u32 = 60;
 const SEAL_LOOK_MIN: Duration = Duration::from_secs(1);
 const SEAL_LOOK_MAX: Duration = Duration::from_secs(60);
@@ -254,7 +254,7 @@ impl Maintenance {
             let quiet = self.idle.lock().unchanged_for(head.clone(), max_ts, now);
             sealer.rule.idle = quiet.as_millis() as i64 >= sealer.rule.idle_seal_delay_ms();
             sealer.damage = self.damage.verdict(&head, now);
-            // What is kept by series is taken out beside joining files.
+            // What is kept by series is taken out beside compacting files.
             let is_alike = self.retention.of_series(&tenant).is_none();
             sealer.retention.time_ms = self.retention.rule().time_ms.filter(|_| is_alike);
             let sealed = sealer.run(&tenant, owner, self.clock.now_ms()).await;

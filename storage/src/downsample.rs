@@ -5,13 +5,13 @@
 //! sum, the least and the greatest ([`Aggregates`](crate::datafile::Aggregates)). A window ends with its last millisecond: `(end - resolution, end]`, as that of a
 //! range selector.
 //!
-//! Copies are made where data files are joined ([`crate::compact`]), of the rows that are open there.
+//! Copies are made where data files are compacted ([`crate::compact`]), of the rows that are open there.
 //!
 //! Invariant: each sample is stood for once, by one of its own window.
 
 mod series;
 
-/// Resolutions of the copies that are made of each joined file, ascending. Each divides the next.
+/// Resolutions of the copies that are made of each compacted file, ascending. Each divides the next.
 pub const RESOLUTIONS_MS: [i64; 2] = [300_000, 3_600_000];
 
 pub(crate) use series::{Downsampled, window_end};

@@ -32,7 +32,7 @@ pub fn data_key(tenant: &TenantId, partition: PartitionId, span: BlockSpan, leve
     format!("{}/data/{}-{}-l{level}-n{node}-t{term}.parquet", folder(tenant, partition), span.start_ms, span.end_ms)
 }
 
-/// Key of a file that is joined of those that a version of the list names. So no attempt writes over what another one left, and what the
+/// Key of a file that is compacted of those that a version of the list names. So no attempt writes over what another one left, and what the
 /// key stands for is always the same.
 pub(crate) fn compacted_key(
     tenant: &TenantId,

@@ -71,7 +71,7 @@ pub struct FileEntry {
     /// First and last sample.
     pub min_ts: TimestampMs,
     pub max_ts: TimestampMs,
-    /// 0 for a file sealed from the head, more for one that was joined of others.
+    /// 0 for a file sealed from the head, more for one that was compacted of others.
     pub level: u8,
     pub rows: u64,
     pub samples: u64,
@@ -309,7 +309,7 @@ impl Manifest {
         self.all_files().filter(|file| self.has_tombstone_for(file)).count()
     }
 
-    /// Whether a file of this level covers the span, or one that was joined of such files.
+    /// Whether a file of this level covers the span, or one that was compacted of such files.
     pub fn covers(&self, span: BlockSpan, level: u8) -> bool {
         self.files.iter().any(|file| file.level >= level && file.covers(span))
     }

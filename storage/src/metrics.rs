@@ -25,9 +25,9 @@ pub struct StorageMetrics {
     pub compactions_failed: IntCounter,
     /// Of merges.
     pub compaction_seconds: Histogram,
-    /// Of data files that were joined.
+    /// Of data files that were compacted.
     pub compaction_read_bytes: IntCounter,
-    /// Of data files that they were joined into.
+    /// Of data files that they were compacted into.
     pub compaction_written_bytes: IntCounter,
     /// Samples written to data files.
     pub samples_sealed: IntCounter,
@@ -116,20 +116,20 @@ impl StorageMetrics {
             )?,
             compactions: counter(
                 "prometheus_tsdb_compactions_total",
-                "Slices of the head that were sealed, and data files that were made by joining others.",
+                "Slices of the head that were sealed, and data files that were made by compacting others.",
             )?,
             compactions_failed: counter(
                 "prometheus_tsdb_compactions_failed_total",
-                "Attempts to seal a slice or to join data files that failed.",
+                "Attempts to seal a slice or to compact data files that failed.",
             )?,
             compaction_seconds: keep(registry, Histogram::with_opts(compaction_seconds())?)?,
             compaction_read_bytes: counter(
                 "pharos_storage_compaction_read_bytes_total",
-                "Bytes of data files that were joined.",
+                "Bytes of data files that were compacted.",
             )?,
             compaction_written_bytes: counter(
                 "pharos_storage_compaction_written_bytes_total",
-                "Bytes of the data files that others were joined into.",
+                "Bytes of the data files that others were compacted into.",
             )?,
             samples_sealed: counter("pharos_storage_samples_sealed_total", "Samples written to data files.")?,
             samples_imported: counter(
@@ -198,7 +198,7 @@ fn by_resolution(registry: &Registry, name: &str, help: &str) -> prometheus::Res
 /// A merge takes from milliseconds to hours.
 fn compaction_seconds() -> HistogramOpts {
     let buckets = (0..14).map(|doublings| f64::from(1 << doublings)).collect();
-    HistogramOpts::new("prometheus_tsdb_compaction_duration_seconds", "Duration of joining data files.")
+    HistogramOpts::new("prometheus_tsdb_compaction_duration_seconds", "Duration of compacting data files.")
         .buckets(buckets)
 }
 

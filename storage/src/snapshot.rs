@@ -20,7 +20,7 @@ const COPY_BYTES: u64 = 8 << 20;
 /// Slices that a head is cut into at most. A head holds hours, or a few days of history.
 const HEAD_SLICES_MAX: usize = 1_024;
 
-/// The leader, another node maybe, replaces data files by joined ones and deletes them after a grace. A copy that takes longer begins again.
+/// The leader, another node maybe, replaces data files by compacted ones and deletes them after a grace. A copy that takes longer begins again.
 const ATTEMPTS_MAX: usize = 5;
 
 /// What to copy, and where from.

@@ -50,7 +50,7 @@ pub(crate) struct TestNode {
     pub cache: Arc<FileCache>,
     pub retention: Keep,
     pub damage: OnDamage,
-    /// Of what joins data files.
+    /// Of what compacts data files.
     pub clock: Arc<ManualClock>,
     pub resolutions_ms: Vec<i64>,
 }
@@ -185,7 +185,7 @@ impl TestNode {
         }
     }
 
-    /// Joins what there is to join. Says how many files were made.
+    /// Compacts what there is to compact. Says how many files were made.
     pub(crate) async fn compact(&self, owner: WriterTerm) -> Result<usize, CompactError> {
         let closed_until_ms = self.partition.extent(&tenant()).map_or(TimestampMs::MIN, |head| head.dropped_until_ms);
         let (compactor, mut made) = (self.compactor(), 0);

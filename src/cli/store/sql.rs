@@ -20,7 +20,7 @@ pub fn statement(opened: &OpenedStore, files: &[(&Manifest, &FileEntry)]) -> any
     }
     let (from, to) = (files.iter().map(|(_, file)| file.min_ts).min(), files.iter().map(|(_, file)| file.max_ts).max());
     let mut text = format!(
-        "-- Samples of tenant {} from {} to {}. Files are replaced as they are joined: make the statement anew after a quarter of an hour.\n\
+        "-- Samples of tenant {} from {} to {}. Files are replaced as they are compacted: make the statement anew after a quarter of an hour.\n\
          SELECT COLUMNS('^(name|l_.+|labels_rest)$'), epoch_ms(ts) AS time, coalesce(v, m / 10 ^ scale) AS value\n\
          FROM (\n    \
          SELECT COLUMNS('^(name|l_.+|labels_rest|scale)$'), unnest(ts) AS ts, unnest(m) AS m, unnest(v) AS v\n    \

@@ -1,4 +1,4 @@
-//! Joins data files of the partitions that this node leads: one merge at a time, beside sealing, which does not wait for it.
+//! Compacts data files of the partitions that this node leads: one merge at a time, beside sealing, which does not wait for it.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use tracing::warn;
 
 use super::{Maintenance, look_pause, tenants};
 
-/// The protocol between nodes since which files are joined. Older nodes that lead do not see that a slice is in a joined file.
+/// The protocol between nodes since which files are compacted. Older nodes that lead do not see that a slice is in a compacted file.
 const COMPACTED_FILES_SINCE: u32 = 5;
 /// The protocol since which there are downsampled files. Older nodes cannot read a list that names one.
 const DOWNSAMPLED_FILES_SINCE: u32 = 6;
@@ -57,7 +57,7 @@ fn merge_rule(slice_ms: i64, retention: &RetentionRule, shares: u64, room: Optio
 }
 
 impl Maintenance {
-    /// Joins files until there are none to join, by turns in all partitions and of all tenants. Rests as long as it works: there may be years to
+    /// Compacts files until there are none to compact, by turns in all partitions and of all tenants. Rests as long as it works: there may be years to
     /// join.
     pub(super) async fn compact(&self) {
         self.expiry.retain(|partition| self.held.owner(partition).is_some());

@@ -1,4 +1,4 @@
-//! Decides which data files of a tenant are joined next. No clock, no IO.
+//! Decides which data files of a tenant are compacted next. No clock, no IO.
 
 use std::ops::Range;
 
@@ -12,12 +12,12 @@ const LEVEL_SLICES: [i64; 3] = [12, 84, 336];
 /// Most samples that series of the last level have on average: those of a week at 15 s. A row has all samples of its series, and whoever wants an
 /// hour of them has to unpack it whole: with more that costs more than it saves.
 const SERIES_SAMPLES_MAX: u64 = 40_320;
-/// Most files that are joined at once: each has its index and some pages in memory.
+/// Most files that are compacted at once: each has its index and some pages in memory.
 pub const INPUTS_MAX: usize = 16;
-/// Most rows that the joined files have together: some 50 bytes each in memory, and as much again in the file that is made, whose index queries
+/// Most rows that the compacted files have together: some 50 bytes each in memory, and as much again in the file that is made, whose index queries
 /// need as a whole.
 pub const INPUT_ROWS_MAX: u64 = 256 << 10;
-/// Most bytes that the joined files have together: what is lost when a leader stops in the middle.
+/// Most bytes that the compacted files have together: what is lost when a leader stops in the middle.
 pub const INPUT_BYTES_MAX: u64 = 4 << 30;
 
 /// What limits the files that are made.
@@ -31,7 +31,7 @@ pub struct MergeRule {
     pub bytes_max: u64,
 }
 
-/// Neighbours to be joined.
+/// Neighbours to be compacted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Merge {
     /// Of the file that is made.
@@ -40,10 +40,10 @@ pub struct Merge {
     pub files: Range<usize>,
 }
 
-/// What there is to join, most urgent first: short files before long ones, and of those the newest, which most queries read.
+/// What there is to compact, most urgent first: short files before long ones, and of those the newest, which most queries read.
 ///
 /// A level joins what lies in one of its windows once nothing can come into that any more: `closed_until_ms` is the time before which the
-/// head has no samples and takes none. Imported files need not wait for that, for they stand for no slice. A file is made anew once for each level at most. Files that cover the same time are joined together or not at
+/// head has no samples and takes none. Imported files need not wait for that, for they stand for no slice. A file is made anew once for each level at most. Files that cover the same time are compacted together or not at
 /// all, so that it stays the same one that counts for a sample which several have.
 pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
     let groups = overlapping(files);
@@ -86,7 +86,7 @@ fn overlapping(files: &[FileEntry]) -> Vec<Range<usize>> {
     groups
 }
 
-/// Cuts neighbours into parts that may be joined at once, and leaves out those that are alone.
+/// Cuts neighbours into parts that may be compacted at once, and leaves out those that are alone.
 fn split<'a>(
     files: &'a [FileEntry],
     groups: &'a [Range<usize>],

@@ -22,7 +22,7 @@ use crate::select::{SelectedFile, SeriesInOrder, open_files};
 /// Imported files wait until no part has come for this share of a slice, or each few days of an import would make a file for good.
 const IMPORT_QUIET_PARTS: i64 = 24;
 
-/// Why files were not joined. They are there as before, and it can be tried again.
+/// Why files were not compacted. They are there as before, and it can be tried again.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
     #[error("cannot read the data files to compact")]
@@ -41,7 +41,7 @@ pub enum CompactError {
     Samples { found: u64, expected: u64 },
 }
 
-/// Joins data files of one partition. Only the partition's leader runs one, one run at a time.
+/// Compacts data files of one partition. Only the partition's leader runs one, one run at a time.
 #[derive(Debug)]
 pub struct Compactor {
     pub catalog: Arc<Catalog>,
@@ -71,7 +71,7 @@ pub struct Compacted {
 }
 
 impl Compactor {
-    /// Joins the files that are most urgent; `None` when there are none. `closed_until_ms` is the time before which the tenant's head has no
+    /// Compacts the files that are most urgent; `None` when there are none. `closed_until_ms` is the time before which the tenant's head has no
     /// samples and takes none. Dropping the future is as a crash: whatever was done, another run goes on.
     #[tracing::instrument(
         level = "debug",

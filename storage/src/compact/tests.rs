@@ -236,7 +236,7 @@ async fn a_crash_at_any_write_loses_nothing_doubles_nothing_and_leaves_nothing()
     }
 }
 
-/// The sweep: an old leader stands still before each of its steps in turn, while another one joins the same files; then it goes on.
+/// The sweep: an old leader stands still before each of its steps in turn, while another one compacts the same files; then it goes on.
 #[tokio::test]
 async fn two_leaders_join_the_same_files_once() {
     for new_owner in [WriterTerm { node: 2, term: 6 }, WriterTerm { node: 2, term: 5 }] {
@@ -463,7 +463,7 @@ fn histogram(i: i64) -> FloatHistogram {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// What a plain map says is what is read, and joining files changes no bit of it, hints and start timestamps included.
+    /// What a plain map says is what is read, and compacting files changes no bit of it, hints and start timestamps included.
     #[test]
     fn random_histories_read_the_same_before_and_after(ops in ops()) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

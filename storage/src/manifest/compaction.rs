@@ -13,7 +13,7 @@ use crate::retries::Retries;
 
 #[derive(Debug)]
 pub(super) struct CompactionState {
-    /// By the first of the files that were to be joined.
+    /// By the first of the files that were to be compacted.
     failing: Retries<String>,
     /// When a part of an import came last.
     imported_at_ms: AtomicI64,
@@ -30,7 +30,7 @@ impl CompactionState {
 }
 
 impl Catalog {
-    /// The version whose files are to be joined, once this owner leads and what earlier attempts left is on its way out.
+    /// The version whose files are to be compacted, once this owner leads and what earlier attempts left is on its way out.
     pub(crate) async fn begin_compaction(
         &self,
         tenant: &TenantId,
@@ -45,7 +45,7 @@ impl Catalog {
         self.current(tenant).await
     }
 
-    /// Whether files may be joined now, of which this is the first.
+    /// Whether files may be compacted now, of which this is the first.
     pub(crate) fn may_compact(&self, first_key: &str, now_ms: TimestampMs) -> bool {
         self.compaction.failing.is_due(&first_key.to_owned(), now_ms)
     }
@@ -62,12 +62,12 @@ impl Catalog {
         self.compaction.failing.note_success(&first_key.to_owned());
     }
 
-    /// Deletes joined files that no list has ever named.
+    /// Deletes compacted files that no list has ever named.
     pub(crate) fn discard_compacted(&self, tenant: &TenantId, keys: &[String]) {
         self.garbage.add_leftovers(tenant, keys.iter().flat_map(|key| [key.clone(), index_key(key)]));
     }
 
-    /// Takes note of joined files that may not have come into the manifest. Whether it is the first failure, which is to be said.
+    /// Takes note of compacted files that may not have come into the manifest. Whether it is the first failure, which is to be said.
     pub(crate) async fn note_not_compacted(
         &self,
         tenant: &TenantId,

@@ -83,7 +83,7 @@ impl Change<'_> {
     }
 }
 
-/// Whether a file was joined of another one, or is what a later leader made of the same samples. Two of one slice that differ both count: a cluster that
+/// Whether a file was compacted of another one, or is what a later leader made of the same samples. Two of one slice that differ both count: a cluster that
 /// goes on from a copy has one with what there was, and one with what came after. Of an imported one it is not known, and what two files have is read
 /// once.
 fn says_all_of(of: &FileEntry, file: &FileEntry) -> bool {

@@ -419,7 +419,7 @@ fn assemble(
             of_series[*member].push((i, piece.clone()));
         }
     }
-    // A head that was looked at before its slice was joined has the samples that a copy stands for.
+    // A head that was looked at before its slice was compacted has the samples that a copy stands for.
     let copied = files.iter().filter(|selected| selected.is_copy).map(|selected| selected.file.index().max_ts).max();
     let in_head =
         TimeRange::new(range.start_ms.max(copied.map_or(range.start_ms, |last_ms| last_ms + 1)), range.end_ms);

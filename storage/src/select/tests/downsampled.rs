@@ -1,4 +1,4 @@
-//! Copies with fewer samples, made where files are joined, and read in their place.
+//! Copies with fewer samples, made where files are compacted, and read in their place.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::test_node::Dump;
 
 /// A fifth of a slice, and a slice.
 const RESOLUTIONS_MS: [i64; 2] = [20_000, 100_000];
-/// Slices of a file that is joined.
+/// Slices of a file that is compacted.
 const DAY: i64 = 12;
 
 /// What is left of a window: its end, the value, and how many samples it stands for.
@@ -23,7 +23,7 @@ fn value(ts: i64) -> f64 {
     (ts / 1_000 % 250) as f64 / 4.0
 }
 
-/// A day that is joined, with its copies, and two slices behind it.
+/// A day that is compacted, with its copies, and two slices behind it.
 async fn joined_node() -> TestNode {
     let mut node = TestNode::new();
     node.resolutions_ms = RESOLUTIONS_MS.to_vec();

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use chrono::DateTime;
-use pharos_model::labels::is_legacy_metric_name;
-use pharos_model::number::format_g;
+use pharos_model::FloatHistogram;
+use pharos_model::number::{format_f, format_g};
 use prost::Message;
 use serde_json::{Map, Value, json};
 
@@ -42,14 +42,13 @@ pub fn as_text(groups: &Groups) -> String {
     let mut out = String::new();
     for (name, family) in families(groups) {
         let r#type = family.r#type.unwrap_or(COUNTER);
-        let shown = named(&name);
         if let Some(help) = &family.help {
             let help = help.replace('\\', "\\\\").replace('\n', "\\n");
-            let _ = writeln!(out, "# HELP {shown} {help}");
+            let _ = writeln!(out, "# HELP {name} {help}");
         }
         let told = if r#type == GAUGE_HISTOGRAM { HISTOGRAM } else { r#type };
         let told = TYPES.get(told as usize).unwrap_or(&"UNTYPED").to_lowercase();
-        let _ = writeln!(out, "# TYPE {shown} {told}");
+        let _ = writeln!(out, "# TYPE {name} {told}");
         for metric in &family.metric {
             write_metric(&mut out, &name, r#type, metric);
         }
@@ -60,8 +59,7 @@ pub fn as_text(groups: &Groups) -> String {
 fn write_metric(out: &mut String, name: &str, r#type: i32, metric: &Metric) {
     let mut line = |suffix: &str, bound: Option<(&str, f64)>, value: f64| {
         write_series(out, &format!("{name}{suffix}"), &metric.label, bound);
-        // The Pushgateway writes no sign before 0.
-        let _ = writeln!(out, " {}", format_g(value + 0.0));
+        let _ = writeln!(out, " {}", unsigned_zero(value));
     };
     match r#type {
         SUMMARY => {
@@ -106,22 +104,16 @@ fn value(metric: &Metric) -> f64 {
     simple.or_else(|| Some(counter.as_ref()?.value())).unwrap_or(0.0)
 }
 
-/// A name that is not in the old alphabet stands in quotes, and among the labels.
+/// Every metric has labels: those of its group.
 fn write_series(out: &mut String, name: &str, labels: &[LabelPair], bound: Option<(&str, f64)>) {
-    let bound = bound.map(|(name, value)| (name.to_owned(), format_g(value)));
-    let pairs = labels.iter().map(|pair| (pair.name().to_owned(), pair.value().to_owned())).chain(bound);
-    let pair = |(name, value): (String, String)| format!("{}={}", named(&name), quoted(&value));
-    let is_plain = is_legacy_metric_name(name);
-    let inside = (!is_plain).then(|| quoted(name)).into_iter().chain(pairs.map(pair)).collect::<Vec<_>>().join(",");
-    let _ = match (is_plain, inside.is_empty()) {
-        (true, true) => write!(out, "{name}"),
-        (true, false) => write!(out, "{name}{{{inside}}}"),
-        (false, _) => write!(out, "{{{inside}}}"),
-    };
+    let bound = bound.map(|(name, value)| format!("{name}=\"{}\"", unsigned_zero(value)));
+    let pairs = labels.iter().map(|pair| format!("{}={}", pair.name(), quoted(pair.value()))).chain(bound);
+    let _ = write!(out, "{name}{{{}}}", pairs.collect::<Vec<_>>().join(","));
 }
 
-fn named(name: &str) -> String {
-    if is_legacy_metric_name(name) { name.to_owned() } else { quoted(name) }
+/// The Pushgateway writes no sign before 0.
+fn unsigned_zero(value: f64) -> String {
+    format_g(value + 0.0)
 }
 
 fn quoted(text: &str) -> String {
@@ -173,11 +165,21 @@ fn json_of(r#type: i32, metric: &Metric) -> Value {
                 .iter()
                 .map(|own| (format_g(own.upper_bound()), number(own.cumulative_count_float, own.cumulative_count)))
                 .collect();
+            let buckets = own.native().map_or_else(|| json!(buckets), |native| native_buckets(&native));
             let (count, sum) = (number(own.sample_count_float, own.sample_count), format_g(own.sample_sum()));
             json!({"labels": labels, "buckets": buckets, "count": count, "sum": sum})
         }
         _ => json!({"labels": labels, "value": format_g(value(metric))}),
     }
+}
+
+/// Those that are not empty, as the query API has them.
+fn native_buckets(histogram: &FloatHistogram) -> Value {
+    let count = |count: f64| if count.fract() == 0.0 { format_f(count) } else { format_g(count) };
+    let buckets = histogram.buckets().filter(|own| own.count != 0.0);
+    buckets
+        .map(|own| json!([own.boundary_rule(), format_g(own.lower), format_g(own.upper), count(own.count)]))
+        .collect()
 }
 
 fn number(float: Option<f64>, whole: Option<u64>) -> String {

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use pharos_model::FloatHistogram;
+use pharos_model::histogram::Span;
+use pharos_model::histogram::integer::IntegerHistogram;
 use prost::Message;
 
 /// Of the types' numbers in [`MetricFamily::type`].
@@ -176,6 +179,33 @@ impl MetricFamily {
             metric: vec![metric],
             unit: None,
         }
+    }
+}
+
+impl Histogram {
+    /// `None` without native buckets, or with such that make no sense.
+    pub(crate) fn native(&self) -> Option<FloatHistogram> {
+        let spans = |spans: &[BucketSpan]| {
+            spans.iter().map(|own| Span { offset: own.offset(), length: own.length() }).collect()
+        };
+        let whole = IntegerHistogram {
+            schema: self.schema(),
+            zero_threshold: self.zero_threshold(),
+            zero_count: self.zero_count(),
+            positive_spans: spans(&self.positive_span),
+            negative_spans: spans(&self.negative_span),
+            positive_deltas: self.positive_delta.clone(),
+            negative_deltas: self.negative_delta.clone(),
+            ..IntegerHistogram::default()
+        };
+        let mut native = whole.to_float();
+        if self.sample_count_float() > 0.0 || self.zero_count_float() > 0.0 {
+            native.zero_count = self.zero_count_float();
+            native.positive_buckets.clone_from(&self.positive_count);
+            native.negative_buckets.clone_from(&self.negative_count);
+        }
+        let has_buckets = !self.positive_span.is_empty() || !self.negative_span.is_empty();
+        (has_buckets && native.validate().is_ok()).then_some(native)
     }
 }
 

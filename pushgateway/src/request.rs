@@ -84,17 +84,15 @@ fn split(labels: &str) -> Result<Labels, String> {
 /// Base64 for URLs, with padding or without. An error comes with what was read before it, in Go's words.
 fn decode(text: &str) -> Result<String, (String, String)> {
     let bare = text.trim_end_matches('=');
-    let read = |text: &str| {
-        let bytes = LENIENT.decode(text).expect("it has whole bytes in its alphabet");
-        String::from_utf8_lossy(&bytes).into_owned()
-    };
+    let bytes = |text: &str| LENIENT.decode(text).expect("it has whole bytes in its alphabet");
+    let read = |text: &str| String::from_utf8_lossy(&bytes(text)).into_owned();
     let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     let wrong = bare.bytes().position(|byte| !is_digit(byte));
     // One digit alone says less than a byte.
     let wrong = wrong.or((bare.len() % 4 == 1).then(|| bare.len() - 1));
     match wrong {
         Some(at) => Err((read(&bare[..at / 4 * 4]), format!("illegal base64 data at input byte {at}"))),
-        None => Ok(read(bare)),
+        None => String::from_utf8(bytes(bare)).map_err(|_| (read(bare), "it is not UTF-8".into())),
     }
 }
 
@@ -129,6 +127,7 @@ mod tests {
             ("/job@base64/=", "job name is required"),
             ("/job/a/b", "odd number of components in label string \"/b\""),
             ("/job/a/__b/c", "improper label name \"__b\""),
+            ("/job/a/b@base64/_w", "invalid base64 encoding for label b=\"_w\": it is not UTF-8"),
             ("/job/a/b-c/d", "improper label name \"b-c\""),
             ("/job@base64/YWJj!", "invalid base64 encoding in job name \"abc\": illegal base64 data at input byte 4"),
             (

@@ -152,3 +152,78 @@ fn a_refusal_shows_the_metric_as_the_pushgateway_does() {
         assert_eq!(push(&groups, 2, &[("job", "b")], body, true), Answer::Refused(expected));
     }
 }
+
+/// A family that only protobuf can say.
+fn push_changed(groups: &Groups, job: &str, body: &str, change: impl Fn(&mut MetricFamily)) -> Answer {
+    let mut family = text::parse(body.as_bytes()).unwrap().into_values().next().unwrap();
+    change(&mut family);
+    let families = BTreeMap::from([(family.name().to_owned(), family)]);
+    let change = Change::Push { group: group(&[("job", job)]), families, replace: true };
+    groups.apply(&Command { at_ns: SECOND, change }.encode())
+}
+
+#[track_caller]
+fn assert_refused(answer: Answer, problem: &str) {
+    assert!(matches!(&answer, Answer::Refused(reason) if reason.contains(problem)), "{answer:?}");
+}
+
+const GAUGE_HISTOGRAM_TEXT: &str = "# TYPE x gauge_histogram\nx_count 1\n";
+
+#[test]
+fn what_would_fail_the_scrape_of_all_groups_is_refused() {
+    let groups = Groups::default();
+    for name in ["", "1", "a.b"] {
+        assert_refused(push_changed(&groups, "a", "x 1\n", |own| own.name = Some(name.into())), "invalid metric name");
+    }
+    assert_refused(push_changed(&groups, "a", "x 1\n", |own| own.r#type = Some(9)), "unknown metric type 9");
+    let histogram = "# TYPE h histogram\nh_count 1\n";
+    assert_refused(push(&groups, 1, &[("job", "a"), ("le", "1")], histogram, true), "explicit \"le\" label");
+    assert_eq!(shown(&groups), [""; 0]);
+}
+
+#[test]
+fn a_name_has_one_type_whatever_its_metrics_are() {
+    let groups = Groups::default();
+    let as_gauge_histogram = |own: &mut MetricFamily| own.r#type = Some(crate::family::GAUGE_HISTOGRAM);
+    assert_refused(push_changed(&groups, "a", "x 1\n", as_gauge_histogram), "is not a GAUGE_HISTOGRAM");
+    assert_eq!(push(&groups, 1, &[("job", "b")], GAUGE_HISTOGRAM_TEXT, true), Answer::Done);
+    assert_refused(push(&groups, 1, &[("job", "a")], "x 1\n", true), "is not a GAUGE_HISTOGRAM");
+    let empty = push_changed(&groups, "a", "x 1\n", |own| own.metric.clear());
+    assert_refused(empty, "has type UNTYPED but should have GAUGE_HISTOGRAM");
+}
+
+#[test]
+fn the_time_of_failures_stays_a_gauge() {
+    let groups = Groups::default();
+    push(&groups, 1, &[("job", "a")], "", true);
+    assert_refused(push(&groups, 2, &[("job", "a")], "push_failure_time_seconds 1\n", true), "is not a GAUGE");
+}
+
+#[test]
+fn no_metric_has_the_name_of_a_part_of_a_gauge_histogram() {
+    for (first, second) in [(GAUGE_HISTOGRAM_TEXT, "x_sum 1\n"), ("x_sum 1\n", GAUGE_HISTOGRAM_TEXT)] {
+        let groups = Groups::default();
+        assert_eq!(push(&groups, 1, &[("job", "a")], first, true), Answer::Done);
+        assert_refused(push(&groups, 2, &[("job", "a")], second, false), "collides with previously collected");
+    }
+}
+
+#[test]
+fn a_bound_of_zero_has_no_sign() {
+    let groups = Groups::default();
+    push(&groups, 1, &[("job", "a")], "# TYPE h histogram\nh_bucket{le=\"-0\"} 1\n", true);
+    assert_eq!(shown(&groups)[0], "h_bucket{instance=\"\",job=\"a\",le=\"0\"} 1");
+}
+
+#[test]
+fn the_api_shows_the_buckets_of_a_native_histogram() {
+    let groups = Groups::default();
+    push_changed(&groups, "a", "# TYPE h histogram\nh_count 4\n", |own| {
+        let histogram = own.metric[0].histogram.as_mut().unwrap();
+        (histogram.schema, histogram.zero_threshold, histogram.zero_count) = (Some(0), Some(0.001), Some(1));
+        histogram.positive_span = vec![crate::family::BucketSpan { offset: Some(1), length: Some(3) }];
+        histogram.positive_delta = vec![1, -1, 2];
+    });
+    let expected = serde_json::json!([[3, "-0.001", "0.001", "1"], [0, "1", "2", "1"], [0, "4", "8", "2"]]);
+    assert_eq!(crate::as_json(&groups)[0]["h"]["metrics"][0]["buckets"], expected);
+}

@@ -3,18 +3,24 @@
 import http.client
 import json
 import os
+import random
 import signal
 import socket
 import ssl
 import threading
 import time
+from contextlib import suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
 
 def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
+    """`PORTS=19500-19999` says among which."""
+    first, last = map(int, os.environ.get("PORTS", "0-0").split("-"))
+    for port in random.sample(range(first, last + 1), last + 1 - first):
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)) as listener:
+            return listener.getsockname()[1]
+    raise OSError("no port is free")
 
 
 class Api:
@@ -84,7 +90,7 @@ class Way:
     def __init__(self, port):
         self.to = port
         self.open = set()
-        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.listener = socket.create_server(("127.0.0.1", free_port()))
         self.port = self.listener.getsockname()[1]
         threading.Thread(target=self.accept, daemon=True).start()
 

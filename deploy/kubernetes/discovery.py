@@ -5,23 +5,26 @@ CONTROLLERS=no WITHOUT_PLUGINS=ServiceAccount server.sh discovery.py PHAROS PROM
 Both follow the same server while objects come, change and go at random, connections are cut and the server restarts. In the end the
 targets of Pharos have to be those that a new Pharos and a new Prometheus find. The Prometheus that was there all the time may know less:
 of pods behind endpoints it sees some changes only with the next one of the endpoints.
-With --pods=10000 so many pods are there at the start, and then all of them change: time, memory, processor and requests are told.
-Nothing is scraped.
+Nothing is scraped then. With --pods=10000 so many pods are scraped, on loopback, and then all of them get another address, as when they restart:
+the time from there to the first scrape, memory, processor and requests are told.
 """
 
 import argparse
 import json
 import os
 import random
+import resource
 import subprocess
 import tempfile
 import time
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import objects
 from api import Api, Way, free_port
+from pods import Pods
 
 ATTACH = "attach_metadata: {node: true, namespace: true, deployment: true, job: true, cronjob: true}"
 JOBS = {
@@ -32,20 +35,22 @@ JOBS = {
     **{f"{role}-attached": f"role: {role}, {ATTACH}" for role in ("pod", "endpoints", "endpointslice")},
     "some": "role: pod, namespaces: {names: [shop, batch]}, selectors: [{role: pod, label: 'team=a', field: 'status.phase=Running'}]",
 }
+DROP = "relabel_configs: [{source_labels: [__address__], regex: '.*', action: drop}]"
+SCRAPE_SECONDS = 15
+COST = "{:.0f} MiB, {:.1f} s of a processor, {:.0f} requests"
 
 
 class Program:
     """A server with one job for each of `jobs`, and what it has found."""
 
-    def __init__(self, name, command, api, jobs, folder):
+    def __init__(self, name, command, api, folder, jobs=JOBS, settings=DROP):
         self.name, self.way, self.folder = name, Way(api.port), folder / name
         self.folder.mkdir()
         access = (
             f"api_server: 'https://127.0.0.1:{self.way.port}', authorization: {{credentials: {api.token}}}, "
             f"tls_config: {{ca_file: {api.authority}}}"
         )
-        drop = "relabel_configs: [{source_labels: [__address__], regex: '.*', action: drop}]"
-        lines = [f"  - {{job_name: {job}, kubernetes_sd_configs: [{{{role}, {access}}}], {drop}}}" for job, role in jobs.items()]
+        lines = [f"  - {{job_name: {job}, kubernetes_sd_configs: [{{{role}, {access}}}], {settings}}}" for job, role in jobs.items()]
         self.config = self.folder / "prometheus.yml"
         self.config.write_text("\n".join(["scrape_configs:", *lines, ""]))
         self.port = free_port()
@@ -79,8 +84,6 @@ class Program:
         return int(status["RssAnon"].split()[0]) / 1024, seconds, sum(float(line.rsplit(" ", 1)[1]) for line in requests)
 
 
-
-
 def differences(programs):
     """What one has and the other lacks, of each job."""
     first, second = (program.targets() for program in programs)
@@ -94,7 +97,7 @@ def agree(programs, seconds=60):
     until = time.monotonic() + seconds
     while found := list(differences(programs)):
         if time.monotonic() > until:
-                raise SystemExit("\n".join([f"{len(found)} differences between {programs[0].name} and {programs[1].name}", *found[:6]]))
+            raise SystemExit("\n".join([f"{len(found)} differences between {programs[0].name} and {programs[1].name}", *found[:6]]))
         time.sleep(1)
 
 
@@ -128,39 +131,64 @@ def churn(api, start, arguments):
 
 
 def load(api, start, arguments):
-    """Many pods at once, and what they cost each program."""
-    chance = random.Random(arguments.seed)
+    """Many pods restart together, and what they cost each program."""
+    # A connection for each pod.
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    chance, pods, local, path = random.Random(arguments.seed), Pods(), Api.local(), objects.PATHS["Pod"].format("shop")
 
-    def put(number):
+    def make(number):
         item = objects.make(chance, "Pod")[1]
         item["metadata"]["name"] = f"pod-{number}"
-        item["spec"]["containers"] = [{"name": "c", "image": "i", "ports": [{"containerPort": 80}]}]
-        item["status"] = {"phase": "Running", "podIP": f"10.0.{number // 250}.{number % 250 + 1}"}
-        return item
+        item["spec"] = {"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": pods.port}]}]}
+        del item["status"]
+        wrong = local().put(path, item)
+        assert not wrong, wrong
 
     def each(change):
         with ThreadPoolExecutor(8) as pool:
-            list(pool.map(change, range(arguments.pods)))
+            return list(pool.map(change, range(arguments.pods)))
 
-    local = Api.local()
-    each(lambda number: local().put(objects.PATHS["Pod"].format("shop"), put(number)))
-    for name in ("pharos", "prometheus"):
-        program = start(name, {"pod": JOBS["pod"]})
+    def restart(turn):
+        """When each new address was sent to the API server."""
+
+        def one(number):
+            address, at = f"127.{turn}.{number // 250}.{number % 250 + 1}", time.monotonic()
+            status = {"status": {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]}}
+            code, said = local().ask("PATCH", f"{path}/pod-{number}/status", status, "application/merge-patch+json")
+            assert code == 200, said
+            return address, at
+
+        return dict(each(one))
+
+    each(make)
+    given = restart(1)
+    for turn, name in enumerate(("pharos", "prometheus"), 2):
+        pods.first_scrapes.clear()
         began = time.monotonic()
-        while len(program.targets().get("pod", ())) < arguments.pods:
-            time.sleep(0.05)
-        print(f"{name}: {arguments.pods} pods after {time.monotonic() - began:.1f} s; " + "{:.0f} MiB, {:.1f} s of a processor, {:.0f} requests".format(*program.cost()))
-        before = program.cost()
-        status = {"status": {"conditions": [{"type": "Ready", "status": "True" if name == "pharos" else "False"}]}}
-        path = objects.PATHS["Pod"].format("shop")
-        each(lambda number: local().ask("PATCH", f"{path}/pod-{number}/status", status, "application/merge-patch+json"))
-        wanted = f'"__meta_kubernetes_pod_ready": "{str(name == "pharos").lower()}"'
-        while sum(wanted in labels for labels in program.targets()["pod"]) < arguments.pods:
-            time.sleep(0.5)
-        after = program.cost()
-        print(f"{name}: all changed; {after[0]:.0f} MiB, {after[1] - before[1]:.1f} s of a processor, {after[2] - before[2]:.0f} requests")
+        program = start(name, {"pod": JOBS["pod"]}, f"scrape_interval: {SCRAPE_SECONDS}s")
+        pods.wait_scraped(given)
+        print(f"{name}: all are scraped {time.monotonic() - began:.1f} s after its start; " + COST.format(*program.cost()), flush=True)
+        with spending(program, "a minute without changes"):
+            time.sleep(60)
+        with spending(program, "the restart"):
+            given = restart(turn)
+            pods.wait_scraped(given)
+            waits = sorted(pods.first_scrapes[address] - at for address, at in given.items())
+            print(
+                f"{name}: new addresses within {max(given.values()) - min(given.values()):.0f} s; to the first scrape "
+                f"{waits[len(waits) // 2]:.1f} s in the middle, {waits[len(waits) * 99 // 100]:.1f} s for 99 %, {waits[-1]:.1f} s at most"
+            )
         program.process.terminate()
         program.process.wait()
+
+
+@contextmanager
+def spending(program, what):
+    began, before = time.monotonic(), program.cost()
+    yield
+    after = program.cost()
+    cost = COST.format(after[0], after[1] - before[1], after[2] - before[2])
+    print(f"{program.name}: {what}, {time.monotonic() - began:.0f} s; {cost}; load {os.getloadavg()[0]:.1f}", flush=True)
 
 
 def main():
@@ -181,8 +209,8 @@ def main():
     with tempfile.TemporaryDirectory(prefix="pharos-discovery.") as folder:
         started = []
 
-        def start(name, jobs=JOBS):
-            started.append(Program(name, commands[name.removeprefix("new ")], api, jobs, Path(folder)))
+        def start(name, *scrapes):
+            started.append(Program(name, commands[name.removeprefix("new ")], api, Path(folder), *scrapes))
             return started[-1]
 
         try:

@@ -17,7 +17,7 @@ end() {
 }
 trap end EXIT
 free_port() {
-	python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'
+	PYTHONPATH="$(dirname "$0")" python3 -B -c 'import api; print(api.free_port())'
 }
 # A server that ends is started again: `kill $(cat "${KUBECONFIG%/*}/kube-apiserver.pid")` is a restart.
 keep() {

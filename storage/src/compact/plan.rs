@@ -13,7 +13,7 @@ const LEVEL_SLICES: [i64; 3] = [12, 84, 336];
 /// hour of them has to unpack it whole: with more that costs more than it saves.
 const SERIES_SAMPLES_MAX: u64 = 40_320;
 /// Most files that are compacted at once: each has its index and some pages in memory.
-pub const INPUTS_MAX: usize = 16;
+pub const INPUTS_MAX: usize = 32;
 /// Most rows that the compacted files have together: some 50 bytes each in memory, and as much again in the file that is made, whose index queries
 /// need as a whole.
 pub const INPUT_ROWS_MAX: u64 = 256 << 10;
@@ -49,7 +49,7 @@ pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRul
     let groups = overlapping(files);
     let widths = LEVEL_SLICES.iter().map(|slices| slices.saturating_mul(rule.slice_ms));
     let widths = widths.take_while(|width_ms| *width_ms <= rule.span_ms_max.min(FILE_SPAN_MS_MAX));
-    let mut found = Vec::new();
+    let mut found: Vec<Merge> = Vec::new();
     for (level, width_ms) in (1..).zip(widths) {
         let series_samples_max = if usize::from(level) < LEVEL_SLICES.len() { u64::MAX } else { SERIES_SAMPLES_MAX };
         let window_of = |group: &Range<usize>| {
@@ -64,7 +64,13 @@ pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRul
         let mut of_level = Vec::new();
         for run in groups.chunk_by(|a, b| window_of(a).is_some() && window_of(a) == window_of(b)) {
             if window_of(&run[0]).is_some() {
-                of_level.extend(split(files, run, rule, series_samples_max).map(|files| Merge { level, files }));
+                let parts: Vec<_> = split(files, run, rule, series_samples_max).collect();
+                let whole = run[0].start..run[run.len() - 1].end;
+                // After an import or an upgrade: what one merge can do is not done level by level.
+                if parts.first() == Some(&whole) {
+                    found.retain(|lower| !(whole.start <= lower.files.start && lower.files.end <= whole.end));
+                }
+                of_level.extend(parts.into_iter().map(|files| Merge { level, files }));
             }
         }
         found.extend(of_level.into_iter().rev());
@@ -177,7 +183,8 @@ mod tests {
         check(&days, 84, &RULE, "0..7/2");
         check("0-84/2 84-168/2 168-252/2 252-336/2", 336, &RULE, "0..4/3");
         check("0-336/3 336-672/3", 672, &RULE, "");
-        check(&format!("0-12/1 {}", slices(12..24)), 84, &RULE, "1..13/1 0..13/2");
+        check(&format!("0-12/1 {}", slices(12..24)), 84, &RULE, "0..13/2");
+        check(&slices(0..48), 84, &RULE, "36..48/1 24..36/1 12..24/1 0..12/1 32..48/2 0..32/2");
     }
 
     #[test]
@@ -186,7 +193,7 @@ mod tests {
         check(&days, 84, &MergeRule { span_ms_max: 83, ..RULE }, "");
         check(&slices(0..12), 84, &MergeRule { span_ms_max: 11, ..RULE }, "");
         let hours = MergeRule { slice_ms: 3_600_000, ..RULE };
-        check("0-1/0 1-2/0", i64::MAX, &hours, "0..2/1 0..2/2 0..2/3");
+        check("0-1/0 1-2/0", i64::MAX, &hours, "0..2/3");
         check("0-1/0 1-2/0", i64::MAX, &MergeRule { slice_ms: i64::MAX / 4, ..RULE }, "");
     }
 
@@ -196,8 +203,8 @@ mod tests {
         check("0-1/0:4 1-2/0:4 2-3/0:4 3-4/0:4 4-5/0:4", 12, &rule, "2..4/1 0..2/1");
         check("0-1/0:6 1-2/0:6 2-3/0:3", 12, &rule, "1..3/1");
         check("0-1/0:11 1-2/0:11", 12, &rule, "");
-        let halves: String = (0..24).map(|at| format!("{}-{}/0 ", at * 5, at * 5 + 5)).collect();
-        check(&halves, 120, &MergeRule { slice_ms: 10, ..RULE }, "16..24/1 0..16/1");
+        let fifths: String = (0..60).map(|at| format!("{}-{}/0 ", at * 2, at * 2 + 2)).collect();
+        check(&fifths, 120, &MergeRule { slice_ms: 10, ..RULE }, "32..60/1 0..32/1");
     }
 
     #[test]

@@ -251,7 +251,7 @@ async fn imported_days_are_compacted_without_a_head_and_keep_no_later_sample_fro
     assert_eq!(node.compact(owner(1)).await.unwrap(), 0, "more parts may follow");
     node.clock.advance(Duration::from_millis(SLICE_MS as u64));
     assert_eq!(node.compact(owner(1)).await.unwrap(), 1);
-    assert_eq!(node.manifest().await.files.iter().map(|file| file.level).collect::<Vec<_>>(), [2]);
+    assert_eq!(node.manifest().await.files.iter().map(|file| file.level).collect::<Vec<_>>(), [3]);
 
     let mut all = expected(2 * DAY_MS);
     for ts in [DAY_MS + 5, 3 * DAY_MS] {

@@ -41,8 +41,16 @@ pub(crate) fn split(value: f64, scale: u8) -> Option<i64> {
     if scaled.is_nan() || scaled.abs() > limit {
         return None;
     }
-    let mantissa = scaled.round_ties_even() as i64;
+    let mantissa = rounded(scaled) as i64;
     (join(mantissa, scale).to_bits() == value.to_bits()).then_some(mantissa)
+}
+
+/// `round_ties_even`, which is a call into the C library on the oldest x86-64.
+#[inline]
+fn rounded(value: f64) -> f64 {
+    // From here on doubles are whole numbers, so the sum rounds.
+    const WHOLE: f64 = 4_503_599_627_370_496.0;
+    if value.abs() < WHOLE { (value.abs() + WHOLE - WHOLE).copysign(value) } else { value }
 }
 
 /// The mantissa of a value that was rounded on its way here: it differs by as little as the last digits of a double.
@@ -57,9 +65,10 @@ pub(crate) fn best_scale(values: &[f64]) -> Option<u8> {
     let mut needing = [0_u32; SCALE_MAX as usize + 1];
     let (mut low, mut high) = (f64::INFINITY, f64::NEG_INFINITY);
     let mut near = 0;
-    for &value in values {
+    for same in values.chunk_by(|a, b| a.to_bits() == b.to_bits()) {
+        let value = same[0];
         if let Some(scale) = smallest_scale(value, near) {
-            needing[usize::from(scale)] += 1;
+            needing[usize::from(scale)] += same.len() as u32;
             (low, high) = (low.min(value), high.max(value));
             near = scale;
         }

@@ -67,7 +67,8 @@ impl RowColumns {
             }
             before = Some(self.push_histogram(ts, histogram, before)?);
         }
-        floats.for_each(|(&ts, &value)| self.push_float(ts, value));
+        let rest = samples.ts.len() - floats.len();
+        self.push_floats(&samples.ts[rest..], &samples.values[rest..]);
         if !(samples.start_ts.is_empty() && samples.histogram_start_ts.is_empty()) {
             self.split_starts(samples);
         }
@@ -96,6 +97,26 @@ impl RowColumns {
         self.starts.clear();
         self.start_def.clear();
         self.aggregates.clear();
+    }
+
+    /// As [`Self::push_float`] of each. Most have a mantissa, and many the one before.
+    fn push_floats(&mut self, ts: &[i64], values: &[f64]) {
+        let mut at = self.ts.len();
+        self.ts.extend_from_slice(ts);
+        self.mantissa_def.resize(self.ts.len(), DEF_VALUE);
+        self.double_def.resize(self.ts.len(), DEF_NULL_ELEMENT);
+        self.histogram_def.resize(self.ts.len(), DEF_NULL_ELEMENT);
+        for same in values.chunk_by(|a, b| a.to_bits() == b.to_bits()) {
+            match self.scale.and_then(|scale| split(same[0], scale)) {
+                Some(mantissa) => self.mantissas.extend(std::iter::repeat_n(mantissa, same.len())),
+                None => {
+                    self.doubles.extend_from_slice(same);
+                    self.mantissa_def[at..][..same.len()].fill(DEF_NULL_ELEMENT);
+                    self.double_def[at..][..same.len()].fill(DEF_VALUE);
+                }
+            }
+            at += same.len();
+        }
     }
 
     fn push_float(&mut self, ts: i64, value: f64) {

@@ -105,7 +105,7 @@ fn kept(
     let (mut start, mut before) = (0, None);
     while let Some(first) = ts.get(start) {
         let end_ms = window_end(*first, resolution_ms);
-        let end = start + ts[start..].partition_point(|ts| *ts <= end_ms);
+        let end = start + ts[start..].iter().take_while(|ts| **ts <= end_ms).count();
         for at in (start..end).filter(|at| !is_marker(*at)) {
             match before.replace(at) {
                 None => kept.push(at),

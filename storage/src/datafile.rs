@@ -14,6 +14,7 @@ mod objects;
 pub(crate) use objects::{UploadWriter, write_objects, write_together};
 
 mod schema;
+pub(crate) use schema::SampleColumn;
 pub use schema::{FileColumns, LabelFrequency, PROMOTED_LABELS_MAX};
 
 mod index;

@@ -3,6 +3,7 @@
 //! A [`PartitionReader`] takes the head's selection first and the manifest after it: a slice that is dropped from the
 //! head in between is in the manifest by then. While both hold it, samples of one time are read once.
 
+mod assemble;
 mod batch;
 mod file_samples;
 mod in_order;

@@ -76,6 +76,16 @@ impl RowReader {
     /// The pages that have to be fetched before the first `needed` of `rows` can be read, and up to `ahead_bytes` more for
     /// the others. The needed rows ascend.
     pub(crate) fn missing(&self, rows: &[u32], needed: usize, ahead_bytes: u64) -> Vec<(SampleColumn, usize)> {
+        let is_fetched = |row: &u32| {
+            let has_page = |column: SampleColumn| {
+                self.fetched[column as usize].contains_key(&self.file.page_of(column, *row).page)
+            };
+            self.columns_of(*row).all(has_page)
+        };
+        // What is fetched ahead comes with a request that has to be made anyway.
+        if rows.iter().take(needed).all(is_fetched) {
+            return Vec::new();
+        }
         let mut wanted = Vec::new();
         let mut ahead = 0;
         let mut last_page = [None; SampleColumn::ALL.len()];
@@ -103,6 +113,13 @@ impl RowReader {
         let with_starts = self.with_starts;
         let own = self.file.columns_of(row).filter(move |column| with_starts || *column != SampleColumn::Starts);
         own.chain(self.aggregate_columns(row))
+    }
+
+    /// Whether a row comes as times and values, with nothing beside them.
+    pub(crate) fn reads_plain_floats(&self, row: u32) -> bool {
+        let is_plain =
+            |column| matches!(column, SampleColumn::Timestamps | SampleColumn::Mantissas | SampleColumn::Doubles);
+        self.columns_of(row).all(is_plain)
     }
 
     /// Bytes held in memory: of pages that were fetched, and of open ones.
@@ -149,28 +166,30 @@ impl RowReader {
         let layout = self.file.index().row_layout(row);
         let times = self.file.index().row_range(row);
         let samples = self.file.index().row_samples(row) as usize;
-        let ts = self.timestamp_page(row)?.row(row)?.values;
+        let before = (out.ts.len(), out.histogram_ts.len());
+        self.timestamp_page(row)?.append_row(row, &mut out.ts)?;
+        let ts = &out.ts[before.0..];
         if ts.len() != samples || ts.first() != Some(&times.start_ms) || ts.last() != Some(&times.end_ms) {
             return Err(format!("times of row {row} are not those of the index"));
         }
         let kept = ts.partition_point(|ts| *ts < range.start_ms)..ts.partition_point(|ts| *ts <= range.end_ms);
         if kept.is_empty() {
+            out.ts.truncate(before.0);
             return Ok(());
         }
         let kept = WantedSamples { len: samples, kept };
-        let before = (out.ts.len(), out.histogram_ts.len());
         match (layout.scale, layout.doubles, layout.histograms) {
             (Some(scale), false, false) => {
-                out.ts.extend_from_slice(kept.of(ts)?);
-                join_all(kept.of(self.mantissa_page(row)?.row(row)?.values)?, scale, &mut out.values);
+                kept.keep(&mut out.ts, before.0);
+                self.mantissa_page(row)?.wanted(row, &kept, |mantissas| join_all(mantissas, scale, &mut out.values))?;
             }
             (None, true, false) => {
-                out.ts.extend_from_slice(kept.of(ts)?);
-                out.values.extend_from_slice(kept.of(self.double_page(row)?.row(row)?.values)?);
+                kept.keep(&mut out.ts, before.0);
+                self.double_page(row)?.wanted(row, &kept, |values| out.values.extend_from_slice(values))?;
             }
             (None, false, false) => return Err(format!("row {row} has no values")),
             _ => {
-                let ts = ts.to_vec();
+                let ts = out.ts.split_off(before.0);
                 self.read_mixed(row, &ts, &kept, HistogramRun::new(wanted, out))?;
             }
         }
@@ -244,10 +263,10 @@ struct WantedSamples {
 }
 
 impl WantedSamples {
-    /// The wanted part of a list that must have an element for each sample.
-    fn of<'a, T>(&self, list: &'a [T]) -> Result<&'a [T], String> {
-        self.check(list.len())?;
-        Ok(&list[self.kept.clone()])
+    /// Leaves the wanted ones of a list whose elements from `start` on are those of the row.
+    fn keep(&self, list: &mut Vec<i64>, start: usize) {
+        list.truncate(start + self.kept.end);
+        list.drain(start..start + self.kept.start);
     }
 
     fn check(&self, len: usize) -> Result<(), String> {

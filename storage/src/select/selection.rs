@@ -4,22 +4,24 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
 use pharos_model::matcher::all_match;
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
+use super::assemble::Assembly;
 use super::batch::{DecodedSeries, HeadSeries};
-use super::file_samples::{FileSamples, RowSamples, merge_visible};
+use super::file_samples::FileSamples;
 use super::reader::OpenedFiles;
-use super::series_sources::{HEAD, SeriesGrouper, SeriesSources, Source, fill_label_bytes, labels_of};
+use super::series_sources::{HEAD, SeriesGrouper, SeriesSources, Source, fill_label_bytes};
 use super::{PartitionReader, ResolutionRead, SeriesBatch};
-use crate::datafile::{DataFile, RowReader};
+use crate::datafile::{DataFile, RowReader, SampleColumn};
 use crate::head::HeadSelection;
 use crate::manifest::{LostSamples, Manifest};
 use crate::object::Bucket;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
-use crate::read::{Aggregate, Downsampling, Estimate, ReadError, SampleColumns, SelectRequest};
+use crate::read::{Aggregate, Downsampling, Estimate, ReadError, SelectRequest};
 use crate::read::{CancelCheck, run_blocking};
 
 /// Samples of one batch, reckoned before reading: 1 MiB decoded.
@@ -286,17 +288,29 @@ impl Selection {
         places: &SeriesSources,
         series: std::ops::Range<usize>,
     ) -> Result<DecodedSeries, ReadError> {
-        let mut parts = Vec::new();
-        let mut plans = self.plan(places, series.clone()).into_iter().peekable();
-        while plans.peek().is_some() {
-            let group: Vec<_> = plans.by_ref().take(FILES_AT_ONCE).collect();
-            parts.extend(self.read_files(group).await?);
-        }
-        let head = self.head.clone();
-        let files = Arc::clone(&self.files);
+        let plans = self.plan(places, series.clone());
+        let (head, files, range) = (self.head.clone(), Arc::clone(&self.files), self.range);
         let sources: Vec<Vec<Source>> = series.map(|series| places.of(series).to_vec()).collect();
-        let range = self.range;
-        run_blocking(move || assemble(head.as_deref(), &files, parts, &sources, range)).await
+        let ascends = |plan: &FilePlan| plan.rows.is_sorted_by_key(|wanted| wanted.member);
+        if self.files.len() <= OPEN_FILES_MAX && plans.iter().all(ascends) {
+            let (pages, readers) = (self.fetch(&plans).await?, Arc::clone(&self.readers));
+            let forms: Vec<_> = sources.iter().map(|sources| self.form(sources)).collect();
+            return run_blocking(move || {
+                let mut readers = readers.lock();
+                plans.iter().zip(pages).for_each(|(plan, pages)| readers[plan.file].fetch_pages(pages));
+                Assembly { head: head.as_deref(), files: &files, sources: &sources, range }
+                    .of_readers(&mut readers, &forms)
+            })
+            .await;
+        }
+        let (mut parts, mut plans) = (Vec::new(), plans.into_iter().peekable());
+        while plans.peek().is_some() {
+            parts.extend(self.read_files(plans.by_ref().take(FILES_AT_ONCE).collect()).await?);
+        }
+        run_blocking(move || {
+            Assembly { head: head.as_deref(), files: &files, sources: &sources, range }.of_parts(&parts)
+        })
+        .await
     }
 
     /// Which rows of which file the batch needs, and which further ones the next batches will.
@@ -340,8 +354,8 @@ impl Selection {
         if self.totals_only && in_order { HistogramDetail::Totals } else { HistogramDetail::Whole }
     }
 
-    /// Fetches and decodes the rows of some files.
-    async fn read_files(&self, plans: Vec<FilePlan>) -> Result<Vec<FileSamples>, ReadError> {
+    /// The pages that each plan lacks.
+    async fn fetch(&self, plans: &[FilePlan]) -> Result<Vec<Vec<(SampleColumn, usize, Bytes)>>, ReadError> {
         let ahead_bytes = AHEAD_BYTES_MAX / self.files.len() as u64;
         let wanted: Vec<_> = {
             let readers = self.readers.lock();
@@ -358,6 +372,12 @@ impl Selection {
         let pages: Vec<_> = stream::iter(fetches).buffered(FILES_AT_ONCE).try_collect().await?;
         let bytes: usize = pages.iter().flatten().map(|(_, _, bytes)| bytes.len()).sum();
         self.fetched_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+        Ok(pages)
+    }
+
+    /// Fetches and decodes the rows of some files.
+    async fn read_files(&self, plans: Vec<FilePlan>) -> Result<Vec<FileSamples>, ReadError> {
+        let pages = self.fetch(&plans).await?;
         let readers = Arc::clone(&self.readers);
         let range = self.range;
         run_blocking(move || {
@@ -403,40 +423,4 @@ struct WantedRow {
 fn head_samples(range: TimeRange) -> usize {
     let span_ms = range.end_ms.saturating_sub(range.start_ms).max(0);
     HEAD_SAMPLES_MAX.min((span_ms / HEAD_INTERVAL_MS) as usize + 1)
-}
-
-/// Merges the parts series by series: files in order of time, then the head.
-fn assemble(
-    head: Option<&HeadSelection>,
-    files: &[SelectedFile],
-    parts: Vec<FileSamples>,
-    sources: &[Vec<Source>],
-    range: TimeRange,
-) -> Result<DecodedSeries, ReadError> {
-    let mut of_series: Vec<Vec<(usize, RowSamples)>> = vec![Vec::new(); sources.len()];
-    for (i, part) in parts.iter().enumerate() {
-        for (member, piece) in &part.rows {
-            of_series[*member].push((i, piece.clone()));
-        }
-    }
-    // A head that was looked at before its slice was compacted has the samples that a copy stands for.
-    let copied = files.iter().filter(|selected| selected.is_copy).map(|selected| selected.file.index().max_ts).max();
-    let in_head =
-        TimeRange::new(range.start_ms.max(copied.map_or(range.start_ms, |last_ms| last_ms + 1)), range.end_ms);
-    let mut batch = DecodedSeries::default();
-    let mut scratch = SampleColumns::default();
-    for (sources, pieces) in sources.iter().zip(of_series) {
-        let labels = labels_of(head, files, sources[0], &mut Vec::new());
-        for (part, piece) in pieces {
-            let part = &parts[part];
-            merge_visible(&mut batch, part.samples(&piece), &files[part.file].deleted_ranges(&labels));
-        }
-        let of_head = sources.last().filter(|source| source.origin == HEAD);
-        if let Some((head, source)) = head.zip(of_head).filter(|_| !in_head.is_empty()) {
-            head.read(source.row as usize, in_head, &mut scratch)?;
-            batch.merge(scratch.slices());
-        }
-        batch.end_series(&labels);
-    }
-    Ok(batch)
 }

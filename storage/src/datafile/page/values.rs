@@ -36,20 +36,32 @@ impl Values for ByteStreamSplit {
     }
 
     fn read(&mut self, range: Range<usize>, out: &mut Vec<i64>) -> Result<()> {
-        let before = out.len();
-        let place = |place: usize| &self.bytes[place * self.len..][range.clone()];
-        out.extend(place(0).iter().map(|byte| i64::from(*byte)));
-        let read = &mut out[before..];
-        // Most numbers are small: bytes of some places are zero throughout.
-        for at in (1..8).filter(|at| place(*at).iter().any(|byte| *byte != 0)) {
-            read.iter_mut().zip(place(at)).for_each(|(value, byte)| *value |= i64::from(*byte) << (8 * at));
+        let streams: [_; 8] = std::array::from_fn(|at| self.bytes[at * self.len..][range.clone()].as_chunks::<8>());
+        out.reserve(range.len());
+        for at in 0..range.len() / 8 {
+            let words = streams.map(|(words, _)| u64::from_le_bytes(words[at]));
+            out.extend(transposed(words).map(u64::cast_signed));
         }
+        out.extend((0..range.len() % 8).map(|at| i64::from_le_bytes(streams.map(|(_, rest)| rest[at]))));
         Ok(())
     }
 
     fn memory_bytes(&self) -> usize {
         self.bytes.len()
     }
+}
+
+/// Byte `j` of word `i` becomes byte `i` of word `j`.
+#[inline]
+fn transposed(mut words: [u64; 8]) -> [u64; 8] {
+    for (apart, mask) in [(4, 0x0000_0000_ffff_ffff), (2, 0x0000_ffff_0000_ffff), (1, 0x00ff_00ff_00ff_00ff)] {
+        for low in (0..8).filter(|at| at & apart == 0) {
+            let swapped = (words[low] >> (8 * apart) ^ words[low + apart]) & mask;
+            words[low] ^= swapped << (8 * apart);
+            words[low + apart] ^= swapped;
+        }
+    }
+    words
 }
 
 /// Doubles one after the other (`PLAIN`).
@@ -205,6 +217,42 @@ impl DeltaBinaryPacked {
         Ok(())
     }
 
+    /// Goes over the whole miniblocks among the next `count` values as long as they have one distance throughout, as times of scrapes mostly do.
+    /// `take` is told the value before each, the distance and how many values it has. Says how many values are left.
+    fn pass_even(&mut self, mut count: usize, mut take: impl FnMut(i64, i64, usize)) -> Result<usize> {
+        let values = self.blocks.values;
+        while count >= values && self.at.of_block == self.block.len() {
+            if self.at.miniblock == self.blocks.miniblocks {
+                self.begin_block()?;
+            }
+            if self.bytes[self.at.widths + self.at.miniblock] != 0 {
+                break;
+            }
+            take(self.at.last, self.at.smallest, values);
+            self.at.last = self.at.last.wrapping_add(self.at.smallest.wrapping_mul(values as i64));
+            self.at.miniblock += 1;
+            self.at.read += values;
+            count -= values;
+        }
+        Ok(count)
+    }
+
+    /// Goes on by `count` values, which are there, and appends them to `out` if there is one.
+    fn advance(&mut self, mut count: usize, mut out: Option<&mut Vec<i64>>) -> Result<()> {
+        while count > 0 {
+            count = self.pass_even(count, |before, step, values| {
+                if let Some(out) = &mut out {
+                    out.extend((1..values as i64 + 1).map(|at| before.wrapping_add(step.wrapping_mul(at))));
+                }
+            })?;
+            let ready = self.block.len() - self.at.of_block;
+            let taken = count.min(if ready == 0 { self.blocks.values } else { ready });
+            self.pass(taken, |values| out.iter_mut().for_each(|out| out.extend_from_slice(values)))?;
+            count -= taken;
+        }
+        Ok(())
+    }
+
     /// Goes on by `count` values, which are there, and lets `take` see them.
     fn pass(&mut self, mut count: usize, mut take: impl FnMut(&[i64])) -> Result<()> {
         while count > 0 {
@@ -236,8 +284,8 @@ impl Values for DeltaBinaryPacked {
         if range.start < self.at.read {
             self.rewind();
         }
-        self.pass(range.start - self.at.read, |_| {})?;
-        self.pass(range.len(), |values| out.extend_from_slice(values))
+        self.advance(range.start - self.at.read, None)?;
+        self.advance(range.len(), Some(out))
     }
 
     fn memory_bytes(&self) -> usize {
@@ -343,6 +391,29 @@ mod tests {
                 deltas.read(range.clone(), &mut read).unwrap();
                 prop_assert_eq!(&read[1..], &values[range]);
             }
+        }
+
+        #[test]
+        fn even_stretches_are_read_and_passed_over_as_any_others(
+            stretches in prop::collection::vec((any::<i64>(), 1..300_usize), 1..6),
+            (start, len) in (any::<prop::sample::Index>(), 0..900_usize),
+        ) {
+            let steps = stretches.into_iter().flat_map(|(step, count)| std::iter::repeat_n(step, count));
+            let values: Vec<i64> = steps.scan(0_i64, |at, step| { *at = at.wrapping_add(step); Some(*at) }).collect();
+            let mut deltas = DeltaBinaryPacked::open(encode(&values).into(), values.len()).unwrap();
+            let start = start.index(values.len());
+            let (end, mut read) = (values.len().min(start + len), Vec::new());
+            deltas.read(start..end, &mut read).unwrap();
+            deltas.read(end..values.len(), &mut read).unwrap();
+            prop_assert_eq!(&read[..], &values[start..]);
+        }
+
+        #[test]
+        fn split_bytes_are_put_together(values in prop::collection::vec(any::<i64>(), 1..60), start in any::<prop::sample::Index>()) {
+            let bytes: Vec<u8> = (0..8).flat_map(|at| values.iter().map(move |value| value.to_le_bytes()[at])).collect();
+            let (start, mut read) = (start.index(values.len()), Vec::new());
+            ByteStreamSplit::open(bytes.into(), values.len()).unwrap().read(start..values.len(), &mut read).unwrap();
+            prop_assert_eq!(&read[..], &values[start..]);
         }
 
         #[test]

@@ -1,0 +1,97 @@
+//! Puts the samples that files and head have of some series together, series by series: files in order of time, then the head.
+
+use pharos_model::{LabelSet, TimeRange};
+
+use super::batch::DecodedSeries;
+use super::file_samples::{FileSamples, RowSamples, merge_visible};
+use super::selection::SelectedFile;
+use super::series_sources::{HEAD, Source, labels_of};
+use crate::datafile::RowReader;
+use crate::head::HeadSelection;
+use crate::read::histograms::{HistogramDetail, HistogramRequest};
+use crate::read::{ReadError, SampleColumns};
+
+/// The series of one batch, and where they are.
+pub(super) struct Assembly<'a> {
+    pub head: Option<&'a HeadSelection>,
+    pub files: &'a [SelectedFile],
+    pub sources: &'a [Vec<Source>],
+    pub range: TimeRange,
+}
+
+impl Assembly<'_> {
+    /// Of rows that were decoded file by file.
+    pub(super) fn of_parts(&self, parts: &[FileSamples]) -> Result<DecodedSeries, ReadError> {
+        let mut of_series: Vec<Vec<(&FileSamples, &RowSamples)>> = vec![Vec::new(); self.sources.len()];
+        for part in parts {
+            part.rows.iter().for_each(|(member, piece)| of_series[*member].push((part, piece)));
+        }
+        self.assemble(DecodedSeries::default(), |member, labels, batch| {
+            for (part, piece) in &of_series[member] {
+                merge_visible(batch, part.samples(piece), &self.files[part.file].deleted_ranges(labels));
+            }
+            Ok(())
+        })
+    }
+
+    /// Of readers that have all pages, and in whose files the rows ascend with the series. Plain floats are decoded where they stay.
+    pub(super) fn of_readers(
+        &self,
+        readers: &mut [RowReader],
+        forms: &[HistogramDetail],
+    ) -> Result<DecodedSeries, ReadError> {
+        let in_files = |member: usize| self.sources[member].iter().filter(|source| source.origin != HEAD);
+        let index = |source: &Source| self.files[source.origin as usize].file.index();
+        let (mut batch, mut scratch) = (DecodedSeries::default(), SampleColumns::default());
+        let all = (0..self.sources.len())
+            .flat_map(in_files)
+            .filter(|source| !index(source).row_layout(source.row).histograms);
+        let floats: usize = all.map(|source| index(source).samples_within(source.row, self.range) as usize).sum();
+        // The count is an estimate where a row reaches beyond the range.
+        batch.reserve(floats + floats / 16);
+        self.assemble(batch, |member, labels, batch| {
+            for source in in_files(member) {
+                let (file, row) = (source.origin as usize, source.row);
+                let (reader, wanted) =
+                    (&mut readers[file], HistogramRequest { range: self.range, form: forms[member] });
+                let hidden = self.files[file].deleted_ranges(labels);
+                let is_plain = hidden.is_empty() && reader.reads_plain_floats(row);
+                match batch.floats_from(index(source).row_range(row).start_ms).filter(|_| is_plain) {
+                    Some(samples) => reader.read(row, wanted, samples)?,
+                    None => {
+                        scratch.clear();
+                        reader.read(row, wanted, &mut scratch)?;
+                        scratch.complete_starts();
+                        merge_visible(batch, scratch.slices(), &hidden);
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn assemble(
+        &self,
+        mut batch: DecodedSeries,
+        mut from_files: impl FnMut(usize, &LabelSet, &mut DecodedSeries) -> Result<(), ReadError>,
+    ) -> Result<DecodedSeries, ReadError> {
+        let Self { head, files, sources, range } = *self;
+        // A head that was looked at before its slice was compacted has the samples that a copy stands for.
+        let copied =
+            files.iter().filter(|selected| selected.is_copy).map(|selected| selected.file.index().max_ts).max();
+        let in_head =
+            TimeRange::new(range.start_ms.max(copied.map_or(range.start_ms, |last_ms| last_ms + 1)), range.end_ms);
+        let mut scratch = SampleColumns::default();
+        for (member, sources) in sources.iter().enumerate() {
+            let labels = labels_of(head, files, sources[0], &mut Vec::new());
+            from_files(member, &labels, &mut batch)?;
+            let of_head = sources.last().filter(|source| source.origin == HEAD);
+            if let Some((head, source)) = head.zip(of_head).filter(|_| !in_head.is_empty()) {
+                head.read(source.row as usize, in_head, &mut scratch)?;
+                batch.merge(scratch.slices());
+            }
+            batch.end_series(&labels);
+        }
+        Ok(batch)
+    }
+}

@@ -24,6 +24,9 @@ pub async fn blocks(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<R
 struct Block {
     series: u64,
     samples: u64,
+    files: u64,
+    /// Of the files and their indexes.
+    bytes: u64,
     level: u8,
 }
 
@@ -34,6 +37,8 @@ fn blocks_of<'a>(files: impl Iterator<Item = &'a FileEntry>) -> Vec<Value> {
         let block = blocks.entry((file.start_ms.min(file.min_ts), file.end_ms)).or_default();
         block.series += file.rows;
         block.samples += file.samples;
+        block.files += 1;
+        block.bytes += file.bytes + file.index_bytes;
         block.level = block.level.max(file.level);
     }
     let shown = |((start_ms, end_ms), block): ((TimestampMs, TimestampMs), Block)| {
@@ -42,7 +47,12 @@ fn blocks_of<'a>(files: impl Iterator<Item = &'a FileEntry>) -> Vec<Value> {
             "ulid": ulid,
             "minTime": start_ms,
             "maxTime": end_ms,
-            "stats": {"numSamples": block.samples, "numSeries": block.series},
+            "stats": {
+                "numSamples": block.samples,
+                "numSeries": block.series,
+                "numFiles": block.files,
+                "numBytes": block.bytes,
+            },
             "compaction": {"level": block.level + 1, "sources": [ulid]},
             "version": 1,
         })
@@ -75,8 +85,8 @@ mod tests {
             level: 0,
             rows: 2,
             samples,
-            bytes: 0,
-            index_bytes: 0,
+            bytes: 30,
+            index_bytes: 4,
             crc: 0,
             owner: WriterTerm { node: 1, term: 1 },
             read_at_version: 0,
@@ -86,7 +96,7 @@ mod tests {
         let blocks = blocks_of([file(start, 5), file(0, 1), file(start, 6)].iter());
         assert_eq!(blocks.len(), 2);
         assert_eq!((&blocks[1]["minTime"], &blocks[1]["maxTime"]), (&json!(start), &json!(start + 7_200_000)));
-        assert_eq!(blocks[1]["stats"], json!({"numSamples": 11, "numSeries": 4}));
+        assert_eq!(blocks[1]["stats"], json!({"numSamples": 11, "numSeries": 4, "numFiles": 2, "numBytes": 68}));
         assert_ne!(blocks[0]["ulid"], blocks[1]["ulid"]);
     }
 

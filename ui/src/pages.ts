@@ -16,6 +16,7 @@ import { QueryPage } from "./query/query_page";
 import { ConfigPage } from "./state/config_page";
 import { FlagsPage } from "./state/flags_page";
 import { StatusPage } from "./state/status_page";
+import { StorePage } from "./store/store_page";
 import { DiscoveryPage } from "./targets/discovery_page";
 import { TargetsPage } from "./targets/targets_page";
 
@@ -39,6 +40,7 @@ export const PAGES: [Page, ...Page[]] = [
   { path: "service-discovery", title: "Discovery", section: "Targets", component: DiscoveryPage },
   { path: "cluster", title: "Cluster", section: "Cluster", component: ClusterPage },
   { path: "active-queries", title: "Queries", section: "Cluster", component: QueriesPage },
+  { path: "store", title: "Store", section: "Cluster", component: StorePage },
   { path: "status", title: "Status", section: "Status", component: StatusPage },
   { path: "config", title: "Configuration", section: "Status", component: ConfigPage },
   { path: "flags", title: "Flags", section: "Status", component: FlagsPage },

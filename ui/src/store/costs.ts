@@ -1,0 +1,42 @@
+/** What the object store is paid for, by tenant: room, requests and traffic. */
+import { get } from "../api/client";
+import type { Sample } from "./own_metrics";
+
+/** What one rule of retention has of a tenant's files. Together the rules have all. */
+export interface RuleUsage {
+  tenant: string;
+  usage: { bytes: number };
+}
+
+/** Reads the indexes of all data files. */
+export const usage = () => get<{ rules: RuleUsage[] }>("status/retention").then(({ data }) => data.rules);
+
+export interface Cost {
+  /** Empty for what belongs to the cluster. */
+  tenant: string;
+  storedBytes: number;
+  reads: number;
+  readBytes: number;
+  /** All other requests: services charge for a listing as for a write. */
+  writes: number;
+  writtenBytes: number;
+}
+
+const isRead = (operation = "") => operation.startsWith("get") || operation === "head";
+
+/** Those with the most room first, then those with the most traffic. */
+export function costs(samples: Sample[], rules: RuleUsage[]): Cost[] {
+  const all = new Map<string, Cost>();
+  const of = (tenant = "") => {
+    const cost = all.get(tenant) ?? { tenant, storedBytes: 0, reads: 0, readBytes: 0, writes: 0, writtenBytes: 0 };
+    all.set(tenant, cost);
+    return cost;
+  };
+  for (const { name, labels: { tenant, operation }, value } of samples) {
+    if (name === "pharos_object_store_tenant_operations_total") of(tenant)[isRead(operation) ? "reads" : "writes"] += value;
+    if (name === "pharos_object_store_tenant_bytes_total") of(tenant)[isRead(operation) ? "readBytes" : "writtenBytes"] += value;
+  }
+  for (const rule of rules) of(rule.tenant).storedBytes += rule.usage.bytes;
+  const traffic = (cost: Cost) => cost.readBytes + cost.writtenBytes;
+  return [...all.values()].sort((a, b) => b.storedBytes - a.storedBytes || traffic(b) - traffic(a) || a.tenant.localeCompare(b.tenant));
+}

@@ -1,0 +1,40 @@
+/** The metrics of the node that served the page, from itself: they are there whether it is scraped or not. */
+import { get } from "../api/client";
+import type { Labels } from "../lib/series";
+
+export interface Sample {
+  name: string;
+  labels: Labels;
+  value: number;
+}
+
+interface Family {
+  name: string;
+  metric: {
+    label?: { name: string; value: string }[];
+    counter?: { value: number };
+    gauge?: { value: number };
+    histogram?: { sampleCount: string; sampleSum: number };
+  }[];
+}
+
+const NAMES = "(pharos_storage|pharos_object_store|prometheus_tsdb_compaction).*";
+
+export const ownMetrics = () => get<Family[]>("status/self_metrics", { metric_name_pattern: NAMES }).then(({ data }) => samplesOf(data));
+
+/** With the names that a scrape would give them. Of a histogram there are its count and its sum. */
+export function samplesOf(families: Family[]): Sample[] {
+  return families.flatMap(({ name, metric }) => metric.flatMap(({ label = [], counter, gauge, histogram }) => {
+    const labels = Object.fromEntries(label.map((one) => [one.name, one.value]));
+    if (!histogram) return [{ name, labels, value: (counter ?? gauge)?.value ?? 0 }];
+    return [{ name: `${name}_count`, labels, value: Number(histogram.sampleCount) }, { name: `${name}_sum`, labels, value: histogram.sampleSum }];
+  }));
+}
+
+/** The sum of a metric's series that have these labels; 0 without any. */
+export function sumOf(samples: Sample[], name: string, labels: Labels = {}): number {
+  const wanted = Object.entries(labels);
+  return samples
+    .filter((sample) => sample.name === name && wanted.every(([label, value]) => sample.labels[label] === value))
+    .reduce((sum, { value }) => sum + value, 0);
+}

@@ -1,0 +1,38 @@
+/** What each tenant costs. Room is measured when somebody asks, for that reads all indexes. */
+import { useState } from "preact/hooks";
+import { bytes, count, many } from "../lib/numbers";
+import { Note } from "../parts/notes";
+import { costs, usage, type RuleUsage } from "./costs";
+import type { Sample } from "./own_metrics";
+
+const ROWS = 20;
+
+export function Tenants({ samples }: { samples: Sample[] }) {
+  const [rows, setRows] = useState(ROWS);
+  const [measured, setMeasured] = useState<{ rules?: RuleUsage[]; error?: string; isRunning?: boolean }>({});
+  const measure = () => {
+    setMeasured({ isRunning: true });
+    usage().then((rules) => setMeasured({ rules }), (error: Error) => setMeasured({ error: error.message }));
+  };
+  const { rules, error, isRunning = false } = measured;
+  const all = costs(samples, rules ?? []);
+  return <section class="card">
+    <div class="card-head">
+      <h2>Tenants</h2> <span class="soft grow">Requests and traffic of this node, since its start.</span>
+      <button type="button" disabled={isRunning} title="In the whole cluster. Reads the indexes of all data files." onClick={measure}>{isRunning ? "Measuring…" : "Measure what each stores"}</button>
+    </div>
+    {error && <Note kind="error">{error}</Note>}
+    <table class="stacked">
+      <thead><tr><th>Tenant</th>{[...(rules ? ["Stored"] : []), "Reads", "Read", "Other requests", "Written"].map((head) => <th key={head} class="value">{head}</th>)}</tr></thead>
+      <tbody>{all.slice(0, rows).map((cost) => <tr key={cost.tenant}>
+        <td class={cost.tenant ? "mono" : "soft"}>{cost.tenant || "the cluster itself"}</td>
+        {rules && <td class="value" data-head="Stored">{cost.storedBytes ? bytes(cost.storedBytes) : "–"}</td>}
+        <td class="value" data-head="Reads">{count(cost.reads)}</td>
+        <td class="value" data-head="Read">{bytes(cost.readBytes)}</td>
+        <td class="value" data-head="Other requests">{count(cost.writes)}</td>
+        <td class="value" data-head="Written">{bytes(cost.writtenBytes)}</td>
+      </tr>)}</tbody>
+    </table>
+    {all.length > rows && <p class="soft">The first {rows} of {many(all.length, "tenant")}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
+  </section>;
+}

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::harness::{NO_SCRAPES, Node, exchange, installed, now_ms, skipped};
+use crate::import::{import, kept_block};
 
 /// The page's document after its scripts ran.
 pub fn rendered(url: &str) -> String {
@@ -65,6 +66,7 @@ fn every_page_shows_what_the_node_has() {
             ("targets", &["http://127.0.0.1:1/metrics", "nobody"]),
             ("cluster", &["All partitions have a leader and all of their replicas."]),
             ("active-queries", &["Running queries"]),
+            ("store", &["No data files yet", "Cache on disk", "the cluster itself"]),
             ("status", &["Configuration loaded"]),
             ("config", &["job_name: nobody", "receiver: night-shift"]),
             ("flags", &["--storage.path"]),
@@ -76,6 +78,16 @@ fn every_page_shows_what_the_node_has() {
             ("#/alerts?receiver=", &["Next check"]),
         ],
     );
+}
+
+#[test]
+fn the_page_of_the_store_has_files_and_their_tenant() {
+    if !can_look() {
+        return;
+    }
+    let node = Node::start(NO_SCRAPES, &[]);
+    assert!(import(&kept_block(), &node, &[]).status.success());
+    look(&node, &[("store", &["Levels", "2023-11-1", "anonymous"])]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { pageOfOldLink } from "../src/shell/old_links";
+import { pageOfOldLink, searchOfOldLink } from "../src/shell/old_links";
 
 test("links in mails of the Alertmanager lead to our pages", () => {
   assert.equal(pageOfOldLink("#/alerts?receiver=night"), "notifications?filter=night");
@@ -8,4 +8,13 @@ test("links in mails of the Alertmanager lead to our pages", () => {
   assert.equal(pageOfOldLink("#/silences/1234"), "silences#1234");
   assert.equal(pageOfOldLink("#/status"), "status");
   assert.equal(pageOfOldLink("#page"), undefined);
+});
+
+test("links to Prometheus' lists keep their filters", () => {
+  assert.equal(searchOfOldLink("targets", "?pool=node&health=down&health=unknown&search=db"), "?filter=db&job=node&failing=1");
+  assert.equal(searchOfOldLink("targets", "?health=down&health=up&search="), "");
+  assert.equal(searchOfOldLink("rules", "?health=err"), "?failing=1");
+  assert.equal(searchOfOldLink("alerts", "?state=firing&state=pending"), "?hide=inactive%2Cunknown");
+  assert.equal(searchOfOldLink("service-discovery", "?pool=node&state=dropped"), "?filter=node&dropped=1");
+  assert.equal(searchOfOldLink("query", "?g0.expr=a%20b"), "?g0.expr=a%20b");
 });

@@ -9,3 +9,26 @@ export function pageOfOldLink(hash: string): string | undefined {
   if (place === "silences" && rest === "new") return filtered("silences", "filter");
   return place === "silences" && rest ? `silences#${rest}` : place;
 }
+
+const ALERT_STATES = ["firing", "pending", "inactive", "unknown"];
+
+/** The filters in a link to one of Prometheus' lists (`search`, `pool`, `health`, `state`) as ours have them. Anything else stays. */
+export function searchOfOldLink(page: string, search: string): string {
+  const parameters = new URLSearchParams(search);
+  const { size } = parameters;
+  const [words = [], pool = [], health = [], states = []] = ["search", "pool", "health", "state"].map((name) => {
+    const values = parameters.getAll(name);
+    parameters.delete(name);
+    return values.filter(Boolean);
+  });
+  if (parameters.size === size) return search;
+  const ours = {
+    filter: (page === "targets" ? words : [...pool, ...words]).join(" "),
+    job: page === "targets" && pool[0],
+    failing: health.some((one) => one === "down" || one === "err") && !health.some((one) => one === "up" || one === "ok") && "1",
+    dropped: states.join() === "dropped" && "1",
+    hide: page === "alerts" && states.length > 0 && ALERT_STATES.filter((state) => !states.includes(state)).join(),
+  };
+  for (const [name, value] of Object.entries(ours)) if (value) parameters.set(name, value);
+  return parameters.size ? `?${parameters}` : "";
+}

@@ -9,6 +9,7 @@ import { formatDuration, parseDuration } from "../src/lib/duration";
 import { ago, parseShown, shownTime, until } from "../src/lib/time";
 import { labelUses } from "../src/metrics/api";
 import { uses } from "../src/metrics/metric_details";
+import { clockWarning } from "../src/shell/clock";
 import { adviceFor } from "../src/targets/advice";
 import { changes } from "../src/targets/relabel_steps";
 
@@ -74,4 +75,11 @@ test("the worst of a cluster is told first", () => {
     "warning: 0f08feab at a:9090 does not answer. Start it again. If its disk is lost, start an empty node at the same address, or remove it: pharos cluster remove 0f08feab",
     "warning: The clock of 0f08feab is 6 s behind: it goes by the others. Put it right.",
   ]);
+});
+
+test("a clock that differs is told, and a slow answer is not", () => {
+  assert.match(clockWarning(0, 90_000, 90_100) ?? "", /is 1m30s ahead of the node's/);
+  assert.match(clockWarning(60_100, 0, 100) ?? "", /is 1m behind the node's/);
+  assert.equal(clockWarning(20_000, 0, 100), undefined);
+  assert.equal(clockWarning(50_000, 0, 100_000), undefined);
 });

@@ -6,7 +6,9 @@ export function SeriesName({ metric }: { metric: Labels }) {
   return <span class="mono series">
     <b>{metric.__name__}</b>
     {(pairs.length > 0 || !metric.__name__) && <>{"{"}{pairs.map(([name, value], index) =>
-      <span key={name}>{index > 0 && ", "}<span class="label-name">{name}</span>=<span class="label-value">{value}</span></span>)}{"}"}</>}
+      <span key={name}>{index > 0 && " "}<span class="pair">
+        <span class="label-name">{name}</span>=<span class="label-value">{value}</span>{index < pairs.length - 1 ? "," : "}"}
+      </span></span>)}{!pairs.length && "}"}</>}
   </span>;
 }
 

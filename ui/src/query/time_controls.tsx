@@ -54,7 +54,7 @@ export function RangeControls({ panel, onChange }: { panel: Panel; onChange: Cha
       <button type="button" aria-label="Longer range" title="Longer range" onClick={() => onChange({ range: nextRange(panel.range, true) })}>+</button>
     </div>
     <EndControl panel={panel} onChange={onChange} />
-    <Field label="Resolution" placeholder={`step ${formatDuration(stepOf({ ...panel, step: undefined }))}`} size={8}
+    <Field label="Resolution" placeholder={`step ${formatDuration(stepOf({ ...panel, step: undefined }))}`} size={11}
       value={panel.step === undefined ? "" : formatDuration(panel.step)} parse={positive} onChange={(step) => onChange({ step })} />
   </>;
 }

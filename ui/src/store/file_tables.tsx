@@ -59,7 +59,7 @@ export function Newest({ blocks }: { blocks: Block[] }) {
       <thead><tr><th>From</th>{["Length", "Level", "Files", "Series", "Samples", "Size"].map((head) => <th key={head} class="value">{head}</th>)}</tr></thead>
       <tbody>{newest.map((block) => <tr key={block.ulid}>
         <td class="nowrap">{minute(block.minTime)}</td>
-        <td class="value" data-head="Length">{formatDuration(Math.ceil((block.maxTime - block.minTime) / 1000))}</td>
+        <td class="value" data-head="Length">{formatDuration(Math.round((block.maxTime - block.minTime) / 1000))}</td>
         <td class="value" data-head="Level">{levelOf(block)}</td>
         <td class="value" data-head="Files">{count(block.stats.numFiles)}</td>
         <td class="value" data-head="Series">{count(block.stats.numSeries)}</td>

@@ -1,5 +1,6 @@
 /** The object store: a tenant's data files, how far they are compacted, and what each tenant costs. */
 import { usePolled } from "../api/polled";
+import { tenant } from "../lib/tenant";
 import { Empty, Note, Warnings } from "../parts/notes";
 import { PageHead } from "../parts/page";
 import { Fields } from "../state/fields";
@@ -17,7 +18,7 @@ export function StorePage() {
   const own = usePolled(ownMetrics, EVERY_MS);
   const all = files.data ?? [];
   return <>
-    <PageHead title="Store" polled={files} />
+    <PageHead title="Store" polled={files}>{tenant() && <span class="soft grow">files of the tenant <span class="mono">{tenant()}</span></span>}</PageHead>
     {own.error && !files.error && <Note kind="error">The node's metrics: {own.error}</Note>}
     <Warnings warnings={own.data && warnings(own.data)} />
     {all.length > 0 && <><Summary blocks={all} /><Levels blocks={all} /></>}

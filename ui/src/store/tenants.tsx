@@ -23,14 +23,14 @@ export function Tenants({ samples }: { samples: Sample[] }) {
     </div>
     {error && <Note kind="error">{error}</Note>}
     <table class="stacked">
-      <thead><tr><th>Tenant</th>{[...(rules ? ["Stored"] : []), "Reads", "Read", "Other requests", "Written"].map((head) => <th key={head} class="value">{head}</th>)}</tr></thead>
+      <thead><tr><th>Tenant</th>{[...(rules ? ["Stored"] : []), "Reads", "Bytes read", "Other requests", "Bytes written"].map((head) => <th key={head} class="value">{head}</th>)}</tr></thead>
       <tbody>{all.slice(0, rows).map((cost) => <tr key={cost.tenant}>
         <td class={cost.tenant ? "mono" : "soft"}>{cost.tenant || "the cluster itself"}</td>
         {rules && <td class="value" data-head="Stored">{cost.storedBytes ? bytes(cost.storedBytes) : "–"}</td>}
         <td class="value" data-head="Reads">{count(cost.reads)}</td>
-        <td class="value" data-head="Read">{bytes(cost.readBytes)}</td>
+        <td class="value" data-head="Bytes read">{bytes(cost.readBytes)}</td>
         <td class="value" data-head="Other requests">{count(cost.writes)}</td>
-        <td class="value" data-head="Written">{bytes(cost.writtenBytes)}</td>
+        <td class="value" data-head="Bytes written">{bytes(cost.writtenBytes)}</td>
       </tr>)}</tbody>
     </table>
     {all.length > rows && <p class="soft">The first {rows} of {many(all.length, "tenant")}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}

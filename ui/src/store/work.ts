@@ -12,7 +12,7 @@ export function compactionFields(samples: Sample[]): Record<string, string> {
     "Written to files": many(of("pharos_storage_samples_sealed_total"), "sample"),
     Compacted: merges ? `${many(merges, "time")} in ${took}, ${bytes(read)} into ${bytes(written)}` : "nothing yet",
     "Failed attempts": count(of("prometheus_tsdb_compactions_failed_total")),
-    "To be rid of deleted samples": many(of("pharos_storage_files_with_deleted_samples"), "file"),
+    "Still with deleted samples": many(of("pharos_storage_files_with_deleted_samples"), "file"),
     "Dropped by retention": many(of("pharos_storage_files_expired_total"), "file"),
   };
 }

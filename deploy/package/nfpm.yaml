@@ -26,6 +26,12 @@ contents:
   - {src: stage/completions/_pharos, dst: /usr/share/zsh/site-functions/_pharos, packager: rpm}
   - {src: stage/completions/pharos.fish, dst: /usr/share/fish/vendor_completions.d/pharos.fish}
   - {src: stage/LICENSE, dst: /usr/share/doc/pharos/copyright}
+  # rpm removes only the folders that a package names.
+  - {dst: /etc/pharos, type: dir, packager: rpm}
+  - {dst: /etc/pharos/rules, type: dir, packager: rpm}
+  - {dst: /usr/share/pharos, type: dir, packager: rpm}
+  - {dst: /usr/share/pharos/grafana, type: dir, packager: rpm}
+  - {dst: /usr/share/doc/pharos, type: dir, packager: rpm}
 
 overrides:
   deb:

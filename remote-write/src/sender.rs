@@ -31,6 +31,8 @@ const LOG_PAUSE: Duration = Duration::from_secs(10);
 const FALLBACK: Duration = Duration::from_secs(3600);
 /// After so many refusals without a success, batches are no longer sent in parts: the destination wants none of them.
 const REFUSALS_MAX: u32 = 64;
+/// What Prometheus says of a sample that it has, unless it is the newest of its series.
+const KNOWN_SAMPLE: [&str; 3] = ["out of order sample", "out of bounds", "too old sample"];
 
 /// Sends for all shards of a destination.
 #[derive(Debug)]
@@ -91,7 +93,10 @@ impl Sender {
             let Outcome::Split { reason } = outcome else { continue };
             // What is sent in parts goes without them: they are not worth more requests.
             self.metrics.count_failed(part.take_exemplars());
-            let is_worth_it = self.refusals.fetch_add(1, Ordering::Relaxed) < self.refusals_max(is_repeated);
+            // A repeated round may have any number of those before, and beside, the samples that are new.
+            let is_expected = is_repeated && KNOWN_SAMPLE.iter().any(|words| reason.contains(words));
+            let is_worth_it =
+                is_expected || self.refusals.fetch_add(1, Ordering::Relaxed) < self.refusals_max(is_repeated);
             match part.halves().filter(|_| is_worth_it) {
                 Some((older, newer)) => {
                     self.metrics.change_pending(part.counts(), 1);

@@ -25,8 +25,9 @@ impl World {
         let (receiver, failures) = (Arc::<Mutex<Receiver>>::default(), Arc::<Mutex<Vec<u16>>>::default());
         let (taking, failing) = (receiver.clone(), failures.clone());
         let server = TestServer::start_reading(move |_, body| {
-            let status = failing.lock().pop().unwrap_or_else(|| taking.lock().take(body));
-            respond(status, "text/plain", "")
+            let failure = failing.lock().pop();
+            let status = failure.unwrap_or_else(|| taking.lock().take(body));
+            respond(status, "text/plain", if failure.is_none() && status == 400 { "out of order sample" } else { "" })
         })
         .await;
         let (source, clock) = (Memory::new(partitions), Arc::new(ManualClock::at(START_MS)));
@@ -158,6 +159,26 @@ async fn a_destination_that_refuses_everything_is_not_asked_about_each_sample() 
     world.runner(", max_samples_per_send: 50").cycle().await;
     let requests = world.server.requests().len();
     assert!((60..400).contains(&requests), "{requests} requests for 60 batches of 50 samples");
+}
+
+#[tokio::test]
+async fn what_is_new_in_a_repeated_round_arrives_however_much_is_refused_before() {
+    let world = World::new(1).await;
+    let mut runner = world.runner("");
+    runner.cycle().await;
+    for ms in 0..200 {
+        world.source.take(0, "a", START_MS + ms, 1.0);
+    }
+    world.pass(10);
+    let change = Change::Next { sent_round: 0, watermark_ms: world.clock.now_ms() };
+    world.source.write(PartitionId(0), Record { recipient: runner.recipient.clone(), change }).await.unwrap();
+    // The last leader has sent three batches and a half of this one's.
+    for (labels, mut samples) in world.source.all() {
+        samples.retain(|ts, _| *ts < START_MS + 175);
+        world.receiver.lock().samples.insert(labels, samples);
+    }
+    settle(&world, &mut world.runner(", max_samples_per_send: 50")).await;
+    world.assert_complete();
 }
 
 #[tokio::test]

@@ -1,0 +1,145 @@
+#!/usr/bin/env python3
+"""The same random requests to a Pushgateway 1.11 and to Pharos: after each the status, `/metrics` and the groups of the API are equal.
+
+Now and then Pharos is killed right after its answer. Texts of refusals are not compared: which of several problems the Pushgateway tells is
+left to chance. After a difference both begin anew; it is a failure unless docs/manual/pushgateway.md has it.
+"""
+
+import argparse
+import json
+import re
+import time
+from collections import Counter
+from dataclasses import dataclass
+from random import Random
+from typing import Any
+
+from pushes import Request, request
+from servers import Server, eventually, servers
+
+TIMES = ("push_time_seconds", "push_failure_time_seconds")
+OWN = re.compile(r"(# \w+ )?(go|process|pushgateway|promhttp)_")
+BROKEN = "/metrics answers 500"
+# Our words for what the Pushgateway takes and should not, and what it then has.
+STRICTER = {
+    "a name outside the old alphabet": (r"invalid metric name|invalid name: a\.b", r'\} (|1|a\.b) \{|"a\.b": '),
+    "le of a histogram": (r'explicit "le"', r'"le": '),
+    "a gauge histogram that is none": (r"is not a GAUGE_HISTOGRAM", "GAUGE_HISTOGRAM"),
+    "a part of a gauge histogram": ("collides", "GAUGE_HISTOGRAM"),
+    "the time of failures as another type": (r"push_failure_time_seconds.*(is not a|should have) GAUGE", r'push_failure_time_seconds .*"type": "(?!GAUGE")'),
+    "two types for a name": (r"is not a|should have", r'(?s)\} (\S+) \{[^\n]*"type": ("\w+")\}\n.*\} \1 \{[^\n]*"type": (?!\2)'),
+}
+
+
+@dataclass
+class Outcome:
+    status: int
+    text: str
+    state: list[str]
+
+
+@dataclass
+class Gateway:
+    server: Server
+    prefix: str
+
+    def send(self, sent: Request) -> tuple[int, bytes]:
+        return self.server.ask(sent.method, self.prefix + sent.path, sent.body, sent.headers)
+
+    def wipe(self) -> None:
+        assert self.server.ask("PUT", f"{self.prefix}/api/v1/admin/wipe")[0] == 202
+        eventually("all groups are gone", lambda: not self.groups())
+
+    def groups(self) -> list[str]:
+        """A line for each group, and one for each of its families."""
+        status, body = self.server.ask("GET", f"{self.prefix}/api/v1/metrics")
+        if status != 200:
+            return [f"the API answers {status}"]
+        lines = []
+        for group in json.loads(body)["data"]:
+            labels = json.dumps(group.pop("labels"), sort_keys=True)
+            lines.append(f"{labels} {group.pop('last_push_successful')}")
+            lines += [f"{labels} {name} {json.dumps(timeless(name, family), sort_keys=True)}" for name, family in group.items()]
+        return sorted(lines)
+
+    def exposition(self) -> list[str]:
+        """Without help: of several the Pushgateway shows any. That of each group is in the API."""
+        status, body = self.server.ask("GET", f"{self.prefix}/metrics")
+        if status != 200:
+            return [f"/metrics answers {status}"]
+        lines = [line for line in body.decode().splitlines() if not OWN.match(line) and not line.startswith("# HELP")]
+        return [re.sub(r" \d\.\d+e\+09$", " now", line) if line.startswith(TIMES) else line for line in lines]
+
+    def outcome(self, answer: tuple[int, bytes]) -> Outcome:
+        return Outcome(answer[0], answer[1].decode(errors="replace"), self.exposition() + self.groups())
+
+
+def timeless(name: str, family: dict[str, Any]) -> dict[str, Any]:
+    del family["time_stamp"]
+    for metric in family["metrics"]:
+        if name in TIMES and metric.get("value", "").endswith("e+09"):
+            metric["value"] = "now"
+    return family
+
+
+def documented(theirs: Outcome, ours: Outcome) -> str | None:
+    """Which of the differences in the manual it is."""
+    if ours.status != 400 or BROKEN in ours.state:
+        return None
+    if "it is not UTF-8" in ours.text:
+        return "a group that is not UTF-8"
+    if theirs.status == 400:
+        return "a refusal breaks the Pushgateway" if BROKEN in theirs.state else None
+    kept = "\n".join(theirs.state)
+    return next((what for what, (said, has) in STRICTER.items() if re.search(said, ours.text) and re.search(has, kept)), None)
+
+
+def show(sent: Request, theirs: Outcome, ours: Outcome) -> None:
+    print(sent)
+    for name, one, other in [("theirs", theirs, ours), ("ours", ours, theirs)]:
+        print(f"  {name}: {one.status} {one.text!r}", *[line for line in one.state if line not in other.state][:3], sep="\n    ")
+
+
+def compare(theirs: Gateway, ours: Gateway, arguments: argparse.Namespace) -> Counter[str]:
+    chance, counts = Random(arguments.seed), Counter[str]()
+    for at in range(arguments.requests):
+        sent = request(chance)
+        their_answer, our_answer = theirs.send(sent), ours.send(sent)
+        if at % 100 == 99:
+            ours.server.kill()
+            ours.server.start()
+            ours.server.ready()
+            counts["kills"] += 1
+        own, other, until = ours.outcome(our_answer), theirs.outcome(their_answer), time.monotonic() + 1
+        # It deletes after its answer.
+        while other.status == 202 and own.state != other.state and time.monotonic() < until:
+            other = theirs.outcome(their_answer)
+        if (own.status, own.state) == (other.status, other.state):
+            counts[f"equal, {own.status}"] += 1
+            continue
+        reason = documented(other, own)
+        counts[reason or "differences"] += 1
+        if not reason:
+            show(sent, other, own)
+        theirs.wipe()
+        ours.wipe()
+    return counts
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("pharos")
+    parser.add_argument("pushgateway")
+    parser.add_argument("--requests", type=int, default=5000)
+    parser.add_argument("--seed", type=int, default=1)
+    arguments = parser.parse_args()
+    with servers() as run:
+        theirs = run.start([arguments.pushgateway, "--web.listen-address=127.0.0.1:{port}", "--web.enable-admin-api"])
+        ours = run.pharos(arguments.pharos, "--web.enable-pushgateway", "--web.enable-admin-api")
+        counts = compare(Gateway(theirs.ready(), ""), Gateway(ours.ready(), "/pushgateway"), arguments)
+    print(dict(sorted(counts.items())))
+    raise SystemExit(counts["differences"] > 0)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,118 @@
+"""Programs that run on loopback for the time of a comparison. `PORTS=19500-19999` keeps them to these ports."""
+
+import http.client
+import json
+import os
+import random
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+_given: set[int] = set()
+
+
+def free_port() -> int:
+    # Below those that the kernel gives to connections, so that a server that is killed gets its port back.
+    first, last = map(int, os.environ.get("PORTS", "20000-29999").split("-"))
+    while True:
+        port = random.randint(first, last)
+        with socket.socket() as probe:
+            if port not in _given and probe.connect_ex(("127.0.0.1", port)) != 0:
+                _given.add(port)
+                return port
+
+
+def eventually(what: str, holds: Callable[[], object], seconds: float = 120) -> None:
+    until = time.monotonic() + seconds
+    while not holds():
+        if time.monotonic() > until:
+            raise SystemExit(f"not within {seconds} s: {what}")
+        time.sleep(0.1)
+
+
+class Server:
+    """`{folder}/config` is a file with `config`. There and in `command`, `{port}` and `{folder}` are its own."""
+
+    def __init__(self, folder: Path, command: list[str], config: str) -> None:
+        self.folder, self.port = folder, free_port()
+        *self.command, config = (text.replace("{port}", str(self.port)).replace("{folder}", str(folder)) for text in [*command, config])
+        (folder / "config").write_text(config)
+        self.start()
+
+    def start(self) -> None:
+        with (self.folder / "log").open("a") as log:
+            self.process = subprocess.Popen(self.command, stdout=log, stderr=log)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def ready(self) -> "Server":
+        def is_ready() -> bool:
+            if self.process.poll() is not None:
+                raise SystemExit(f"{self.command[0]} has ended:\n{(self.folder / 'log').read_text()[-2000:]}")
+            return self.ask("GET", "/-/ready")[0] == 200
+
+        eventually(f"{self.command[0]} is ready", is_ready)
+        return self
+
+    def exchange(self, method: str, path: str, body: bytes, headers: Mapping[str, str]) -> tuple[int, dict[str, str], bytes]:
+        """The status is 0 without an answer."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
+        try:
+            connection.request(method, path, body, headers)
+            answer = connection.getresponse()
+            return answer.status, dict(answer.getheaders()), answer.read()
+        except (OSError, http.client.HTTPException) as error:
+            return 0, {}, str(error).encode()
+        finally:
+            connection.close()
+
+    def ask(self, method: str, path: str, body: bytes = b"", headers: Mapping[str, str] = {}) -> tuple[int, bytes]:
+        status, _, answer = self.exchange(method, path, body, headers)
+        return status, answer
+
+    def data(self, path: str, **parameters: object) -> Any:
+        status, body = self.ask("GET", f"{path}?{urlencode(parameters)}")
+        assert status == 200, (self.command[0], path, status, body)
+        return json.loads(body)["data"]
+
+    def memory_mib(self) -> float:
+        status = dict(line.split(":", 1) for line in Path(f"/proc/{self.process.pid}/status").read_text().splitlines())
+        return int(status["RssAnon"].split()[0]) / 1024
+
+
+class Servers:
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
+        self.started: list[Server] = []
+
+    def start(self, command: list[str], config: str = "") -> Server:
+        self.started.append(Server(Path(tempfile.mkdtemp(dir=self.folder)), command, config))
+        return self.started[-1]
+
+    def prometheus(self, program: str, *flags: str, config: str = "") -> Server:
+        return self.start([program, *COMMON_FLAGS, *flags], config)
+
+    def pharos(self, program: str, *flags: str, config: str = "") -> Server:
+        return self.start([program, "server", *COMMON_FLAGS, *flags], config)
+
+
+COMMON_FLAGS = ["--config.file={folder}/config", "--storage.tsdb.path={folder}/data", "--web.listen-address=127.0.0.1:{port}"]
+
+
+@contextmanager
+def servers() -> Iterator[Servers]:
+    with tempfile.TemporaryDirectory(prefix="pharos-alike.") as folder:
+        group = Servers(Path(folder))
+        try:
+            yield group
+        finally:
+            for server in group.started:
+                server.kill()

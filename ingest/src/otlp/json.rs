@@ -334,3 +334,20 @@ fn hexadecimal(text: &str) -> Option<Vec<u8>> {
     let digit = |byte: u8| char::from(byte).to_digit(16);
     pairs.iter().map(|[high, low]| Some((digit(*high)? << 4 | digit(*low)?) as u8)).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_read_to_its_last_bit() {
+        let request = |value: &str| {
+            let metric = format!(r#"{{"gauge": {{"dataPoints": [{{"asDouble": {value}}}]}}}}"#);
+            let json = format!(r#"{{"resourceMetrics": [{{"scopeMetrics": [{{"metrics": [{metric}]}}]}}]}}"#);
+            to_protobuf(json.as_bytes()).unwrap()
+        };
+        for value in ["98.13258045437001", "0.15336178027341119", "96.43104913659707"] {
+            assert!(request(value).ends_with(&value.parse::<f64>().unwrap().to_le_bytes()), "{value}");
+        }
+    }
+}

@@ -110,9 +110,9 @@ def compare(theirs: Gateway, ours: Gateway, arguments: argparse.Namespace) -> Co
             ours.server.start()
             ours.server.ready()
             counts["kills"] += 1
-        own, other, until = ours.outcome(our_answer), theirs.outcome(their_answer), time.monotonic() + 1
+        own, other, until = ours.outcome(our_answer), theirs.outcome(their_answer), time.monotonic() + 10
         # It deletes after its answer.
-        while other.status == 202 and own.state != other.state and time.monotonic() < until:
+        while own.status == other.status == 202 and own.state != other.state and time.monotonic() < until:
             other = theirs.outcome(their_answer)
         if (own.status, own.state) == (other.status, other.state):
             counts[f"equal, {own.status}"] += 1

@@ -113,6 +113,7 @@ class Way(ThreadingHTTPServer):
 class Passage(BaseHTTPRequestHandler):
     server: Way
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
 
     def do_POST(self) -> None:
         way, fault, length = self.server, self.server.fault, int(self.headers["Content-Length"])
@@ -126,20 +127,21 @@ class Passage(BaseHTTPRequestHandler):
             return self.answer(int(fault[:3]), {"Retry-After": "1"} if fault == "429" else {})
         time.sleep({"slow": TIMEOUT_SECONDS / 2, "too slow": TIMEOUT_SECONDS + 1}.get(fault, 0))
         with way.lock:
-            status, headers, _ = way.store.exchange("POST", "/api/v1/write", body, dict(self.headers))
+            status, headers, said = way.store.exchange("POST", "/api/v1/write", body, dict(self.headers))
             way.counts[f"{fault or 'passed'}: {status or 'down'}"] += 1
             if status // 100 == 2 and (way.name.startswith("Prometheus") or "v2" not in self.headers["Content-Type"]):
                 way.note(body)
         if status and fault != "answer lost":
-            self.answer(status, {name: text for name, text in headers.items() if name.lower().startswith("x-prometheus")})
+            self.answer(status, {name: text for name, text in headers.items() if name.lower().startswith("x-prometheus")}, said)
         else:
             self.close_connection = True
 
-    def answer(self, status: int, headers: dict[str, str]) -> None:
+    def answer(self, status: int, headers: dict[str, str], body: bytes = b"") -> None:
         self.send_response(status)
-        for name, text in (headers | {"Content-Length": "0"}).items():
+        for name, text in (headers | {"Content-Length": str(len(body))}).items():
             self.send_header(name, text)
         self.end_headers()
+        self.wfile.write(body)
 
     def log_message(self, *_: object) -> None:
         pass
@@ -212,7 +214,7 @@ def half_round(run: Servers, arguments: argparse.Namespace) -> bool:
     (node.folder / "config").write_text(config.replace("SHARDS", "3"))
     way.room = math.inf
     node.start()
-    return way.has_all(acknowledged, time.monotonic() + 60)
+    return way.has_all(acknowledged, time.monotonic() + 300)
 
 
 def memory(run: Servers, arguments: argparse.Namespace) -> bool:

@@ -82,8 +82,18 @@ def timeless(name: str, family: dict[str, Any]) -> dict[str, Any]:
     return family
 
 
+def without_names(outcome: Outcome) -> list[str]:
+    """What the Pushgateway sorts series by: the values of their labels."""
+    return [re.sub(r'\w+="', '"', line.rsplit(" ", 1)[0]) for line in outcome.state]
+
+
 def documented(theirs: Outcome, ours: Outcome) -> str | None:
     """Which of the differences in the manual it is."""
+    if ours.status == theirs.status and sorted(ours.state) == sorted(theirs.state) and without_names(ours) == without_names(theirs):
+        return "series with equal values of labels in another order"
+    if ours.status == theirs.status and theirs.state[-1:] == ["the API answers 0"]:
+        has_no_failure_time = any(re.search(r'push_failure_time_seconds .*"metrics": \[\]', line) for line in ours.state)
+        return "no time of failures breaks its API" if has_no_failure_time else None
     if ours.status != 400 or BROKEN in ours.state:
         return None
     if "it is not UTF-8" in ours.text:

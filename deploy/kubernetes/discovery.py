@@ -24,7 +24,7 @@ from pathlib import Path
 
 import objects
 from api import Api, Way, free_port
-from pods import Pods
+from pods import Pods, address
 
 ATTACH = "attach_metadata: {node: true, namespace: true, deployment: true, job: true, cronjob: true}"
 JOBS = {
@@ -152,18 +152,18 @@ def load(api, start, arguments):
         """When each new address was sent to the API server."""
 
         def one(number):
-            address, at = f"127.{turn}.{number // 250}.{number % 250 + 1}", time.monotonic()
-            status = {"status": {"phase": "Running", "podIP": address, "podIPs": [{"ip": address}]}}
+            ip, at = address(turn, number), time.monotonic()
+            status = {"status": {"phase": "Running", "podIP": ip, "podIPs": [{"ip": ip}]}}
             code, said = local().ask("PATCH", f"{path}/pod-{number}/status", status, "application/merge-patch+json")
             assert code == 200, said
-            return address, at
+            return ip, at
 
         return dict(each(one))
 
     each(make)
     given = restart(1)
     for turn, name in enumerate(("pharos", "prometheus"), 2):
-        pods.first_scrapes.clear()
+        pods.forget()
         began = time.monotonic()
         program = start(name, {"pod": JOBS["pod"]}, f"scrape_interval: {SCRAPE_SECONDS}s")
         pods.wait_scraped(given)
@@ -173,7 +173,7 @@ def load(api, start, arguments):
         with spending(program, "the restart"):
             given = restart(turn)
             pods.wait_scraped(given)
-            waits = sorted(pods.first_scrapes[address] - at for address, at in given.items())
+            waits = sorted(pods.first_scrape(ip) - at for ip, at in given.items())
             print(
                 f"{name}: new addresses within {max(given.values()) - min(given.values()):.0f} s; to the first scrape "
                 f"{waits[len(waits) // 2]:.1f} s in the middle, {waits[len(waits) * 99 // 100]:.1f} s for 99 %, {waits[-1]:.1f} s at most"

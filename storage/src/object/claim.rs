@@ -29,6 +29,8 @@ pub enum ClaimError {
     Unconditional,
     #[error("cannot write to the object store on condition (`If-None-Match: *`), which not every store knows")]
     Create(#[source] ObjectError),
+    #[error("the bucket of --object-store does not exist: create it, or check its name and the endpoint")]
+    NoBucket,
     #[error(
         "{CLAIM_KEY} in the object store has format {format}, this release knows {FORMAT}: start the newer release again"
     )]
@@ -97,7 +99,11 @@ impl Bucket {
 
 impl Bucket {
     fn not_taken(&self, error: ObjectError) -> ClaimError {
-        if self.is_local() { ClaimError::Object(error) } else { ClaimError::Create(error) }
+        match error {
+            error if self.is_local() => ClaimError::Object(error),
+            ObjectError::NotFound { .. } => ClaimError::NoBucket,
+            error => ClaimError::Create(error),
+        }
     }
 
     /// Whether the store leaves an object alone that is there already. `claim` is what the claim is now.

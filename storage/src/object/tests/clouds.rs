@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use pharos_test_server::{Body, TestServer, respond};
 
 use super::open;
-use crate::object::{Bucket, PutOutcome};
+use crate::object::{Bucket, ClaimError, PutOutcome};
 
 /// Has one object at most, and keeps it where a request has this header.
 async fn service(condition: (&'static str, &'static str), exists: u16) -> TestServer {
@@ -71,4 +71,14 @@ async fn azure_is_asked_with_the_key_of_the_account() {
     creates_once(&open("az://metrics/prod", &environment).unwrap()).await;
     assert_eq!(server.requests()[0].uri.path(), "/team/metrics/prod/a");
     assert!(server.last_header("authorization").starts_with("SharedKey team:"));
+}
+
+#[tokio::test]
+async fn a_bucket_that_is_not_there_is_named_as_the_reason() {
+    let server = TestServer::start(|_| answer(404, Bytes::new())).await;
+    let endpoint = format!("http://{}/team", server.address);
+    let environment =
+        [("AZURE_STORAGE_ACCOUNT", "team"), ("AZURE_STORAGE_KEY", "a2V5"), ("AZURE_STORAGE_ENDPOINT", &endpoint)];
+    let refused = open("az://metrics", &environment).unwrap().claim("aa", "m").await.unwrap_err();
+    assert!(matches!(refused, ClaimError::NoBucket), "{refused}");
 }

@@ -22,7 +22,8 @@ OWN = re.compile(r"(# \w+ )?(go|process|pushgateway|promhttp)_")
 BROKEN = "/metrics answers 500"
 # Our words for what the Pushgateway takes and should not, and what it then has.
 STRICTER = {
-    "a name outside the old alphabet": (r"invalid metric name|invalid name: a\.b", r'\} (|1|a\.b) \{|"a\.b": '),
+    "an empty name": (r"invalid metric name", r"\}  \{"),
+    "a label outside the old alphabet": (r"invalid name: a\.b", r'"a\.b": '),
     "le of a histogram": (r'explicit "le"', r'"le": '),
     "a gauge histogram that is none": (r"is not a GAUGE_HISTOGRAM", "GAUGE_HISTOGRAM"),
     "a part of a gauge histogram": ("collides", "GAUGE_HISTOGRAM"),
@@ -87,6 +88,17 @@ def without_names(outcome: Outcome) -> list[str]:
     return [re.sub(r'\w+="', '"', line.rsplit(" ", 1)[0]) for line in outcome.state]
 
 
+def groups_of(outcome: Outcome) -> list[str]:
+    return [line for line in outcome.state if re.match(r'\{"[^"]*": ', line)]
+
+
+def has_name_of_gauge_histogram_twice(outcome: Outcome) -> bool:
+    found = (re.search(r'\} (\S+) \{.*"type": "(\w+)"\}$', line) for line in groups_of(outcome))
+    families = {(match[1], match[2]) for match in found if match}
+    taken = {name + part for name, kind in families if kind == "GAUGE_HISTOGRAM" for part in ("", "_count", "_sum", "_bucket")}
+    return any(name in taken and kind != "GAUGE_HISTOGRAM" for name, kind in families)
+
+
 def documented(theirs: Outcome, ours: Outcome) -> str | None:
     """Which of the differences in the manual it is."""
     if ours.status == theirs.status and sorted(ours.state) == sorted(theirs.state) and without_names(ours) == without_names(theirs):
@@ -94,6 +106,10 @@ def documented(theirs: Outcome, ours: Outcome) -> str | None:
     if ours.status == theirs.status and theirs.state[-1:] == ["the API answers 0"]:
         has_no_failure_time = any(re.search(r'push_failure_time_seconds .*"metrics": \[\]', line) for line in ours.state)
         return "no time of failures breaks its API" if has_no_failure_time else None
+    if ours.status == theirs.status and groups_of(ours) == groups_of(theirs) and any(line.startswith('# TYPE "') for line in ours.state):
+        return "a name outside the old alphabet is in quotes"
+    if ours.status != 400 and has_name_of_gauge_histogram_twice(ours):
+        return "a gauge histogram shares a name"
     if ours.status != 400 or BROKEN in ours.state:
         return None
     if "it is not UTF-8" in ours.text:

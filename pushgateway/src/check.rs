@@ -1,21 +1,18 @@
 //! Whether pushed metrics fit to those that are there: one type for a name, no series twice, no names that are parts of a summary or
-//! histogram. In the words of Prometheus' Go library, which the Pushgateway checks with. It lets some things pass that no scraper
-//! can read; those are refused too.
+//! histogram. In the words of Prometheus' Go library, which the Pushgateway checks with.
+//!
+//! It decides while a record is applied, so every release has to decide alike: what else is refused belongs to [`crate::readable`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pharos_model::labels::{is_legacy_label_name, is_legacy_metric_name, quote};
+use pharos_model::labels::{is_legacy_label_name, quote};
 use pharos_model::number::format_g;
 
 use crate::command::Labels;
 use crate::family::{
-    Bucket, COUNTER, GAUGE, GAUGE_HISTOGRAM, HISTOGRAM, LabelPair, Metric, MetricFamily, Quantile, SUMMARY, TYPES,
-    UNTYPED,
+    Bucket, COUNTER, GAUGE, HISTOGRAM, LabelPair, Metric, MetricFamily, Quantile, SUMMARY, TYPES, UNTYPED,
 };
 use crate::stored_family::{StoredFamily, series};
-
-/// The metric that says when a push to a group has failed last.
-pub(crate) const FAILED: &str = "push_failure_time_seconds";
 
 /// Problems that are told; of more only their number.
 const TOLD_MAX: usize = 20;
@@ -64,15 +61,13 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
 
     fn family(&mut self, name: &str, family: &MetricFamily) {
         let others = (self.elsewhere)(name);
-        let own_type = family.r#type.unwrap_or(COUNTER);
-        // Any group gets that gauge when a push fails.
-        let r#type = if name == FAILED { GAUGE } else { others.first().map_or(own_type, |first| first.r#type) };
-        let collision = || if others.is_empty() { self.collision(name, r#type) } else { None };
-        if let Some(problem) = wrong_family(name, own_type).or_else(collision) {
+        let r#type = others.first().map_or(family.r#type.unwrap_or(COUNTER), |first| first.r#type);
+        if others.is_empty()
+            && let Some(problem) = self.collision(name, r#type)
+        {
             self.problems.push(problem);
             return;
         }
-        let problems_before = self.problems.len();
         let mut seen = BTreeSet::new();
         for metric in &family.metric {
             let series = series(name, metric);
@@ -83,10 +78,6 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
             if let Some(problem) = problem {
                 self.problems.push(format!("collected metric {} {{ {}}} {problem}", quote(name), shown(metric)));
             }
-        }
-        if own_type != r#type && self.problems.len() == problems_before {
-            let (own, wanted) = (TYPES[own_type as usize], TYPES.get(r#type as usize).unwrap_or(&"another"));
-            self.problems.push(format!("gathered metric family {name} has type {own} but should have {wanted}"));
         }
     }
 
@@ -102,7 +93,7 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
             let Some(base) = name.strip_suffix(suffix).filter(|base| !base.is_empty()) else { continue };
             let kind = match self.type_of(base) {
                 Some(SUMMARY) if suffix != "_bucket" => "summary",
-                Some(HISTOGRAM | GAUGE_HISTOGRAM) => "histogram",
+                Some(HISTOGRAM) => "histogram",
                 _ => continue,
             };
             let (name, base) = (quote(name), quote(base));
@@ -112,7 +103,7 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
         }
         let (what, suffixes): (_, &[&str]) = match r#type {
             SUMMARY => ("histogram or summary", &["_count", "_sum"]),
-            HISTOGRAM | GAUGE_HISTOGRAM => ("histogram or summary", &["_count", "_sum", "_bucket"]),
+            HISTOGRAM => ("histogram or summary", &["_count", "_sum", "_bucket"]),
             _ => return None,
         };
         // Of a part that is new too, that is told where it is checked itself.
@@ -124,21 +115,13 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
     }
 }
 
-/// What the parser of text refuses, and protobuf can say.
-fn wrong_family(name: &str, r#type: i32) -> Option<String> {
-    if !is_legacy_metric_name(name) {
-        return Some(format!("invalid metric name {}", quote(name)));
-    }
-    (!(COUNTER..=GAUGE_HISTOGRAM).contains(&r#type)).then(|| format!("unknown metric type {type} of {}", quote(name)))
-}
-
 fn wrong_type(r#type: i32, metric: &Metric) -> Option<String> {
     let is_right = match r#type {
         COUNTER => metric.counter.is_some(),
         GAUGE => metric.gauge.is_some(),
         SUMMARY => metric.summary.is_some(),
         UNTYPED => metric.untyped.is_some(),
-        HISTOGRAM | GAUGE_HISTOGRAM => metric.histogram.is_some(),
+        HISTOGRAM => metric.histogram.is_some(),
         _ => true,
     };
     (!is_right).then(|| format!("is not a {}", TYPES[r#type as usize]))
@@ -156,9 +139,6 @@ fn wrong_labels(metric: &Metric) -> Option<String> {
         }
         if metric.summary.is_some() && name == "quantile" {
             return Some("must not have an explicit \"quantile\" label".into());
-        }
-        if metric.histogram.is_some() && name == "le" {
-            return Some("must not have an explicit \"le\" label".into());
         }
         before = name;
     }

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use chrono::DateTime;
 use pharos_model::FloatHistogram;
+use pharos_model::labels::is_legacy_metric_name;
 use pharos_model::number::{format_f, format_g};
 use prost::Message;
 use serde_json::{Map, Value, json};
@@ -42,13 +43,14 @@ pub fn as_text(groups: &Groups) -> String {
     let mut out = String::new();
     for (name, family) in families(groups) {
         let r#type = family.r#type.unwrap_or(COUNTER);
+        let shown = named(&name);
         if let Some(help) = &family.help {
             let help = help.replace('\\', "\\\\").replace('\n', "\\n");
-            let _ = writeln!(out, "# HELP {name} {help}");
+            let _ = writeln!(out, "# HELP {shown} {help}");
         }
         let told = if r#type == GAUGE_HISTOGRAM { HISTOGRAM } else { r#type };
         let told = TYPES.get(told as usize).unwrap_or(&"UNTYPED").to_lowercase();
-        let _ = writeln!(out, "# TYPE {name} {told}");
+        let _ = writeln!(out, "# TYPE {shown} {told}");
         for metric in &family.metric {
             write_metric(&mut out, &name, r#type, metric);
         }
@@ -104,11 +106,22 @@ fn value(metric: &Metric) -> f64 {
     simple.or_else(|| Some(counter.as_ref()?.value())).unwrap_or(0.0)
 }
 
-/// Every metric has labels: those of its group.
+/// A name that is not in the old alphabet stands in quotes, and among the labels.
 fn write_series(out: &mut String, name: &str, labels: &[LabelPair], bound: Option<(&str, f64)>) {
-    let bound = bound.map(|(name, value)| format!("{name}=\"{}\"", unsigned_zero(value)));
-    let pairs = labels.iter().map(|pair| format!("{}={}", pair.name(), quoted(pair.value()))).chain(bound);
-    let _ = write!(out, "{name}{{{}}}", pairs.collect::<Vec<_>>().join(","));
+    let bound = bound.map(|(name, value)| (name.to_owned(), unsigned_zero(value)));
+    let pairs = labels.iter().map(|pair| (pair.name().to_owned(), pair.value().to_owned())).chain(bound);
+    let pair = |(name, value): (String, String)| format!("{}={}", named(&name), quoted(&value));
+    let is_plain = is_legacy_metric_name(name);
+    let inside = (!is_plain).then(|| quoted(name)).into_iter().chain(pairs.map(pair)).collect::<Vec<_>>().join(",");
+    let _ = match (is_plain, inside.is_empty()) {
+        (true, true) => write!(out, "{name}"),
+        (true, false) => write!(out, "{name}{{{inside}}}"),
+        (false, _) => write!(out, "{{{inside}}}"),
+    };
+}
+
+fn named(name: &str) -> String {
+    if is_legacy_metric_name(name) { name.to_owned() } else { quoted(name) }
 }
 
 /// The Pushgateway writes no sign before 0.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use parking_lot::RwLock;
 use prost::Message;
 
-use crate::check::{Check, FAILED, sanitize};
+use crate::check::{Check, sanitize};
 use crate::command::{Answer, Change, Command, Labels, labels, pairs};
 use crate::family::{LabelPair, MetricFamily};
 use crate::stored_family::StoredFamily;
@@ -17,6 +17,7 @@ pub const GROUPS_BYTES_MAX: usize = 16 << 20;
 
 const PUSHED: &str = "push_time_seconds";
 const PUSHED_HELP: &str = "Last Unix time when changing this group in the Pushgateway succeeded.";
+pub(crate) const FAILED: &str = "push_failure_time_seconds";
 const FAILED_HELP: &str = "Last Unix time when changing this group in the Pushgateway failed.";
 
 pub(crate) type Group = BTreeMap<String, StoredFamily>;

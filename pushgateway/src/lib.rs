@@ -21,6 +21,9 @@ pub use command::{Answer, Change, Command, Labels, RECORD_KIND};
 mod groups;
 pub use groups::{GROUP_BYTES_MAX, GROUPS_BYTES_MAX, Groups, Malformed};
 
+mod readable;
+pub use readable::check_readable;
+
 mod check;
 mod stored_family;
 

@@ -12,8 +12,8 @@ use axum::routing::{get, put};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use pharos_ingest::compression::{BodyCollector, BodyLimits, Encoding};
 use pharos_pushgateway::{
-    Answer, Change, Command, Groups, MetricFamily, RequestError, as_json, as_protobuf, as_text, group_labels,
-    parse_protobuf, parse_text,
+    Answer, Change, Command, Groups, MetricFamily, RequestError, as_json, as_protobuf, as_text, check_readable,
+    group_labels, parse_protobuf, parse_text,
 };
 use serde_json::json;
 
@@ -127,6 +127,7 @@ async fn change(
         let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
         families(&headers, &body.bytes).map_err(Rejection::Invalid)?
     };
+    check_readable(&group, &families).map_err(invalid)?;
     apply(&app, Change::Push { group, families, replace: method == Method::PUT }).await?;
     Ok(StatusCode::OK.into_response())
 }
@@ -135,10 +136,12 @@ async fn apply(app: &App, change: Change) -> Result<(), Rejection> {
     let at_ns = app.clock.now_ms().saturating_mul(1_000_000);
     match app.node.push(&Command { at_ns, change }).await.map_err(Rejection::Push)? {
         Answer::Done => Ok(()),
-        Answer::Refused(reason) => Err(Rejection::Invalid(format!(
-            "pushed metrics are invalid or inconsistent with existing metrics: {reason}"
-        ))),
+        Answer::Refused(reason) => Err(invalid(reason)),
     }
+}
+
+fn invalid(reason: String) -> Rejection {
+    Rejection::Invalid(format!("pushed metrics are invalid or inconsistent with existing metrics: {reason}"))
 }
 
 fn decoded(path: &str) -> Result<String, Rejection> {

@@ -162,52 +162,6 @@ fn push_changed(groups: &Groups, job: &str, body: &str, change: impl Fn(&mut Met
     groups.apply(&Command { at_ns: SECOND, change }.encode())
 }
 
-#[track_caller]
-fn assert_refused(answer: Answer, problem: &str) {
-    assert!(matches!(&answer, Answer::Refused(reason) if reason.contains(problem)), "{answer:?}");
-}
-
-const GAUGE_HISTOGRAM_TEXT: &str = "# TYPE x gauge_histogram\nx_count 1\n";
-
-#[test]
-fn what_would_fail_the_scrape_of_all_groups_is_refused() {
-    let groups = Groups::default();
-    for name in ["", "1", "a.b"] {
-        assert_refused(push_changed(&groups, "a", "x 1\n", |own| own.name = Some(name.into())), "invalid metric name");
-    }
-    assert_refused(push_changed(&groups, "a", "x 1\n", |own| own.r#type = Some(9)), "unknown metric type 9");
-    let histogram = "# TYPE h histogram\nh_count 1\n";
-    assert_refused(push(&groups, 1, &[("job", "a"), ("le", "1")], histogram, true), "explicit \"le\" label");
-    assert_eq!(shown(&groups), [""; 0]);
-}
-
-#[test]
-fn a_name_has_one_type_whatever_its_metrics_are() {
-    let groups = Groups::default();
-    let as_gauge_histogram = |own: &mut MetricFamily| own.r#type = Some(crate::family::GAUGE_HISTOGRAM);
-    assert_refused(push_changed(&groups, "a", "x 1\n", as_gauge_histogram), "is not a GAUGE_HISTOGRAM");
-    assert_eq!(push(&groups, 1, &[("job", "b")], GAUGE_HISTOGRAM_TEXT, true), Answer::Done);
-    assert_refused(push(&groups, 1, &[("job", "a")], "x 1\n", true), "is not a GAUGE_HISTOGRAM");
-    let empty = push_changed(&groups, "a", "x 1\n", |own| own.metric.clear());
-    assert_refused(empty, "has type UNTYPED but should have GAUGE_HISTOGRAM");
-}
-
-#[test]
-fn the_time_of_failures_stays_a_gauge() {
-    let groups = Groups::default();
-    push(&groups, 1, &[("job", "a")], "", true);
-    assert_refused(push(&groups, 2, &[("job", "a")], "push_failure_time_seconds 1\n", true), "is not a GAUGE");
-}
-
-#[test]
-fn no_metric_has_the_name_of_a_part_of_a_gauge_histogram() {
-    for (first, second) in [(GAUGE_HISTOGRAM_TEXT, "x_sum 1\n"), ("x_sum 1\n", GAUGE_HISTOGRAM_TEXT)] {
-        let groups = Groups::default();
-        assert_eq!(push(&groups, 1, &[("job", "a")], first, true), Answer::Done);
-        assert_refused(push(&groups, 2, &[("job", "a")], second, false), "collides with previously collected");
-    }
-}
-
 #[test]
 fn a_bound_of_zero_has_no_sign() {
     let groups = Groups::default();

@@ -100,31 +100,31 @@ impl PeerApi {
     /// # Panics
     /// When it is open.
     pub fn open(&self, serving: PeerApiState) {
-        assert!(self.open.set(serving).is_ok(), "an office is of one node");
+        assert!(self.open.set(serving).is_ok(), "a node has one Alertmanager");
     }
 
     /// # Panics
     /// When it tells already.
     pub fn set_scrapes(&self, scrapes: LocalScrapes) {
-        assert!(self.scrapes.set(scrapes).is_ok(), "an office is of one node");
+        assert!(self.scrapes.set(scrapes).is_ok(), "a node has one Alertmanager");
     }
 
     /// # Panics
     /// When it tells already.
     pub fn serve_rules(&self, rules: Arc<RuleManager>) {
-        assert!(self.rules.set(rules).is_ok(), "an office is of one node");
+        assert!(self.rules.set(rules).is_ok(), "a node has one Alertmanager");
     }
 
     /// # Panics
     /// When it tells already.
     pub fn set_engine(&self, engine: Arc<Engine>) {
-        assert!(self.engine.set(engine).is_ok(), "an office is of one node");
+        assert!(self.engine.set(engine).is_ok(), "a node has one Alertmanager");
     }
 
     /// # Panics
     /// When it takes them already.
     pub fn receive_alert_messages(&self, alertmanager: Alertmanager) {
-        assert!(self.alertmanager.set(alertmanager).is_ok(), "an office is of one node");
+        assert!(self.alertmanager.set(alertmanager).is_ok(), "a node has one Alertmanager");
     }
 
     fn receive(&self, from: NodeId, messages: &[u8]) -> Result<Bytes, CallError> {

@@ -64,6 +64,20 @@ impl AsOf {
     }
 }
 
+/// When a source has last posted an alert, and the end that it named.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Validity {
+    pub from: TimestampMs,
+    pub until: TimestampMs,
+}
+
+impl Validity {
+    /// Whether the source would have reported the alert again between two times, if it still fired.
+    pub(crate) fn is_overdue(self, since: TimestampMs, now: TimestampMs) -> bool {
+        now.saturating_sub(since) >= self.until.saturating_sub(self.from)
+    }
+}
+
 impl Alert {
     pub fn fires(&self, as_of: AsOf) -> bool {
         match self.end {
@@ -73,9 +87,8 @@ impl Alert {
         }
     }
 
-    /// Whether its source would have reported it again between two times, if it still fired.
-    pub(crate) fn is_overdue(&self, since: TimestampMs, now: TimestampMs) -> bool {
-        self.end.at().is_none_or(|at| now.saturating_sub(since) >= at.saturating_sub(self.updated_at))
+    pub(crate) fn validity(&self) -> Validity {
+        Validity { from: self.updated_at, until: self.end.at().unwrap_or(TimestampMs::MIN) }
     }
 
     /// The same with the texts of another one where it has none of its own, so that memory has them once.

@@ -155,7 +155,8 @@ impl<'a> Now<'a> {
     fn is_resolved(&self, notified: &Alert) -> bool {
         let is_of_rule = notified.end == End::Open;
         let is_gone = || self.rules_known_until.is_some_and(|until| notified.updated_at.min(self.as_of.now) <= until);
-        let has_expired = || !notified.fires(self.as_of) && notified.is_overdue(self.up_since, self.as_of.now);
+        let has_expired =
+            || !notified.fires(self.as_of) && notified.validity().is_overdue(self.up_since, self.as_of.now);
         self.as_of.has_quorum() && if is_of_rule { is_gone() } else { has_expired() }
     }
 

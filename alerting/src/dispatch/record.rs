@@ -82,9 +82,11 @@ impl Dispatcher {
         for (labels, (VersionedAlert { version, alert }, is_resolved)) in alerts {
             // What is over is not forgotten: other nodes may still take it for firing.
             let end = if is_resolved { ended(&alert, ctx.now) } else { renewed(&alert, ctx.now) };
-            self.merge_posted(VersionedAlert { version, alert: Arc::new(Alert { end, ..Alert::clone(&alert) }) }, ctx);
+            let validity = alert.validity();
+            let alert = Arc::new(Alert { end, ..Arc::unwrap_or_clone(alert) });
+            self.merge_posted(VersionedAlert { version, alert }, ctx);
             if !is_resolved {
-                self.settling.unconfirmed.insert(labels, alert);
+                self.settling.unconfirmed.insert(labels, validity);
             }
         }
         for LogRow { key, entry, schedule } in entries {

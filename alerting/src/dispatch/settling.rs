@@ -9,7 +9,7 @@ use pharos_model::{LabelSet, TimestampMs};
 
 use super::peer_message::Read;
 use super::{Command, Context, Dispatcher, GOSSIP_INTERVAL, PeerMessage, RuleGroupHealth};
-use crate::alerts::Alert;
+use crate::alerts::Validity;
 use crate::alerts::store::{RESOLVED_RETENTION_AWAY_MS, RESOLVED_RETENTION_MS};
 use crate::deliver::NodeId;
 
@@ -32,7 +32,7 @@ pub(super) struct Settling {
     had_quorum: bool,
     /// Posted alerts that were on disk and which nobody has posted since: they may have ended meanwhile, and other nodes do not receive them.
     /// Each as the disk had it.
-    pub unconfirmed: BTreeMap<LabelSet, Arc<Alert>>,
+    pub unconfirmed: BTreeMap<LabelSet, Validity>,
     /// Up to where each other node's log and posted alerts were read.
     pub read: BTreeMap<NodeId, Read>,
 }
@@ -115,8 +115,8 @@ impl Dispatcher {
     /// Decides on what was on disk here and no other node has. Unless one that knows everything shows it to be over, others receive it.
     pub(super) fn forget_unconfirmed(&mut self, others_know: bool, ctx: &Context) {
         let unconfirmed = std::mem::take(&mut self.settling.unconfirmed);
-        for (labels, alert) in &unconfirmed {
-            if others_know && has_ended_meanwhile(alert, self.settling.up_since, ctx.now) {
+        for (labels, validity) in &unconfirmed {
+            if others_know && has_ended_meanwhile(*validity, self.settling.up_since, ctx.now) {
                 self.alerts.remove_posted(labels);
                 self.unsaved.alert_resolved(labels);
             } else {
@@ -141,8 +141,8 @@ impl Dispatcher {
 }
 
 /// Whether an alert from disk is over which nodes do not have that are up since a time. They may as well never have received it.
-fn has_ended_meanwhile(alert: &Alert, up_since: TimestampMs, now: TimestampMs) -> bool {
-    let age_ms = now.saturating_sub(alert.updated_at);
-    let end_would_be_known = age_ms < RESOLVED_RETENTION_MS && alert.end.at().is_some_and(|at| now < at);
-    age_ms >= RESOLVED_RETENTION_AWAY_MS || !end_would_be_known && alert.is_overdue(up_since, now)
+fn has_ended_meanwhile(validity: Validity, up_since: TimestampMs, now: TimestampMs) -> bool {
+    let age_ms = now.saturating_sub(validity.from);
+    let end_would_be_known = age_ms < RESOLVED_RETENTION_MS && now < validity.until;
+    age_ms >= RESOLVED_RETENTION_AWAY_MS || !end_would_be_known && validity.is_overdue(up_since, now)
 }

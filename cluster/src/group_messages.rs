@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pharos_model::NodeId;
+use pharos_model::binary::{Malformed, Reader, put_len32, put_prefixed32, put_u64, require};
 use pharos_wal::entry::GroupId;
 
-use crate::codec::{Reader, put_length_prefixed, put_u32, put_u64};
 use crate::proposer::ProposeError;
 use crate::read_error::ReadError;
 
@@ -21,7 +21,7 @@ pub(crate) struct ConfirmLeadership(pub Vec<(GroupId, u64)>);
 impl ConfirmLeadership {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = vec![VERSION];
-        put_u32(&mut out, self.0.len());
+        put_len32(&mut out, self.0.len());
         for &(group, term) in &self.0 {
             put_group(&mut out, group);
             put_u64(&mut out, term);
@@ -29,23 +29,23 @@ impl ConfirmLeadership {
         Bytes::from(out)
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = check_version(bytes)?;
-        let asked = reader.repeated(12, |reader| Some((read_group(reader)?, reader.u64()?)))?;
+        let asked = reader.list32(12, |reader| Ok((read_group(reader)?, reader.u64("term")?)))?;
         reader.end().map(|()| Self(asked))
     }
 }
 
 pub(crate) fn encode_bools(values: impl ExactSizeIterator<Item = bool>) -> Bytes {
     let mut out = vec![VERSION];
-    put_u32(&mut out, values.len());
+    put_len32(&mut out, values.len());
     out.extend(values.map(u8::from));
     Bytes::from(out)
 }
 
-pub(crate) fn decode_bools(bytes: &[u8]) -> Option<Vec<bool>> {
+pub(crate) fn decode_bools(bytes: &[u8]) -> Result<Vec<bool>, Malformed> {
     let mut reader = check_version(bytes)?;
-    let values = reader.repeated(1, Reader::bool)?;
+    let values = reader.list32(1, |reader| reader.bool("answer"))?;
     reader.end().map(|()| values)
 }
 
@@ -53,9 +53,9 @@ pub(crate) fn encode_bool(value: bool) -> Bytes {
     Bytes::copy_from_slice(&[VERSION, u8::from(value)])
 }
 
-pub(crate) fn decode_bool(bytes: &[u8]) -> Option<bool> {
+pub(crate) fn decode_bool(bytes: &[u8]) -> Result<bool, Malformed> {
     let mut reader = check_version(bytes)?;
-    let value = reader.bool()?;
+    let value = reader.bool("answer")?;
     reader.end().map(|()| value)
 }
 
@@ -70,15 +70,15 @@ impl ReadIndexRequest {
     pub(crate) fn encode(&self) -> Bytes {
         let mut out = vec![VERSION];
         put_duration(&mut out, self.timeout);
-        put_u32(&mut out, self.groups.len());
+        put_len32(&mut out, self.groups.len());
         self.groups.iter().for_each(|&group| put_group(&mut out, group));
         Bytes::from(out)
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = check_version(bytes)?;
         let timeout = read_duration(&mut reader)?;
-        let groups = reader.repeated(4, read_group)?;
+        let groups = reader.list32(4, read_group)?;
         reader.end().map(|()| Self { timeout, groups })
     }
 }
@@ -90,7 +90,7 @@ const UNCONFIRMED: u8 = 2;
 /// In the order of the question.
 pub(crate) fn encode_read_indexes(points: &[Result<u64, ReadError>]) -> Bytes {
     let mut out = vec![VERSION];
-    put_u32(&mut out, points.len());
+    put_len32(&mut out, points.len());
     for point in points {
         match point {
             Ok(index) => {
@@ -111,27 +111,29 @@ pub(crate) fn encode_read_indexes(points: &[Result<u64, ReadError>]) -> Bytes {
                     ReadError::LeadershipUnconfirmed { reason, .. } => reason.clone(),
                     other => other.to_string(),
                 };
-                put_length_prefixed(&mut out, text.as_bytes());
+                put_prefixed32(&mut out, text.as_bytes());
             }
         }
     }
     Bytes::from(out)
 }
 
-pub(crate) fn decode_read_indexes(bytes: &[u8], groups: &[GroupId]) -> Option<Vec<Result<u64, ReadError>>> {
+pub(crate) fn decode_read_indexes(bytes: &[u8], groups: &[GroupId]) -> Result<Vec<Result<u64, ReadError>>, Malformed> {
     let mut reader = check_version(bytes)?;
     let mut asked = groups.iter();
-    let points = reader.repeated(5, |reader| {
-        let group = *asked.next()?;
-        Some(match reader.u8()? {
-            INDEX => Ok(reader.u64()?),
+    let points = reader.list32(5, |reader| {
+        let group = *asked.next().ok_or(Malformed("count"))?;
+        Ok(match reader.u8("answer")? {
+            INDEX => Ok(reader.u64("index")?),
             NOT_LEADER => Err(ReadError::NotLeader { group, leader: read_node(reader)? }),
-            UNCONFIRMED => Err(ReadError::LeadershipUnconfirmed { group, reason: reader.text()? }),
-            _ => return None,
+            UNCONFIRMED => {
+                Err(ReadError::LeadershipUnconfirmed { group, reason: reader.prefixed32_str("reason")?.to_owned() })
+            }
+            _ => return Err(Malformed("answer")),
         })
     })?;
     reader.end()?;
-    asked.next().is_none().then_some(points)
+    require(asked.next().is_none(), "count").map(|()| points)
 }
 
 /// A command for the leader of a group.
@@ -155,11 +157,11 @@ impl Propose {
     }
 
     /// The command is a slice of `bytes`, no copy.
-    pub(crate) fn decode(bytes: &Bytes) -> Option<Self> {
+    pub(crate) fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
         let mut reader = check_version(bytes)?;
         let group = read_group(&mut reader)?;
         let (linger, timeout) = (read_duration(&mut reader)?, read_duration(&mut reader)?);
-        Some(Self { group, linger, timeout, command: bytes.slice_ref(reader.rest()) })
+        Ok(Self { group, linger, timeout, command: bytes.slice_ref(reader.rest()) })
     }
 }
 
@@ -209,19 +211,19 @@ pub(crate) fn encode_proposed(outcome: &Result<Bytes, ProposeError>) -> Bytes {
     Bytes::from(out)
 }
 
-pub(crate) fn decode_proposed(bytes: &Bytes) -> Option<Result<Bytes, ProposeError>> {
+pub(crate) fn decode_proposed(bytes: &Bytes) -> Result<Result<Bytes, ProposeError>, Malformed> {
     let mut reader = check_version(bytes)?;
-    let error = match reader.u8()? {
-        ANSWER => return Some(Ok(bytes.slice_ref(reader.rest()))),
+    let error = match reader.u8("answer")? {
+        ANSWER => return Ok(Ok(bytes.slice_ref(reader.rest()))),
         OVERLOADED => ProposeError::Overloaded { commands: read_size(&mut reader)?, bytes: read_size(&mut reader)? },
         TOO_LARGE => ProposeError::TooLarge { bytes: read_size(&mut reader)?, max: read_size(&mut reader)? },
-        DISK_FULL => ProposeError::DiskFull { reason: reader.text()? },
+        DISK_FULL => ProposeError::DiskFull { reason: reader.prefixed32_str("reason")?.to_owned() },
         ELSEWHERE => ProposeError::NotLeader { leader: read_node(&mut reader)? },
         TIMED_OUT => ProposeError::TimedOut { waited: read_duration(&mut reader)? },
-        OUTCOME_UNKNOWN => ProposeError::OutcomeUnknown { reason: reader.text()? },
-        STOPPED => ProposeError::Stopped { reason: reader.text()? },
+        OUTCOME_UNKNOWN => ProposeError::OutcomeUnknown { reason: reader.prefixed32_str("reason")?.to_owned() },
+        STOPPED => ProposeError::Stopped { reason: reader.prefixed32_str("reason")?.to_owned() },
         FORWARDING => ProposeError::ForwardLimit { max: read_size(&mut reader)? },
-        _ => return None,
+        _ => return Err(Malformed("answer")),
     };
     reader.end().map(|()| Err(error))
 }
@@ -241,24 +243,24 @@ impl TimeoutNow {
         Bytes::from(out)
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = check_version(bytes)?;
-        let elect = Self { group: read_group(&mut reader)?, term: reader.u64()? };
+        let elect = Self { group: read_group(&mut reader)?, term: reader.u64("term")? };
         reader.end().map(|()| elect)
     }
 }
 
-fn check_version(bytes: &[u8]) -> Option<Reader<'_>> {
+fn check_version(bytes: &[u8]) -> Result<Reader<'_>, Malformed> {
     let mut reader = Reader::new(bytes);
-    (reader.u8()? == VERSION).then_some(reader)
+    require(reader.u8("version")? == VERSION, "version").map(|()| reader)
 }
 
 fn put_group(out: &mut Vec<u8>, group: GroupId) {
     out.extend_from_slice(&group.0.to_le_bytes());
 }
 
-fn read_group(reader: &mut Reader<'_>) -> Option<GroupId> {
-    reader.u32().map(GroupId)
+fn read_group(reader: &mut Reader<'_>) -> Result<GroupId, Malformed> {
+    reader.u32("group").map(GroupId)
 }
 
 fn put_node(out: &mut Vec<u8>, node: Option<NodeId>) {
@@ -268,8 +270,8 @@ fn put_node(out: &mut Vec<u8>, node: Option<NodeId>) {
     }
 }
 
-fn read_node(reader: &mut Reader<'_>) -> Option<Option<NodeId>> {
-    if reader.bool()? { reader.u64().map(|node| Some(NodeId(node))) } else { Some(None) }
+fn read_node(reader: &mut Reader<'_>) -> Result<Option<NodeId>, Malformed> {
+    reader.option("node", |reader| reader.u64("node").map(NodeId))
 }
 
 /// In milliseconds, at most 49 days.
@@ -278,17 +280,17 @@ fn put_duration(out: &mut Vec<u8>, duration: Duration) {
     out.extend_from_slice(&ms.to_le_bytes());
 }
 
-fn read_duration(reader: &mut Reader<'_>) -> Option<Duration> {
-    reader.u32().map(|ms| Duration::from_millis(u64::from(ms)))
+fn read_duration(reader: &mut Reader<'_>) -> Result<Duration, Malformed> {
+    reader.u32("duration").map(|ms| Duration::from_millis(u64::from(ms)))
 }
 
-fn read_size(reader: &mut Reader<'_>) -> Option<usize> {
-    reader.u64().and_then(|size| usize::try_from(size).ok())
+fn read_size(reader: &mut Reader<'_>) -> Result<usize, Malformed> {
+    usize::try_from(reader.u64("size")?).map_err(|_| Malformed("size"))
 }
 
 fn put_reason(out: &mut Vec<u8>, kind: u8, reason: &str) {
     out.push(kind);
-    put_length_prefixed(out, reason.as_bytes());
+    put_prefixed32(out, reason.as_bytes());
 }
 
 #[cfg(test)]
@@ -335,19 +337,19 @@ mod tests {
                 1 => Err(ReadError::NotLeader { group, leader: (term % 2 == 0).then_some(NodeId(term)) }),
                 _ => Err(ReadError::LeadershipUnconfirmed { group, reason: term.to_string() }),
             }).collect();
-            prop_assert_eq!(decode_read_indexes(&encode_read_indexes(&points), &groups), Some(points));
+            prop_assert_eq!(decode_read_indexes(&encode_read_indexes(&points), &groups), Ok(points));
             if let Some(&(group, term)) = asked.first() {
                 let propose = Propose { group, linger, timeout, command };
-                prop_assert_eq!(Propose::decode(&propose.encode()), Some(propose));
+                prop_assert_eq!(Propose::decode(&propose.encode()), Ok(propose));
                 let elect = TimeoutNow { group, term };
-                prop_assert_eq!(TimeoutNow::decode(&elect.encode()), Some(elect));
+                prop_assert_eq!(TimeoutNow::decode(&elect.encode()), Ok(elect));
             }
             let read_indexes = ReadIndexRequest { timeout, groups };
-            prop_assert_eq!(ReadIndexRequest::decode(&read_indexes.encode()), Some(read_indexes));
+            prop_assert_eq!(ReadIndexRequest::decode(&read_indexes.encode()), Ok(read_indexes));
             let confirm = ConfirmLeadership(asked);
-            prop_assert_eq!(ConfirmLeadership::decode(&confirm.encode()), Some(confirm));
-            prop_assert_eq!(decode_bools(&encode_bools(values.iter().copied())), Some(values));
-            prop_assert_eq!(decode_proposed(&encode_proposed(&outcome)), Some(outcome));
+            prop_assert_eq!(ConfirmLeadership::decode(&confirm.encode()), Ok(confirm));
+            prop_assert_eq!(decode_bools(&encode_bools(values.iter().copied())), Ok(values));
+            prop_assert_eq!(decode_proposed(&encode_proposed(&outcome)), Ok(outcome));
         }
 
         #[test]
@@ -366,6 +368,6 @@ mod tests {
     fn a_false_count_reserves_no_more_than_there_is() {
         let mut bytes = vec![VERSION];
         bytes.extend_from_slice(&u32::MAX.to_le_bytes());
-        assert_eq!((ConfirmLeadership::decode(&bytes), decode_bools(&bytes)), (None, None));
+        assert_eq!((ConfirmLeadership::decode(&bytes).ok(), decode_bools(&bytes).ok()), (None, None));
     }
 }

@@ -260,8 +260,10 @@ impl LeaderRouter {
         self.metrics.proposals_forwarded.inc();
         let request = Propose { group, linger, timeout, command: command.clone() };
         match self.call(node, method::PROPOSE, request.encode(), timeout + CALL_MARGIN).await {
-            Ok(answer) => group_messages::decode_proposed(&answer).unwrap_or_else(|| {
-                Err(ProposeError::OutcomeUnknown { reason: format!("node {node} gave an answer that cannot be read") })
+            Ok(answer) => group_messages::decode_proposed(&answer).unwrap_or_else(|error| {
+                Err(ProposeError::OutcomeUnknown {
+                    reason: format!("node {node} gave an answer that cannot be read: {error}"),
+                })
             }),
             Err(error @ CallError::NoAnswer { .. }) => Err(ProposeError::OutcomeUnknown { reason: error.to_string() }),
             // Certainly not done: asked is the next.

@@ -34,7 +34,6 @@ pub mod service;
 
 mod blocking;
 mod call_batcher;
-mod codec;
 mod group_messages;
 mod method;
 

@@ -109,7 +109,7 @@ impl ReadIndexer {
             let answer =
                 router.call(node, method::READ_INDEXES, request.encode(), READ_INDEX_TIMEOUT + CONFIRM_TIMEOUT).await?;
             group_messages::decode_read_indexes(&answer, &groups)
-                .ok_or(CallError::NoAnswer { node, reason: UNREADABLE.to_owned() })
+                .map_err(|_| CallError::NoAnswer { node, reason: UNREADABLE.to_owned() })
         };
         let points = self.shared.lock().entry(node).or_default().read_indexes.clone();
         match points.submit(group, ask).await {
@@ -170,7 +170,7 @@ impl ReadIndexer {
             let answer =
                 router.call(voter, method::CONFIRM, ConfirmLeadership(asked).encode(), CONFIRM_TIMEOUT).await?;
             group_messages::decode_bools(&answer)
-                .ok_or(CallError::NoAnswer { node: voter, reason: UNREADABLE.to_owned() })
+                .map_err(|_| CallError::NoAnswer { node: voter, reason: UNREADABLE.to_owned() })
         };
         let confirms = self.shared.lock().entry(voter).or_default().confirms.clone();
         matches!(confirms.submit((group, term), ask).await, Ok(Some(true)))

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
 use pharos_model::NodeId;
+use pharos_model::binary::Malformed;
 use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
 use pharos_wal::entry::GroupId;
 use tokio::sync::Semaphore;
@@ -61,8 +62,8 @@ fn refused(reason: impl Into<String>) -> CallError {
 }
 
 /// What was received, unless it cannot be read.
-fn readable<T>(decoded: Option<T>) -> Result<T, CallError> {
-    decoded.ok_or_else(|| refused("the request cannot be read"))
+fn readable<T>(decoded: Result<T, Malformed>) -> Result<T, CallError> {
+    decoded.map_err(|_| refused("the request cannot be read"))
 }
 
 #[async_trait]

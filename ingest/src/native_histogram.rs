@@ -3,6 +3,7 @@
 //! The two messages have the same parts under other field numbers. Who walks a message or a text hands each part to
 //! [`NativeParts`], which makes a histogram of them at its end.
 
+use pharos_model::binary::unzigzag;
 use pharos_model::histogram::integer::IntegerHistogram;
 use pharos_model::histogram::{HistogramError, Span};
 use pharos_model::sample::is_stale;
@@ -110,10 +111,6 @@ pub(crate) fn read_floats(out: &mut Vec<f64>, fields: &mut Reader<'_>, tag: Tag)
 pub(crate) fn signed(fields: &mut Reader<'_>, tag: Tag) -> Result<i64> {
     tag.expect(VARINT)?;
     fields.varint().map(unzigzag)
-}
-
-fn unzigzag(value: u64) -> i64 {
-    (value >> 1) as i64 ^ -((value & 1) as i64)
 }
 
 /// What a message turns out to be.

@@ -4,6 +4,8 @@
 //! Knows no message. Never recurses and never allocates: a nested message is a [`Reader`] over part of the same body.
 //! Groups, which no sender of these messages has used since proto2, are refused.
 
+use pharos_model::binary;
+
 /// Why bytes are not the message they claim to be. Positions count from the start of the decompressed body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
@@ -203,29 +205,21 @@ impl Tag {
 
 /// Appends a field of bytes.
 pub(crate) fn put_bytes(out: &mut Vec<u8>, field: u32, bytes: &[u8]) {
-    put_number(out, u64::from(field) << 3 | u64::from(BYTES));
-    put_number(out, bytes.len() as u64);
+    binary::put_varint(out, u64::from(field) << 3 | u64::from(BYTES));
+    binary::put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
 /// Appends a field that is a number.
 pub(crate) fn put_varint(out: &mut Vec<u8>, field: u32, number: u64) {
-    put_number(out, u64::from(field) << 3 | u64::from(VARINT));
-    put_number(out, number);
+    binary::put_varint(out, u64::from(field) << 3 | u64::from(VARINT));
+    binary::put_varint(out, number);
 }
 
 /// Appends a field of eight bytes.
 pub(crate) fn put_fixed64(out: &mut Vec<u8>, field: u32, bits: u64) {
-    put_number(out, u64::from(field) << 3 | u64::from(FIXED64));
+    binary::put_varint(out, u64::from(field) << 3 | u64::from(FIXED64));
     out.extend_from_slice(&bits.to_le_bytes());
-}
-
-fn put_number(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ pub mod histogram;
 pub mod metadata;
 pub mod sample;
 
+pub mod binary;
 pub mod byte_size;
 pub mod causes;
 pub mod der;

@@ -15,7 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 use pharos_model::{TenantId, TimestampMs};
 
 pub use behind::Behind;
-pub use codec::{Malformed, RECORD_KIND};
+pub use codec::RECORD_KIND;
 
 /// Destinations of a partition. All replicas apply records alike: another value needs another version of the protocol between nodes.
 const DESTINATIONS_MAX: usize = 64;

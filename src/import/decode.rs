@@ -1,8 +1,7 @@
 //! Reads a part, which may come from anybody.
 
-use std::ops::Range;
-
 use bytes::Bytes;
+use pharos_model::binary::{Malformed, Reader};
 use pharos_model::{BlockSpan, LabelSet, LabelsError, TimeRange};
 use pharos_storage::import::ImportPart;
 use pharos_storage::select::SampleColumns;
@@ -31,7 +30,6 @@ pub enum PartError {
 #[derive(Debug)]
 pub struct Part {
     pub header: PartHeader,
-    message: Bytes,
     series: Vec<PartSeries>,
 }
 
@@ -39,53 +37,30 @@ pub struct Part {
 struct PartSeries {
     labels: LabelSet,
     deleted: Vec<TimeRange>,
-    chunks: Vec<(u8, Range<usize>)>,
+    chunks: Vec<(u8, Bytes)>,
 }
 
-struct Reader<'a> {
-    message: &'a [u8],
-    at: usize,
+impl From<Malformed> for PartError {
+    fn from(_: Malformed) -> Self {
+        Self::Truncated
+    }
 }
 
-impl Reader<'_> {
-    fn take(&mut self, bytes: usize) -> Result<Range<usize>, PartError> {
-        let end = self.at.checked_add(bytes).filter(|end| *end <= self.message.len()).ok_or(PartError::Truncated)?;
-        Ok(std::mem::replace(&mut self.at, end)..end)
-    }
-
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], PartError> {
-        let range = self.take(N)?;
-        Ok(self.message[range].try_into().expect("as many bytes as were taken"))
-    }
-
-    fn number(&mut self) -> Result<usize, PartError> {
-        Ok(u32::from_le_bytes(self.array()?) as usize)
-    }
-
-    fn prefixed(&mut self) -> Result<Range<usize>, PartError> {
-        let bytes = self.number()?;
-        self.take(bytes)
-    }
-
-    fn series(&mut self) -> Result<PartSeries, PartError> {
-        let labels = LabelSet::from_canonical(&self.message[self.prefixed()?])?;
-        let (mut deleted, mut chunks) = (Vec::new(), Vec::new());
-        for _ in 0..self.number()? {
-            deleted.push(TimeRange::new(i64::from_le_bytes(self.array()?), i64::from_le_bytes(self.array()?)));
-        }
-        for _ in 0..self.number()? {
-            let [encoding] = self.array()?;
-            chunks.push((encoding, self.prefixed()?));
-        }
-        Ok(PartSeries { labels, deleted, chunks })
+impl PartSeries {
+    /// Chunks are slices of `message`, which `reader` is in.
+    fn read(reader: &mut Reader<'_>, message: &Bytes) -> Result<Self, PartError> {
+        let labels = LabelSet::from_canonical(reader.prefixed32("labels")?)?;
+        let deleted = reader.list32(16, |reader| Ok(TimeRange::new(reader.i64("start")?, reader.i64("end")?)))?;
+        let chunks =
+            reader.list32(5, |reader| Ok((reader.u8("encoding")?, message.slice_ref(reader.prefixed32("chunk")?))))?;
+        Ok(Self { labels, deleted, chunks })
     }
 }
 
 impl Part {
     /// No more than the header: where a part goes.
     pub fn header(message: &[u8]) -> Result<PartHeader, PartError> {
-        let mut reader = Reader { message, at: 0 };
-        let header: PartHeader = serde_json::from_slice(&message[reader.prefixed()?])?;
+        let header: PartHeader = serde_json::from_slice(Reader::new(message).prefixed32("header")?)?;
         if header.format != FORMAT {
             return Err(PartError::Format(header.format));
         }
@@ -101,13 +76,13 @@ impl Part {
             return Err(PartError::Checksum);
         }
         let header = Self::header(body)?;
-        let mut reader = Reader { message: body, at: 0 };
-        reader.prefixed()?;
+        let mut reader = Reader::new(body);
+        reader.prefixed32("header")?;
         let mut series = Vec::new();
-        while reader.at < body.len() {
-            series.push(reader.series()?);
+        while !reader.is_empty() {
+            series.push(PartSeries::read(&mut reader, &message)?);
         }
-        Ok(Self { header, series, message })
+        Ok(Self { header, series })
     }
 
     pub fn labels(&self) -> impl Iterator<Item = &LabelSet> {
@@ -115,10 +90,7 @@ impl Part {
     }
 
     fn chunks(&self, i: usize) -> impl Iterator<Item = RawChunk<'_>> {
-        self.series[i]
-            .chunks
-            .iter()
-            .map(|(encoding, data)| RawChunk { encoding: *encoding, data: &self.message[data.clone()] })
+        self.series[i].chunks.iter().map(|(encoding, data)| RawChunk { encoding: *encoding, data })
     }
 
     /// As the store takes it.

@@ -34,7 +34,6 @@ mod retries;
 pub mod select;
 
 mod start_timestamps;
-mod wire;
 
 #[cfg(test)]
 mod test_histograms;

@@ -21,9 +21,8 @@ pub use crate::start_timestamps::StartTimestampMode;
 
 pub(crate) use response::{encode_delete_answer, encode_malformed_answer};
 
+use pharos_model::binary::{Malformed, Reader, put_prefixed};
 use pharos_model::{TenantId, TimestampMs};
-
-use crate::wire::{Malformed, Reader, put_prefixed};
 
 /// A series of one partition. Given out when the series is applied first, never used for another series again:
 /// a reference whose series is gone is answered as stale.

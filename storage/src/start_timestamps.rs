@@ -7,8 +7,7 @@
 use std::ops::Range;
 
 use pharos_model::TimestampMs;
-
-use crate::wire::{Malformed, Reader, put_signed, put_varint};
+use pharos_model::binary::{Malformed, Reader, put_signed, put_varint};
 
 /// What becomes of the start timestamps of a record. It travels in the record, so that replicas agree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

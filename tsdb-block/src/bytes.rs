@@ -1,6 +1,10 @@
 //! Numbers and texts as Prometheus' files have them: big-endian, and Go's varints.
 
+use pharos_model::binary::{Reader, unzigzag};
+
 use crate::Reason;
+
+const VARINT_BYTES_MAX: usize = 10;
 
 /// Reads a slice from its front.
 #[derive(Clone, Copy, Debug)]
@@ -34,24 +38,17 @@ impl<'a> Cursor<'a> {
     }
 
     pub(crate) fn uvarint(&mut self) -> Result<u64, Reason> {
-        let mut number = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
-                break;
-            }
-            number |= bits << shift;
-            if byte < 0x80 {
-                return Ok(number);
-            }
-        }
-        Err(Reason::Malformed("a number has more than 64 bits"))
+        let mut reader = Reader::new(self.rest);
+        let number = reader.varint(self.what).map_err(|_| match self.rest.len() {
+            ..VARINT_BYTES_MAX => Reason::Truncated(self.what),
+            _ => Reason::Malformed("a number has more than 64 bits"),
+        })?;
+        self.rest = reader.rest();
+        Ok(number)
     }
 
     pub(crate) fn varint(&mut self) -> Result<i64, Reason> {
-        let number = self.uvarint()?;
-        Ok((number >> 1) as i64 ^ -((number & 1) as i64))
+        self.uvarint().map(unzigzag)
     }
 
     /// Bytes with their length before them.
@@ -61,33 +58,17 @@ impl<'a> Cursor<'a> {
     }
 }
 
-pub(crate) fn put_uvarint(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
-    }
-    out.push(number as u8);
-}
-
-pub(crate) fn put_varint(out: &mut Vec<u8>, number: i64) {
-    put_uvarint(out, (number << 1 ^ number >> 63) as u64);
-}
-
-/// Bytes with their length before them.
-pub(crate) fn put_prefixed(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_uvarint(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
-}
-
 #[cfg(test)]
 mod tests {
+    use pharos_model::binary::{put_prefixed, put_signed};
+
     use super::*;
 
     #[test]
     fn what_is_written_is_read() {
         for number in [0, 1, -1, 63, -64, 64, 300, i64::MAX, i64::MIN] {
             let mut out = Vec::new();
-            put_varint(&mut out, number);
+            put_signed(&mut out, number);
             put_prefixed(&mut out, b"text");
             let mut cursor = Cursor::new(&out, "a test");
             assert_eq!((cursor.varint().unwrap(), cursor.prefixed().unwrap()), (number, &b"text"[..]));

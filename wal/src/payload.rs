@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use pharos_model::NodeId;
+use pharos_model::binary::{Malformed, Reader, put_len32, put_prefixed32, put_u64, require};
 
 use super::entry::{Entry, HardState, LogId, Payload, Vote};
 use super::record::record_len;
@@ -43,11 +44,8 @@ pub fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
         Payload::Blank => out.push(BLANK),
         Payload::Commands(commands) => {
             out.push(COMMANDS);
-            put_u32(out, commands.len() as u32);
-            for command in commands {
-                put_u32(out, command.len() as u32);
-                out.extend_from_slice(command);
-            }
+            put_len32(out, commands.len());
+            commands.iter().for_each(|command| put_prefixed32(out, command));
         }
         Payload::Membership(members) => {
             out.push(MEMBERSHIP);
@@ -57,33 +55,26 @@ pub fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
 }
 
 /// Commands are slices of `bytes`, not copies.
-pub fn entry(bytes: &Bytes) -> Option<Entry> {
-    let mut reader = Reader(bytes);
-    let id = reader.log_id()?;
-    let payload = match reader.u8()? {
+pub fn entry(bytes: &Bytes) -> Result<Entry, Malformed> {
+    let mut reader = Reader::new(bytes);
+    let id = read_log_id(&mut reader)?;
+    let payload = match reader.u8("kind of an entry")? {
         BLANK => Payload::Blank,
-        COMMANDS => Payload::Commands(commands(bytes, reader.0)?),
-        MEMBERSHIP => Payload::Membership(bytes.slice_ref(reader.0)),
-        _ => return None,
+        COMMANDS => {
+            let command = |reader: &mut Reader<'_>| Ok(bytes.slice_ref(reader.prefixed32("command")?));
+            let commands = reader.list32(COMMAND_OVERHEAD_BYTES, command)?;
+            reader.end()?;
+            Payload::Commands(commands)
+        }
+        MEMBERSHIP => Payload::Membership(bytes.slice_ref(reader.rest())),
+        _ => return Err(Malformed("kind of an entry")),
     };
-    Some(Entry { id, payload })
-}
-
-fn commands(bytes: &Bytes, rest: &[u8]) -> Option<Vec<Bytes>> {
-    let mut reader = Reader(rest);
-    let count = reader.u32()? as usize;
-    // Each command takes four bytes at least, so a false count cannot reserve more than the payload's own size.
-    let mut commands = Vec::with_capacity(count.min(reader.0.len() / 4));
-    for _ in 0..count {
-        let len = reader.u32()? as usize;
-        commands.push(bytes.slice_ref(reader.take(len)?));
-    }
-    reader.0.is_empty().then_some(commands)
+    Ok(Entry { id, payload })
 }
 
 /// The id of an encoded entry, without its payload.
-pub(super) fn entry_id(bytes: &[u8]) -> Option<LogId> {
-    Reader(bytes).log_id()
+pub(super) fn entry_id(bytes: &[u8]) -> Result<LogId, Malformed> {
+    read_log_id(&mut Reader::new(bytes))
 }
 
 pub(super) fn put_vote(out: &mut Vec<u8>, vote: Vote) {
@@ -92,8 +83,8 @@ pub(super) fn put_vote(out: &mut Vec<u8>, vote: Vote) {
     out.push(u8::from(vote.committed));
 }
 
-pub(super) fn vote(bytes: &[u8]) -> Option<Vote> {
-    Reader(bytes).vote()
+pub(super) fn vote(bytes: &[u8]) -> Result<Vote, Malformed> {
+    read_vote(&mut Reader::new(bytes))
 }
 
 pub(super) fn put_log_id(out: &mut Vec<u8>, id: LogId) {
@@ -102,8 +93,8 @@ pub(super) fn put_log_id(out: &mut Vec<u8>, id: LogId) {
     put_u64(out, id.index);
 }
 
-pub(super) fn log_id(bytes: &[u8]) -> Option<LogId> {
-    Reader(bytes).log_id()
+pub(super) fn log_id(bytes: &[u8]) -> Result<LogId, Malformed> {
+    read_log_id(&mut Reader::new(bytes))
 }
 
 /// Entries up to `upto` are covered by a checkpoint; those from `kept_from` on are still in the log.
@@ -113,19 +104,19 @@ pub(super) fn put_purge(out: &mut Vec<u8>, upto: LogId, kept_from: u64) {
 }
 
 /// Programs that kept nothing wrote no index.
-pub(super) fn purge(bytes: &[u8]) -> Option<(LogId, u64)> {
-    let mut reader = Reader(bytes);
-    let upto = reader.log_id()?;
-    let kept_from = if reader.0.is_empty() { upto.index + 1 } else { reader.u64()? };
-    Some((upto, kept_from))
+pub(super) fn purge(bytes: &[u8]) -> Result<(LogId, u64), Malformed> {
+    let mut reader = Reader::new(bytes);
+    let upto = read_log_id(&mut reader)?;
+    let kept_from = if reader.is_empty() { upto.index + 1 } else { read_index(&mut reader)? };
+    Ok((upto, kept_from))
 }
 
 pub(super) fn put_index(out: &mut Vec<u8>, index: u64) {
     put_u64(out, index);
 }
 
-pub(super) fn index(bytes: &[u8]) -> Option<u64> {
-    Reader(bytes).u64()
+pub(super) fn index(bytes: &[u8]) -> Result<u64, Malformed> {
+    read_index(&mut Reader::new(bytes))
 }
 
 fn put_hard_state(out: &mut Vec<u8>, state: &HardState) {
@@ -160,12 +151,12 @@ pub(super) fn put_base(out: &mut Vec<u8>, state: &HardState, records: u64, last:
     put_option(out, last, put_index);
 }
 
-pub(super) fn group_base(bytes: &[u8]) -> Option<GroupBase> {
-    let mut reader = Reader(bytes);
-    let state = reader.hard_state()?;
-    let records = if reader.0.is_empty() { None } else { Some(reader.u64()?) };
-    let last = if reader.0.is_empty() { None } else { reader.option(Reader::u64)? };
-    Some(GroupBase { state, records, last })
+pub(super) fn group_base(bytes: &[u8]) -> Result<GroupBase, Malformed> {
+    let mut reader = Reader::new(bytes);
+    let state = read_hard_state(&mut reader)?;
+    let records = if reader.is_empty() { None } else { Some(reader.u64("count of records")?) };
+    let last = if reader.is_empty() { None } else { reader.option("last entry", read_index)? };
+    Ok(GroupBase { state, records, last })
 }
 
 fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: fn(&mut Vec<u8>, T)) {
@@ -175,61 +166,26 @@ fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: fn(&mut Vec<u8>, T)) 
     }
 }
 
-fn put_u32(out: &mut Vec<u8>, value: u32) {
-    out.extend_from_slice(&value.to_le_bytes());
+/// The last index there is counts as unreadable: every index has one after it.
+fn read_log_id(reader: &mut Reader<'_>) -> Result<LogId, Malformed> {
+    let id = LogId { term: reader.u64("term")?, node: NodeId(reader.u64("node")?), index: read_index(reader)? };
+    require(id.index < u64::MAX, "index").map(|()| id)
 }
 
-fn put_u64(out: &mut Vec<u8>, value: u64) {
-    out.extend_from_slice(&value.to_le_bytes());
+fn read_index(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
+    reader.u64("index")
 }
 
-/// Takes values off the front of a slice; `None` when it is too short.
-struct Reader<'a>(&'a [u8]);
+fn read_hard_state(reader: &mut Reader<'_>) -> Result<HardState, Malformed> {
+    Ok(HardState {
+        vote: reader.option("vote", read_vote)?,
+        committed: reader.option("committed", read_log_id)?,
+        purged: reader.option("purged", read_log_id)?,
+        // Not in records of programs that dropped no groups.
+        dropped: if reader.is_empty() { None } else { reader.option("dropped", read_index)? },
+    })
+}
 
-impl<'a> Reader<'a> {
-    fn take(&mut self, len: usize) -> Option<&'a [u8]> {
-        let (front, rest) = self.0.split_at_checked(len)?;
-        self.0 = rest;
-        Some(front)
-    }
-
-    fn u8(&mut self) -> Option<u8> {
-        Some(self.take(1)?[0])
-    }
-
-    fn u32(&mut self) -> Option<u32> {
-        self.take(4)?.try_into().ok().map(u32::from_le_bytes)
-    }
-
-    fn u64(&mut self) -> Option<u64> {
-        self.take(8)?.try_into().ok().map(u64::from_le_bytes)
-    }
-
-    /// The last index there is counts as unreadable: every index has one after it.
-    fn log_id(&mut self) -> Option<LogId> {
-        let id = LogId { term: self.u64()?, node: NodeId(self.u64()?), index: self.u64()? };
-        (id.index < u64::MAX).then_some(id)
-    }
-
-    fn hard_state(&mut self) -> Option<HardState> {
-        Some(HardState {
-            vote: self.option(Self::vote)?,
-            committed: self.option(Self::log_id)?,
-            purged: self.option(Self::log_id)?,
-            // Not in records of programs that dropped no groups.
-            dropped: if self.0.is_empty() { None } else { self.option(Self::u64)? },
-        })
-    }
-
-    fn vote(&mut self) -> Option<Vote> {
-        Some(Vote { term: self.u64()?, node: NodeId(self.u64()?), committed: self.u8()? != 0 })
-    }
-
-    fn option<T>(&mut self, read: fn(&mut Self) -> Option<T>) -> Option<Option<T>> {
-        match self.u8()? {
-            0 => Some(None),
-            1 => read(self).map(Some),
-            _ => None,
-        }
-    }
+fn read_vote(reader: &mut Reader<'_>) -> Result<Vote, Malformed> {
+    Ok(Vote { term: reader.u64("term")?, node: NodeId(reader.u64("node")?), committed: reader.u8("vote")? != 0 })
 }

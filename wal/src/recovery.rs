@@ -16,6 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use pharos_model::binary::Malformed;
 use tracing::{error, info};
 
 use super::damage::{self, Damage};
@@ -239,7 +240,7 @@ struct LogScanner {
 fn bases(scan: &Scan<'_>) -> Option<Vec<(GroupId, u64)>> {
     let mut counts = Vec::new();
     for (_, record) in scan.records.iter().take_while(|(_, record)| record.kind == Kind::Base) {
-        let base = payload::group_base(record.payload)?;
+        let base = payload::group_base(record.payload).ok()?;
         let count = base.records?;
         // Else nothing can be missing: a checkpoint has the entries, and this segment says the rest again.
         if !base.is_covered() {
@@ -305,7 +306,7 @@ impl LogScanner {
             let replay = self.groups.entry(record.group).or_default();
             replay
                 .apply(record, place, self.report.segments == 1)
-                .ok_or(OpenError::UnknownRecord { segment, offset: *offset })?;
+                .map_err(|_| OpenError::UnknownRecord { segment, offset: *offset })?;
         }
         Ok(())
     }
@@ -350,14 +351,14 @@ impl LogScanner {
 }
 
 impl GroupReplay {
-    /// `None` when the payload cannot be understood. `is_first`: the record is in the first segment.
-    fn apply(&mut self, record: &Record<'_>, place: RecordLocation, is_first: bool) -> Option<()> {
+    /// `is_first`: the record is in the first segment.
+    fn apply(&mut self, record: &Record<'_>, place: RecordLocation, is_first: bool) -> Result<(), Malformed> {
         match record.kind {
             Kind::Entry => {
                 let id = payload::entry_id(record.payload)?;
                 // What is purged stays so, whatever comes after it.
                 if self.hard.purged.is_some_and(|purged| id.index <= purged.index) {
-                    return Some(());
+                    return Ok(());
                 }
                 self.truncate(id.index);
                 self.entries.insert(id.index, (id, place));
@@ -386,7 +387,7 @@ impl GroupReplay {
             }
             Kind::SegmentEnd => {}
         }
-        Some(())
+        Ok(())
     }
 
     fn truncate(&mut self, from: u64) {
@@ -447,5 +448,5 @@ pub(super) fn read_entry(bytes: Vec<u8>, place: RecordLocation) -> Option<super:
     if record.kind != Kind::Entry {
         return None;
     }
-    payload::entry(&bytes.slice_ref(record.payload))
+    payload::entry(&bytes.slice_ref(record.payload)).ok()
 }

@@ -81,7 +81,7 @@ fn repair_segment(fs: &dyn Fs, dir: &Path, number: u64, damaged: bool, keep: &Ke
 
 fn keeps(keep: &KeptUpTo, record: &Record<'_>) -> bool {
     let Some(&last) = keep.get(&record.group).filter(|_| record.kind == Kind::Entry) else { return true };
-    payload::entry_id(record.payload).is_some_and(|id| Some(id.index) <= last)
+    payload::entry_id(record.payload).is_ok_and(|id| Some(id.index) <= last)
 }
 
 /// Writes a sealed segment of these records under the number, in one step.

@@ -5,7 +5,6 @@
 //! one alone counts. Changes that take several records count once the last of them is there.
 
 mod bytes;
-mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,8 +16,7 @@ use super::group::{Group, Rule};
 use super::restore::RestoredAlert;
 
 pub use bytes::{Command, RECORD_KIND};
-pub use wire::Malformed;
-pub(super) use wire::{Reader, put_counted, put_signed, put_varint};
+pub use pharos_model::binary::Malformed;
 
 /// A rule group of one tenant, by what all nodes call it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

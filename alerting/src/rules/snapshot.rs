@@ -6,11 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
-use super::record::{
-    Change, Command, GroupKey, Malformed, Part, Reader, Record, RecordId, ReplicatedGroup, apply, put_counted,
-    put_signed, put_varint,
-};
+use super::record::{Change, Command, GroupKey, Part, Record, RecordId, ReplicatedGroup, apply};
 
 /// A group is forgotten when others were evaluated so long after it: the configuration does not have it any more, or its rules were not
 /// evaluated anywhere. All replicas apply records alike: another value needs another version of the protocol between nodes.
@@ -110,11 +108,11 @@ impl ReplicatedGroups {
 fn put_changes(out: &mut Vec<u8>, changes: &[Change]) {
     let mut bytes = Vec::new();
     changes.iter().for_each(|change| change.put(&mut bytes));
-    put_counted(out, &bytes);
+    put_prefixed(out, &bytes);
 }
 
 fn read_changes(reader: &mut Reader<'_>) -> Result<Vec<Change>, Malformed> {
-    Change::read_all(&mut Reader::new(reader.counted("state of a group")?))
+    Change::read_all(&mut Reader::new(reader.prefixed("state of a group")?))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use pharos_model::TimestampMs;
+use pharos_model::binary::put_varint;
 
 /// Series of one host.
 pub const SERIES_PER_HOST: usize = 800;
@@ -184,13 +185,13 @@ pub fn label_fields<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) ->
     for (name, value) in labels {
         let mut label = Vec::with_capacity(name.len() + value.len() + 4);
         label.push(0x0a);
-        varint(&mut label, name.len() as u64);
+        put_varint(&mut label, name.len() as u64);
         label.extend_from_slice(name.as_bytes());
         label.push(0x12);
-        varint(&mut label, value.len() as u64);
+        put_varint(&mut label, value.len() as u64);
         label.extend_from_slice(value.as_bytes());
         block.push(0x0a);
-        varint(&mut block, label.len() as u64);
+        put_varint(&mut block, label.len() as u64);
         block.extend_from_slice(&label);
     }
     block
@@ -205,21 +206,13 @@ pub fn series_fields(body: &mut Vec<u8>, label_fields: &[u8], samples: impl Into
         fields.extend_from_slice(&[0x12, 0, 0x09]);
         fields.extend_from_slice(&value.to_le_bytes());
         fields.push(0x10);
-        varint(&mut fields, ts as u64);
+        put_varint(&mut fields, ts as u64);
         fields[length_at] = (fields.len() - length_at - 1) as u8;
     }
     body.push(0x0a);
-    varint(body, (label_fields.len() + fields.len()) as u64);
+    put_varint(body, (label_fields.len() + fields.len()) as u64);
     body.extend_from_slice(label_fields);
     body.extend_from_slice(&fields);
-}
-
-fn varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }
 
 /// SplitMix64 over both numbers.

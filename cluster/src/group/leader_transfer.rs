@@ -86,7 +86,7 @@ impl Group {
         let attempts = async {
             loop {
                 let answer = self.peers.call(node, method::ELECT, request.encode(), CALL_MAX).await?;
-                if group_messages::decode_bool(&answer) == Some(true) {
+                if group_messages::decode_bool(&answer) == Ok(true) {
                     return Ok(());
                 }
                 // A leader whose own lease refused the vote learns of the higher term from the answer to this.

@@ -21,7 +21,7 @@ pub(super) async fn replay(
 ) -> Result<Arc<StateMachineDriver>, GroupError> {
     let group = log.id();
     let state = match &restored.raft_state {
-        Some(bytes) => Some(AppliedState::decode(bytes).ok_or(GroupError::Position { group })?),
+        Some(bytes) => Some(AppliedState::decode(bytes).map_err(|_| GroupError::Position { group })?),
         None => None,
     };
     let applied = state.as_ref().and_then(|state| state.applied).map(|id| id.index);

@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use openraft::{BasicNode, CommittedLeaderId, Membership, StoredMembership};
 use pharos_model::NodeId;
+use pharos_model::binary::{Malformed, Reader, put_len32, put_prefixed32, put_u64, require};
 use pharos_wal::entry;
-
-use crate::codec::{Reader, put_u32, put_u64};
 
 type LogId = openraft::LogId<NodeId>;
 
@@ -36,10 +35,9 @@ impl AppliedState {
         Bytes::from(out)
     }
 
-    /// `None` when the bytes are not an applied state that we know.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(bytes);
-        (reader.u8()? == STATE_VERSION).then_some(())?;
+        require(reader.u8("version")? == STATE_VERSION, "version")?;
         Self::read(&mut reader)
     }
 
@@ -50,11 +48,11 @@ impl AppliedState {
         put_membership(out, self.membership.membership());
     }
 
-    pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
+    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let applied = option_id(reader)?;
         let log_id = option_id(reader)?;
         let membership = membership(reader)?;
-        Some(Self { applied, membership: StoredMembership::new(log_id, membership) })
+        Ok(Self { applied, membership: StoredMembership::new(log_id, membership) })
     }
 }
 
@@ -64,7 +62,7 @@ pub(super) fn encode_membership(membership: &Membership<NodeId, BasicNode>) -> B
     Bytes::from(out)
 }
 
-pub(super) fn decode_membership(bytes: &[u8]) -> Option<Membership<NodeId, BasicNode>> {
+pub(super) fn decode_membership(bytes: &[u8]) -> Result<Membership<NodeId, BasicNode>, Malformed> {
     membership(&mut Reader::new(bytes))
 }
 
@@ -86,46 +84,42 @@ pub(super) fn put_option_id(out: &mut Vec<u8>, id: Option<LogId>) {
 }
 
 fn put_membership(out: &mut Vec<u8>, membership: &Membership<NodeId, BasicNode>) {
-    put_u32(out, membership.get_joint_config().len());
+    put_len32(out, membership.get_joint_config().len());
     for voters in membership.get_joint_config() {
-        put_u32(out, voters.len());
+        put_len32(out, voters.len());
         for &voter in voters {
             put_u64(out, voter.0);
         }
     }
-    put_u32(out, membership.nodes().count());
+    put_len32(out, membership.nodes().count());
     for (&id, node) in membership.nodes() {
         put_u64(out, id.0);
-        put_u32(out, node.addr.len());
-        out.extend_from_slice(node.addr.as_bytes());
+        put_prefixed32(out, node.addr.as_bytes());
     }
 }
 
 /// The last index there is counts as unreadable: every index has one after it.
-pub(super) fn option_id(reader: &mut Reader<'_>) -> Option<Option<LogId>> {
-    if !reader.bool()? {
-        return Some(None);
-    }
-    let leader = CommittedLeaderId::new(reader.u64()?, NodeId(reader.u64()?));
-    let index = reader.u64()?;
-    (index < u64::MAX).then(|| Some(LogId::new(leader, index)))
+pub(super) fn option_id(reader: &mut Reader<'_>) -> Result<Option<LogId>, Malformed> {
+    reader.option("log id", |reader| {
+        let leader = CommittedLeaderId::new(reader.u64("term")?, NodeId(reader.u64("node")?));
+        let index = reader.u64("index")?;
+        require(index < u64::MAX, "index").map(|()| LogId::new(leader, index))
+    })
 }
 
-fn membership(reader: &mut Reader<'_>) -> Option<Membership<NodeId, BasicNode>> {
+fn membership(reader: &mut Reader<'_>) -> Result<Membership<NodeId, BasicNode>, Malformed> {
     let mut configs = Vec::new();
-    for _ in 0..reader.u32()? {
+    for _ in 0..reader.u32("count")? {
         let mut voters = BTreeSet::new();
-        for _ in 0..reader.u32()? {
-            voters.insert(NodeId(reader.u64()?));
+        for _ in 0..reader.u32("count")? {
+            voters.insert(NodeId(reader.u64("node")?));
         }
         configs.push(voters);
     }
     let mut nodes = BTreeMap::new();
-    for _ in 0..reader.u32()? {
-        let id = NodeId(reader.u64()?);
-        let len = reader.u32()? as usize;
-        let addr = std::str::from_utf8(reader.take(len)?).ok()?;
-        nodes.insert(id, BasicNode::new(addr));
+    for _ in 0..reader.u32("count")? {
+        let id = NodeId(reader.u64("node")?);
+        nodes.insert(id, BasicNode::new(reader.prefixed32_str("address")?));
     }
-    Some(Membership::new(configs, nodes))
+    Ok(Membership::new(configs, nodes))
 }

@@ -13,6 +13,7 @@ use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{BasicNode, OptionalSend, Snapshot, Vote};
 use pharos_model::NodeId;
+use pharos_model::binary::Malformed;
 use pharos_rpc::peers::{CallError, Peers};
 use pharos_wal::entry::GroupId;
 use tokio::sync::{Semaphore, watch};
@@ -94,15 +95,15 @@ impl GroupNetwork {
         method: pharos_rpc::peers::Method,
         body: Bytes,
         option: &RPCOption,
-        decode: impl FnOnce(&[u8]) -> Option<T>,
+        decode: impl FnOnce(&[u8]) -> Result<T, Malformed>,
     ) -> Result<T, Unreachable> {
         let called = self.network.peers.call(self.to, method, body, option.hard_ttl()).await;
         let decoded = called.map_err(LinkError::from).and_then(|answer| self.read(&answer, decode));
         decoded.map_err(|error| Unreachable::new(&error))
     }
 
-    fn read<T>(&self, answer: &[u8], decode: impl FnOnce(&[u8]) -> Option<T>) -> Result<T, LinkError> {
-        decode(answer).ok_or(LinkError::Answer { node: self.to })
+    fn read<T>(&self, answer: &[u8], decode: impl FnOnce(&[u8]) -> Result<T, Malformed>) -> Result<T, LinkError> {
+        decode(answer).map_err(|_| LinkError::Answer { node: self.to })
     }
 
     /// Says why a snapshot was not sent, once for each reason.

@@ -213,8 +213,8 @@ pub(crate) fn from_entry(entry: Entry) -> Result<RaftEntry> {
         Payload::Blank => EntryPayload::Blank,
         Payload::Commands(commands) => EntryPayload::Normal(Commands(commands)),
         Payload::Membership(bytes) => match decode_membership(&bytes) {
-            Some(membership) => EntryPayload::Membership(membership),
-            None => {
+            Ok(membership) => EntryPayload::Membership(membership),
+            Err(_) => {
                 let error = io::Error::other("the entry's membership cannot be decoded");
                 return Err(StorageIOError::read_log_entry(log_id, &error).into());
             }

@@ -101,12 +101,12 @@ proptest! {
         membership in any_membership(),
     ) {
         let state = AppliedState { applied, membership: StoredMembership::new(log_id, membership) };
-        prop_assert_eq!(AppliedState::decode(&state.encode()), Some(state));
+        prop_assert_eq!(AppliedState::decode(&state.encode()), Ok(state));
     }
 
     #[test]
     fn memberships_come_back_as_they_were(membership in any_membership()) {
-        prop_assert_eq!(decode_membership(&encode_membership(&membership)), Some(membership));
+        prop_assert_eq!(decode_membership(&encode_membership(&membership)), Ok(membership));
     }
 
     #[test]

@@ -6,13 +6,13 @@
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use pharos_model::NodeId;
+use pharos_model::binary::{Malformed, Reader, put_len32, put_u64, require};
 use pharos_wal::entry::GroupId;
 use pharos_wal::payload;
 
 use super::codec::{AppliedState, option_id, put_option_id};
 use super::config::TypeConfig;
 use super::store::{from_entry, to_entry};
-use crate::codec::{Reader, put_u32, put_u64};
 
 type LogId = openraft::LogId<NodeId>;
 type Vote = openraft::Vote<NodeId>;
@@ -47,30 +47,30 @@ pub(super) fn encode_append(group: GroupId, request: AppendRequest) -> Bytes {
     put_vote(&mut out, &request.vote);
     put_option_id(&mut out, request.prev_log_id);
     put_option_id(&mut out, request.leader_commit);
-    put_u32(&mut out, entries.len());
+    put_len32(&mut out, entries.len());
     for entry in &entries {
-        put_u32(&mut out, payload::entry_len(&entry.payload));
+        put_len32(&mut out, payload::entry_len(&entry.payload));
         payload::put_entry(&mut out, entry);
     }
     Bytes::from(out)
 }
 
-pub(crate) fn decode_append(bytes: &Bytes) -> Option<(GroupId, AppendRequest)> {
+pub(crate) fn decode_append(bytes: &Bytes) -> Result<(GroupId, AppendRequest), Malformed> {
     let mut reader = Reader::new(bytes);
     let group = read_head(&mut reader)?;
     let vote = read_vote(&mut reader)?;
     let prev_log_id = option_id(&mut reader)?;
     let leader_commit = option_id(&mut reader)?;
     let mut next = prev_log_id.map_or(0, |prev| prev.index + 1);
-    let entries = reader.repeated(30, |reader| {
-        let entry = payload::entry(&bytes.slice_ref(reader.length_prefixed()?))?;
-        (entry.id.index == next).then_some(())?;
+    let entries = reader.list32(30, |reader| {
+        let entry = payload::entry(&bytes.slice_ref(reader.prefixed32("entry")?))?;
+        require(entry.id.index == next, "index of an entry")?;
         next += 1;
-        from_entry(entry).ok()
+        from_entry(entry).map_err(|_| Malformed("membership"))
     })?;
     reader.end()?;
     let request = AppendRequest { vote, prev_log_id, entries, leader_commit };
-    vote.committed.then_some((group, request))
+    require(vote.committed, "vote").map(|()| (group, request))
 }
 
 pub(crate) fn encode_append_answer(answer: &AppendResponse) -> Bytes {
@@ -90,15 +90,15 @@ pub(crate) fn encode_append_answer(answer: &AppendResponse) -> Bytes {
     Bytes::from(out)
 }
 
-pub(super) fn decode_append_answer(bytes: &[u8]) -> Option<AppendResponse> {
+pub(super) fn decode_append_answer(bytes: &[u8]) -> Result<AppendResponse, Malformed> {
     let mut reader = Reader::new(bytes);
     version(&mut reader)?;
-    let answer = match reader.u8()? {
+    let answer = match reader.u8("answer")? {
         SUCCESS => AppendResponse::Success,
         PARTIAL => AppendResponse::PartialSuccess(option_id(&mut reader)?),
         CONFLICT => AppendResponse::Conflict,
         HIGHER_VOTE => AppendResponse::HigherVote(read_vote(&mut reader)?),
-        _ => return None,
+        _ => return Err(Malformed("answer")),
     };
     reader.end().map(|()| answer)
 }
@@ -110,12 +110,12 @@ pub(super) fn encode_vote(group: GroupId, request: &VoteRequest<NodeId>) -> Byte
     Bytes::from(out)
 }
 
-pub(crate) fn decode_vote(bytes: &[u8]) -> Option<(GroupId, VoteRequest<NodeId>)> {
+pub(crate) fn decode_vote(bytes: &[u8]) -> Result<(GroupId, VoteRequest<NodeId>), Malformed> {
     let mut reader = Reader::new(bytes);
     let group = read_head(&mut reader)?;
     let request = VoteRequest { vote: read_vote(&mut reader)?, last_log_id: option_id(&mut reader)? };
     reader.end()?;
-    (!request.vote.committed).then_some((group, request))
+    require(!request.vote.committed, "vote").map(|()| (group, request))
 }
 
 pub(crate) fn encode_vote_answer(answer: &VoteResponse<NodeId>) -> Bytes {
@@ -126,11 +126,11 @@ pub(crate) fn encode_vote_answer(answer: &VoteResponse<NodeId>) -> Bytes {
     Bytes::from(out)
 }
 
-pub(super) fn decode_vote_answer(bytes: &[u8]) -> Option<VoteResponse<NodeId>> {
+pub(super) fn decode_vote_answer(bytes: &[u8]) -> Result<VoteResponse<NodeId>, Malformed> {
     let mut reader = Reader::new(bytes);
     version(&mut reader)?;
     let vote = read_vote(&mut reader)?;
-    let vote_granted = reader.bool()?;
+    let vote_granted = reader.bool("answer")?;
     let last_log_id: Option<LogId> = option_id(&mut reader)?;
     reader.end().map(|()| VoteResponse { vote, vote_granted, last_log_id })
 }
@@ -145,14 +145,14 @@ impl SnapshotHeader {
         Bytes::from(out)
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(bytes);
         let group = read_head(&mut reader)?;
         let vote = read_vote(&mut reader)?;
-        let (bytes, crc) = (reader.u64()?, reader.u32()?);
+        let (bytes, crc) = (reader.u64("size")?, reader.u32("checksum")?);
         let state = AppliedState::read(&mut reader)?;
         reader.end()?;
-        vote.committed.then_some(Self { group, vote, state, bytes, crc })
+        require(vote.committed, "vote").map(|()| Self { group, vote, state, bytes, crc })
     }
 }
 
@@ -163,7 +163,7 @@ pub(crate) fn encode_snapshot_response(vote: &Vote) -> Bytes {
     Bytes::from(out)
 }
 
-pub(super) fn decode_vote_alone(bytes: &[u8]) -> Option<Vote> {
+pub(super) fn decode_vote_alone(bytes: &[u8]) -> Result<Vote, Malformed> {
     let mut reader = Reader::new(bytes);
     version(&mut reader)?;
     let vote = read_vote(&mut reader)?;
@@ -177,13 +177,13 @@ fn head(group: GroupId, bytes: usize) -> Vec<u8> {
     out
 }
 
-fn read_head(reader: &mut Reader<'_>) -> Option<GroupId> {
+fn read_head(reader: &mut Reader<'_>) -> Result<GroupId, Malformed> {
     version(reader)?;
-    reader.u32().map(GroupId)
+    reader.u32("group").map(GroupId)
 }
 
-fn version(reader: &mut Reader<'_>) -> Option<()> {
-    (reader.u8()? == VERSION).then_some(())
+fn version(reader: &mut Reader<'_>) -> Result<(), Malformed> {
+    require(reader.u8("version")? == VERSION, "version")
 }
 
 fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
@@ -192,7 +192,7 @@ fn put_vote(out: &mut Vec<u8>, vote: &Vote) {
     out.push(u8::from(vote.committed));
 }
 
-fn read_vote(reader: &mut Reader<'_>) -> Option<Vote> {
-    let (term, node) = (reader.u64()?, NodeId(reader.u64()?));
-    Some(if reader.bool()? { Vote::new_committed(term, node) } else { Vote::new(term, node) })
+fn read_vote(reader: &mut Reader<'_>) -> Result<Vote, Malformed> {
+    let (term, node) = (reader.u64("term")?, NodeId(reader.u64("node")?));
+    Ok(if reader.bool("vote")? { Vote::new_committed(term, node) } else { Vote::new(term, node) })
 }

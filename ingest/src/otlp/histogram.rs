@@ -1,6 +1,7 @@
 //! Histograms of points as native ones, written as [`crate::remote_write`] takes them.
 
 use pharos_model::TimestampMs;
+use pharos_model::binary::zigzag;
 use pharos_model::sample::stale_nan;
 
 use super::message::{Buckets, Point, to_ms};
@@ -119,10 +120,6 @@ impl Layout {
             put_varint(out, deltas, zigzag(*delta));
         }
     }
-}
-
-fn zigzag(number: i64) -> u64 {
-    (number << 1 ^ number >> 63) as u64
 }
 
 #[cfg(test)]

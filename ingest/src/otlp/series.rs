@@ -1,5 +1,7 @@
 //! Writes series as a `prometheus.WriteRequest` has them, with the start timestamps that [`crate::remote_write`] takes beside.
 
+use pharos_model::binary::{self, varint_len};
+
 use pharos_model::TimestampMs;
 
 use crate::wire::{put_bytes, put_fixed64, put_varint};
@@ -9,9 +11,9 @@ const VALUE_AT: usize = 3;
 
 /// Appends the field of one label.
 pub(super) fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
-    let field = |text: &[u8]| 1 + varint_len(text.len()) + text.len();
+    let field = |text: &[u8]| 1 + varint_len(text.len() as u64) + text.len();
     out.push(1 << 3 | 2);
-    put_length(out, field(name) + field(value));
+    binary::put_varint(out, (field(name) + field(value)) as u64);
     put_bytes(out, 1, name);
     put_bytes(out, 2, value);
 }
@@ -19,30 +21,13 @@ pub(super) fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
 /// Appends a series: label fields in several pieces, then what it has.
 pub(super) fn put_series(out: &mut Vec<u8>, labels: &[&[u8]], content: &[u8]) {
     out.push(1 << 3 | 2);
-    put_length(out, labels.iter().map(|labels| labels.len()).sum::<usize>() + content.len());
+    binary::put_varint(out, (labels.iter().map(|labels| labels.len()).sum::<usize>() + content.len()) as u64);
     labels.iter().for_each(|labels| out.extend_from_slice(labels));
     out.extend_from_slice(content);
 }
 
 pub(super) fn put_double(out: &mut Vec<u8>, field: u32, value: f64) {
     put_fixed64(out, field, value.to_bits());
-}
-
-fn put_length(out: &mut Vec<u8>, mut length: usize) {
-    while length >= 0x80 {
-        out.push(length as u8 | 0x80);
-        length >>= 7;
-    }
-    out.push(length as u8);
-}
-
-fn varint_len(mut number: usize) -> usize {
-    let mut bytes = 1;
-    while number >= 0x80 {
-        number >>= 7;
-        bytes += 1;
-    }
-    bytes
 }
 
 /// The field of a sample whose times are those of a point, which may have many samples.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::packed::{CountKind, HISTOGRAM_BYTES_MAX, Layout, PackedHistogram};
 use super::{CounterResetHint, Span};
+use crate::binary::{Malformed, Reader, put_u64, put_varint, unzigzag, varint_len, zigzag};
 
 const HINT_MASK: u8 = 0b11;
 const FLAG_FLOAT: u8 = 1 << 2;
@@ -26,6 +27,12 @@ const FLOAT_BYTES: usize = 8;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed histogram: {0}")]
 pub struct MalformedHistogram(pub &'static str);
+
+impl From<Malformed> for MalformedHistogram {
+    fn from(Malformed(field): Malformed) -> Self {
+        Self(field)
+    }
+}
 
 /// What [`put`] takes at most, reckoned without doing it.
 pub(super) fn encoded_len_max(histogram: &PackedHistogram) -> usize {
@@ -48,17 +55,17 @@ pub fn put(out: &mut Vec<u8>, histogram: &PackedHistogram) {
     out.push(hint_code(histogram.hint) | float | threshold);
     put_varint(out, zigzag(i64::from(layout.schema)));
     if layout.zero_threshold_bits != 0 {
-        put_float(out, layout.zero_threshold_bits);
+        put_u64(out, layout.zero_threshold_bits);
     }
     put_spans(out, &layout.positive_spans);
     put_spans(out, &layout.negative_spans);
     put_varint(out, layout.custom_bound_bits.len() as u64);
-    layout.custom_bound_bits.iter().for_each(|bits| put_float(out, *bits));
-    put_float(out, histogram.sum_bits);
+    layout.custom_bound_bits.iter().for_each(|bits| put_u64(out, *bits));
+    put_u64(out, histogram.sum_bits);
     for &number in &histogram.numbers {
         match layout.counts {
             CountKind::Whole => put_varint(out, zigzag(number as i64)),
-            CountKind::Float => put_float(out, number),
+            CountKind::Float => put_u64(out, number),
         }
     }
 }
@@ -116,20 +123,20 @@ pub fn take<'a>(
     bytes: &'a [u8],
     before: Option<&PackedHistogram>,
 ) -> Result<(PackedHistogram, &'a [u8]), MalformedHistogram> {
-    let mut reader = Reader { rest: bytes };
-    let flags = reader.byte()?;
+    let mut reader = Reader::new(bytes);
+    let flags = reader.u8(CUT_OFF)?;
     let known = if flags & FLAG_AFTER != 0 { FLAGS_AFTER } else { FLAGS_WHOLE };
     if flags & !known != 0 {
         return Err(MalformedHistogram("flags"));
     }
     let hint = hint_of(flags);
     let histogram = match (flags & FLAG_AFTER != 0, before) {
-        (false, _) => reader.whole(flags, hint)?,
+        (false, _) => read_whole(&mut reader, flags, hint)?,
         (true, None) => return Err(MalformedHistogram("changes to no histogram")),
         (true, Some(before)) if flags & FLAG_SAME != 0 => PackedHistogram { hint, ..before.clone() },
-        (true, Some(before)) => reader.changed(hint, before)?,
+        (true, Some(before)) => read_changed(&mut reader, hint, before)?,
     };
-    Ok((histogram, reader.rest))
+    Ok((histogram, reader.rest()))
 }
 
 /// Reads bytes that are one whole histogram.
@@ -158,106 +165,69 @@ fn hint_of(flags: u8) -> CounterResetHint {
     }
 }
 
-struct Reader<'a> {
-    rest: &'a [u8],
+const CUT_OFF: &str = "cut off";
+const NUMBER: &str = "number";
+
+fn read_signed32(reader: &mut Reader<'_>) -> Result<i32, Malformed> {
+    i32::try_from(reader.signed(NUMBER)?).map_err(|_| Malformed("number of 32 bits"))
 }
 
-const CUT_OFF: MalformedHistogram = MalformedHistogram("cut off");
+/// A count of items that take at least so many bytes each.
+fn read_count(reader: &mut Reader<'_>, item_bytes: usize) -> Result<usize, Malformed> {
+    let count = reader.varint(NUMBER)?;
+    if count > (reader.rest().len() / item_bytes) as u64 { Err(Malformed("count")) } else { Ok(count as usize) }
+}
 
-impl Reader<'_> {
-    fn byte(&mut self) -> Result<u8, MalformedHistogram> {
-        let (byte, rest) = self.rest.split_first().ok_or(CUT_OFF)?;
-        self.rest = rest;
-        Ok(*byte)
-    }
+fn read_spans(reader: &mut Reader<'_>) -> Result<Vec<Span>, Malformed> {
+    let count = read_count(reader, 2)?;
+    let span = |_| {
+        let offset = read_signed32(reader)?;
+        let length = u32::try_from(reader.varint(NUMBER)?).map_err(|_| Malformed("span"))?;
+        Ok(Span { offset, length })
+    };
+    (0..count).map(span).collect()
+}
 
-    fn float(&mut self) -> Result<u64, MalformedHistogram> {
-        let (bytes, rest) = self.rest.split_first_chunk().ok_or(CUT_OFF)?;
-        self.rest = rest;
-        Ok(u64::from_le_bytes(*bytes))
+fn read_whole(reader: &mut Reader<'_>, flags: u8, hint: CounterResetHint) -> Result<PackedHistogram, Malformed> {
+    let counts = if flags & FLAG_FLOAT != 0 { CountKind::Float } else { CountKind::Whole };
+    let schema = read_signed32(reader)?;
+    let zero_threshold_bits = if flags & FLAG_ZERO_THRESHOLD != 0 { reader.u64(CUT_OFF)? } else { 0 };
+    if flags & FLAG_ZERO_THRESHOLD != 0 && zero_threshold_bits == 0 {
+        return Err(Malformed("zero threshold"));
     }
+    let (positive_spans, negative_spans) = (read_spans(reader)?, read_spans(reader)?);
+    let bounds = read_count(reader, FLOAT_BYTES)?;
+    let custom_bound_bits = (0..bounds).map(|_| reader.u64(CUT_OFF)).collect::<Result<_, _>>()?;
+    let layout = Layout { counts, schema, zero_threshold_bits, positive_spans, negative_spans, custom_bound_bits };
+    let sum_bits = reader.u64(CUT_OFF)?;
+    // Each number takes a byte at least, which bounds what is allocated.
+    if layout.number_count() > reader.rest().len() as u64 {
+        return Err(Malformed(CUT_OFF));
+    }
+    let number = |_| match counts {
+        CountKind::Whole => reader.varint(NUMBER).map(|coded| unzigzag(coded) as u64),
+        CountKind::Float => reader.u64(CUT_OFF),
+    };
+    let numbers = (0..layout.number_count()).map(number).collect::<Result<_, _>>()?;
+    let histogram = PackedHistogram { hint, layout: Arc::new(layout), sum_bits, numbers };
+    let valid = histogram.to_float().validate().is_ok() && encoded_len_max(&histogram) <= HISTOGRAM_BYTES_MAX;
+    if valid { Ok(histogram) } else { Err(Malformed("invalid")) }
+}
 
-    fn varint(&mut self) -> Result<u64, MalformedHistogram> {
-        let mut value = 0_u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            if shift == 63 && byte > 1 {
-                break;
-            }
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(MalformedHistogram("varint"))
+fn read_changed(
+    reader: &mut Reader<'_>,
+    hint: CounterResetHint,
+    before: &PackedHistogram,
+) -> Result<PackedHistogram, Malformed> {
+    let count = 1 + before.numbers.len();
+    let bitmap = reader.bytes(count.div_ceil(8), CUT_OFF)?;
+    let mut now = Vec::with_capacity(count);
+    for ((at, before), kind) in values(before).enumerate().zip(kinds(before.layout.counts)) {
+        let is_changed = bitmap[at / 8] >> (at % 8) & 1 == 1;
+        now.push(if is_changed { changed(kind, before, reader.varint(NUMBER)?) } else { before });
     }
-
-    fn signed32(&mut self) -> Result<i32, MalformedHistogram> {
-        i32::try_from(unzigzag(self.varint()?)).map_err(|_| MalformedHistogram("number of 32 bits"))
-    }
-
-    /// A count of items that take at least so many bytes each.
-    fn count(&mut self, item_bytes: usize) -> Result<usize, MalformedHistogram> {
-        let count = self.varint()?;
-        if count > (self.rest.len() / item_bytes) as u64 {
-            Err(MalformedHistogram("count"))
-        } else {
-            Ok(count as usize)
-        }
-    }
-
-    fn spans(&mut self) -> Result<Vec<Span>, MalformedHistogram> {
-        let count = self.count(2)?;
-        let span = |_| {
-            let offset = self.signed32()?;
-            let length = u32::try_from(self.varint()?).map_err(|_| MalformedHistogram("span"))?;
-            Ok(Span { offset, length })
-        };
-        (0..count).map(span).collect()
-    }
-
-    fn whole(&mut self, flags: u8, hint: CounterResetHint) -> Result<PackedHistogram, MalformedHistogram> {
-        let counts = if flags & FLAG_FLOAT != 0 { CountKind::Float } else { CountKind::Whole };
-        let schema = self.signed32()?;
-        let zero_threshold_bits = if flags & FLAG_ZERO_THRESHOLD != 0 { self.float()? } else { 0 };
-        if flags & FLAG_ZERO_THRESHOLD != 0 && zero_threshold_bits == 0 {
-            return Err(MalformedHistogram("zero threshold"));
-        }
-        let (positive_spans, negative_spans) = (self.spans()?, self.spans()?);
-        let bounds = self.count(FLOAT_BYTES)?;
-        let custom_bound_bits = (0..bounds).map(|_| self.float()).collect::<Result<_, _>>()?;
-        let layout = Layout { counts, schema, zero_threshold_bits, positive_spans, negative_spans, custom_bound_bits };
-        let sum_bits = self.float()?;
-        // Each number takes a byte at least, which bounds what is allocated.
-        if layout.number_count() > self.rest.len() as u64 {
-            return Err(CUT_OFF);
-        }
-        let number = |_| match counts {
-            CountKind::Whole => self.varint().map(|coded| unzigzag(coded) as u64),
-            CountKind::Float => self.float(),
-        };
-        let numbers = (0..layout.number_count()).map(number).collect::<Result<_, _>>()?;
-        let histogram = PackedHistogram { hint, layout: Arc::new(layout), sum_bits, numbers };
-        let valid = histogram.to_float().validate().is_ok() && encoded_len_max(&histogram) <= HISTOGRAM_BYTES_MAX;
-        if valid { Ok(histogram) } else { Err(MalformedHistogram("invalid")) }
-    }
-
-    fn changed(
-        &mut self,
-        hint: CounterResetHint,
-        before: &PackedHistogram,
-    ) -> Result<PackedHistogram, MalformedHistogram> {
-        let count = 1 + before.numbers.len();
-        let (bitmap, rest) = self.rest.split_at_checked(count.div_ceil(8)).ok_or(CUT_OFF)?;
-        self.rest = rest;
-        let mut now = Vec::with_capacity(count);
-        for ((at, before), kind) in values(before).enumerate().zip(kinds(before.layout.counts)) {
-            let is_changed = bitmap[at / 8] >> (at % 8) & 1 == 1;
-            now.push(if is_changed { changed(kind, before, self.varint()?) } else { before });
-        }
-        let sum_bits = now.remove(0);
-        Ok(PackedHistogram { hint, layout: Arc::clone(&before.layout), sum_bits, numbers: now })
-    }
+    let sum_bits = now.remove(0);
+    Ok(PackedHistogram { hint, layout: Arc::clone(&before.layout), sum_bits, numbers: now })
 }
 
 fn put_spans(out: &mut Vec<u8>, spans: &[Span]) {
@@ -266,30 +236,6 @@ fn put_spans(out: &mut Vec<u8>, spans: &[Span]) {
         put_varint(out, zigzag(i64::from(span.offset)));
         put_varint(out, u64::from(span.length));
     }
-}
-
-fn put_float(out: &mut Vec<u8>, bits: u64) {
-    out.extend_from_slice(&bits.to_le_bytes());
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-fn varint_len(value: u64) -> usize {
-    (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
-}
-
-fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)) as u64
-}
-
-fn unzigzag(value: u64) -> i64 {
-    (value >> 1) as i64 ^ -((value & 1) as i64)
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use datafusion::common::{DataFusionError, Result, internal_datafusion_err};
+use datafusion::common::{Result, internal_datafusion_err};
+use pharos_model::binary::{Malformed, Reader, put_len32};
 use pharos_model::histogram::Span;
 use pharos_model::{CounterResetHint, FloatHistogram};
 
@@ -47,13 +48,13 @@ fn encode_layout(histogram: &FloatHistogram, out: &mut Vec<u8>) {
     out.extend_from_slice(&histogram.schema.to_le_bytes());
     out.extend_from_slice(&histogram.zero_threshold.to_le_bytes());
     for spans in [&histogram.positive_spans, &histogram.negative_spans] {
-        encode_length(spans.len(), out);
+        put_len32(out, spans.len());
         for span in spans {
             out.extend_from_slice(&span.offset.to_le_bytes());
             out.extend_from_slice(&span.length.to_le_bytes());
         }
     }
-    encode_length(histogram.custom_values.len(), out);
+    put_len32(out, histogram.custom_values.len());
     encode_floats(&histogram.custom_values, out);
 }
 
@@ -69,39 +70,38 @@ fn encode_counts(histogram: &FloatHistogram, out: &mut Vec<u8>) {
     encode_floats(&histogram.negative_buckets, out);
 }
 
-fn encode_length(length: usize, out: &mut Vec<u8>) {
-    let length = u32::try_from(length).expect("spans and bounds of a histogram fit in memory many times over");
-    out.extend_from_slice(&length.to_le_bytes());
-}
-
 fn encode_floats(values: &[f64], out: &mut Vec<u8>) {
     values.iter().for_each(|value| out.extend_from_slice(&value.to_le_bytes()));
 }
 
 /// Reads what [`encode`] wrote for a bitmap of `words` words.
 pub(super) fn decode(bytes: &[u8], words: usize) -> Result<HistogramSteps> {
-    let mut bytes = Bytes(bytes);
-    let bits = (0..words).map(|_| bytes.array().map(u64::from_le_bytes)).collect::<Result<Vec<_>>>()?;
+    decode_steps(&mut Reader::new(bytes), words)
+        .map_err(|error| internal_datafusion_err!("not the native histograms of a row: {error}"))
+}
+
+fn decode_steps(bytes: &mut Reader<'_>, words: usize) -> Result<HistogramSteps, Malformed> {
+    let bits = (0..words).map(|_| bytes.u64("bitmap")).collect::<Result<Vec<_>, _>>()?;
     let count: usize = bits.iter().map(|word| word.count_ones() as usize).sum();
-    let mut list = Vec::with_capacity(count.min(bytes.0.len()));
+    let mut list = Vec::with_capacity(count.min(bytes.rest().len()));
     let mut layout = None;
     for _ in 0..count {
-        let histogram = match (bytes.array()?, &layout) {
-            ([SAME_LAYOUT], Some(before)) => decode_counts(before, &mut bytes)?,
-            ([NEW_LAYOUT], _) => decode_counts(layout.insert(decode_layout(&mut bytes)?), &mut bytes)?,
-            _ => return Err(malformed()),
+        let histogram = match (bytes.u8("layout")?, &layout) {
+            (SAME_LAYOUT, Some(before)) => decode_counts(before, bytes)?,
+            (NEW_LAYOUT, _) => decode_counts(layout.insert(decode_layout(bytes)?), bytes)?,
+            _ => return Err(Malformed("layout")),
         };
         list.push(Arc::new(histogram));
     }
     Ok(HistogramSteps::new(bits, list))
 }
 
-fn decode_layout(bytes: &mut Bytes<'_>) -> Result<FloatHistogram> {
-    let schema = i32::from_le_bytes(bytes.array()?);
-    let zero_threshold = f64::from_le_bytes(bytes.array()?);
+fn decode_layout(bytes: &mut Reader<'_>) -> Result<FloatHistogram, Malformed> {
+    let schema = i32::from_le_bytes(bytes.array("schema")?);
+    let zero_threshold = bytes.f64("zero threshold")?;
     let (positive_spans, negative_spans) = (decode_spans(bytes)?, decode_spans(bytes)?);
-    let bounds = bytes.length()?;
-    let custom_values = bytes.floats(bounds)?;
+    let bounds = bytes.u32("bounds")? as usize;
+    let custom_values = decode_floats(bytes, bounds)?;
     let layout = FloatHistogram {
         schema,
         zero_threshold,
@@ -113,58 +113,33 @@ fn decode_layout(bytes: &mut Bytes<'_>) -> Result<FloatHistogram> {
     Ok(layout)
 }
 
-fn decode_spans(bytes: &mut Bytes<'_>) -> Result<Vec<Span>> {
-    let count = bytes.length()?;
-    let span = |bytes: &mut Bytes<'_>| {
-        Ok(Span { offset: i32::from_le_bytes(bytes.array()?), length: u32::from_le_bytes(bytes.array()?) })
-    };
-    (0..count).map(|_| span(bytes)).collect()
+fn decode_spans(bytes: &mut Reader<'_>) -> Result<Vec<Span>, Malformed> {
+    bytes.list32(8, |bytes| Ok(Span { offset: i32::from_le_bytes(bytes.array("span")?), length: bytes.u32("span")? }))
 }
 
-fn decode_counts(layout: &FloatHistogram, bytes: &mut Bytes<'_>) -> Result<FloatHistogram> {
-    let counter_reset_hint = match bytes.array()? {
-        [0] => CounterResetHint::Unknown,
-        [1] => CounterResetHint::CounterReset,
-        [2] => CounterResetHint::NotCounterReset,
-        [3] => CounterResetHint::Gauge,
-        _ => return Err(malformed()),
+fn decode_counts(layout: &FloatHistogram, bytes: &mut Reader<'_>) -> Result<FloatHistogram, Malformed> {
+    let counter_reset_hint = match bytes.u8("hint")? {
+        0 => CounterResetHint::Unknown,
+        1 => CounterResetHint::CounterReset,
+        2 => CounterResetHint::NotCounterReset,
+        3 => CounterResetHint::Gauge,
+        _ => return Err(Malformed("hint")),
     };
     let buckets = |spans: &[Span]| spans.iter().map(|span| span.length as usize).sum();
     Ok(FloatHistogram {
         counter_reset_hint,
-        count: f64::from_le_bytes(bytes.array()?),
-        sum: f64::from_le_bytes(bytes.array()?),
-        zero_count: f64::from_le_bytes(bytes.array()?),
-        positive_buckets: bytes.floats(buckets(&layout.positive_spans))?,
-        negative_buckets: bytes.floats(buckets(&layout.negative_spans))?,
+        count: bytes.f64("count")?,
+        sum: bytes.f64("sum")?,
+        zero_count: bytes.f64("zero count")?,
+        positive_buckets: decode_floats(bytes, buckets(&layout.positive_spans))?,
+        negative_buckets: decode_floats(bytes, buckets(&layout.negative_spans))?,
         ..layout.clone()
     })
 }
 
-fn malformed() -> DataFusionError {
-    internal_datafusion_err!("not the native histograms of a row")
-}
-
-/// What is left to read.
-struct Bytes<'a>(&'a [u8]);
-
-impl Bytes<'_> {
-    fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let (array, rest) = self.0.split_first_chunk().ok_or_else(malformed)?;
-        self.0 = rest;
-        Ok(*array)
-    }
-
-    fn length(&mut self) -> Result<usize> {
-        Ok(u32::from_le_bytes(self.array()?) as usize)
-    }
-
-    fn floats(&mut self, count: usize) -> Result<Vec<f64>> {
-        let bytes = count.checked_mul(8).filter(|bytes| *bytes <= self.0.len()).ok_or_else(malformed)?;
-        let (floats, rest) = self.0.split_at(bytes);
-        self.0 = rest;
-        Ok(floats.chunks_exact(8).map(|chunk| f64::from_le_bytes(chunk.try_into().expect("eight bytes"))).collect())
-    }
+fn decode_floats(bytes: &mut Reader<'_>, count: usize) -> Result<Vec<f64>, Malformed> {
+    let (floats, _) = bytes.bytes(count.saturating_mul(8), "floats")?.as_chunks();
+    Ok(floats.iter().copied().map(f64::from_le_bytes).collect())
 }
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
 //! Native histograms, which are the same in both versions but for their start timestamps.
 
+use pharos_model::binary::{put_varint, zigzag};
 use pharos_model::histogram::Span;
 use pharos_model::{CounterResetHint, FloatHistogram};
 
-use super::protobuf::{
-    put_bytes, put_double, put_doubles, put_integer, put_integers, put_signed, put_tag, put_varint, zigzag,
-};
+use super::protobuf::{put_bytes, put_double, put_doubles, put_integer, put_integers, put_signed, put_tag};
 use crate::batch::HistogramSample;
 
 /// Whole numbers above this are not told apart from their neighbours.

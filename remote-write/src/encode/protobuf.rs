@@ -1,16 +1,6 @@
 //! The few forms of fields that remote write has. Fields with their default value are left out, as protobuf 3 does.
 
-pub(super) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-pub(super) fn varint_length(value: u64) -> usize {
-    (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
-}
+use pharos_model::binary::{put_varint, varint_len, zigzag};
 
 pub(super) fn put_tag(out: &mut Vec<u8>, field: u32, wire_type: u32) {
     put_varint(out, u64::from(field << 3 | wire_type));
@@ -25,10 +15,6 @@ pub(super) fn put_integer(out: &mut Vec<u8>, field: u32, value: u64) {
 
 pub(super) fn put_signed(out: &mut Vec<u8>, field: u32, value: i64) {
     put_integer(out, field, zigzag(value));
-}
-
-pub(super) fn zigzag(value: i64) -> u64 {
-    ((value << 1) ^ (value >> 63)) as u64
 }
 
 /// Left out only if all its bits are 0, which -0 has not.
@@ -54,7 +40,7 @@ pub(super) fn put_doubles(out: &mut Vec<u8>, field: u32, values: &[f64]) {
 }
 
 pub(super) fn put_integers(out: &mut Vec<u8>, field: u32, values: impl Iterator<Item = u64> + Clone) {
-    let length: usize = values.clone().map(varint_length).sum();
+    let length: usize = values.clone().map(varint_len).sum();
     if length > 0 {
         put_tag(out, field, 2);
         put_varint(out, length as u64);

@@ -1,10 +1,11 @@
 //! `prometheus.WriteRequest`, the message of remote write 1.0.
 
 use pharos_model::Metadata;
+use pharos_model::binary::{put_varint, varint_len};
 use pharos_model::labels::iter_canonical;
 
 use super::histogram;
-use super::protobuf::{put_bytes, put_double, put_integer, put_tag, put_varint, varint_length};
+use super::protobuf::{put_bytes, put_double, put_integer, put_tag};
 use super::type_number;
 use crate::batch::Batch;
 
@@ -39,7 +40,7 @@ pub(super) fn encode(batch: &Batch) -> Vec<u8> {
 /// Field 1 of series and exemplars.
 fn put_labels(out: &mut Vec<u8>, labels: &[u8]) {
     for label in iter_canonical(labels) {
-        let length = |text: &str| 1 + varint_length(text.len() as u64) + text.len();
+        let length = |text: &str| 1 + varint_len(text.len() as u64) + text.len();
         put_tag(out, 1, 2);
         put_varint(out, (length(label.name) + length(label.value)) as u64);
         put_bytes(out, 1, label.name.as_bytes());

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use pharos_model::{TenantId, TimeRange, TimestampMs};
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
+use pharos_model::{TenantId, TimeRange};
 
 use super::{Behind, Change, Position, Positions, Recipient, Record};
 
@@ -13,11 +14,6 @@ pub const RECORD_KIND: u8 = 129;
 const BEGIN: u8 = 0;
 const NEXT: u8 = 1;
 const END: u8 = 2;
-
-/// Bytes that are no record, or no positions. Names what could not be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("malformed {0}")]
-pub struct Malformed(pub &'static str);
 
 impl Record {
     pub fn encode(&self) -> Vec<u8> {
@@ -39,30 +35,30 @@ impl Record {
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let mut reader = Reader(bytes);
-        if reader.u8()? != RECORD_KIND {
+        let mut reader = Reader::new(bytes);
+        if reader.u8("kind of a record")? != RECORD_KIND {
             return Err(Malformed("kind of a record"));
         }
         let recipient = Recipient::read(&mut reader)?;
-        let change = match reader.u8()? {
-            BEGIN => Change::Begin { watermark_ms: reader.signed()? },
-            NEXT => Change::Next { sent_round: reader.varint()?, watermark_ms: reader.signed()? },
+        let change = match reader.u8("change of a record")? {
+            BEGIN => Change::Begin { watermark_ms: reader.signed("watermark")? },
+            NEXT => Change::Next { sent_round: reader.varint("round")?, watermark_ms: reader.signed("watermark")? },
             END => Change::End,
             _ => return Err(Malformed("change of a record")),
         };
-        if reader.0.is_empty() { Ok(Self { recipient, change }) } else { Err(Malformed("end of a record")) }
+        if reader.is_empty() { Ok(Self { recipient, change }) } else { Err(Malformed("end of a record")) }
     }
 }
 
 impl Recipient {
     fn put(&self, out: &mut Vec<u8>) {
-        put_bytes(out, self.tenant.as_str().as_bytes());
-        put_bytes(out, self.destination.as_bytes());
+        put_prefixed(out, self.tenant.as_str().as_bytes());
+        put_prefixed(out, self.destination.as_bytes());
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        let tenant = TenantId::new(reader.text()?).map_err(|_| Malformed("tenant"))?;
-        Ok(Self { tenant, destination: reader.text()?.to_owned() })
+        let tenant = TenantId::new(reader.prefixed_str("tenant")?).map_err(|_| Malformed("tenant"))?;
+        Ok(Self { tenant, destination: reader.prefixed_str("destination")?.to_owned() })
     }
 }
 
@@ -83,13 +79,13 @@ impl Positions {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
-        let (mut reader, mut positions) = (Reader(bytes), BTreeMap::new());
-        while !reader.0.is_empty() {
+        let (mut reader, mut positions) = (Reader::new(bytes), BTreeMap::new());
+        while !reader.is_empty() {
             let recipient = Recipient::read(&mut reader)?;
             let position = Position {
-                round: reader.varint()?,
-                sent_ms: reader.signed()?,
-                watermark_ms: reader.signed()?,
+                round: reader.varint("round")?,
+                sent_ms: reader.signed("time of a round")?,
+                watermark_ms: reader.signed("watermark")?,
                 resend: Behind::read(&mut reader)?,
                 behind: Behind::read(&mut reader)?,
             };
@@ -105,42 +101,21 @@ impl Behind {
         self.any.iter().for_each(|range| put_range(out, *range));
         put_varint(out, self.series.len() as u64);
         for (labels, range) in &self.series {
-            put_bytes(out, labels);
+            put_prefixed(out, labels);
             put_range(out, *range);
         }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let mut behind = Self::default();
-        behind.any = match reader.u8()? {
-            0 => None,
-            1 => Some(reader.range()?),
-            _ => return Err(Malformed("samples that came late")),
-        };
-        for _ in 0..reader.varint()? {
-            let labels = reader.bytes()?;
-            let range = reader.range()?;
+        behind.any = reader.option("samples that came late", read_range)?;
+        for _ in 0..reader.varint("count of series")? {
+            let labels = reader.prefixed("labels")?;
+            let range = read_range(reader)?;
             behind.add_range(labels, range);
         }
         Ok(behind)
     }
-}
-
-fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
-fn put_signed(out: &mut Vec<u8>, value: i64) {
-    put_varint(out, ((value << 1) ^ (value >> 63)) as u64);
-}
-
-fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_varint(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
 }
 
 /// The start, and how much later the end is.
@@ -149,49 +124,7 @@ fn put_range(out: &mut Vec<u8>, range: TimeRange) {
     put_signed(out, range.end_ms.wrapping_sub(range.start_ms));
 }
 
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    fn u8(&mut self) -> Result<u8, Malformed> {
-        let (first, rest) = self.0.split_first().ok_or(Malformed("byte"))?;
-        self.0 = rest;
-        Ok(*first)
-    }
-
-    fn varint(&mut self) -> Result<u64, Malformed> {
-        let mut value = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.u8()?;
-            let bits = u64::from(byte & 0x7f);
-            if bits << shift >> shift != bits {
-                break;
-            }
-            value |= bits << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(Malformed("integer"))
-    }
-
-    fn signed(&mut self) -> Result<TimestampMs, Malformed> {
-        let value = self.varint()?;
-        Ok((value >> 1) as i64 ^ -((value & 1) as i64))
-    }
-
-    fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
-        let length = usize::try_from(self.varint()?).map_err(|_| Malformed("length"))?;
-        let (bytes, rest) = self.0.split_at_checked(length).ok_or(Malformed("length"))?;
-        self.0 = rest;
-        Ok(bytes)
-    }
-
-    fn text(&mut self) -> Result<&'a str, Malformed> {
-        std::str::from_utf8(self.bytes()?).map_err(|_| Malformed("text"))
-    }
-
-    fn range(&mut self) -> Result<TimeRange, Malformed> {
-        let start_ms = self.signed()?;
-        Ok(TimeRange { start_ms, end_ms: start_ms.wrapping_add(self.signed()?) })
-    }
+fn read_range(reader: &mut Reader<'_>) -> Result<TimeRange, Malformed> {
+    let start_ms = reader.signed("start")?;
+    Ok(TimeRange { start_ms, end_ms: start_ms.wrapping_add(reader.signed("end")?) })
 }

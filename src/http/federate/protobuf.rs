@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, header};
+use pharos_model::binary::{put_varint, zigzag};
 use pharos_model::histogram::Span;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{CounterResetHint, FloatHistogram, LabelSet};
@@ -51,7 +52,7 @@ pub(super) fn exposition(found: BTreeMap<LabelSet, Newest>, external: &LabelSet,
         field(&mut family, 1, name.as_bytes());
         integer(&mut family, 3, metric_type);
         family.extend_from_slice(&metrics);
-        varint(&mut out, family.len() as u64);
+        put_varint(&mut out, family.len() as u64);
         out.extend_from_slice(&family);
     }
     out
@@ -95,7 +96,7 @@ fn put_histogram(out: &mut Vec<u8>, histogram: &FloatHistogram) {
     if histogram.uses_custom_buckets() {
         return put_classic_buckets(out, histogram);
     }
-    integer(out, 5, zigzag(histogram.schema));
+    integer(out, 5, zigzag(histogram.schema.into()));
     double(out, 6, histogram.zero_threshold);
     double(out, 8, histogram.zero_count);
     put_side(out, (9, &histogram.negative_spans), (11, &histogram.negative_buckets));
@@ -109,7 +110,7 @@ fn put_histogram(out: &mut Vec<u8>, histogram: &FloatHistogram) {
 fn put_side(out: &mut Vec<u8>, (spans_field, spans): (u32, &[Span]), (counts_field, counts): (u32, &[f64])) {
     for span in spans {
         let mut message = Vec::new();
-        integer(&mut message, 1, zigzag(span.offset));
+        integer(&mut message, 1, zigzag(span.offset.into()));
         integer(&mut message, 2, u64::from(span.length));
         field(out, spans_field, &message);
     }
@@ -129,31 +130,19 @@ fn put_classic_buckets(out: &mut Vec<u8>, histogram: &FloatHistogram) {
 }
 
 fn field(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
-    varint(out, u64::from(number << 3 | 2));
-    varint(out, bytes.len() as u64);
+    put_varint(out, u64::from(number << 3 | 2));
+    put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
 fn integer(out: &mut Vec<u8>, number: u32, value: u64) {
-    varint(out, u64::from(number << 3));
-    varint(out, value);
+    put_varint(out, u64::from(number << 3));
+    put_varint(out, value);
 }
 
 fn double(out: &mut Vec<u8>, number: u32, value: f64) {
-    varint(out, u64::from(number << 3 | 1));
+    put_varint(out, u64::from(number << 3 | 1));
     out.extend_from_slice(&value.to_le_bytes());
-}
-
-fn zigzag(value: i32) -> u64 {
-    u64::from(((value << 1) ^ (value >> 31)) as u32)
-}
-
-fn varint(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
 }
 
 #[cfg(test)]

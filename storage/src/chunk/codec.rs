@@ -6,9 +6,9 @@
 //! the table.
 
 use pharos_model::TimestampMs;
+use pharos_model::binary::{Malformed, unzigzag, zigzag};
 
 use super::arena::{ArenaBlockId, BLOCK_PAYLOAD_BYTES, ChunkArena};
-use crate::wire::{Malformed, unzigzag, zigzag};
 
 /// Samples after which a chunk is cut.
 pub const CHUNK_SAMPLES_MAX: u8 = 120;

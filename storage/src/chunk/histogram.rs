@@ -7,11 +7,11 @@
 //! Invariant: what is read has the bits that were appended, but for the hint: see [`PackedHistogram::hint_after`].
 
 use pharos_model::TimestampMs;
+use pharos_model::binary::{Malformed, Reader, put_signed};
 use pharos_model::histogram::packed::{HISTOGRAM_BYTES_MAX, PackedHistogram};
 use pharos_model::histogram::wire;
 
 use super::codec::CHUNK_SAMPLES_MAX;
-use crate::wire::{Malformed, Reader, put_signed};
 
 /// Size of the stream after which a chunk is cut, if it has [`SAMPLES_MIN`].
 const CHUNK_BYTES_FULL: usize = 1024;

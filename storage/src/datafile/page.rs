@@ -19,11 +19,11 @@ use parquet::data_type::DataType;
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::ColumnChunkMetaData;
 use parquet::file::serialized_reader::SerializedPageReader;
+use pharos_model::binary::{put_varint, zigzag};
 
 use self::levels::{EncodedLevels, Rows};
 use self::values::Values;
 use super::schema::SampleColumn;
-use crate::wire::{put_varint, zigzag};
 
 /// Where a data page is and what its bytes must hash to. `rows` whole rows start and end in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@
 mod histograms;
 mod starts;
 
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::{Exemplar, LabelSet, TenantId, TimeRange, TimestampMs};
 
 use super::{Head, HeadOptions, Series};
@@ -16,7 +17,6 @@ use crate::head::out_of_order::LATE_SAMPLES_MAX;
 use crate::head::refs::SeriesRefTable;
 use crate::index::{LABELS_MAX, Slot};
 use crate::record::SeriesRef;
-use crate::wire::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
 impl Head {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {

@@ -3,9 +3,10 @@
 //! References are given out in pages of 256, each page to one head, so that a reference of another tenant's series is
 //! stale rather than wrong. A page is freed when all of its series are gone.
 
+use pharos_model::binary::{Malformed, Reader, put_varint};
+
 use crate::index::Slot;
 use crate::record::SeriesRef;
-use crate::wire::{Malformed, Reader, put_varint};
 
 const PAGE_REFS: usize = 256;
 const PAGES_MAX: usize = 1 << 24;

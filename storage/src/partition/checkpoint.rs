@@ -1,13 +1,13 @@
 //! The bytes of a checkpoint. Layout: `docs/format/head-snapshot.md`.
 
 use bytes::Bytes;
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
 use super::sections::{put_end, put_section, read_sections};
 use super::state::State;
 use crate::chunk::files::Coverage;
 use crate::head::refs::SeriesRefTable;
 use crate::head::{Head, HeadOptions};
-use crate::wire::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
 const CHECKPOINT_MAGIC: &[u8; 8] = b"PHHEAD01";
 const SECTION_PARTITION: u8 = 1;

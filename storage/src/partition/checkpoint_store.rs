@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use pharos_model::binary::Malformed;
 use tracing::{error, warn};
 
 use super::checkpoint::{self, DecodedCheckpoint};
@@ -21,7 +22,6 @@ use super::{OpenError, PartitionOptions, Quarantined};
 use crate::chunk::chunk_file::ChunkFile;
 use crate::chunk::files::{ChunkFiles, segment_path};
 use crate::fs::{FileSystem, write_atomically, write_synced};
-use crate::wire::Malformed;
 
 const CHECKPOINT_SUFFIX: &str = ".checkpoint";
 const STAGED_SUFFIX: &str = ".tmp";

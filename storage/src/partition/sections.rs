@@ -4,7 +4,7 @@
 
 use std::io;
 
-use crate::wire::{Malformed, Reader};
+use pharos_model::binary::{Malformed, Reader};
 
 const END: u8 = 0;
 const HEADER_BYTES: usize = 1 + 8 + 4;

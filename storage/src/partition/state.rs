@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::io;
 
+use pharos_model::binary::Reader;
 use pharos_model::{TenantId, TimestampMs};
 
 use crate::chunk::files::ChunkFiles;
 use crate::fs::FileSystem;
 use crate::head::refs::SeriesRefTable;
 use crate::head::{Head, HeadOptions, Shared};
-use crate::wire::Reader;
 
 /// Chunks wait in memory until this many bytes are worth a write.
 const FLUSH_BYTES: usize = 64 << 10;

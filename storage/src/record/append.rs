@@ -3,6 +3,7 @@
 mod decode;
 
 use bytes::Bytes;
+use pharos_model::binary::{put_prefixed, put_signed, put_varint, zigzag};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{Exemplar, LabelSet, TenantId, TimestampMs};
 
@@ -12,7 +13,6 @@ use super::{
     KIND_APPEND, KIND_APPEND_DELTA, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED, SeriesRef, begin,
 };
 use crate::start_timestamps::StartTimestampMode;
-use crate::wire::{put_prefixed, put_signed, put_varint, zigzag};
 
 /// Largest body, decompressed, that is accepted. A builder says [`AppendRecordBuilder::is_full`] far below.
 pub const RECORD_BODY_BYTES_MAX: u64 = 256 << 20;

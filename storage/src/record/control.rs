@@ -1,10 +1,10 @@
 //! Commands other than appends: seal floor, drop, delete.
 
 use bytes::Bytes;
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::{MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 
 use super::{KIND_DELETE_SERIES, KIND_DROP_COVERED, KIND_SEAL_FLOOR, RecordError, begin};
-use crate::wire::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
 /// Most matchers that a delete command may have.
 pub const MATCHERS_MAX: usize = 256;

@@ -1,10 +1,10 @@
 //! The histograms of an append record: a column beside the values, for the few samples that are one.
 
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_varint};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::histogram::wire;
 
 use super::RecordError;
-use crate::wire::{Malformed, Reader, put_prefixed, put_varint};
 
 /// Histograms by the positions of their samples, ascending.
 #[derive(Debug, Default)]

@@ -1,9 +1,9 @@
 //! What applying a command says back: the verdict on each sample that did not simply go in.
 
 use pharos_append::{RejectReason, SamplePlace};
+use pharos_model::binary::{Malformed, Reader, put_signed, put_varint};
 
 use super::{RecordError, SeriesRef};
-use crate::wire::{Malformed, Reader, put_signed, put_varint};
 
 /// One refused sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,9 @@
 //! The start timestamps of an append record: a column behind everything else, for records that have any.
 
 use pharos_model::TimestampMs;
+use pharos_model::binary::{Malformed, Reader};
 
 use crate::start_timestamps::{self, StartTimestampColumn, StartTimestampMode};
-use crate::wire::{Malformed, Reader};
 
 const STORED: u8 = 1;
 const ZERO_SAMPLES: u8 = 2;

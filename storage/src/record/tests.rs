@@ -241,7 +241,7 @@ fn the_labels_of_many_samples_of_a_series_are_written_once() {
 
 #[test]
 fn the_first_series_of_a_record_cannot_be_that_of_the_one_before() {
-    let mut body = crate::wire::zigzag(7).to_le_bytes()[..1].to_vec();
+    let mut body = pharos_model::binary::zigzag(7).to_le_bytes()[..1].to_vec();
     body.extend_from_slice(&[0; 8]);
     body.push(0);
     let mut bytes = begin(KIND_APPEND, &TenantId::anonymous());
@@ -255,9 +255,9 @@ fn a_small_record_cannot_claim_a_large_body() {
     let mut bytes = begin(KIND_APPEND, &TenantId::anonymous());
     bytes.extend_from_slice(&[0, 0, 0, 0xff, 0xff, 0xff, 0x7f, 0, 0]);
     let mut huge = bytes.clone();
-    crate::wire::put_varint(&mut huge, RECORD_BODY_BYTES_MAX + 1);
+    pharos_model::binary::put_varint(&mut huge, RECORD_BODY_BYTES_MAX + 1);
     assert!(matches!(Command::decode(&huge), Err(RecordError::BodyTooLarge { .. })));
-    crate::wire::put_varint(&mut bytes, RECORD_BODY_BYTES_MAX);
+    pharos_model::binary::put_varint(&mut bytes, RECORD_BODY_BYTES_MAX);
     assert!(matches!(Command::decode(&bytes), Err(RecordError::Malformed(_))));
 }
 

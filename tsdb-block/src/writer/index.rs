@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use pharos_model::LabelSet;
+use pharos_model::binary::{put_prefixed, put_signed, put_varint};
 
 use super::WriteError;
 use super::file::FileWriter;
-use crate::bytes::{put_prefixed, put_uvarint, put_varint};
 use crate::index::{ALIGNMENT, MAGIC};
 use crate::{ChunkMeta, crc32c};
 
@@ -52,16 +52,16 @@ impl IndexWriter {
         let series = series.map_err(|_| WriteError::TooLarge { file: self.out.path.clone() })?;
         self.all.push(series);
         let mut entry = Vec::new();
-        put_uvarint(&mut entry, labels.len() as u64);
+        put_varint(&mut entry, labels.len() as u64);
         for label in labels.iter() {
             let [name, value] = [label.name, label.value].map(|text| self.numbers[text]);
-            put_uvarint(&mut entry, name.into());
-            put_uvarint(&mut entry, value.into());
+            put_varint(&mut entry, name.into());
+            put_varint(&mut entry, value.into());
             self.postings.entry((name, value)).or_default().push(series);
         }
         put_chunks(&mut entry, chunks);
         let mut length = Vec::new();
-        put_uvarint(&mut length, entry.len() as u64);
+        put_varint(&mut length, entry.len() as u64);
         self.out.put(&length)?;
         self.out.put(&entry)?;
         self.out.put(&crc32c::of(&entry).to_be_bytes())?;
@@ -102,7 +102,7 @@ impl IndexWriter {
         table.push(2);
         put_prefixed(table, name.as_bytes());
         put_prefixed(table, value.as_bytes());
-        put_uvarint(table, self.out.at);
+        put_varint(table, self.out.at);
         let count = series.len() as u32;
         let list: Vec<u8> = std::iter::once(&count).chain(series).flat_map(|number| number.to_be_bytes()).collect();
         put_part(&mut self.out, &list)
@@ -118,17 +118,17 @@ fn put_part(out: &mut FileWriter, part: &[u8]) -> Result<(), WriteError> {
 }
 
 fn put_chunks(out: &mut Vec<u8>, chunks: &[ChunkMeta]) {
-    put_uvarint(out, chunks.len() as u64);
+    put_varint(out, chunks.len() as u64);
     let mut before: Option<&ChunkMeta> = None;
     for chunk in chunks {
         match before {
-            None => put_varint(out, chunk.min_ts),
-            Some(before) => put_uvarint(out, chunk.min_ts.wrapping_sub(before.max_ts) as u64),
+            None => put_signed(out, chunk.min_ts),
+            Some(before) => put_varint(out, chunk.min_ts.wrapping_sub(before.max_ts) as u64),
         }
-        put_uvarint(out, chunk.max_ts.wrapping_sub(chunk.min_ts) as u64);
+        put_varint(out, chunk.max_ts.wrapping_sub(chunk.min_ts) as u64);
         match before {
-            None => put_uvarint(out, chunk.place),
-            Some(before) => put_varint(out, chunk.place.wrapping_sub(before.place) as i64),
+            None => put_varint(out, chunk.place),
+            Some(before) => put_signed(out, chunk.place.wrapping_sub(before.place) as i64),
         }
         before = Some(chunk);
     }

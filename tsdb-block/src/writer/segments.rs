@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
+use pharos_model::binary::put_varint;
+
 use super::WriteError;
 use super::file::FileWriter;
-use crate::bytes::put_uvarint;
 use crate::chunk::EncodedChunk;
 use crate::crc32c;
 use crate::segments::{MAGIC, VERSION};
@@ -28,7 +29,7 @@ impl SegmentWriter {
     /// Says the chunk's place as [`crate::ChunkMeta`] has it.
     pub(super) fn append(&mut self, chunk: &EncodedChunk) -> Result<u64, WriteError> {
         self.buffer.clear();
-        put_uvarint(&mut self.buffer, chunk.data.len() as u64);
+        put_varint(&mut self.buffer, chunk.data.len() as u64);
         let checked_from = self.buffer.len();
         self.buffer.push(chunk.encoding as u8);
         self.buffer.extend_from_slice(&chunk.data);

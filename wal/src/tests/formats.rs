@@ -36,8 +36,8 @@ proptest! {
         let mut bytes = Vec::new();
         payload::put_entry(&mut bytes, &entry);
         prop_assert_eq!(bytes.len(), payload::entry_len(&entry.payload));
-        prop_assert_eq!(payload::entry_id(&bytes), Some(id));
-        prop_assert_eq!(payload::entry(&Bytes::from(bytes)), Some(entry));
+        prop_assert_eq!(payload::entry_id(&bytes), Ok(id));
+        prop_assert_eq!(payload::entry(&Bytes::from(bytes)), Ok(entry));
     }
 
     #[test]
@@ -52,16 +52,16 @@ proptest! {
         let state = HardState { vote, committed, purged, dropped };
         let mut bytes = Vec::new();
         payload::put_base(&mut bytes, &state, records, last);
-        prop_assert_eq!(payload::group_base(&bytes), Some(GroupBase { state, records: Some(records), last }));
+        prop_assert_eq!(payload::group_base(&bytes), Ok(GroupBase { state, records: Some(records), last }));
         let end = bytes.len() - if last.is_some() { 9 } else { 1 };
         let older = GroupBase { state, records: Some(records), last: None };
-        prop_assert_eq!(payload::group_base(&bytes[..end]), Some(older), "of a program that did not tell the last entry");
+        prop_assert_eq!(payload::group_base(&bytes[..end]), Ok(older), "of a program that did not tell the last entry");
         let end = end - 8;
         let older = GroupBase { records: None, ..older };
-        prop_assert_eq!(payload::group_base(&bytes[..end]), Some(older), "of a program that did not count");
+        prop_assert_eq!(payload::group_base(&bytes[..end]), Ok(older), "of a program that did not count");
         let end = end - if dropped.is_some() { 9 } else { 1 };
         let older = GroupBase { state: HardState { dropped: None, ..state }, ..older };
-        prop_assert_eq!(payload::group_base(&bytes[..end]), Some(older), "of a program that dropped no groups");
+        prop_assert_eq!(payload::group_base(&bytes[..end]), Ok(older), "of a program that dropped no groups");
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! The bytes of records. Layout: `docs/format/alert-state.md`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
 use super::super::alert::{Alert, AlertState};
 use super::super::restore::RestoredAlert;
-use super::wire::{Malformed, Reader, put_counted, put_signed, put_texts, put_varint};
 use super::{Change, GroupKey, Part, Record, RecordId, RuleIdentity};
 
 /// The first byte of a record. Those of samples are far below.
@@ -88,11 +90,15 @@ impl Command {
 
 impl GroupKey {
     pub(in super::super) fn put(&self, out: &mut Vec<u8>) {
-        [&self.tenant, &self.file, &self.name].into_iter().for_each(|text| put_counted(out, text.as_bytes()));
+        [&self.tenant, &self.file, &self.name].into_iter().for_each(|text| put_prefixed(out, text.as_bytes()));
     }
 
     pub(in super::super) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        Ok(Self { tenant: reader.text("tenant")?, file: reader.text("rule file")?, name: reader.text("group")? })
+        Ok(Self {
+            tenant: reader.prefixed_str("tenant")?.to_owned(),
+            file: reader.prefixed_str("rule file")?.to_owned(),
+            name: reader.prefixed_str("group")?.to_owned(),
+        })
     }
 }
 
@@ -117,12 +123,12 @@ impl Change {
             }
             Self::Alert { rule, labels, alert } => {
                 put_rule(out, if alert.is_some() { ALERT } else { ALERT_FORGOTTEN }, rule);
-                put_counted(out, labels.as_bytes());
+                put_prefixed(out, labels.as_bytes());
                 alert.iter().for_each(|alert| put_alert(out, alert));
             }
             Self::RestoredAlert { rule, labels, alert } => {
                 put_rule(out, if alert.is_some() { RESTORED } else { NOT_RESTORED }, rule);
-                put_counted(out, labels.as_bytes());
+                put_prefixed(out, labels.as_bytes());
                 if let Some(RestoredAlert { active_at, until }) = alert {
                     put_signed(out, *active_at);
                     put_signed(out, *until);
@@ -130,21 +136,21 @@ impl Change {
             }
             Self::Written { rule, series } => {
                 put_rule(out, WRITTEN, rule);
-                put_counted(out, series.as_bytes());
+                put_prefixed(out, series.as_bytes());
             }
             Self::Ended { rule, series } => {
                 put_rule(out, ENDED, rule);
-                put_counted(out, series.as_bytes());
+                put_prefixed(out, series.as_bytes());
             }
             Self::Unlisted { rule, is_unlisted } => put_rule(out, if *is_unlisted { UNLISTED } else { LISTED }, rule),
             Self::StaleSeries { series, is_stale_series } => {
                 out.push(if *is_stale_series { STALE_SERIES } else { NOT_STALE_SERIES });
-                put_counted(out, series.as_bytes());
+                put_prefixed(out, series.as_bytes());
             }
             Self::Orphan { expression, labels, alert } => {
                 out.push(if alert.is_some() { ORPHAN } else { ORPHAN_FORGOTTEN });
-                put_counted(out, expression.as_bytes());
-                put_counted(out, labels.as_bytes());
+                put_prefixed(out, expression.as_bytes());
+                put_prefixed(out, labels.as_bytes());
                 alert.iter().for_each(|alert| put_alert(out, alert));
             }
             Self::Forgotten => out.push(FORGOTTEN),
@@ -189,13 +195,15 @@ impl Change {
             STALE_SERIES => Self::StaleSeries { series: reader.labels(SERIES)?, is_stale_series: true },
             NOT_STALE_SERIES => Self::StaleSeries { series: reader.labels(SERIES)?, is_stale_series: false },
             ORPHAN => Self::Orphan {
-                expression: reader.text(EXPRESSION)?,
+                expression: reader.prefixed_str(EXPRESSION)?.to_owned(),
                 labels: reader.labels(LABELS)?,
                 alert: Some(read_alert(reader)?),
             },
-            ORPHAN_FORGOTTEN => {
-                Self::Orphan { expression: reader.text(EXPRESSION)?, labels: reader.labels(LABELS)?, alert: None }
-            }
+            ORPHAN_FORGOTTEN => Self::Orphan {
+                expression: reader.prefixed_str(EXPRESSION)?.to_owned(),
+                labels: reader.labels(LABELS)?,
+                alert: None,
+            },
             FORGOTTEN => Self::Forgotten,
             _ => return Err(Malformed("kind of a change")),
         };
@@ -205,8 +213,8 @@ impl Change {
 
 fn put_identity(out: &mut Vec<u8>, RuleIdentity { is_alerting, name, expression, labels }: &RuleIdentity) {
     out.push(u8::from(*is_alerting));
-    put_counted(out, name.as_bytes());
-    put_counted(out, expression.as_bytes());
+    put_prefixed(out, name.as_bytes());
+    put_prefixed(out, expression.as_bytes());
     put_texts(out, labels);
 }
 
@@ -217,8 +225,8 @@ fn read_identity(reader: &mut Reader<'_>) -> Result<RuleIdentity, Malformed> {
         1 => true,
         _ => return Err(Malformed(FIELD)),
     };
-    let (name, expression) = (reader.text(FIELD)?, reader.text(FIELD)?);
-    Ok(RuleIdentity { is_alerting, name, expression, labels: reader.texts(FIELD)? })
+    let (name, expression) = (reader.prefixed_str(FIELD)?.to_owned(), reader.prefixed_str(FIELD)?.to_owned());
+    Ok(RuleIdentity { is_alerting, name, expression, labels: read_texts(reader, FIELD)? })
 }
 
 fn put_alert(out: &mut Vec<u8>, alert: &Alert) {
@@ -251,6 +259,20 @@ fn read_alert(reader: &mut Reader<'_>) -> Result<Arc<Alert>, Malformed> {
     let mut time = |bit: u8| (times & bit > 0).then(|| reader.signed(FIELD)).transpose();
     let (fired_at, keep_firing_since, resolved_at) = (time(HAS_FIRED)?, time(IS_KEPT)?, time(IS_RESOLVED)?);
     let value = reader.f64(FIELD)?;
-    let annotations = reader.texts(FIELD)?;
+    let annotations = read_texts(reader, FIELD)?;
     Ok(Arc::new(Alert { state, annotations, value, active_at, fired_at, keep_firing_since, resolved_at }))
+}
+
+fn put_texts(out: &mut Vec<u8>, texts: &BTreeMap<String, String>) {
+    put_varint(out, texts.len() as u64);
+    for (name, value) in texts {
+        put_prefixed(out, name.as_bytes());
+        put_prefixed(out, value.as_bytes());
+    }
+}
+
+fn read_texts(reader: &mut Reader<'_>, field: &'static str) -> Result<BTreeMap<String, String>, Malformed> {
+    let count = reader.size(field)?;
+    let mut text = || reader.prefixed_str(field).map(str::to_owned);
+    (0..count).map(|_| Ok((text()?, text()?))).collect()
 }

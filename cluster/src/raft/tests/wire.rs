@@ -66,21 +66,21 @@ proptest! {
     ) {
         let group = GroupId(group);
         let request = VoteRequest { vote: Vote::new(term, NodeId(node)), last_log_id: id };
-        prop_assert_eq!(decode_vote(&encode_vote(group, &request)), Some((group, request)));
+        prop_assert_eq!(decode_vote(&encode_vote(group, &request)), Ok((group, request)));
         let answer = VoteResponse { vote, vote_granted, last_log_id: id };
-        prop_assert_eq!(decode_vote_answer(&encode_vote_answer(&answer)), Some(answer));
-        prop_assert_eq!(decode_vote_alone(&encode_snapshot_response(&vote)), Some(vote));
+        prop_assert_eq!(decode_vote_answer(&encode_vote_answer(&answer)), Ok(answer));
+        prop_assert_eq!(decode_vote_alone(&encode_snapshot_response(&vote)), Ok(vote));
         for answer in [
             AppendEntriesResponse::Success,
             AppendEntriesResponse::PartialSuccess(id),
             AppendEntriesResponse::Conflict,
             AppendEntriesResponse::HigherVote(vote),
         ] {
-            prop_assert_eq!(decode_append_answer(&encode_append_answer(&answer)), Some(answer));
+            prop_assert_eq!(decode_append_answer(&encode_append_answer(&answer)), Ok(answer));
         }
         let state = AppliedState { applied: id, membership: StoredMembership::new(id, membership) };
         let header = SnapshotHeader { group, vote: elected, state, bytes, crc };
-        prop_assert_eq!(SnapshotHeader::decode(&header.encode()), Some(header));
+        prop_assert_eq!(SnapshotHeader::decode(&header.encode()), Ok(header));
     }
 
     #[test]
@@ -89,7 +89,7 @@ proptest! {
             *first = version;
         }
         let bytes = Bytes::from(bytes);
-        let _ = (decode_append(&bytes).is_some(), decode_append_answer(&bytes), decode_vote(&bytes));
+        let _ = (decode_append(&bytes).is_ok(), decode_append_answer(&bytes), decode_vote(&bytes));
         let _ = (decode_vote_answer(&bytes), decode_vote_alone(&bytes), SnapshotHeader::decode(&bytes));
     }
 
@@ -98,7 +98,7 @@ proptest! {
         let mut bytes = encode_append(GroupId(1), request).to_vec();
         let at = at.index(bytes.len());
         bytes[at] = byte;
-        if let Some((_, found)) = decode_append(&Bytes::from(bytes)) {
+        if let Ok((_, found)) = decode_append(&Bytes::from(bytes)) {
             let first = found.prev_log_id.map_or(0, |prev| prev.index + 1);
             prop_assert!(found.vote.committed);
             prop_assert!(found.entries.iter().map(|entry| entry.log_id.index).eq(first..first + found.entries.len() as u64));
@@ -117,12 +117,12 @@ fn what_a_leader_may_not_say_is_refused() {
             payload: EntryPayload::Blank,
         }],
     };
-    let reads = |request| decode_append(&encode_append(GroupId(1), request)).is_some();
+    let reads = |request| decode_append(&encode_append(GroupId(1), request)).is_ok();
     assert!(reads(append(Vote::new_committed(1, NodeId(1)), 0)));
     assert!(!reads(append(Vote::new_committed(1, NodeId(1)), 1)), "a gap before the first entry");
     assert!(!reads(append(Vote::new(1, NodeId(1)), 0)), "nobody has elected it");
     let elected = VoteRequest { vote: Vote::new_committed(1, NodeId(1)), last_log_id: None };
-    assert_eq!(decode_vote(&encode_vote(GroupId(1), &elected)), None, "it is elected already");
+    assert_eq!(decode_vote(&encode_vote(GroupId(1), &elected)).ok(), None, "it is elected already");
 }
 
 #[test]

@@ -6,6 +6,7 @@
 use std::io::Read;
 use std::sync::Arc;
 
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::labels::LABEL_BYTES_MAX;
 
 use super::super::page::PageMetadata;
@@ -14,7 +15,6 @@ use super::builder::build_runs;
 use super::rows::RowTable;
 use super::{FileChecksum, Ids, Index, LabelColumn, Row, RowLayout, StringTable};
 use crate::datafile::decimal::SCALE_MAX;
-use crate::wire::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
 const MAGIC: &[u8; 8] = b"PHARIDX2";
 /// Of a file with start timestamps.

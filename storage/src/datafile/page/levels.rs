@@ -4,8 +4,7 @@
 use std::ops::Range;
 
 use parquet::errors::{ParquetError, Result};
-
-use crate::wire::Reader;
+use pharos_model::binary::Reader;
 
 /// Where a row ends among the elements, and among those that are not null.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -144,7 +143,7 @@ fn definitions(def: EncodedLevels<'_>, present: u8) -> Result<Option<Vec<u8>>> {
 impl<'a> EncodedLevels<'a> {
     /// Parquet's hybrid of runs and packed levels, each run with the place of its first level.
     fn each_run(self, mut take: impl FnMut(usize, RleRun<'a>) -> Result<()>) -> Result<()> {
-        let malformed = |error: crate::wire::Malformed| ParquetError::General(error.to_string());
+        let malformed = |error: pharos_model::binary::Malformed| ParquetError::General(error.to_string());
         let mut reader = Reader::new(self.bytes);
         let mut at = 0;
         while at < self.len {
@@ -183,7 +182,7 @@ mod tests {
                 out.extend_from_slice(&bits.to_le_bytes()[..width]);
                 at += group.len();
             } else {
-                crate::wire::put_varint(&mut out, (same as u64) << 1);
+                pharos_model::binary::put_varint(&mut out, (same as u64) << 1);
                 out.push(levels[at]);
                 at += same;
             }

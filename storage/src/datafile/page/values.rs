@@ -4,8 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use parquet::errors::{ParquetError, Result};
-
-use crate::wire::{Reader, unzigzag};
+use pharos_model::binary::{Reader, unzigzag};
 
 /// Values of a page in an encoding of its own.
 pub(crate) trait Values: Sized {
@@ -341,7 +340,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::wire::{put_varint, zigzag};
+    use pharos_model::binary::{put_varint, zigzag};
 
     const MINIBLOCKS: usize = 4;
     const MINIBLOCK_VALUES: usize = 32;

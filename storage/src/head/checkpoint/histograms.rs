@@ -1,6 +1,7 @@
 //! The histograms of a head in its snapshot: behind everything older, and only if there are any or start timestamps behind them,
 //! so that heads without either have the bytes they always had.
 
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::histogram::wire;
 
 use super::super::Head;
@@ -8,7 +9,6 @@ use super::super::histograms::{LATE_HISTOGRAMS_MAX, OutOfOrderHistograms};
 use super::super::refs::SeriesRefTable;
 use super::bounded;
 use crate::chunk::histogram::OpenHistogramChunk;
-use crate::wire::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
 impl Head {
     pub(super) fn encode_histograms(&self, out: &mut Vec<u8>) {

@@ -1,5 +1,7 @@
 //! The start timestamps of a head in its snapshot: behind its histograms, and only if the head ever had any.
 
+use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
+
 use super::super::Head;
 use super::super::refs::SeriesRefTable;
 use super::super::start_timestamps::OutOfOrderStartTimestamps;
@@ -7,7 +9,6 @@ use super::bounded;
 use crate::index::Slot;
 use crate::record::SeriesRef;
 use crate::start_timestamps::StartTimestampColumn;
-use crate::wire::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
 impl Head {
     pub(super) fn encode_starts(&self, out: &mut Vec<u8>) {

@@ -1,5 +1,6 @@
 //! Chunks of a selection as samples in columns, with their start timestamps.
 
+use pharos_model::binary::Malformed;
 use pharos_model::{TimeRange, TimestampMs};
 
 use super::super::start_timestamps::OutOfOrderStartTimestamps;
@@ -9,7 +10,6 @@ use crate::chunk::histogram;
 use crate::read::SampleColumns;
 use crate::read::histograms::{HistogramRequest, HistogramRun};
 use crate::start_timestamps;
-use crate::wire::Malformed;
 
 /// A chunk as it was stored.
 #[derive(Clone, Copy)]

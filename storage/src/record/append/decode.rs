@@ -1,5 +1,6 @@
 //! Reads an append record. Any bytes may come, and none take more memory than they have.
 
+use pharos_model::binary::{Malformed, Reader, unzigzag};
 use pharos_model::{Exemplar, LabelSet, TenantId, TimestampMs};
 
 use super::super::histograms;
@@ -7,7 +8,6 @@ use super::super::start_timestamps::SampleStartTimestamps;
 use super::super::{KIND_APPEND, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APPEND_TIMED, RecordError, SeriesRef};
 use super::{AppendLimits, AppendRecord, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar, VALUE_BYTES};
 use crate::start_timestamps::StartTimestampMode;
-use crate::wire::{Malformed, Reader, unzigzag};
 
 /// LZ4 cannot expand a byte to more than this many.
 const LZ4_RATIO_MAX: u64 = 255;

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use criterion::measurement::WallTime;
 use criterion::{BatchSize, BenchmarkGroup, Criterion, Throughput};
 use pharos_benches::versus::data::{Fleet, SERIES_PER_HOST, labels};
+use pharos_fs::Disk;
 use pharos_model::{LabelSet, TenantId, TimestampMs};
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::partition::{Metrics, Partition, PartitionOptions};
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, AppendResponse, SeriesRef, drop_covered};
 
@@ -70,7 +70,7 @@ impl Writer {
     /// Creates the series, as a first scrape does.
     fn open(dir: &Path, series: usize) -> Self {
         let metrics = Metrics::register(&prometheus::Registry::new()).expect("a registry of its own");
-        let opened = Partition::open(dir, Arc::new(OsFileSystem), PartitionOptions::default(), &metrics);
+        let opened = Partition::open(dir, Arc::new(Disk), PartitionOptions::default(), &metrics);
         let partition = Arc::new(opened.expect("an empty folder").partition);
         let mut refs = Vec::with_capacity(series);
         for first in (0..series).step_by(SERIES_PER_RECORD) {

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use pharos_fs::Disk;
 use pharos_model::clock::SystemClock;
 use pharos_model::{BlockSpan, LabelSet, PartitionId, TenantId, TimestampMs};
 use pharos_storage::compact::{Compactor, MergeRule};
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache, FileColumns, Writer};
 use pharos_storage::downsample::RESOLUTIONS_MS;
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::manifest::{Catalog, Edit, FileEntry, MemoryPointers, WriterTerm, data_key, index_key};
 use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::object::{Bucket, ObjectMetrics};
@@ -38,7 +38,7 @@ async fn join_all(resolutions_ms: Vec<i64>) {
     let registry = Registry::new();
     let url = format!("file://{}", folder.path().display());
     let metrics = ObjectMetrics::register(&registry).expect("new metrics");
-    let bucket = Bucket::open(&url, [], Arc::new(OsFileSystem), metrics).expect("a folder");
+    let bucket = Bucket::open(&url, [], Arc::new(Disk), metrics).expect("a folder");
     let catalog = Arc::new(Catalog::new(PARTITION, bucket, Arc::new(MemoryPointers::default()), i64::MAX));
     let tenant = TenantId::anonymous();
     let (began, mut samples) = (cpu_seconds(), 0);

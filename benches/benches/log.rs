@@ -11,10 +11,10 @@ use bytes::Bytes;
 use criterion::measurement::WallTime;
 use criterion::{BenchmarkGroup, Criterion, Throughput};
 use pharos_cluster::metrics::Metrics;
+use pharos_fs::Disk;
 use pharos_model::NodeId;
 use pharos_model::clock::SystemClock;
 use pharos_wal::entry::{Entry, GroupId, LogId, Payload};
-use pharos_wal::fs::Disk;
 use pharos_wal::{GroupLog, Log, LogOptions};
 
 /// Entries of a group after which all of them are purged, so that segments are recycled as on a running node.

@@ -17,10 +17,10 @@ use pharos_cluster::metrics::Metrics;
 use pharos_cluster::node::{ClusterOptions, NewIds, NodeDir, NodeOptions, OpenPartition, RaftNode};
 use pharos_cluster::proposer::ProposerOptions;
 use pharos_cluster::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
+use pharos_fs::Disk;
 use pharos_model::clock::SystemClock;
 use pharos_model::{Clock, NodeId, PartitionId, Supervisor};
 use pharos_wal::LogOptions;
-use pharos_wal::fs::Disk;
 use prometheus::Registry;
 
 const PARTITIONS: u16 = 24;

@@ -29,12 +29,12 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream;
+use pharos_fs::FileSystem;
 use pharos_gossip::{Gossip, LocalNode};
 use pharos_model::supervisor::Need;
 use pharos_model::{Clock, NodeId};
 use pharos_rpc::peers::Peers;
 use pharos_rpc::{Network, StartError};
-use pharos_wal::fs::Fs;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
@@ -98,7 +98,7 @@ impl std::fmt::Debug for Member {
 impl Member {
     /// Returns when the node is open, which may take as long as those that it waits for; `options.phase` tells for whom. To give up, drop it.
     pub async fn start(
-        fs: Arc<dyn Fs>,
+        fs: Arc<dyn FileSystem>,
         dir: &Path,
         open: OpenPartition,
         options: MemberOptions,

@@ -5,7 +5,7 @@
 //!                             '---> checks: what clients saw, what replicas have
 //! ```
 //! Real here: members with all that belongs to them, the Raft library, HTTP/2 between them, the log. Simulated: time, the network (without
-//! TLS), disks ([`pharos_wal::fs::sim`]). Left out: what `src/` adds.
+//! TLS), disks ([`pharos_fs::sim`]). Left out: what `src/` adds.
 //!
 //! **What a seed fixes.** Everything, in a build with `--cfg tokio_unstable` (`make simulate`): plan, network, disks, clients, election
 //! times ([`random`]), and what tokio itself draws (the order in which `select!` looks and a `watch` wakes), whose seed can only be set

@@ -16,7 +16,7 @@ use object_store::memory::InMemory;
 use pharos_model::histogram::Span;
 use pharos_model::{FloatHistogram, LabelSet, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_storage::datafile::{FileCache, FileColumns, FileSummary, LabelFrequency, Writer};
-use pharos_storage::fs::OsFileSystem;
+use pharos_fs::Disk;
 use pharos_storage::manifest::{Catalog, Edit, FileEntry, MemoryPointers, WriterTerm};
 use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::object::{Bucket, ObjectMetrics};
@@ -124,7 +124,7 @@ impl Fixture {
         let registry = prometheus::Registry::new();
         let dir = tempfile::tempdir().expect("a folder");
         let metrics = Metrics::register(&registry).expect("a registry of its own");
-        let opened = Partition::open(dir.path(), Arc::new(OsFileSystem), PartitionOptions::default(), &metrics);
+        let opened = Partition::open(dir.path(), Arc::new(Disk), PartitionOptions::default(), &metrics);
         Self {
             file,
             summary,

@@ -10,7 +10,7 @@ use arbitrary::Arbitrary;
 use libfuzzer_sys::fuzz_target;
 use pharos_append::SamplePlace;
 use pharos_model::{LabelSet, MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
-use pharos_storage::fs::OsFileSystem;
+use pharos_fs::Disk;
 use pharos_storage::partition::{Metrics, Partition, PartitionOptions};
 use pharos_storage::record::{
     AppendLimits, AppendRecordBuilder, AppendResponse, SeriesRef, StartTimestampMode, decode_delete_answer,
@@ -296,7 +296,7 @@ impl World {
 }
 
 fn open(dir: &Path) -> Partition {
-    let opened = Partition::open(dir, Arc::new(OsFileSystem), OPTIONS, &METRICS).expect("a disk that works");
+    let opened = Partition::open(dir, Arc::new(Disk), OPTIONS, &METRICS).expect("a disk that works");
     assert_eq!(opened.quarantined, []);
     opened.partition
 }

@@ -3,16 +3,16 @@
 #![no_main]
 
 use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
+use std::path::Path;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use arbitrary::Arbitrary;
 use libfuzzer_sys::fuzz_target;
 use pharos_model::clock::ManualClock;
 use pharos_wal::entry::{Entry, GroupId, HardState};
-use pharos_wal::fs::{File, Fs, LockGuard};
+use pharos_fs::FileSystem;
+use pharos_fs::sim::Sim;
 use pharos_wal::metrics::LogMetrics;
 use pharos_wal::record::{Frame, Kind, encode};
 use pharos_wal::segment::{HEADER_BYTES, header, path};
@@ -88,10 +88,10 @@ enum Damage {
 }
 
 fuzz_target!(|input: Input| {
-    let memory = Arc::new(Memory::default());
+    let memory = Arc::new(Sim::new());
     for (at, segment) in input.segments.iter().take(SEGMENTS_MAX).enumerate().filter(|(_, it)| !it.is_missing) {
         let number = at as u64 + 1;
-        memory.insert(&path(Path::new(DIR), number), segment_bytes(segment, number));
+        memory.put(&path(Path::new(DIR), number), segment_bytes(segment, number));
     }
     input.damage.iter().for_each(|damage| apply_damage(&memory, damage));
     let Ok((found, _)) = read_log(&memory) else { return };
@@ -103,8 +103,8 @@ fuzz_target!(|input: Input| {
 type RecoveredGroups = BTreeMap<GroupId, (HardState, Result<Vec<Entry>, LogError>)>;
 
 /// What an opened log has of each group.
-fn read_log(memory: &Arc<Memory>) -> Result<(RecoveredGroups, RecoveryReport), OpenError> {
-    let fs = Arc::clone(memory) as Arc<dyn Fs>;
+fn read_log(memory: &Arc<Sim>) -> Result<(RecoveredGroups, RecoveryReport), OpenError> {
+    let fs = Arc::clone(memory) as Arc<dyn FileSystem>;
     let (log, report) = Log::open(fs, Path::new(DIR), OPTIONS, Arc::new(ManualClock::default()), METRICS.clone())?;
     let group = |id| {
         let handle = log.group(GroupId(id));
@@ -196,11 +196,10 @@ impl Index {
     }
 }
 
-fn apply_damage(memory: &Memory, damage: &Damage) {
+fn apply_damage(memory: &Sim, damage: &Damage) {
     let (Damage::Flip { segment, .. } | Damage::Cut { segment, .. }) = damage;
     let path = path(Path::new(DIR), u64::from(*segment) % SEGMENTS_MAX as u64 + 1);
-    let Ok(file) = memory.find(&path) else { return };
-    let mut bytes = file.bytes();
+    let Some(mut bytes) = memory.content(&path) else { return };
     match damage {
         Damage::Flip { at, bits, .. } => {
             let at = usize::from(*at);
@@ -208,103 +207,5 @@ fn apply_damage(memory: &Memory, damage: &Damage) {
         }
         Damage::Cut { len, .. } => bytes.truncate(usize::from(*len)),
     }
-}
-
-/// Files in memory: one directory, durable at once.
-#[derive(Debug, Default)]
-struct Memory(Mutex<BTreeMap<PathBuf, Arc<MemoryFile>>>);
-
-#[derive(Debug, Default)]
-struct MemoryFile(Mutex<Vec<u8>>);
-
-impl Memory {
-    fn files(&self) -> MutexGuard<'_, BTreeMap<PathBuf, Arc<MemoryFile>>> {
-        self.0.lock().expect("no panic while locked")
-    }
-
-    fn insert(&self, path: &Path, bytes: Vec<u8>) -> Arc<MemoryFile> {
-        let file = Arc::new(MemoryFile(Mutex::new(bytes)));
-        self.files().insert(path.to_owned(), Arc::clone(&file));
-        file
-    }
-
-    fn find(&self, path: &Path) -> io::Result<Arc<MemoryFile>> {
-        self.files().get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
-    }
-}
-
-impl MemoryFile {
-    fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.0.lock().expect("no panic while locked")
-    }
-}
-
-impl Fs for Memory {
-    fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(self.insert(path, Vec::new()))
-    }
-
-    fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(self.find(path)?)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let file = self.files().remove(from).ok_or(io::ErrorKind::NotFound)?;
-        self.files().insert(to.to_owned(), file);
-        Ok(())
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.files().remove(path).map(drop).ok_or_else(|| io::ErrorKind::NotFound.into())
-    }
-
-    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let files = self.files();
-        let names =
-            files.keys().filter(|path| path.parent() == Some(dir)).filter_map(|path| path.file_name()?.to_str());
-        Ok(names.map(str::to_owned).collect())
-    }
-
-    fn create_dir_all(&self, _: &Path) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn sync_dir(&self, _: &Path) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn free_bytes(&self, _: &Path) -> io::Result<Option<u64>> {
-        Ok(None)
-    }
-
-    fn lock(&self, _: &Path) -> io::Result<LockGuard> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-}
-
-impl File for MemoryFile {
-    fn size(&self) -> io::Result<u64> {
-        Ok(self.bytes().len() as u64)
-    }
-
-    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let start = usize::try_from(offset).map_err(io::Error::other)?;
-        let end = start.checked_add(buffer.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
-        buffer.copy_from_slice(self.bytes().get(start..end).ok_or(io::ErrorKind::UnexpectedEof)?);
-        Ok(())
-    }
-
-    fn write_all_at(&self, written: &[u8], offset: u64) -> io::Result<()> {
-        let start = usize::try_from(offset).map_err(io::Error::other)?;
-        let mut bytes = self.bytes();
-        if bytes.len() < start + written.len() {
-            bytes.resize(start + written.len(), 0);
-        }
-        bytes[start..start + written.len()].copy_from_slice(written);
-        Ok(())
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        Ok(())
-    }
+    memory.put(&path, bytes);
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_fs::Disk;
 use pharos_storage::disk_cache::{DiskCache, DiskCacheMetrics};
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::manifest::CommitError;
 use pharos_storage::select::ReadError;
 use tokio_util::sync::CancellationToken;
@@ -25,7 +25,7 @@ pub(super) fn open(flags: &ServerFlags, metrics: DiskCacheMetrics) -> Option<Arc
     flags.object_store.as_ref().filter(|url| !url.starts_with("file:"))?;
     let dir = flags.storage_path.join(CACHE_DIR);
     let bytes_max = |cached| flags.cache_bytes.unwrap_or_else(|| default_bytes(free_bytes(&dir), cached));
-    let opened = DiskCache::open(&dir, Arc::new(OsFileSystem), bytes_max, metrics);
+    let opened = DiskCache::open(&dir, Arc::new(Disk), bytes_max, metrics);
     let opened = opened.inspect_err(|error| {
         warn!(%error, dir = %dir.display(), "cannot open the disk cache: queries read the bucket, nothing is lost");
     });

@@ -50,6 +50,7 @@ use pharos_cluster::agreed_clock::{AgreedClock, ClockFile, SavedClock};
 use pharos_cluster::liveness::Liveness;
 use pharos_cluster::member::{Member, MemberError, Phase};
 use pharos_cluster::node::{self as cluster, DirError, NodeError};
+use pharos_fs::Disk;
 use pharos_gossip::SecretError;
 use pharos_ingest::scrape::{Ownership, OwnsAll};
 use pharos_model::{Clock, NodeId, PartitionId, Supervisor, TenantId};
@@ -58,13 +59,11 @@ use pharos_query::memory::MemoryBudget;
 use pharos_query::source::{Local, SeriesSource};
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
 use pharos_storage::disk_cache::DiskCacheMetrics;
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::manifest::Catalog;
 use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::object::{Bucket, ClaimError, ObjectMetrics, UrlError};
 use pharos_storage::partition;
 use pharos_storage::retention::SeriesExpiry;
-use pharos_wal::fs::Disk;
 use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -202,8 +201,7 @@ impl Node {
         agreed_clock.begin(keeper.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
         let object_metrics = ObjectMetrics::register(&registry)?;
         let storage_metrics = StorageMetrics::register(&registry)?;
-        let bucket =
-            Bucket::open(&object_store_url(flags)?, std::env::vars(), Arc::new(OsFileSystem), object_metrics.clone())?;
+        let bucket = Bucket::open(&object_store_url(flags)?, std::env::vars(), Arc::new(Disk), object_metrics.clone())?;
         let fresh_mark = format!("{:016x}", random_bytes::<8>().map(u64::from_le_bytes)?);
         let mark = bucket.claim(&cluster.cluster().id, &fresh_mark).await?;
         // One that takes no samples has no data files to share.

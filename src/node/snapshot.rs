@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use chrono::DateTime;
+use pharos_fs::Disk;
 use pharos_model::PartitionId;
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::manifest::PointerError;
 use pharos_storage::manifest::WriterTerm;
 use pharos_storage::object::{Bucket, ObjectMetrics, UrlError};
@@ -47,7 +47,7 @@ impl SnapshotDir {
     fn create(&self, name: &str) -> Result<Bucket, SnapshotError> {
         let path = std::path::absolute(self.path.join(name))?;
         let url = format!("file://{}", path.display());
-        Ok(Bucket::open(&url, [], Arc::new(OsFileSystem), self.metrics.clone())?)
+        Ok(Bucket::open(&url, [], Arc::new(Disk), self.metrics.clone())?)
     }
 }
 

@@ -8,10 +8,10 @@ use parking_lot::RwLock;
 use pharos_alerting::rules::snapshot::ReplicatedGroups;
 use pharos_cluster::group::RestoredStateMachine;
 use pharos_cluster::node::{OpenPartition, RemovePartition};
+use pharos_fs::Disk;
 use pharos_model::{PartitionId, TimestampMs};
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::partition::{self, Partition, PartitionOptions};
 
 use super::state_machine::PartitionStateMachine;
@@ -81,7 +81,7 @@ impl Stores {
         let stores = Arc::clone(self);
         Arc::new(move |id: PartitionId| {
             let options = PartitionOptions { hash_seed: stores.options.hash_seed, ..PartitionOptions::default() };
-            let (dir, files) = (stores.dir(id), Arc::new(OsFileSystem));
+            let (dir, files) = (stores.dir(id), Arc::new(Disk));
             let opened = Partition::open(&dir, files, options, &stores.options.metrics)?;
             let store = Arc::new(opened.partition);
             let (machine, raft_state) = PartitionStateMachine::open(Arc::clone(&store), opened.raft_state)?;

@@ -15,13 +15,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use pharos_fs::FileSystem;
 use tokio::sync::Semaphore;
 use tracing::debug;
 
 use self::lru::Lru;
 pub(crate) use self::lru::{FileId, Piece, allocated};
 pub use self::metrics::DiskCacheMetrics;
-use crate::fs::FileSystem;
 
 /// Pages that wait to be written. Further ones are not cached: no query waits for the disk.
 const PENDING_BYTES_MAX: usize = 32 << 20;
@@ -115,7 +115,7 @@ impl DiskCache {
 
     fn write(&self, piece: Piece, bytes: &[u8]) {
         let path = self.dir.join(piece.name(bytes.len() as u64));
-        let write = || self.files.open(&path)?.write_all_at(bytes, 0);
+        let write = || self.files.open_or_create(&path)?.write_all_at(bytes, 0);
         // Somebody may have removed the folder.
         match write().or_else(|_| self.files.create_dir_all(&self.dir).and_then(|()| write())) {
             Ok(()) => self.note(piece, bytes.len() as u64),

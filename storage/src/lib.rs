@@ -10,7 +10,6 @@ pub mod head;
 pub mod index;
 
 pub mod chunk;
-pub mod fs;
 
 pub mod datafile;
 pub mod manifest;

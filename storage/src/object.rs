@@ -33,9 +33,9 @@ use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
+use pharos_fs::FileSystem;
 use pharos_model::causes::with_causes;
 
-use crate::fs::FileSystem;
 use crate::read::ReadError;
 use crate::retries::Retries;
 
@@ -267,7 +267,7 @@ impl Bucket {
         let relative = self.path(key);
         let work = move || {
             let path = dir.join(relative.as_ref());
-            files.open(&path)?.sync()?;
+            files.open_or_create(&path)?.sync_data()?;
             path.ancestors()
                 .skip(1)
                 .take_while(|folder| folder.starts_with(&dir))

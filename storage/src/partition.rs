@@ -22,11 +22,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
+use pharos_fs::FileSystem;
 use pharos_model::{BlockSpan, TenantId, TimestampMs};
 
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::chunk::files::ChunkFileList;
-use crate::fs::FileSystem;
 use crate::head::{HeadExtent, HeadOptions};
 use crate::index::stats::IndexStats;
 use crate::record::{Command, encode_delete_answer, encode_malformed_answer, goes_through_the_head};

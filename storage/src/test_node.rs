@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::ObjectStore;
 use object_store::memory::InMemory;
+use pharos_fs::Disk;
 use pharos_model::clock::ManualClock;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{FloatHistogram, LabelSet, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
@@ -14,7 +15,6 @@ use prometheus::Registry;
 
 use crate::compact::{CompactError, Compactor, MergeRule};
 use crate::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
-use crate::fs::OsFileSystem;
 use crate::head::sealing::SealRule;
 use crate::manifest::{Catalog, Manifest, MemoryPointers, PointerStore, WriterTerm};
 use crate::metrics::StorageMetrics;
@@ -112,8 +112,7 @@ impl TestNode {
     fn over(objects: Arc<InMemory>, pointers: Arc<MemoryPointers>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let metrics = crate::partition::Metrics::register(&Registry::new()).unwrap();
-        let opened =
-            Partition::open(dir.path(), Arc::new(OsFileSystem), PartitionOptions::default(), &metrics).unwrap();
+        let opened = Partition::open(dir.path(), Arc::new(Disk), PartitionOptions::default(), &metrics).unwrap();
         let faults = Faults::default();
         let metrics = StorageMetrics::register(&Registry::new()).unwrap();
         let faulty = FaultyStore { inner: objects.clone(), faults: faults.clone() };

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::Arc;
 
+use pharos_fs::Disk;
 use pharos_model::sample::is_stale;
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::object::{Bucket, ObjectMetrics};
 use pharos_test_server::seaweed::{Seaweed, environment};
 use prometheus::Registry;
@@ -121,7 +121,7 @@ fn blocks_come_from_a_bucket_and_leave_no_download() {
     let environment = environment(service.address).map(|(name, value)| (name.to_owned(), value));
     let _ = rustls::crypto::ring::default_provider().install_default();
     let metrics = ObjectMetrics::register(&Registry::new()).unwrap();
-    let bucket = Bucket::open("s3://test/thanos", environment.clone(), Arc::new(OsFileSystem), metrics).unwrap();
+    let bucket = Bucket::open("s3://test/thanos", environment.clone(), Arc::new(Disk), metrics).unwrap();
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         for file in ["index", "tombstones", "chunks/000001", "meta.json"] {
             let bytes = std::fs::read(kept_block().join(file)).unwrap();

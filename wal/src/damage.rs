@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use pharos_fs::{FileSystem, read_what_is_left, replace};
 use serde::{Deserialize, Serialize};
 
 use super::entry::GroupId;
-use crate::fs::{Fs, read_what_is_left, replace};
 
 pub(super) const NAME: &str = "damaged.json";
 
@@ -55,7 +55,7 @@ fn path(dir: &Path) -> PathBuf {
 }
 
 /// What is known from before. A file that cannot be understood stands for anything.
-pub(super) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Damage> {
+pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> io::Result<Damage> {
     let file = match fs.open(&path(dir)) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Damage::default()),
@@ -65,9 +65,9 @@ pub(super) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Damage> {
 }
 
 /// Durable when it returns.
-pub(super) fn write(fs: &dyn Fs, dir: &Path, damage: &Damage) -> io::Result<()> {
+pub(super) fn write(fs: &dyn FileSystem, dir: &Path, damage: &Damage) -> io::Result<()> {
     if damage.is_none() {
-        return match fs.remove(&path(dir)) {
+        return match fs.remove_file(&path(dir)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => fs.sync_dir(dir),
         };

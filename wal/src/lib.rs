@@ -11,7 +11,6 @@
 //! Disk full: [`LogSpace`] refuses proposals while everything already proposed has its room. Failed sync: the log ends, see
 //! [`Log::failed`]. Damage: [`RecoveryReport`].
 
-pub mod fs;
 pub mod metrics;
 
 pub mod entry;
@@ -44,12 +43,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use pharos_fs::{File, FileSystem};
 use pharos_model::Clock;
 use pharos_model::supervisor::panic_message;
 use tokio::sync::watch;
 use tracing::error;
 
-use crate::fs::{File, Fs};
 use crate::metrics::LogMetrics;
 use entry::GroupId;
 use group_index::GroupIndex;
@@ -173,7 +172,7 @@ struct SegmentFile {
 }
 
 struct Shared {
-    fs: Arc<dyn Fs>,
+    fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     options: LogOptions,
     clock: Arc<dyn Clock>,
@@ -196,7 +195,7 @@ pub struct Log {
 impl Log {
     /// Opens the log in `dir`, which must be held by this process alone, and reads it back. Blocks.
     pub fn open(
-        fs: Arc<dyn Fs>,
+        fs: Arc<dyn FileSystem>,
         dir: &Path,
         options: LogOptions,
         clock: Arc<dyn Clock>,
@@ -383,19 +382,19 @@ pub fn is_file_name(name: &str) -> bool {
 }
 
 /// Creates the directory and removes drafts that a crash left.
-fn make_dir(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+fn make_dir(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
     fs.create_dir_all(dir)?;
     if let Some(parent) = dir.parent() {
         fs.sync_dir(parent)?;
     }
-    for name in fs.list(dir)?.iter().filter(|name| name.ends_with(".tmp")) {
-        fs.remove(&dir.join(name))?;
+    for name in fs.list_files(dir)?.iter().filter(|name| name.ends_with(".tmp")) {
+        fs.remove_file(&dir.join(name))?;
     }
     Ok(())
 }
 
 fn first_segment(
-    fs: &dyn Fs,
+    fs: &dyn FileSystem,
     dir: &Path,
     options: &LogOptions,
     number: u64,

@@ -16,6 +16,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use pharos_fs::{File, FileSystem, Left, read_what_is_left};
 use pharos_model::binary::Malformed;
 use tracing::{error, info};
 
@@ -29,7 +30,6 @@ use super::segment::{self, HEADER_BYTES, HeaderCheck, Scan};
 use super::spare::write_zeros;
 use super::writer::ActiveSegment;
 use super::{OpenError, SegmentFile};
-use crate::fs::{File, Fs, Left, read_what_is_left};
 
 /// What opening a log found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,7 +85,7 @@ impl RecoveredGroup {
 }
 
 /// Reads the log in `dir`, repairing it first if needed.
-pub(super) fn recover(fs: &dyn Fs, dir: &Path) -> Result<(Recovered, RecoveryReport), OpenError> {
+pub(super) fn recover(fs: &dyn FileSystem, dir: &Path) -> Result<(Recovered, RecoveryReport), OpenError> {
     let first = read(fs, dir)?;
     let mut report = first.report;
     let io_error = |source| OpenError::Io { path: dir.to_owned(), source };
@@ -173,12 +173,12 @@ pub(super) struct Reading {
     keep: KeptUpTo,
 }
 
-pub(super) fn read(fs: &dyn Fs, dir: &Path) -> Result<Reading, OpenError> {
+pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Reading, OpenError> {
     let io_error = |path: &Path| {
         let path = path.to_owned();
         move |source| OpenError::Io { path, source }
     };
-    let names = fs.list(dir).map_err(io_error(dir))?;
+    let names = fs.list_files(dir).map_err(io_error(dir))?;
     let numbers: Vec<u64> = names.iter().filter_map(|name| segment::parse_name(name)).collect();
     let mut reader = LogScanner::default();
     let (Some(&first), Some(&last)) = (numbers.iter().min(), numbers.iter().max()) else {

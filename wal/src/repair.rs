@@ -8,12 +8,13 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use pharos_fs::{FileSystem, read_what_is_left};
+
 use super::OpenError;
 use super::entry::GroupId;
 use super::payload;
 use super::record::{self, Frame, Kind, Record};
 use super::segment::{self, SegmentPosition};
-use crate::fs::{Fs, read_what_is_left};
 
 /// A segment that was damaged other than by a torn tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +33,7 @@ const QUARANTINE: &str = "quarantine";
 
 /// Rewrites these segments. Those with unreadable ranges, or gone, are reported.
 pub(super) fn repair(
-    fs: &dyn Fs,
+    fs: &dyn FileSystem,
     dir: &Path,
     segments: BTreeMap<u64, Vec<Range<usize>>>,
     keep: &KeptUpTo,
@@ -60,7 +61,13 @@ enum Repaired {
     Replaced,
 }
 
-fn repair_segment(fs: &dyn Fs, dir: &Path, number: u64, damaged: bool, keep: &KeptUpTo) -> io::Result<Repaired> {
+fn repair_segment(
+    fs: &dyn FileSystem,
+    dir: &Path,
+    number: u64,
+    damaged: bool,
+    keep: &KeptUpTo,
+) -> io::Result<Repaired> {
     let path = segment::path(dir, number);
     let file = match fs.open(&path) {
         Ok(file) => file,
@@ -85,7 +92,7 @@ fn keeps(keep: &KeptUpTo, record: &Record<'_>) -> bool {
 }
 
 /// Writes a sealed segment of these records under the number, in one step.
-fn write_segment(fs: &dyn Fs, dir: &Path, number: u64, records: &[&Record<'_>]) -> io::Result<()> {
+fn write_segment(fs: &dyn FileSystem, dir: &Path, number: u64, records: &[&Record<'_>]) -> io::Result<()> {
     let mut bytes = segment::repaired_header(number).to_vec();
     for record in records {
         let frame = durable_frame(number, bytes.len(), record.group, record.kind);
@@ -93,7 +100,7 @@ fn write_segment(fs: &dyn Fs, dir: &Path, number: u64, records: &[&Record<'_>]) 
     }
     let seal = durable_frame(number, bytes.len(), GroupId(u32::MAX), Kind::SegmentEnd);
     record::encode(&mut bytes, seal, |_| {});
-    crate::fs::replace(fs, &segment::path(dir, number), &bytes)
+    pharos_fs::replace(fs, &segment::path(dir, number), &bytes)
 }
 
 /// Each record its own batch: everything in a rewritten segment is durable, so nothing of it can be torn.
@@ -102,14 +109,14 @@ fn durable_frame(segment: u64, offset: usize, group: GroupId, kind: Kind) -> Fra
     Frame { segment, offset, batch_start: offset, group, kind }
 }
 
-fn quarantine(fs: &dyn Fs, dir: &Path, number: u64, bytes: &[u8]) -> io::Result<PathBuf> {
+fn quarantine(fs: &dyn FileSystem, dir: &Path, number: u64, bytes: &[u8]) -> io::Result<PathBuf> {
     let quarantine = dir.join(QUARANTINE);
     fs.create_dir_all(&quarantine)?;
     fs.sync_dir(dir)?;
-    let taken = fs.list(&quarantine)?;
+    let taken = fs.list_files(&quarantine)?;
     let names = (0..).map(|attempt| format!("{number:020}-{attempt}.seg"));
     let name = names.into_iter().find(|name| !taken.contains(name)).expect("names do not end");
     let copy = quarantine.join(name);
-    crate::fs::replace(fs, &copy, bytes)?;
+    pharos_fs::replace(fs, &copy, bytes)?;
     Ok(copy)
 }

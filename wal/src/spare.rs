@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pharos_fs::{File, FileSystem};
 use tracing::{info, warn};
 
 use super::segment;
 use super::space::LogSpace;
 use super::worker::Notifier;
-use crate::fs::{File, Fs};
 
 /// How much is filled in one write.
 const FILL_CHUNK_BYTES: usize = 1 << 20;
@@ -32,7 +32,7 @@ pub(super) struct Spare {
 
 #[derive(Debug)]
 pub(super) struct Spares {
-    fs: Arc<dyn Fs>,
+    fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     options: Options,
     room: Arc<LogSpace>,
@@ -57,16 +57,16 @@ struct State {
 
 impl Spares {
     /// Takes over the spare files that an earlier run left in `dir`.
-    pub(super) fn open(fs: Arc<dyn Fs>, dir: &Path, options: Options, room: Arc<LogSpace>) -> io::Result<Self> {
+    pub(super) fn open(fs: Arc<dyn FileSystem>, dir: &Path, options: Options, room: Arc<LogSpace>) -> io::Result<Self> {
         let mut state = State::default();
-        for name in fs.list(dir)?.iter().filter(|name| segment::is_spare_name(name)) {
+        for name in fs.list_files(dir)?.iter().filter(|name| segment::is_spare_name(name)) {
             let path = dir.join(name);
             let file = fs.open(&path)?;
             let len = file.size()?;
             if len == options.segment_bytes && state.ready.len() < options.ready {
                 state.ready.push(Spare { path, file, len });
             } else {
-                fs.remove(&path)?;
+                fs.remove_file(&path)?;
             }
         }
         let numbers = state.ready.iter().filter_map(|spare| segment::spare_number(&spare.path));
@@ -99,7 +99,7 @@ impl Spares {
         self.room.set_unprepared(Some(reason.to_string()));
         self.room.set_spares(state.lens());
         drop(state);
-        let removed = self.fs.remove(&spare.path).and_then(|()| self.fs.sync_dir(&self.dir));
+        let removed = self.fs.remove_file(&spare.path).and_then(|()| self.fs.sync_dir(&self.dir));
         match &removed {
             Ok(()) => warn!(%reason, "disk full: removed a spare log segment to make space for a write"),
             Err(error) => warn!(%error, "disk full, and a spare log segment cannot be removed"),
@@ -116,7 +116,7 @@ impl Spares {
             let mut state = self.state.lock();
             if len != self.options.segment_bytes || state.ready.len() >= self.options.ready {
                 drop(state);
-                unless_gone(self.fs.remove(path))?;
+                unless_gone(self.fs.remove_file(path))?;
                 return self.fs.sync_dir(&self.dir);
             }
             state.next_number += 1;
@@ -194,7 +194,7 @@ impl Spares {
             Ok(file) => Ok(Spare { path, file, len: self.options.segment_bytes }),
             Err(error) => {
                 // What was allocated so far is given back; when that fails too, the next start removes it.
-                drop(self.fs.remove(&draft));
+                drop(self.fs.remove_file(&draft));
                 Err(error)
             }
         }
@@ -277,8 +277,8 @@ mod tests {
 
     use super::super::space::SpaceLimits;
     use super::*;
-    use crate::fs::sim::Sim;
     use crate::metrics::LogMetrics;
+    use pharos_fs::sim::Sim;
 
     #[test]
     fn a_segment_that_does_not_fit_is_not_begun() {

@@ -12,14 +12,14 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use pharos_fs::FileSystem;
+use pharos_fs::sim::Sim;
 use pharos_model::NodeId;
 use pharos_model::clock::ManualClock;
 use prometheus::Registry;
 
 use super::entry::{Entry, GroupId, LogId, Payload};
 use super::{GroupLog, Log, LogError, LogOptions, RecoveryReport};
-use crate::fs::Fs;
-use crate::fs::sim::Sim;
 use crate::metrics::LogMetrics;
 
 const DIR: &str = "/node/log";
@@ -44,7 +44,7 @@ fn metrics() -> LogMetrics {
 }
 
 fn try_open(sim: &Sim, options: LogOptions) -> Result<(Log, RecoveryReport), super::OpenError> {
-    let fs: Arc<dyn Fs> = Arc::new(sim.clone());
+    let fs: Arc<dyn FileSystem> = Arc::new(sim.clone());
     Log::open(fs, Path::new(DIR), options, Arc::new(ManualClock::default()), metrics())
 }
 

@@ -6,10 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use pharos_fs::FileSystem;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-
-use crate::fs::Fs;
 
 /// Whose turn it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,14 +49,14 @@ pub(crate) fn is_simulated() -> bool {
 
 impl ThreadScheduler {
     /// Begins to drive a thread, from the runtime of the simulated host: with the host it stops.
-    pub(crate) fn begin(fs: Arc<dyn Fs>) -> Arc<Self> {
+    pub(crate) fn begin(fs: Arc<dyn FileSystem>) -> Arc<Self> {
         let turn = Mutex::new(Turn::Driver(None));
         let turns = Arc::new(Self { turn, passed: Condvar::new(), notified: Notify::new() });
         tokio::spawn(Arc::clone(&turns).drive(fs));
         turns
     }
 
-    async fn drive(self: Arc<Self>, fs: Arc<dyn Fs>) {
+    async fn drive(self: Arc<Self>, fs: Arc<dyn FileSystem>) {
         loop {
             sleep(fs.latency()).await;
             match self.run() {

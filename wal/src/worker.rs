@@ -9,8 +9,8 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use parking_lot::{Condvar, MutexGuard};
+use pharos_fs::FileSystem;
 
-use crate::fs::Fs;
 #[cfg(any(test, feature = "simulation"))]
 use crate::thread_scheduler::{ThreadScheduler, Waiting};
 
@@ -26,7 +26,7 @@ impl LogThread {
     pub(super) fn spawn(
         name: &str,
         #[cfg_attr(not(any(test, feature = "simulation")), expect(unused_variables, reason = "for simulations"))]
-        fs: &Arc<dyn Fs>,
+        fs: &Arc<dyn FileSystem>,
         work: impl FnOnce() + Send + 'static,
     ) -> io::Result<Self> {
         let builder = Builder::new().name(name.to_owned());

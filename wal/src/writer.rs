@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pharos_fs::{File, FileSystem};
 use prometheus::IntGauge;
 use tracing::{info, warn};
 
@@ -24,7 +25,6 @@ use super::segment::{self, HEADER_BYTES};
 use super::spare::{Spare, is_full};
 use super::worker::Notifier;
 use super::{LogError, SegmentFile, Shared};
-use crate::fs::{File, Fs};
 
 /// The buffer is given back when a rare large batch made it bigger than this.
 const BUFFER_BYTES_KEPT: usize = 4 << 20;
@@ -386,7 +386,7 @@ impl Writer {
                 }
                 Err(error) => {
                     // The file may hold anything now; another one is prepared. Leftovers are removed by the next start.
-                    drop(self.shared.fs.remove(&path));
+                    drop(self.shared.fs.remove_file(&path));
                     self.stall(&error)?;
                 }
             }
@@ -422,7 +422,7 @@ impl Writer {
 
 /// Makes a pre-written file the segment of this number: header and the groups' states first, then the name.
 pub(super) fn start(
-    fs: &dyn Fs,
+    fs: &dyn FileSystem,
     dir: &Path,
     spare: Spare,
     segment: u64,

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_fs::{FileSystem, read_all, replace};
 use pharos_model::Clock;
-use pharos_wal::fs::{Fs, read_all, replace};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tracing::warn;
@@ -31,14 +31,14 @@ struct File {
 /// The file of one node. Only that node's process uses it.
 #[derive(Clone, Debug)]
 pub struct ClockFile {
-    fs: Arc<dyn Fs>,
+    fs: Arc<dyn FileSystem>,
     path: PathBuf,
     clock: Arc<AgreedClock>,
 }
 
 impl ClockFile {
     /// `dir` is the node's directory.
-    pub fn new(fs: Arc<dyn Fs>, dir: &Path, clock: Arc<AgreedClock>) -> Self {
+    pub fn new(fs: Arc<dyn FileSystem>, dir: &Path, clock: Arc<AgreedClock>) -> Self {
         Self { fs, path: dir.join(FILE), clock }
     }
 
@@ -92,8 +92,8 @@ impl ClockFile {
 
 #[cfg(test)]
 mod tests {
+    use pharos_fs::sim::Sim;
     use pharos_model::clock::ManualClock;
-    use pharos_wal::fs::sim::Sim;
     use prometheus::Registry;
 
     use super::super::ClockMetrics;

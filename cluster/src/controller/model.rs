@@ -8,7 +8,7 @@ mod group;
 mod world;
 
 use super::Imbalance;
-use pharos_wal::fs::sim::Random;
+use pharos_fs::sim::Random;
 use world::World;
 
 /// Rounds with faults, then rounds to settle.

@@ -9,11 +9,11 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream;
 use parking_lot::Mutex;
+use pharos_fs::FileSystem;
 use pharos_model::{NodeId, PartitionId};
 use pharos_rpc::introduction::{Introduction, JoinHandler};
 use pharos_rpc::peers::{Peers, Service};
 use pharos_rpc::{Network, NetworkOptions, ProbeError};
-use pharos_wal::fs::Fs;
 use tracing::{error, info};
 
 use super::address_book::{AddressBook, KnownMembers};
@@ -64,7 +64,7 @@ pub(super) fn introduction_of(flags: &BootstrapFlags, node: NodeId, cluster: Opt
 }
 
 pub(super) async fn start(
-    fs: Arc<dyn Fs>,
+    fs: Arc<dyn FileSystem>,
     path: &Path,
     open: OpenPartition,
     options: &MemberOptions,
@@ -106,7 +106,7 @@ async fn remove_stores(options: &MemberOptions) -> Result<(), NodeError> {
 }
 
 async fn start_once(
-    fs: &Arc<dyn Fs>,
+    fs: &Arc<dyn FileSystem>,
     path: &Path,
     open: &OpenPartition,
     options: &MemberOptions,

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
+use pharos_fs::sim::Sim;
 use pharos_model::PartitionId;
 use pharos_rpc::metrics::RpcMetrics;
 use pharos_rpc::options::RpcOptions;
@@ -19,7 +20,6 @@ use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
 use pharos_rpc::protocol::Versions;
 use pharos_rpc::tls::Security;
 use pharos_rpc::transport::memory::Memory;
-use pharos_wal::fs::sim::Sim;
 use prometheus::Registry;
 use tokio::sync::watch;
 

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::{Buf, Bytes};
-use pharos_wal::fs::{Fs, is_lost, read_all, replace};
+use pharos_fs::{FileSystem, is_lost, read_all, replace};
 use tracing::error;
 
 use crate::state_machine::CheckpointError;
@@ -23,7 +23,12 @@ pub(super) struct Checkpoint {
 }
 
 /// Makes a checkpoint the newest, and reads it back: log is dropped next.
-pub(super) fn write(fs: &dyn Fs, path: &Path, raft_state: &[u8], content: &[u8]) -> Result<(), CheckpointError> {
+pub(super) fn write(
+    fs: &dyn FileSystem,
+    path: &Path,
+    raft_state: &[u8],
+    content: &[u8],
+) -> Result<(), CheckpointError> {
     let fresh = path.with_extension("fresh");
     replace(fs, &fresh, &encode(raft_state, content))?;
     match read(fs, &fresh)? {
@@ -43,7 +48,7 @@ fn previous(path: &Path) -> PathBuf {
 }
 
 /// The newest checkpoint that is whole; `None` when there is none.
-pub(super) fn newest(fs: &dyn Fs, path: &Path) -> Result<Option<Checkpoint>, CheckpointError> {
+pub(super) fn newest(fs: &dyn FileSystem, path: &Path) -> Result<Option<Checkpoint>, CheckpointError> {
     for (path, aside) in [(path, "damaged"), (&previous(path), "previous-damaged")] {
         match read(fs, path) {
             Ok(None) => {}
@@ -60,7 +65,7 @@ pub(super) fn newest(fs: &dyn Fs, path: &Path) -> Result<Option<Checkpoint>, Che
 }
 
 /// `None` when there is no checkpoint.
-fn read(fs: &dyn Fs, path: &Path) -> Result<Option<Checkpoint>, CheckpointError> {
+fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Checkpoint>, CheckpointError> {
     let file = match fs.open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+use pharos_fs::FileSystem;
 use pharos_model::PartitionId;
-use pharos_wal::fs::Fs;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -29,7 +29,7 @@ const DOCUMENT_VERSION: u32 = 2;
 /// All metadata, readable while entries are applied.
 #[derive(Debug)]
 pub(crate) struct MetaStateMachine {
-    fs: Arc<dyn Fs>,
+    fs: Arc<dyn FileSystem>,
     path: PathBuf,
     state: RwLock<State>,
     topology: watch::Sender<Arc<Topology>>,
@@ -79,7 +79,7 @@ fn first_version() -> u32 {
 impl MetaStateMachine {
     /// Opens the metadata kept in `dir`, empty when there is no checkpoint yet. Also returns what the checkpoint carried.
     pub(crate) fn open(
-        fs: Arc<dyn Fs>,
+        fs: Arc<dyn FileSystem>,
         dir: &Path,
         metrics: MetaMetrics,
     ) -> Result<(Self, Option<Bytes>), CheckpointError> {

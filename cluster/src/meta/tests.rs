@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use pharos_fs::FileSystem;
+use pharos_fs::sim::Sim;
 use pharos_model::{NodeId, PartitionId};
-use pharos_wal::fs::Fs;
-use pharos_wal::fs::sim::Sim;
 use prometheus::Registry;
 use proptest::prelude::*;
 

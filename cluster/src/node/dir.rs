@@ -7,9 +7,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use pharos_fs::{FileSystem, LockGuard, is_lost, read_all, replace};
 use pharos_model::NodeId;
 use pharos_rpc::protocol::{PROTOCOL, PROTOCOL_OLDEST};
-use pharos_wal::fs::{Fs, LockGuard, is_lost, read_all, replace};
 use serde::{Deserialize, Serialize};
 use tracing::{error, warn};
 
@@ -104,7 +104,7 @@ impl ClusterIdentity {
 /// A locked directory. Dropping it unlocks it.
 #[derive(Debug)]
 pub struct NodeDir {
-    fs: Arc<dyn Fs>,
+    fs: Arc<dyn FileSystem>,
     path: PathBuf,
     identity: Option<Identity>,
     _lock: LockGuard,
@@ -112,7 +112,7 @@ pub struct NodeDir {
 
 impl NodeDir {
     /// Takes the directory, made if it is missing, for this process.
-    pub fn lock(fs: Arc<dyn Fs>, dir: &Path) -> Result<Self, DirError> {
+    pub fn lock(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, DirError> {
         let io_error = |path: &Path, source| DirError::Io { path: path.to_owned(), source };
         fs.create_dir_all(dir).map_err(|error| io_error(dir, error))?;
         let lock_path = dir.join("lock");
@@ -145,7 +145,7 @@ impl NodeDir {
     }
 
     fn has_log(&self) -> bool {
-        let names = self.fs.list(&self.log_dir()).unwrap_or_default();
+        let names = self.fs.list_files(&self.log_dir()).unwrap_or_default();
         names.iter().any(|name| pharos_wal::segment::parse_name(name).is_some())
     }
 
@@ -153,7 +153,7 @@ impl NodeDir {
         &self.path
     }
 
-    pub(crate) fn fs(&self) -> Arc<dyn Fs> {
+    pub(crate) fn fs(&self) -> Arc<dyn FileSystem> {
         Arc::clone(&self.fs)
     }
 
@@ -274,18 +274,18 @@ impl NodeDir {
     }
 }
 
-fn remove_files(fs: &dyn Fs, dir: &Path, which: fn(&str) -> bool) -> io::Result<()> {
-    let names = match fs.list(dir) {
+fn remove_files(fs: &dyn FileSystem, dir: &Path, which: fn(&str) -> bool) -> io::Result<()> {
+    let names = match fs.list_files(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         names => names?,
     };
     for name in names.iter().filter(|name| which(name)) {
-        fs.remove(&dir.join(name))?;
+        fs.remove_file(&dir.join(name))?;
     }
     fs.sync_dir(dir)
 }
 
-fn read_identity(fs: &dyn Fs, path: &Path) -> Result<Option<Identity>, DirError> {
+fn read_identity(fs: &dyn FileSystem, path: &Path) -> Result<Option<Identity>, DirError> {
     let damaged =
         |error: &dyn std::error::Error| DirError::Damaged { path: path.to_owned(), reason: error.to_string() };
     let bytes = match fs.open(path).and_then(|file| read_all(&*file)) {

@@ -10,10 +10,10 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use pharos_fs::sim::Sim;
 use pharos_model::TenantId;
 use pharos_model::clock::SystemClock;
 use pharos_wal::entry::GroupId;
-use pharos_wal::fs::sim::Sim;
 use pharos_wal::record::Kind;
 use pharos_wal::segment;
 use prometheus::Registry;
@@ -402,11 +402,11 @@ async fn two_processes_cannot_have_one_directory() {
 #[test]
 fn a_real_directory_is_locked_too() {
     let dir = tempfile::tempdir().unwrap();
-    let first = NodeDir::lock(Arc::new(pharos_wal::fs::Disk), dir.path()).unwrap();
-    let refused = NodeDir::lock(Arc::new(pharos_wal::fs::Disk), dir.path()).unwrap_err();
+    let first = NodeDir::lock(Arc::new(pharos_fs::Disk), dir.path()).unwrap();
+    let refused = NodeDir::lock(Arc::new(pharos_fs::Disk), dir.path()).unwrap_err();
     assert!(matches!(refused, DirError::Locked { .. }), "{refused}");
     drop(first);
-    NodeDir::lock(Arc::new(pharos_wal::fs::Disk), dir.path()).unwrap();
+    NodeDir::lock(Arc::new(pharos_fs::Disk), dir.path()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

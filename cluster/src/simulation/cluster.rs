@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pharos_fs::sim::Sim as Disk;
 use pharos_model::PartitionId;
-use pharos_wal::fs::sim::Sim as Disk;
 use tokio::sync::watch;
 use turmoil::Sim;
 

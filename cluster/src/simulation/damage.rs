@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 
 use super::store::ElementList;
+use pharos_fs::sim::{SECTOR_BYTES, Sim};
 use pharos_model::PartitionId;
-use pharos_wal::fs::sim::{SECTOR_BYTES, Sim};
 use pharos_wal::segment::{self, HEADER_BYTES, SegmentPosition};
 
 const LOG: &str = "/node/log";

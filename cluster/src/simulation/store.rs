@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use pharos_fs::sim::Sim;
+use pharos_fs::{FileSystem, is_lost, read_all, replace};
 use pharos_model::PartitionId;
-use pharos_wal::fs::sim::Sim;
-use pharos_wal::fs::{Fs, is_lost, read_all, replace};
 
 use crate::state_machine::{CheckpointError, Collected, Export, FinishCheckpoint, Import, StateMachine};
 

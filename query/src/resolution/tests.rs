@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use pharos_fs::Disk;
 use pharos_model::clock::{ManualClock, SystemClock};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::sample::STALE_NAN_BITS;
@@ -11,7 +12,6 @@ use pharos_model::{FloatHistogram, LabelSet, PartitionId, TenantId, TimestampMs}
 use pharos_promql::ParserOptions;
 use pharos_storage::compact::{Compactor, MergeRule};
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::head::SealRule;
 use pharos_storage::manifest::{Catalog, Edit, MemoryPointers, WriterTerm};
 use pharos_storage::metrics::StorageMetrics;
@@ -88,12 +88,11 @@ impl Store {
         let (registry, tenant) = (Registry::new(), TenantId::anonymous());
         let dir = tempfile::tempdir().unwrap();
         let metrics = Metrics::register(&registry).unwrap();
-        let opened =
-            Partition::open(&dir.path().join("head"), Arc::new(OsFileSystem), PartitionOptions::default(), &metrics);
+        let opened = Partition::open(&dir.path().join("head"), Arc::new(Disk), PartitionOptions::default(), &metrics);
         let partition = Arc::new(opened.unwrap().partition);
         fill(&partition);
         let objects = format!("file://{}", dir.path().join("objects").display());
-        let bucket = Bucket::open(&objects, [], Arc::new(OsFileSystem), ObjectMetrics::register(&registry).unwrap());
+        let bucket = Bucket::open(&objects, [], Arc::new(Disk), ObjectMetrics::register(&registry).unwrap());
         let pointers = Arc::new(MemoryPointers::default());
         let catalog = Arc::new(Catalog::new(PartitionId(0), bucket.unwrap(), pointers, 0));
         let metrics = StorageMetrics::register(&registry).unwrap();

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use pharos_fs::Disk;
 use pharos_model::causes::with_causes;
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::object::{Bucket, ObjectError, ObjectMetrics, UPLOAD_PART_BYTES};
 use pharos_tsdb_block::{Block, Meta, blocks_below};
 use prometheus::Registry;
@@ -63,7 +63,7 @@ impl BlockSource {
         };
         install_crypto();
         let metrics = ObjectMetrics::register(&Registry::new())?;
-        let bucket = Bucket::open(url, std::env::vars(), Arc::new(OsFileSystem), metrics)?;
+        let bucket = Bucket::open(url, std::env::vars(), Arc::new(Disk), metrics)?;
         let (mut found, mut blocks) = (Vec::new(), BTreeMap::new());
         for remote in blocks_among(&bucket.sizes("").await.context("look for blocks")?) {
             let key = format!("{}meta.json", remote.prefix);

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::bail;
+use pharos_fs::Disk;
 use pharos_model::{TenantId, TimeRange};
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::inspect::{StoreContents, UnreadableManifest};
 use pharos_storage::manifest::{FileEntry, Manifest};
 use pharos_storage::object::{Bucket, ObjectMetrics};
@@ -41,7 +41,7 @@ impl OpenedStore {
             None => (place.to_owned(), place.trim_end_matches('/').to_owned()),
         };
         let metrics = ObjectMetrics::register(&Registry::new())?;
-        let bucket = Bucket::open(&url, std::env::vars(), Arc::new(OsFileSystem), metrics)?;
+        let bucket = Bucket::open(&url, std::env::vars(), Arc::new(Disk), metrics)?;
         let contents = StoreContents::read(&bucket).await?;
         let opened = Self { bucket, base, contents, range, tenant };
         for lost in opened.unreadable() {

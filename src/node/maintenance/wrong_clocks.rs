@@ -9,18 +9,17 @@ use pharos_cluster::checkpoint::CheckpointPolicy;
 use pharos_cluster::metrics::Metrics;
 use pharos_cluster::node::{ClusterOptions, NewIds, NodeDir, NodeOptions, RaftNode};
 use pharos_cluster::proposer::ProposerOptions;
+use pharos_fs::Disk;
 use pharos_model::clock::{Certainty, ManualClock};
 use pharos_model::{LabelSet, NodeId, Sample};
 use pharos_query::engine::{Engine, EngineOptions, QueryOptions};
 use pharos_query::source::Local;
 use pharos_query::value::{Point, Value};
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::manifest::Catalog;
 use pharos_storage::object::{Bucket, ObjectMetrics};
 use pharos_storage::partition;
 use pharos_wal::LogOptions;
-use pharos_wal::fs::Disk;
 use prometheus::Registry;
 
 use super::*;
@@ -86,7 +85,7 @@ impl Cluster {
         let (url, metrics) =
             (format!("file://{}", dir.path().join("objects").display()), StorageMetrics::register(&registry));
         let object_metrics = ObjectMetrics::register(&registry).unwrap();
-        let bucket = Bucket::open(&url, [], Arc::new(OsFileSystem), object_metrics).unwrap();
+        let bucket = Bucket::open(&url, [], Arc::new(Disk), object_metrics).unwrap();
         let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
         let metrics = metrics.unwrap();
         let held = Arc::new(LocalPartitions {

@@ -7,11 +7,11 @@ use pharos_cluster::checkpoint::CheckpointPolicy;
 use pharos_cluster::metrics::Metrics;
 use pharos_cluster::node::{ClusterOptions, NewIds, NodeDir, NodeOptions, RaftNode};
 use pharos_cluster::proposer::ProposerOptions;
+use pharos_fs::Disk;
 use pharos_model::clock::{ManualClock, SystemClock};
 use pharos_model::{Matcher, NodeId, Supervisor};
 use pharos_storage::partition as store;
 use pharos_wal::LogOptions;
-use pharos_wal::fs::Disk;
 use prometheus::Registry;
 
 use super::super::stores::{StoreOptions, Stores};

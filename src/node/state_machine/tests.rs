@@ -2,9 +2,9 @@ use std::path::Path;
 
 use pharos_alerting::rules::record::{Change, Command, GroupKey, Part, Record, RecordId, RuleIdentity};
 use pharos_alerting::rules::snapshot::ApplyResult;
+use pharos_fs::Disk;
 use pharos_model::{LabelSet, TenantId};
 use pharos_remote_write::position::{Change as SentChange, Position, Recipient, Record as SentRecord};
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::partition::PartitionOptions;
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, seal_floor};
 use prometheus::Registry;
@@ -13,7 +13,7 @@ use super::*;
 
 fn open(dir: &Path) -> (Arc<PartitionStateMachine>, Option<Bytes>) {
     let metrics = partition::Metrics::register(&Registry::new()).unwrap();
-    let opened = Partition::open(dir, Arc::new(OsFileSystem), PartitionOptions::default(), &metrics).unwrap();
+    let opened = Partition::open(dir, Arc::new(Disk), PartitionOptions::default(), &metrics).unwrap();
     let (machine, raft_state) = PartitionStateMachine::open(Arc::new(opened.partition), opened.raft_state).unwrap();
     (Arc::new(machine), raft_state)
 }

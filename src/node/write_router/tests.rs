@@ -5,13 +5,13 @@ use pharos_cluster::checkpoint::CheckpointPolicy;
 use pharos_cluster::metrics::Metrics;
 use pharos_cluster::node::{ClusterOptions, NewIds, NodeDir, NodeOptions, RaftNode};
 use pharos_cluster::proposer::ProposerOptions;
+use pharos_fs::Disk;
 use pharos_model::clock::SystemClock;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{Exemplar, FloatHistogram, LabelSet, NodeId, Sample, Supervisor, TenantId, TimeRange, partition};
 use pharos_storage::partition as store;
 use pharos_storage::select::{SampleColumns, SelectRequest};
 use pharos_wal::LogOptions;
-use pharos_wal::fs::Disk;
 use prometheus::Registry;
 
 use super::*;

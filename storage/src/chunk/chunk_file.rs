@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use pharos_fs::{File, FileSystem, Map};
 use pharos_model::TimestampMs;
 use tracing::error;
 
 use super::codec::{CHUNK_BYTES_MAX, CHUNK_SAMPLES_MAX};
 use super::histogram::HISTOGRAM_CHUNK_BYTES_MAX;
-use crate::fs::{File, FileSystem, Map};
 use crate::record::SeriesRef;
 
 pub(crate) const CHUNK_HEADER_BYTES: usize = 28;
@@ -183,7 +183,7 @@ impl ChunkFile {
         capacity: usize,
         len: usize,
     ) -> io::Result<Self> {
-        let file = files.open(&path)?;
+        let file = files.open_or_create(&path)?;
         let capacity = capacity.max(len);
         let map = file.map(capacity)?;
         let segment = Self {
@@ -208,7 +208,7 @@ impl ChunkFile {
 
     fn check_file(&self) -> io::Result<()> {
         let Some(Backing { file, map }) = self.backing.get() else { return Ok(()) };
-        let (found, len) = (file.len()?, self.written.load(Ordering::Acquire));
+        let (found, len) = (file.size()?, self.written.load(Ordering::Acquire));
         if found < len as u64 {
             let text = format!("{} has {found} bytes where the checkpoint says {len}", self.path.display());
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
@@ -281,7 +281,7 @@ impl ChunkFile {
         let backing = match self.backing.get() {
             Some(backing) => backing,
             None => {
-                let file = files.open(&self.path)?;
+                let file = files.open_or_create(&self.path)?;
                 // Anything there is left over from before a crash: no checkpoint knows it.
                 file.set_len(0)?;
                 let map = file.map(self.capacity)?;
@@ -305,7 +305,7 @@ impl ChunkFile {
         if written > self.synced.load(Ordering::Acquire)
             && let Some(backing) = self.backing.get()
         {
-            backing.file.sync().inspect_err(|_| self.sync_failed.store(true, Ordering::Release))?;
+            backing.file.sync_data().inspect_err(|_| self.sync_failed.store(true, Ordering::Release))?;
             self.synced.fetch_max(written, Ordering::AcqRel);
         }
         Ok(())

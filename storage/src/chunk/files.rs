@@ -8,10 +8,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use pharos_fs::FileSystem;
 use pharos_model::TimestampMs;
 
 use super::chunk_file::{ChunkBytes, ChunkDamage, ChunkFile, ChunkHeader, ChunkPtr, SEGMENT_HEADER_BYTES, chunk_bytes};
-use crate::fs::FileSystem;
 use crate::record::SeriesRef;
 
 /// What a segment has of one tenant.

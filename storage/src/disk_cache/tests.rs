@@ -1,11 +1,11 @@
 use std::path::Path;
 
+use pharos_fs::Disk;
 use pharos_model::TimeRange;
 use prometheus::Registry;
 
 use super::*;
 use crate::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
-use crate::fs::OsFileSystem;
 use crate::object::faults::Operation;
 use crate::test_node::{Dump, SLICE_MS, TestNode, labels, owner, tenant};
 
@@ -22,7 +22,7 @@ async fn sealed() -> (TestNode, Dump) {
 
 fn restart(node: &mut TestNode, dir: &Path, bytes_max: u64) -> Arc<DiskCache> {
     let metrics = DiskCacheMetrics::register(&Registry::new()).unwrap();
-    let disk = Arc::new(DiskCache::open(dir, Arc::new(OsFileSystem), |_| bytes_max, metrics).unwrap());
+    let disk = Arc::new(DiskCache::open(dir, Arc::new(Disk), |_| bytes_max, metrics).unwrap());
     node.restart();
     node.cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, node.metrics.clone()).with_disk(Some(disk.clone())));
     disk

@@ -7,11 +7,11 @@
 use std::io;
 use std::path::Path;
 
+use pharos_fs::FileSystem;
 use pharos_model::TimestampMs;
 use tracing::{info, warn};
 
 use super::{Bucket, LocalRoot};
-use crate::fs::FileSystem;
 use crate::keys::{ROOT, owner_of};
 
 /// No upload pauses for so long.

@@ -5,11 +5,11 @@ mod seaweed;
 use std::sync::Arc;
 
 use object_store::memory::InMemory;
+use pharos_fs::Disk;
 use prometheus::Registry;
 
 use super::faults::{Faults, FaultyStore, Operation};
 use super::*;
-use crate::fs::OsFileSystem;
 use crate::test_node::memory_bucket;
 
 fn metrics() -> ObjectMetrics {
@@ -22,7 +22,7 @@ fn open(url: &str, environment: &[(&str, &str)]) -> Result<Bucket, UrlError> {
         .iter()
         .chain(&[("AWS_EC2_METADATA_DISABLED", "true")])
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-    Bucket::open(url, environment, Arc::new(OsFileSystem), metrics())
+    Bucket::open(url, environment, Arc::new(Disk), metrics())
 }
 
 /// What every store must do; run on each kind.
@@ -74,12 +74,12 @@ async fn a_node_removes_its_own_uploads_that_were_cut_off_and_others_when_they_a
         std::fs::write(folder.join(name), b"part").unwrap();
     }
     std::fs::write(dir.path().join("another's-n1-t1.x#1"), b"").unwrap();
-    let now_ms = OsFileSystem.modified_ms(&folder.join("y-n2-t3.parquet#1")).unwrap() + 60_000;
+    let now_ms = Disk.modified_ms(&folder.join("y-n2-t3.parquet#1")).unwrap() + 60_000;
     bucket.remove_abandoned_uploads(1, now_ms);
-    assert_eq!(OsFileSystem.list(&folder).unwrap(), ["x-n1-t1.parquet", "y-n2-t3.parquet#1"]);
+    assert_eq!(Disk.list(&folder).unwrap(), ["x-n1-t1.parquet", "y-n2-t3.parquet#1"]);
     bucket.remove_abandoned_uploads(1, now_ms + 24 * 3_600_000);
-    assert_eq!(OsFileSystem.list(&folder).unwrap(), ["x-n1-t1.parquet"]);
-    assert_eq!(OsFileSystem.list(dir.path()).unwrap(), ["another's-n1-t1.x#1", "v1"]);
+    assert_eq!(Disk.list(&folder).unwrap(), ["x-n1-t1.parquet"]);
+    assert_eq!(Disk.list(dir.path()).unwrap(), ["another's-n1-t1.x#1", "v1"]);
 }
 
 #[tokio::test]

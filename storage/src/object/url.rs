@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use object_store::local::LocalFileSystem;
+use pharos_fs::FileSystem;
 
 use super::clients::Clients;
 use super::{Bucket, LocalRoot, ObjectMetrics, ProfileError, azure, gcs, s3};
-use crate::fs::FileSystem;
 
 /// Why a URL does not open.
 #[derive(Debug, thiserror::Error)]

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use pharos_fs::{FileSystem, replace, write_synced};
 use pharos_model::binary::Malformed;
 use tracing::{error, warn};
 
@@ -21,7 +22,6 @@ use super::state::State;
 use super::{OpenError, PartitionOptions, Quarantined};
 use crate::chunk::chunk_file::ChunkFile;
 use crate::chunk::files::{ChunkFiles, segment_path};
-use crate::fs::{FileSystem, write_atomically, write_synced};
 
 const CHECKPOINT_SUFFIX: &str = ".checkpoint";
 const STAGED_SUFFIX: &str = ".tmp";
@@ -257,7 +257,7 @@ impl CheckpointStore {
     /// oldest it needs.
     pub(super) fn save(&mut self, name: CheckpointName, bytes: &[u8], first_segment: u32) -> io::Result<()> {
         let path = name.path(&self.dir);
-        write_atomically(&*self.files, &path, bytes)?;
+        replace(&*self.files, &path, bytes)?;
         if self.files.read(&path)? != bytes {
             let text = format!("{} reads back differently", path.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
@@ -288,7 +288,7 @@ impl CheckpointStore {
         };
         let generation = import.generation;
         let name = CheckpointName { generation, ..self.next_name() };
-        write_atomically(&*self.files, &name.path(&self.dir), &checkpoint::encode(&state, raft_state))?;
+        replace(&*self.files, &name.path(&self.dir), &checkpoint::encode(&state, raft_state))?;
         import.keep();
         self.generation = generation;
         // The log before the new checkpoint is another one: older checkpoints are of no use any more.
@@ -400,7 +400,7 @@ fn log_losses(state: &State) {
 
 /// Whether a file is not as it was written, or the disk has lost it, rather than not to be read at the moment.
 fn is_damage(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(libc::EIO)
+    pharos_fs::is_lost(error)
         || matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
 }
 

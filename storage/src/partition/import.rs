@@ -7,6 +7,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use pharos_fs::{File, FileSystem};
 use tracing::warn;
 
 use super::PartitionOptions;
@@ -15,7 +16,6 @@ use super::checkpoint_store::{decode, invalid, restore};
 use super::sections::{Part, SectionStream};
 use super::state::State;
 use crate::chunk::files::segment_path;
-use crate::fs::{File, FileSystem};
 
 /// What has come of a copy.
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl ReceivedSections {
                 *at += bytes.len() as u64;
                 Ok(())
             }
-            (SECTION_SEGMENT, Part::End) => self.open.take().map_or(Ok(()), |(file, _)| file.sync()),
+            (SECTION_SEGMENT, Part::End) => self.open.take().map_or(Ok(()), |(file, _)| file.sync_data()),
             _ => Err(io::Error::new(io::ErrorKind::InvalidData, "sections of a copy in a wrong order")),
         }
     }
@@ -116,7 +116,7 @@ impl ReceivedSections {
         let Some(record) = record else {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "chunk files of a copy differ from its checkpoint"));
         };
-        let file = self.files.open(&segment_path(&self.chunks, record.id))?;
+        let file = self.files.open_or_create(&segment_path(&self.chunks, record.id))?;
         file.set_len(0)?;
         self.open = Some((file, 0));
         Ok(())

@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::io;
 
+use pharos_fs::FileSystem;
 use pharos_model::binary::Reader;
 use pharos_model::{TenantId, TimestampMs};
 
 use crate::chunk::files::ChunkFiles;
-use crate::fs::FileSystem;
 use crate::head::refs::SeriesRefTable;
 use crate::head::{Head, HeadOptions, Shared};
 

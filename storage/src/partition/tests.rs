@@ -12,12 +12,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use pharos_append::RejectReason;
+use pharos_fs::Disk;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{LabelSet, Matcher, TenantId, TimeRange};
 use prometheus::Registry;
 
 use super::*;
-use crate::fs::OsFileSystem;
 use crate::head::SeriesExemplars;
 use crate::read::{CancelCheck, SampleColumns, SampleSlices, SelectRequest};
 use crate::record::{AppendLimits, AppendRecordBuilder, AppendResponse, SeriesRef};
@@ -66,7 +66,7 @@ fn open_with(dir: &Path, files: Arc<dyn FileSystem>) -> OpenedPartition {
 }
 
 fn open(dir: &Path) -> OpenedPartition {
-    open_with(dir, Arc::new(OsFileSystem))
+    open_with(dir, Arc::new(Disk))
 }
 
 /// Appends with labels; the answer must be about these samples alone.
@@ -162,7 +162,7 @@ fn starts_of(samples: SampleSlices<'_>) -> Vec<(i64, i64)> {
 #[test]
 fn samples_behind_a_watermark_are_named_once_they_are_taken() {
     let dir = tempfile::tempdir().unwrap();
-    let partition = Partition::open(dir.path(), Arc::new(OsFileSystem), small(), &metrics()).unwrap().partition;
+    let partition = Partition::open(dir.path(), Arc::new(Disk), small(), &metrics()).unwrap().partition;
     let append = |samples: &[(usize, i64)]| {
         let mut record = AppendRecordBuilder::new(tenant(), limits(HOUR_MS));
         samples.iter().for_each(|(i, ts)| record.push_fresh(&labels(*i), *ts, 1.0));

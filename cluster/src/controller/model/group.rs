@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pharos_fs::sim::Random;
 use pharos_model::NodeId;
-use pharos_wal::fs::sim::Random;
 
 use crate::controller::{GroupReport, Guard};
 

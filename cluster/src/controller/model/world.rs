@@ -5,8 +5,8 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pharos_fs::sim::Random;
 use pharos_model::{NodeId, PartitionId};
-use pharos_wal::fs::sim::Random;
 
 use super::group::Group;
 use crate::controller::{

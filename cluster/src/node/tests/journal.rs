@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 
-use pharos_wal::fs::{Fs, read_all, replace};
+use pharos_fs::{FileSystem, read_all, replace};
 
 use super::*;
 use crate::state_machine::{Collected, Export, FinishCheckpoint, Import, StateMachine};

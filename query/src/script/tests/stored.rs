@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use pharos_fs::Disk;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{LabelSet, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
-use pharos_storage::fs::OsFileSystem;
 use pharos_storage::head::SealRule;
 use pharos_storage::manifest::{Catalog, MemoryPointers, WriterTerm};
 use pharos_storage::metrics::StorageMetrics;
@@ -102,10 +102,10 @@ impl Stored {
         let dir = dir.path().join(place.to_string());
         let (head, objects) = (dir.join("head"), format!("file://{}", dir.join("objects").display()));
         let metrics = Metrics::register(&registry).expect("a registry of its own");
-        let opened = Partition::open(&head, Arc::new(OsFileSystem), PartitionOptions::default(), &metrics);
+        let opened = Partition::open(&head, Arc::new(Disk), PartitionOptions::default(), &metrics);
         let partition = Arc::new(opened.expect("an empty folder").partition);
         let metrics = ObjectMetrics::register(&registry).expect("a registry of its own");
-        let bucket = Bucket::open(&objects, [], Arc::new(OsFileSystem), metrics).expect("an empty folder");
+        let bucket = Bucket::open(&objects, [], Arc::new(Disk), metrics).expect("an empty folder");
         let metrics = StorageMetrics::register(&registry).expect("a registry of its own");
         let id = PartitionId(place as u16);
         let catalog = Arc::new(Catalog::new(id, bucket, Arc::clone(pointers) as _, 0));

@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use pharos_fs::faults::FaultyFileSystem;
 use tempfile::TempDir;
 
 use super::*;
-use crate::fs::faults::FaultyFileSystem;
 use crate::head::Loss;
 use crate::record::drop_covered;
 

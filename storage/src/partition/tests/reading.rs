@@ -224,7 +224,7 @@ fn metrics_tell_what_happened() {
     let registry = Registry::new();
     let dir = TempDir::new().unwrap();
     let metrics = Metrics::register(&registry).unwrap();
-    let partition = Partition::open(dir.path(), Arc::new(OsFileSystem), small(), &metrics).unwrap().partition;
+    let partition = Partition::open(dir.path(), Arc::new(Disk), small(), &metrics).unwrap().partition;
     append(&partition, HOUR_MS, &[(0, 5_000, 1.0), (0, 5_000, 1.0), (0, 5_000, 2.0), (0, 4_000, 1.0), (1, 6_000, 1.0)]);
     append(&partition, 10, &[(0, 1_000, 1.0)]);
     append(&partition, 0, &[(0, 1_000, 1.0), (0, i64::MAX, 1.0)]);

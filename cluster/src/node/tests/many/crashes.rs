@@ -1,7 +1,7 @@
 //! Nodes that lose power under load: what was answered is there.
 
+use pharos_fs::sim::Random;
 use pharos_wal::entry::GroupId;
-use pharos_wal::fs::sim::Random;
 
 use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-use pharos_wal::fs::sim::Random;
+use pharos_fs::sim::Random;
 
 use super::*;
 use crate::method;

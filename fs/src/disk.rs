@@ -5,14 +5,15 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::UNIX_EPOCH;
 
-use super::{File, Fs, LockGuard, LockHeld};
+use super::{File, FileSystem, LockGuard, LockHeld, Map};
 
 /// The file system of the machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Disk;
 
-impl Fs for Disk {
+impl FileSystem for Disk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;
         Ok(Arc::new(DiskFile(file)))
@@ -23,25 +24,38 @@ impl Fs for Disk {
         Ok(Arc::new(DiskFile(file)))
     }
 
+    fn open_or_create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        Ok(Arc::new(DiskFile(file)))
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        fs::read(path)
+    }
+
+    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
+        let since_1970 = fs::metadata(path)?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+        Ok(i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX))
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
     }
 
-    fn remove(&self, path: &Path) -> io::Result<()> {
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
     }
 
+    fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
+        fs::remove_dir_all(dir)
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(dir)? {
-            let entry = entry?;
-            if entry.file_type()?.is_file()
-                && let Ok(name) = entry.file_name().into_string()
-            {
-                names.push(name);
-            }
-        }
-        Ok(names)
+        names_in(dir, |_| Ok(true))
+    }
+
+    fn list_files(&self, dir: &Path) -> io::Result<Vec<String>> {
+        names_in(dir, |entry| Ok(entry.file_type()?.is_file()))
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -73,6 +87,19 @@ impl Fs for Disk {
     }
 }
 
+fn names_in(dir: &Path, is_wanted: impl Fn(&fs::DirEntry) -> io::Result<bool>) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if is_wanted(&entry)? {
+            // A name that is not UTF-8 is not ours.
+            names.extend(entry.file_name().into_string());
+        }
+    }
+    names.sort_unstable();
+    Ok(names)
+}
+
 /// The kernel drops the lock with the file, also when the process is killed; so a lock file left behind locks nothing.
 #[derive(Debug)]
 struct Flock {
@@ -100,5 +127,32 @@ impl File for DiskFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn map(&self, len: usize) -> io::Result<Map> {
+        Map::new(&self.0, len)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn folders_are_made_with_those_above_them() {
+        let dir = tempfile::tempdir().unwrap();
+        let deep = dir.path().join("a/b/c");
+        for _ in 0..2 {
+            Disk.create_dir_all(&deep).unwrap();
+            assert!(deep.is_dir());
+        }
+        fs::write(dir.path().join("file"), b"").unwrap();
+        assert!(Disk.create_dir_all(&dir.path().join("file/d")).is_err());
+        assert_eq!(Disk.list(dir.path()).unwrap(), ["a", "file"]);
+        assert_eq!(Disk.list_files(dir.path()).unwrap(), ["file"]);
     }
 }

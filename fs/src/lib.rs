@@ -1,12 +1,16 @@
-//! All file access of this crate.
+//! All access to the files of a node's storage folder: log, head, checkpoints, caches.
 //!
-//! Two implementations: [`Disk`], the machine's, and a simulated one for tests that loses unsynced data, fails syncs and runs
-//! full. What is promised is what POSIX does: written bytes survive power loss after [`File::sync_data`], names (created,
-//! renamed, removed) after [`Fs::sync_dir`] of their directory.
+//! [`Disk`] is the machine's. For tests, `sim` is a disk in memory that loses power, and `faults` the machine's with a full disk or bad
+//! sectors in its way. What is promised is what POSIX does: written bytes survive power loss after [`File::sync_data`], names (created,
+//! renamed, removed) after [`FileSystem::sync_dir`] of their directory.
 
 mod disk;
 #[cfg(any(test, feature = "simulation"))]
+pub mod faults;
+mod map;
+#[cfg(any(test, feature = "simulation"))]
 pub mod sim;
+mod unreadable;
 
 use std::fmt::Debug;
 use std::io;
@@ -15,17 +19,28 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub use disk::Disk;
+pub use map::Map;
 
 /// A directory tree.
-pub trait Fs: Debug + Send + Sync + 'static {
+pub trait FileSystem: Debug + Send + Sync + 'static {
     /// A new empty file, open for reading and writing. An existing one is emptied.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
+    /// A file that is there, open for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
+    /// A file with what it has, or a new empty one.
+    fn open_or_create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
+    /// The whole of a file, which need not be writable.
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
+    /// When a file was last written to, in milliseconds since 1970.
+    fn modified_ms(&self, path: &Path) -> io::Result<i64>;
     /// Replaces `to` in one step if it exists.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    fn remove(&self, path: &Path) -> io::Result<()>;
-    /// Names of the plain files directly in `dir`, in no order.
+    fn remove_file(&self, path: &Path) -> io::Result<()>;
+    fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
+    /// Names of all that is directly in `dir`, sorted.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
+    /// Of these, the plain files.
+    fn list_files(&self, dir: &Path) -> io::Result<Vec<String>>;
     /// Makes a directory and those above it; the names of new ones survive power loss when it returns.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
@@ -50,6 +65,9 @@ pub trait File: Debug + Send + Sync + 'static {
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Makes what was written durable. After an error nothing unsynced may be trusted, and a later success proves nothing.
     fn sync_data(&self) -> io::Result<()>;
+    fn set_len(&self, len: u64) -> io::Result<()>;
+    /// The first `len` bytes, as later writes through this file change them; it may be shorter as yet. Only what was written may be read.
+    fn map(&self, len: usize) -> io::Result<Map>;
 }
 
 /// Holds a lock file while it lives.
@@ -75,9 +93,7 @@ const UNREADABLE_BYTES: usize = 4096;
 
 /// Whether the medium has lost what was to be read. Anything else may be there again later.
 pub fn is_lost(error: &io::Error) -> bool {
-    /// `EIO` of Linux and of all others.
-    const INPUT_OUTPUT: i32 = 5;
-    error.raw_os_error() == Some(INPUT_OUTPUT)
+    error.raw_os_error() == Some(libc::EIO)
 }
 
 /// What the medium has left of a file.
@@ -110,14 +126,19 @@ pub fn read_what_is_left(file: &dyn File) -> io::Result<Left> {
 }
 
 /// Makes `bytes` the content of `path`: after a crash at any moment the file has either the old content or the new.
-pub fn replace(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub fn replace(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let Some(dir) = path.parent() else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "a file needs a directory"));
     };
     let draft = path.with_extension("tmp");
-    let file = fs.create(&draft)?;
-    file.write_all_at(bytes, 0)?;
-    file.sync_data()?;
+    write_synced(fs, &draft, bytes)?;
     fs.rename(&draft, path)?;
     fs.sync_dir(dir)
+}
+
+/// Makes `bytes` the durable content of a file; its name is durable when the directory is synced.
+pub fn write_synced(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let file = fs.create(path)?;
+    file.write_all_at(bytes, 0)?;
+    file.sync_data()
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::{File, FileSystem, Map, OsFileSystem};
+use super::{Disk, File, FileSystem, LockGuard, Map};
 
 /// What fails, shared by a file system and its files.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ impl Faults {
 
 /// The machine's file system, with faults.
 #[derive(Clone, Debug)]
-pub(crate) struct FaultyFileSystem {
+pub struct FaultyFileSystem {
     faults: Arc<Faults>,
 }
 
@@ -59,27 +59,35 @@ impl Default for FaultyFileSystem {
 
 impl FaultyFileSystem {
     /// From now on `bytes` more can be written; the write that would exceed them is torn there.
-    pub(crate) fn set_room(&self, bytes: i64) {
+    pub fn set_room(&self, bytes: i64) {
         self.faults.room.store(bytes, Ordering::SeqCst);
     }
 
     /// From now on `files` more can be opened, and the one after them cannot, as while others are at the process's limit.
-    pub(crate) fn set_descriptors(&self, files: i64) {
+    pub fn set_descriptors(&self, files: i64) {
         self.faults.descriptors.store(files, Ordering::SeqCst);
     }
 
     /// From now on whole files read back with a bit flipped.
-    pub(crate) fn set_reads_differ(&self, differ: bool) {
+    pub fn set_reads_differ(&self, differ: bool) {
         self.faults.reads_differ.store(differ, Ordering::SeqCst);
     }
 
     /// From now on files whose path has a part cannot be read beyond an offset, but for what is mapped.
-    pub(crate) fn set_unreadable(&self, unreadable: Option<(&'static str, u64)>) {
+    pub fn set_unreadable(&self, unreadable: Option<(&'static str, u64)>) {
         *self.faults.unreadable.lock() = unreadable;
     }
 
-    pub(crate) fn set_sync_fails(&self, fails: bool) {
+    pub fn set_sync_fails(&self, fails: bool) {
         self.faults.sync_fails.store(fails, Ordering::SeqCst);
+    }
+
+    fn faulty(&self, path: &Path, open: impl FnOnce() -> io::Result<Arc<dyn File>>) -> io::Result<Arc<dyn File>> {
+        self.faults.check_room()?;
+        if self.faults.descriptors.fetch_sub(1, Ordering::SeqCst) == 0 {
+            return Err(io::Error::from_raw_os_error(libc::EMFILE));
+        }
+        Ok(Arc::new(FaultyFile { file: open()?, path: path.to_owned(), faults: Arc::clone(&self.faults) }))
     }
 }
 
@@ -88,15 +96,19 @@ impl FileSystem for FaultyFileSystem {
         if !dir.is_dir() {
             self.faults.check_room()?;
         }
-        OsFileSystem.create_dir_all(dir)
+        Disk.create_dir_all(dir)
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
-        OsFileSystem.list(dir)
+        Disk.list(dir)
+    }
+
+    fn list_files(&self, dir: &Path) -> io::Result<Vec<String>> {
+        Disk.list_files(dir)
     }
 
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        let mut bytes = OsFileSystem.read(path)?;
+        let mut bytes = Disk.read(path)?;
         self.faults.check_sectors(path, bytes.len() as u64)?;
         if self.faults.reads_differ.load(Ordering::SeqCst)
             && let Some(last) = bytes.last_mut()
@@ -106,33 +118,44 @@ impl FileSystem for FaultyFileSystem {
         Ok(bytes)
     }
 
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        self.faulty(path, || Disk.create(path))
+    }
+
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        self.faults.check_room()?;
-        if self.faults.descriptors.fetch_sub(1, Ordering::SeqCst) == 0 {
-            return Err(io::Error::from_raw_os_error(rustix::io::Errno::MFILE.raw_os_error()));
-        }
-        let file = OsFileSystem.open(path)?;
-        Ok(Arc::new(FaultyFile { file, path: path.to_owned(), faults: Arc::clone(&self.faults) }))
+        self.faulty(path, || Disk.open(path))
+    }
+
+    fn open_or_create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        self.faulty(path, || Disk.open_or_create(path))
     }
 
     fn modified_ms(&self, path: &Path) -> io::Result<i64> {
-        OsFileSystem.modified_ms(path)
+        Disk.modified_ms(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        OsFileSystem.rename(from, to)
+        Disk.rename(from, to)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        OsFileSystem.remove_file(path)
+        Disk.remove_file(path)
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
-        OsFileSystem.remove_dir_all(dir)
+        Disk.remove_dir_all(dir)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        OsFileSystem.sync_dir(dir)
+        Disk.sync_dir(dir)
+    }
+
+    fn free_bytes(&self, dir: &Path) -> io::Result<Option<u64>> {
+        Disk.free_bytes(dir)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<LockGuard> {
+        Disk.lock(path)
     }
 }
 
@@ -144,8 +167,8 @@ struct FaultyFile {
 }
 
 impl File for FaultyFile {
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
+    fn size(&self) -> io::Result<u64> {
+        self.file.size()
     }
 
     fn read_exact_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<()> {
@@ -163,11 +186,11 @@ impl File for FaultyFile {
         Err(io::ErrorKind::StorageFull.into())
     }
 
-    fn sync(&self) -> io::Result<()> {
+    fn sync_data(&self) -> io::Result<()> {
         if self.faults.sync_fails.load(Ordering::SeqCst) {
             return Err(io::Error::other("injected sync failure"));
         }
-        self.file.sync()
+        self.file.sync_data()
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

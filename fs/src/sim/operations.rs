@@ -1,0 +1,207 @@
+//! The operations of a simulated disk, each with the faults that can meet it.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::state::{NameChange, Node};
+use super::{SECTOR_BYTES, Sim};
+use crate::{File, FileSystem, LockGuard, LockHeld, Map, read_all};
+
+impl FileSystem for Sim {
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        let mut state = self.state.lock();
+        state.operate_whole()?;
+        let id = state.next_node;
+        state.next_node += 1;
+        state.nodes.insert(id, Node::default());
+        state.rename_all(NameChange::Put(path.to_owned(), id));
+        Ok(Arc::new(SimFile { sim: self.clone(), node: id }))
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        let mut state = self.state.lock();
+        state.operate_whole()?;
+        let node = state.node(path)?;
+        Ok(Arc::new(SimFile { sim: self.clone(), node }))
+    }
+
+    fn open_or_create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
+        let is_there = self.state.lock().names.contains_key(path);
+        if is_there { self.open(path) } else { self.create(path) }
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        read_all(&*self.open(path)?)
+    }
+
+    /// It has no clock.
+    fn modified_ms(&self, _: &Path) -> io::Result<i64> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.operate_whole()?;
+        state.check_name(from)?;
+        state.node(from)?;
+        state.rename_all(NameChange::Move(from.to_owned(), to.to_owned()));
+        Ok(())
+    }
+
+    fn remove_file(&self, path: &Path) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.operate_whole()?;
+        state.check_name(path)?;
+        let node = state.node(path)?;
+        if state.faults.no_removals {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        let size = state.nodes[&node].data.len() as u64;
+        if let Some(left) = &mut state.faults.space_left {
+            *left += size;
+        }
+        state.rename_all(NameChange::Remove(path.to_owned()));
+        Ok(())
+    }
+
+    fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
+        self.paths().iter().filter(|path| path.starts_with(dir)).try_for_each(|path| self.remove_file(path))
+    }
+
+    /// Directories are nothing but a part of files' names here.
+    fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
+        self.list_files(dir)
+    }
+
+    fn list_files(&self, dir: &Path) -> io::Result<Vec<String>> {
+        let mut state = self.state.lock();
+        state.operate_whole()?;
+        let inside = state.names.keys().filter(|path| path.parent() == Some(dir));
+        Ok(inside.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect())
+    }
+
+    fn create_dir_all(&self, _: &Path) -> io::Result<()> {
+        self.state.lock().operate_whole()
+    }
+
+    fn sync_dir(&self, _: &Path) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.operate_whole()?;
+        state.pending_names.clear();
+        state.durable_names = state.names.clone();
+        Ok(())
+    }
+
+    fn latency(&self) -> Duration {
+        let mut state = self.state.lock();
+        let Some((least, most, random)) = &mut state.faults.latency else { return Duration::ZERO };
+        let spread = (*most - *least).as_micros() as u64;
+        *least + Duration::from_micros(random.below(spread + 1))
+    }
+
+    fn free_bytes(&self, _: &Path) -> io::Result<Option<u64>> {
+        Ok(self.state.lock().faults.space_left)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<LockGuard> {
+        if !self.state.lock().locks.insert(path.to_owned()) {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        Ok(LockGuard { held: Box::new(SimLock { sim: self.clone(), path: path.to_owned() }) })
+    }
+}
+
+#[derive(Debug)]
+struct SimLock {
+    sim: Sim,
+    path: PathBuf,
+}
+
+impl LockHeld for SimLock {}
+
+impl Drop for SimLock {
+    fn drop(&mut self) {
+        self.sim.state.lock().locks.remove(&self.path);
+    }
+}
+
+#[derive(Debug)]
+struct SimFile {
+    sim: Sim,
+    node: u64,
+}
+
+impl File for SimFile {
+    fn size(&self) -> io::Result<u64> {
+        Ok(self.sim.state.lock().nodes[&self.node].data.len() as u64)
+    }
+
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let state = self.sim.state.lock();
+        let Node { data, lost, .. } = &state.nodes[&self.node];
+        let sectors = offset as usize / SECTOR_BYTES..(offset as usize + buffer.len()).div_ceil(SECTOR_BYTES);
+        if lost.range(sectors).next().is_some() {
+            return Err(io::Error::from_raw_os_error(5));
+        }
+        let found = data.get(offset as usize..offset as usize + buffer.len());
+        buffer.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
+        Ok(())
+    }
+
+    fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let mut state = self.sim.state.lock();
+        let state = &mut *state;
+        if let Some(kind) = state.faults.write_error {
+            return Err(kind.into());
+        }
+        let dark = state.operate()?;
+        let has_room = state.faults.space_left.is_none_or(|left| bytes.len() as u64 <= left);
+        if state.faults.copies_on_write && !has_room {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        let node = state.nodes.get_mut(&self.node).expect("a file keeps its node");
+        let growth = (offset + bytes.len() as u64).saturating_sub(node.data.len() as u64);
+        if let Some(left) = &mut state.faults.space_left {
+            if growth > *left {
+                let fits = bytes.len() - (growth - *left) as usize;
+                *left = 0;
+                node.write(&bytes[..fits], offset as usize);
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            *left -= growth;
+        }
+        node.write(bytes, offset as usize);
+        if dark { Err(state.go_dark()) } else { Ok(()) }
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        let mut state = self.sim.state.lock();
+        while state.faults.hold_syncs {
+            self.sim.released.wait(&mut state);
+        }
+        state.operate_whole()?;
+        state.syncs += 1;
+        if state.lies_about(self.node) {
+            return Ok(());
+        }
+        let failed = std::mem::take(&mut state.faults.sync_error);
+        let node = state.nodes.get_mut(&self.node).expect("a file keeps its node");
+        if failed {
+            node.dirty.clear();
+            return Err(io::Error::other("input/output error"));
+        }
+        node.sync();
+        Ok(())
+    }
+
+    /// The log, which is what is simulated, neither cuts nor maps files.
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn map(&self, _: usize) -> io::Result<Map> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}

@@ -45,8 +45,11 @@ pub fn set_level(level: &str) {
 }
 
 /// Modules that are crates of their own now, so that filters with their old names go on working.
-const MOVED_MODULES: [(&str, &str); 2] =
-    [("pharos_ingest::discovery", "pharos_discovery"), ("pharos_ingest::http_client", "pharos_http_client")];
+const MOVED_MODULES: [(&str, &str); 3] = [
+    ("pharos_ingest::discovery", "pharos_discovery"),
+    ("pharos_ingest::http_client", "pharos_http_client"),
+    ("pharos::node", "pharos_node"),
+];
 
 fn filter(level: &str) -> EnvFilter {
     let level: LevelFilter = level.parse().unwrap_or(LevelFilter::INFO);
@@ -68,7 +71,7 @@ fn with_moved_modules(directives: &str) -> String {
         for (old, new) in MOVED_MODULES {
             // A filter is for all modules whose names begin with it.
             let inner = if old.starts_with(target) { Some("") } else { target.strip_prefix(old) };
-            if let Some(inner) = inner.filter(|_| target.starts_with("pharos_ingest")) {
+            if let Some(inner) = inner.filter(|_| !new.starts_with(target)) {
                 moved.push((target.len(), format!("{new}{inner}{rest},")));
             }
         }
@@ -275,6 +278,8 @@ mod tests {
         for (directives, expected) in [
             ("", ""),
             ("debug", "debug"),
+            ("pharos=debug", "pharos=debug"),
+            ("pharos::node::rules=off", "pharos_node::rules=off,pharos::node::rules=off"),
             ("pharos_ingest::scrape=debug", "pharos_ingest::scrape=debug"),
             ("warn,pharos_ingest=off", "pharos_discovery=off,pharos_http_client=off,warn,pharos_ingest=off"),
             (

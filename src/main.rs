@@ -7,10 +7,8 @@ mod build_info;
 mod cli;
 mod flags;
 mod http;
-mod import;
 mod json;
 mod log;
-mod node;
 mod server;
 
 use std::process::ExitCode;

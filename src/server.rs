@@ -103,7 +103,7 @@ fn access(flags: &ServerFlags, clock: &Arc<dyn Clock>) -> Result<Option<Arc<Acce
     let open_health_checks = flags.web_open_health_checks.then(|| flags.web_route_prefix.clone());
     let options = AccessOptions {
         file: file.clone(),
-        secret: node::random_bytes().map_err(StartError::from)?,
+        secret: pharos_node::random_bytes().map_err(StartError::from)?,
         open_health_checks,
     };
     let access = Access::open(options, Arc::new(Disk), clock.clone());

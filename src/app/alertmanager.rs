@@ -22,6 +22,8 @@ use pharos_cluster::meta::Documents;
 use pharos_config::fs::{Disk, read_text};
 use pharos_model::Matcher;
 use pharos_model::supervisor::Need;
+use pharos_node::Node;
+use pharos_node::silences::{ClusterSilences, Follower};
 use prometheus::Registry;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, info, warn};
@@ -29,8 +31,6 @@ use tracing::{error, info, warn};
 use super::open::StartError;
 use super::scraping::client_context;
 use crate::flags::{AlertmanagerFlags, ServerFlags};
-use crate::node::Node;
-use crate::node::silences::{ClusterSilences, Follower};
 use metrics::Metrics;
 
 /// The document that holds the configuration, for all nodes.
@@ -110,7 +110,7 @@ impl OwnAlertmanager {
         Ok(Self {
             node,
             flags: flags.alertmanager.clone(),
-            storage_path: flags.storage_path.clone(),
+            storage_path: flags.node.storage_path.clone(),
             config_dir: flags.config_file.parent().unwrap_or(Path::new("")).to_owned(),
             external_url,
             sending,

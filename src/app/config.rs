@@ -11,6 +11,7 @@ use pharos_cluster::meta::Documents;
 use pharos_cluster::status::NodeName;
 use pharos_config::{ConfigError, Loaded};
 use pharos_model::{Clock, TimestampMs};
+use pharos_node::{Node, RetentionRules};
 use prometheus::{Gauge, IntGauge, Opts, Registry};
 use tracing::{error, info};
 
@@ -23,7 +24,6 @@ use super::scraping::Scraping;
 use super::tenant_limits::LIMITS_DOCUMENT;
 use crate::flags::ServerFlags;
 use crate::log;
-use crate::node::{self, Node, RetentionRules};
 use source::Source;
 
 pub use report::{ConfigReport, Difference, config_report, differences};
@@ -63,7 +63,7 @@ pub enum ReloadError {
     #[error("error loading configuration of the Alertmanager: {0}")]
     Alertmanager(#[from] AlertmanagerConfigError),
     #[error(transparent)]
-    Secret(#[from] node::OpenError),
+    Secret(#[from] pharos_node::OpenError),
 }
 
 /// `prometheus_config_*`.
@@ -180,7 +180,7 @@ impl App {
     pub async fn reload(&self) -> Result<(), ReloadError> {
         // Held to the end: one reload at a time.
         let scraping = self.scraping.lock().await;
-        let secret = self.node.reread_gossip_secret(&self.flags);
+        let secret = self.node.reread_gossip_secret(&self.flags.node);
         if let Err(error) = &secret {
             error!(err = %error, "cannot reload --cluster.gossip-secret-file, keeping the old keys");
         }
@@ -287,7 +287,7 @@ impl App {
         match name {
             CONFIG_DOCUMENT => source::check(text, &self.flags, &self.clock),
             ALERTMANAGER_DOCUMENT => self.alertmanager.check_text(text),
-            LIMITS_DOCUMENT => super::tenant_limits::read(text, self.flags.series_limit).map(|_| Vec::new()),
+            LIMITS_DOCUMENT => super::tenant_limits::read(text, self.flags.node.series_limit).map(|_| Vec::new()),
             RETENTION_DOCUMENT => RetentionRules::read(text, &self.parser_options).map(|_| Vec::new()),
             _ => Ok(Vec::new()),
         }

@@ -25,6 +25,7 @@ use pharos_alerting::remote_alertmanagers::Alertmanagers;
 use pharos_ingest::otlp::Settings as OtlpSettings;
 use pharos_ingest::remote_write::Receiver;
 use pharos_model::{Clock, LabelSet, TimestampMs};
+use pharos_node::{Node, OtherStores};
 use pharos_promql::ParserOptions;
 use pharos_query::Engine;
 use pharos_query::memory::MemoryBudget;
@@ -33,7 +34,6 @@ use prometheus::Registry;
 use tokio_util::sync::CancellationToken;
 
 use crate::flags::ServerFlags;
-use crate::node::{Node, OtherStores};
 use alertmanager::OwnAlertmanager;
 use applied_version::AppliedVersion;
 use lookup::LookupGate;

@@ -15,6 +15,7 @@ use pharos_ingest::remote_write::{self, MetadataStore, Receiver, ReceiverConfig}
 use pharos_ingest::scrape::ScrapeFeatures;
 use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_model::{Clock, Supervisor, TenantId};
+use pharos_node::{LocalScrapes, Node, NodeContext, OtherStores, Retention};
 use pharos_promql::ParserOptions;
 use pharos_query::memory::MemoryBudget;
 use pharos_query::{Engine, EngineOptions, QueryError};
@@ -37,7 +38,6 @@ use super::scraping::{self, Scraping, ScrapingContext};
 use super::{App, memory, metrics, otlp, retention_rules, tenant_limits};
 use crate::flags::ServerFlags;
 use crate::log;
-use crate::node::{self, LocalScrapes, Node, NodeContext, OtherStores, Retention};
 
 /// Metrics of which one tenant's senders may leave type and help.
 const METADATA_METRICS_MAX: usize = 20_000;
@@ -50,7 +50,7 @@ pub enum StartError {
     #[error("Error loading rules: {0}")]
     Rules(#[from] RuleFileError),
     #[error(transparent)]
-    Node(#[from] node::OpenError),
+    Node(#[from] pharos_node::OpenError),
     #[error("query engine: {0}")]
     Engine(QueryError),
     #[error("cannot open the query log (global.query_log_file)")]
@@ -115,7 +115,7 @@ pub async fn open(
     let agreed_clock = Arc::new(AgreedClock::new(clock, ClockMetrics::register(&registry)?));
     let clock: Arc<dyn Clock> = agreed_clock.clone();
     let config_metrics = config::Metrics::register(&registry)?;
-    let retention = Retention::new(&flags);
+    let retention = Retention::new(&flags.node);
     let query_threads = QueryThreads::start().map_err(StartError::Threads)?;
     let budget = query_memory(&flags);
     registry.register(Box::new(budget.metrics().clone()))?;
@@ -129,14 +129,14 @@ pub async fn open(
         phase: begun.phase,
         web: begun.web,
     };
-    let node = Node::open(&flags, retention, context).await?;
+    let node = Node::open(&flags.node, retention, context).await?;
     let (config, rule_files) = config::first(&flags, (files.loaded, files.rules), &node, &clock);
     let loaded = &config.loaded;
     log::set_level(&loaded.config.runtime.log_level);
     node.router().set_out_of_order_window(config::out_of_order_window(loaded));
     let (limits, retention_rules) = (AppliedVersion::default(), AppliedVersion::default());
     let documents = node.meta().documents().borrow().clone();
-    tenant_limits::apply_new_version(&limits, &documents, &node, flags.series_limit);
+    tenant_limits::apply_new_version(&limits, &documents, &node, flags.node.series_limit);
     let options = parser_options(|name| flags.feature(name));
     retention_rules::apply_new_version(&retention_rules, &documents, &node, &options);
 
@@ -149,7 +149,7 @@ pub async fn open(
     registry.register(Box::new(engine.metrics().clone()))?;
     let metadata_labels = flags.feature("type-and-unit-labels");
     let receiver = Receiver::new(
-        ReceiverConfig { metadata_labels, ..ReceiverConfig::new(u128::from_le_bytes(node::random_bytes()?)) },
+        ReceiverConfig { metadata_labels, ..ReceiverConfig::new(u128::from_le_bytes(pharos_node::random_bytes()?)) },
         node.router().clone(),
         Arc::new(MetadataStore::new(METADATA_METRICS_MAX)),
         clock.clone(),
@@ -159,7 +159,7 @@ pub async fn open(
     let context = ScrapingContext {
         ownership: node.ownership(&led),
         seed: node.cluster_seed(),
-        secret: u128::from_le_bytes(node::random_bytes()?),
+        secret: u128::from_le_bytes(pharos_node::random_bytes()?),
         features: ScrapeFeatures {
             start_timestamps: flags.reads_starts(),
             type_and_unit_labels: metadata_labels,

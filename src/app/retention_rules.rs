@@ -1,12 +1,12 @@
 //! How long tenants and series are kept, on all nodes: document [`RETENTION_DOCUMENT`].
 
 use pharos_cluster::meta::Documents;
+use pharos_node::{Node, RetentionRules};
 use pharos_promql::ParserOptions;
 use tracing::{error, info};
 
 use super::App;
 use super::applied_version::AppliedVersion;
-use crate::node::{Node, RetentionRules};
 
 /// The document that says how long what is kept.
 pub const RETENTION_DOCUMENT: &str = "retention.yml";

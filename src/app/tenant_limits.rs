@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use pharos_cluster::meta::Documents;
 use pharos_config::load::parse;
 use pharos_model::TenantId;
+use pharos_node::{Node, SeriesLimits};
 use serde::Deserialize;
 use tracing::{error, info};
 
 use super::App;
 use super::applied_version::AppliedVersion;
-use crate::node::{Node, SeriesLimits};
 
 /// The document that says what tenants may have.
 pub const LIMITS_DOCUMENT: &str = "limits.yml";
@@ -76,7 +76,7 @@ impl App {
     /// Puts another version of the limits into force, if there is one that was not tried yet.
     pub(super) fn follow_limits(&self) {
         let documents = self.node.meta().documents().borrow().clone();
-        apply_new_version(&self.limits, &documents, &self.node, self.flags.series_limit);
+        apply_new_version(&self.limits, &documents, &self.node, self.flags.node.series_limit);
     }
 }
 

@@ -110,6 +110,6 @@ mod tests {
     #[test]
     fn the_retention_of_samples_is_another() {
         let flags = parse(&["--alertmanager.retention=1d"]).unwrap();
-        assert_eq!((flags.alertmanager.silences.retention_ms, flags.retention_time), (86_400_000, None));
+        assert_eq!((flags.alertmanager.silences.retention_ms, flags.node.retention_time), (86_400_000, None));
     }
 }

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use clap::{ArgMatches, Command};
 use pharos_model::{duration, go_duration};
+use pharos_node::NodeConfig;
 
 use super::alertmanager::{
     ALERTS_GC_INTERVAL, ALERTS_PER_NAME, CONFIG_FILE, RETENTION, SETTLE_TIMEOUT, SILENCE_BYTES_MAX, SILENCES_LOGGED,
@@ -166,7 +167,7 @@ impl ServerFlags {
         texts.insert("object-store".to_owned(), own_store(&texts["storage.path"]));
         let warnings = ALERTMANAGER.iter().filter_map(|flag| warning(matches, flag)).collect();
         let flags = Self::from_texts(texts, warnings)?;
-        Ok(Self { is_only_alertmanager: true, ..flags })
+        Ok(Self { node: NodeConfig { is_only_alertmanager: true, ..flags.node }, ..flags })
     }
 }
 
@@ -228,11 +229,11 @@ mod tests {
         let flags = parse(&[]).unwrap();
         assert_eq!(flags.alertmanager.config_file, Some(PathBuf::from("alertmanager.yml")));
         assert_eq!(
-            (flags.listen_addresses.as_slice(), flags.storage_path),
+            (flags.listen_addresses.as_slice(), flags.node.storage_path),
             ([":9093".to_owned()].as_slice(), "data/".into())
         );
-        assert!(flags.is_only_alertmanager && flags.web_lifecycle && !flags.web_remote_write && !flags.web_otlp);
-        assert_eq!((flags.cluster, flags.warnings), (None, vec![]));
+        assert!(flags.node.is_only_alertmanager && flags.web_lifecycle && !flags.web_remote_write && !flags.web_otlp);
+        assert_eq!((flags.node.cluster, flags.warnings), (None, vec![]));
     }
 
     #[test]

@@ -1,41 +1,13 @@
 //! The flags of a node among others.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 
 use pharos_model::byte_size;
+use pharos_node::{ClusterConfig, TlsFiles};
 
 use super::FlagError;
-
-/// How a node takes part in a cluster of several. There is one as soon as it has an address for others.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterFlags {
-    pub name: String,
-    /// Where it listens for other nodes.
-    pub listen: String,
-    /// Where they reach it, `host:port`.
-    pub advertise: String,
-    pub initial_nodes: Vec<String>,
-    pub join: Vec<String>,
-    pub zone: String,
-    /// Talks without TLS to nodes on other machines.
-    pub allow_plaintext: bool,
-    pub tls: Option<TlsFiles>,
-    /// The file with the secret that seals gossip.
-    pub gossip_secret: Option<PathBuf>,
-    /// Most bytes a second of all snapshots that it sends to other nodes; none is no limit.
-    pub snapshot_rate: Option<NonZeroU64>,
-}
-
-/// PEM files.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsFiles {
-    pub cert: PathBuf,
-    pub key: PathBuf,
-    pub ca: PathBuf,
-}
 
 const LISTEN: &str = "cluster.listen-address";
 const SNAPSHOT_RATE: &str = "cluster.snapshot-rate";
@@ -55,72 +27,58 @@ pub(super) const OF_MEMBERS: [&str; 10] = [
     GOSSIP_SECRET,
 ];
 
-impl ClusterFlags {
-    /// `None` for a node that stays alone.
-    pub(super) fn read(texts: &BTreeMap<String, String>) -> Result<Option<Self>, FlagError> {
-        let flags = Texts(texts);
-        if flags.text(LISTEN).is_empty() {
-            let set = |flag: &&&str| !matches!(flags.text(flag), "" | "false");
-            return match OF_MEMBERS.iter().find(set) {
-                Some(flag) => Err(flags.error(flag, format!("needs --{LISTEN}, where other nodes reach this one"))),
-                None => Ok(None),
-            };
-        }
-        let listen = match flags.text(LISTEN) {
-            port if port.starts_with(':') => format!("0.0.0.0{port}"),
-            full => full.to_owned(),
+/// `None` for a node that stays alone.
+pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<ClusterConfig>, FlagError> {
+    let flags = Texts(texts);
+    if flags.text(LISTEN).is_empty() {
+        let set = |flag: &&&str| !matches!(flags.text(flag), "" | "false");
+        return match OF_MEMBERS.iter().find(set) {
+            Some(flag) => Err(flags.error(flag, format!("needs --{LISTEN}, where other nodes reach this one"))),
+            None => Ok(None),
         };
-        let advertise = match flags.text("cluster.advertise-address") {
-            "" if names_a_host(&listen) => listen.clone(),
-            "" => {
-                let reason = "names no host that others could reach: give --cluster.advertise-address=HOST:PORT too";
-                return Err(flags.error(LISTEN, reason));
-            }
-            given => given.to_owned(),
-        };
-        let name = flags.text("cluster.name");
-        if name.is_empty() {
-            return Err(flags.error("cluster.name", "is needed among other nodes: the same on all of them"));
+    }
+    let listen = match flags.text(LISTEN) {
+        port if port.starts_with(':') => format!("0.0.0.0{port}"),
+        full => full.to_owned(),
+    };
+    let advertise = match flags.text("cluster.advertise-address") {
+        "" if names_a_host(&listen) => listen.clone(),
+        "" => {
+            let reason = "names no host that others could reach: give --cluster.advertise-address=HOST:PORT too";
+            return Err(flags.error(LISTEN, reason));
         }
-        if flags.text("object-store").is_empty() {
-            let reason = "is needed among other nodes: data files are in one place that all of them reach, \
+        given => given.to_owned(),
+    };
+    let name = flags.text("cluster.name");
+    if name.is_empty() {
+        return Err(flags.error("cluster.name", "is needed among other nodes: the same on all of them"));
+    }
+    if flags.text("object-store").is_empty() {
+        let reason = "is needed among other nodes: data files are in one place that all of them reach, \
                           s3://BUCKET/PREFIX or file:///DIR on a shared file system; what a node that was alone has in \
                           objects/ below its storage path has to be there";
-            return Err(flags.error("object-store", reason));
-        }
-        let tls = flags.tls()?;
-        let (initial_nodes, join) =
-            one_list(&advertise, flags.list("cluster.initial-nodes"), flags.list("cluster.join"));
-        let gossip_secret = Some(flags.text(GOSSIP_SECRET)).filter(|path| !path.is_empty()).map(PathBuf::from);
-        if tls.is_some() && gossip_secret.is_none() {
-            let reason = "is needed with TLS, which does not seal the datagrams of gossip: a file with a secret, the same on all nodes; \
+        return Err(flags.error("object-store", reason));
+    }
+    let tls = flags.tls()?;
+    let (initial_nodes, join) = one_list(&advertise, flags.list("cluster.initial-nodes"), flags.list("cluster.join"));
+    let gossip_secret = Some(flags.text(GOSSIP_SECRET)).filter(|path| !path.is_empty()).map(PathBuf::from);
+    if tls.is_some() && gossip_secret.is_none() {
+        let reason = "is needed with TLS, which does not seal the datagrams of gossip: a file with a secret, the same on all nodes; \
                           make one with `openssl rand -hex 32`";
-            return Err(flags.error(GOSSIP_SECRET, reason));
-        }
-        Ok(Some(Self {
-            name: name.to_owned(),
-            listen,
-            advertise,
-            initial_nodes,
-            join,
-            zone: flags.text("cluster.zone").to_owned(),
-            allow_plaintext: flags.text("cluster.allow-plaintext") == "true",
-            tls,
-            gossip_secret,
-            snapshot_rate: flags.snapshot_rate()?,
-        }))
+        return Err(flags.error(GOSSIP_SECRET, reason));
     }
-}
-
-impl ClusterFlags {
-    /// Where the web interface is reached that listens at `web`: with the host that others know where it listens on all of this machine's.
-    pub fn http(&self, web: SocketAddr) -> String {
-        if !web.ip().is_unspecified() {
-            return web.to_string();
-        }
-        let host = self.advertise.rsplit_once(':').map_or(self.advertise.as_str(), |(host, _)| host);
-        format!("{host}:{}", web.port())
-    }
+    Ok(Some(ClusterConfig {
+        name: name.to_owned(),
+        listen,
+        advertise,
+        initial_nodes,
+        join,
+        zone: flags.text("cluster.zone").to_owned(),
+        allow_plaintext: flags.text("cluster.allow-plaintext") == "true",
+        tls,
+        gossip_secret,
+        snapshot_rate: flags.snapshot_rate()?,
+    }))
 }
 
 /// The list that counts where both are given, as on a command line that all nodes share: those of the first begin the cluster, others join.
@@ -180,13 +138,13 @@ impl<'a> Texts<'a> {
 mod tests {
     use super::*;
 
-    fn read(given: &[(&str, &str)]) -> Result<Option<ClusterFlags>, String> {
+    fn read(given: &[(&str, &str)]) -> Result<Option<ClusterConfig>, String> {
         let mut texts: BTreeMap<String, String> =
             OF_MEMBERS.iter().map(|flag| ((*flag).to_owned(), String::new())).collect();
         texts.extend([LISTEN, "object-store"].map(|flag| (flag.to_owned(), String::new())));
         texts.insert(SNAPSHOT_RATE.to_owned(), "100MB".to_owned());
         texts.extend(given.iter().map(|(flag, value)| ((*flag).to_owned(), (*value).to_owned())));
-        ClusterFlags::read(&texts).map_err(|error| error.to_string())
+        read_cluster(&texts).map_err(|error| error.to_string())
     }
 
     #[test]

@@ -1,16 +1,5 @@
 //! What several flags say together, for the parts that keep to it.
 
-use pharos_storage::downsample::RESOLUTIONS_MS;
-
-/// What becomes of copies with fewer samples.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Downsampling {
-    /// Whether joined files get them.
-    pub is_on: bool,
-    /// See [`pharos_storage::retention::Keep::downsampled_ms`].
-    pub keep_ms: [Option<i64>; RESOLUTIONS_MS.len()],
-}
-
 /// How much may be read (`--storage.remote.read-*`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {

@@ -10,6 +10,7 @@ mod cluster;
 mod compatibility;
 mod features;
 mod limits;
+mod node;
 mod peers;
 mod reader;
 #[cfg(test)]
@@ -23,17 +24,17 @@ use std::time::Duration;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_alerting::remote_alertmanagers;
 use pharos_alerting::rules::restore::OutageOptions;
+use pharos_node::NodeConfig;
 use pharos_query::Resolution;
 use pharos_storage::record::StartTimestampMode;
 
 pub use alertmanager::{AlertmanagerFlags, grammar};
 pub use as_alertmanager::alertmanager_command;
-pub use cluster::{ClusterFlags, TlsFiles};
 pub use features::FEATURES;
 use features::{AUTO_RELOAD, CONCURRENT_RULES};
-pub use limits::{Downsampling, ReadLimits};
+pub use limits::ReadLimits;
 use reader::FlagReader;
-use table::{AGENT, DELETE_DELAY, Effect, FLAGS, Flag, Kind, RETENTION_TIME};
+use table::{AGENT, Effect, FLAGS, Flag, Kind};
 
 /// Why a command line does not start a server.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -74,29 +75,13 @@ pub struct ServerFlags {
     pub web_pushgateway: bool,
     pub web_page_title: String,
     pub web_cors_origin: regex::Regex,
-    pub storage_path: PathBuf,
-    pub object_store: Option<String>,
-    /// How long objects stay that no list of data files names any more.
-    pub object_delete_delay: Duration,
-    /// `None` goes by the free disk.
-    pub cache_bytes: Option<u64>,
-    pub retention_time: Option<Duration>,
-    pub retention_bytes: Option<u64>,
-    pub seal_interval: Duration,
-    pub downsampling: Downsampling,
-    pub checkpoint_interval: Duration,
-    pub series_limit: Option<u32>,
-    pub partitions: u16,
-    /// How the node takes part in a cluster of several; missing for one that stays alone.
-    pub cluster: Option<ClusterFlags>,
+    pub node: NodeConfig,
     pub remote_read: ReadLimits,
     pub query_lookback: Duration,
     pub query_resolution: Resolution,
     pub query_timeout: Duration,
     pub query_concurrency_max: usize,
     pub query_samples_max: u64,
-    /// From the object store, on each node.
-    pub query_store_bytes_max: Option<u64>,
     pub query_memory_bytes_max: usize,
     /// Missing where it follows from the machine.
     pub query_total_memory_bytes: Option<usize>,
@@ -108,8 +93,6 @@ pub struct ServerFlags {
     pub notifications: remote_alertmanagers::Options,
     /// The Alertmanager in this process.
     pub alertmanager: AlertmanagerFlags,
-    /// It scrapes nothing, takes no samples, and was started with the Alertmanager's flags.
-    pub is_only_alertmanager: bool,
     pub features: Vec<String>,
     pub log_level: String,
     pub log_format: crate::log::Format,
@@ -212,27 +195,7 @@ impl ServerFlags {
             web_pushgateway: read.bool("web.enable-pushgateway"),
             web_page_title: texts["web.page-title"].clone(),
             web_cors_origin: read.origin("web.cors.origin")?,
-            storage_path: PathBuf::from(&texts["storage.path"]),
-            object_store: Some(texts["object-store"].clone()).filter(|url| !url.is_empty()),
-            object_delete_delay: delete_delay(&read)?,
-            cache_bytes: match texts["storage.cache.size"].as_str() {
-                "" => None,
-                _ => Some(read.bytes("storage.cache.size")?),
-            },
-            retention_time: read.duration_unless_zero(RETENTION_TIME)?,
-            retention_bytes: read.bytes_unless_zero("storage.tsdb.retention.size")?,
-            seal_interval: read.duration("storage.seal-interval")?,
-            downsampling: Downsampling {
-                is_on: read.bool("storage.downsampling"),
-                keep_ms: [
-                    read.duration_unless_zero("storage.retention.resolution-5m")?.map(|keep| keep.as_millis() as i64),
-                    read.duration_unless_zero("storage.retention.resolution-1h")?.map(|keep| keep.as_millis() as i64),
-                ],
-            },
-            checkpoint_interval: read.duration("storage.checkpoint-interval")?,
-            series_limit: Some(read.number("storage.series-limit", 0)? as u32).filter(|limit| *limit > 0),
-            partitions: read.partitions("cluster.partitions")?,
-            cluster: ClusterFlags::read(&texts)?,
+            node: node::read_node(&read, &chosen.features)?,
             remote_read: ReadLimits {
                 samples_max: Some(read.number("storage.remote.read-sample-limit", 0)?).filter(|max| *max > 0),
                 concurrent_max: Some(read.number("storage.remote.read-concurrent-limit", 0)?).filter(|max| *max > 0),
@@ -243,7 +206,6 @@ impl ServerFlags {
             query_timeout: read.duration("query.timeout")?,
             query_concurrency_max: read.number("query.max-concurrency", 1)?,
             query_samples_max: read.number("query.max-samples", 1)? as u64,
-            query_store_bytes_max: read.bytes_unless_zero("query.max-store-bytes")?,
             query_memory_bytes_max: read.memory("query.max-memory")?,
             query_total_memory_bytes: match texts["query.max-total-memory"].as_str() {
                 "" => None,
@@ -266,7 +228,6 @@ impl ServerFlags {
                 resend_delay_ms: read.milliseconds("rules.alert.resend-delay")? as i64,
             },
             alertmanager: AlertmanagerFlags::read(&read, &chosen.features)?,
-            is_only_alertmanager: false,
             features: chosen.features,
             log_level: read.one_of("log.level", &["debug", "info", "warn", "error"])?,
             log_format: match read.one_of("log.format", &["logfmt", "json"])?.as_str() {
@@ -284,15 +245,9 @@ impl ServerFlags {
         self.features.iter().any(|feature| feature == name)
     }
 
-    /// What becomes of start timestamps.
-    pub fn starts(&self) -> StartTimestampMode {
-        let (stored, zero_samples) = (self.feature("st-storage"), self.feature("created-timestamp-zero-ingestion"));
-        StartTimestampMode { stored, zero_samples }
-    }
-
     /// Whether start timestamps are read at all.
     pub fn reads_starts(&self) -> bool {
-        self.starts() != StartTimestampMode::default()
+        self.node.starts != StartTimestampMode::default()
     }
 }
 
@@ -342,19 +297,6 @@ fn refuse_agent(matches: &ArgMatches) -> Result<(), FlagError> {
     let given = FLAGS.iter().filter(|flag| flag.effect == Effect::Agent && is_given(matches, flag));
     let given: Vec<String> = given.map(|flag| format!("--{}", flag.name)).collect();
     if given.is_empty() { Ok(()) } else { Err(FlagError::AgentOnly(given)) }
-}
-
-/// What a query may take besides its timeout: its way to other nodes, and clocks that differ.
-const QUERY_MARGIN: Duration = Duration::from_secs(5 * 60);
-const DELETE_DELAY_MIN: Duration = Duration::from_secs(15 * 60);
-
-fn delete_delay(read: &FlagReader<'_>) -> Result<Duration, FlagError> {
-    let query_timeout = read.duration("query.timeout")?;
-    match read.duration_unless_zero(DELETE_DELAY)? {
-        None => Ok(DELETE_DELAY_MIN.max(query_timeout.saturating_add(QUERY_MARGIN))),
-        Some(given) if given > query_timeout => Ok(given),
-        Some(_) => Err(read.error(DELETE_DELAY, "must be above --query.timeout: queries may still read the files")),
-    }
 }
 
 /// The path of the external URL as a prefix.
@@ -410,7 +352,7 @@ mod tests {
             "[::1]:2",
         ])
         .unwrap();
-        assert_eq!(flags.storage_path, PathBuf::from("/tmp/x"));
+        assert_eq!(flags.node.storage_path, PathBuf::from("/tmp/x"));
         assert!(flags.web_lifecycle && !flags.web_remote_write);
         assert_eq!(flags.listen_addresses, [":1", "[::1]:2"]);
     }
@@ -446,7 +388,7 @@ mod tests {
 
     #[test]
     fn files_outlive_the_longest_query() {
-        let delay = |args: &[&str]| parse(args).map(|flags| flags.object_delete_delay.as_secs());
+        let delay = |args: &[&str]| parse(args).map(|flags| flags.node.object_delete_delay.as_secs());
         assert_eq!(delay(&[]), Ok(15 * 60));
         assert_eq!(delay(&["--query.timeout=1h"]), Ok(65 * 60));
         assert_eq!(delay(&["--query.timeout=20s", "--object-store.delete-delay=21s"]), Ok(21));
@@ -455,7 +397,8 @@ mod tests {
 
     #[test]
     fn a_retention_of_zero_is_not_set() {
-        let retention = |args: &[&str]| parse(args).map(|flags| (flags.retention_time, flags.retention_bytes)).unwrap();
+        let retention =
+            |args: &[&str]| parse(args).map(|flags| (flags.node.retention_time, flags.node.retention_bytes)).unwrap();
         assert_eq!(retention(&["--storage.tsdb.retention.time=0s", "--storage.tsdb.retention.size=0"]), (None, None));
         assert_eq!(retention(&["--storage.tsdb.retention.size=1.5GB"]), (None, Some(1536 << 20)));
         assert!(parse(&["--storage.tsdb.retention.size=-1GB"]).unwrap_err().ends_with("must not be negative"));

@@ -52,7 +52,7 @@ pub async fn reload(State(app): State<Arc<App>>) -> Response {
 
 pub async fn quit(State(app): State<Arc<App>>) -> Response {
     // The Alertmanager reloads for everybody and ends for nobody.
-    if !app.flags.web_lifecycle || app.flags.is_only_alertmanager {
+    if !app.flags.web_lifecycle || app.flags.node.is_only_alertmanager {
         return (StatusCode::FORBIDDEN, LIFECYCLE_OFF).into_response();
     }
     app.stop.cancel();

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use pharos_ingest::compression::{BodyCollector, BodyLimits, Encoding};
+use pharos_node::PushError;
 use pharos_pushgateway::{
     Answer, Change, Command, Groups, MetricFamily, RequestError, as_json, as_protobuf, as_text, check_readable,
     group_labels, parse_protobuf, parse_text,
@@ -22,7 +23,6 @@ use super::error::{ApiError, ErrorType};
 use super::federate::prefers_protobuf;
 use crate::app::App;
 use crate::http::HttpState;
-use crate::node::PushError;
 
 /// Before every path.
 pub const PREFIX: &str = "/pushgateway";

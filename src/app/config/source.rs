@@ -125,7 +125,7 @@ fn defaults(flags: &ServerFlags) -> Defaults {
         extra_scrape_metrics: flags.feature("extra-scrape-metrics"),
         protobuf_first: flags.reads_starts(),
         log_level: flags.log_level.clone(),
-        retention: node::default_retention(flags),
+        retention: pharos_node::default_retention(&flags.node),
     }
 }
 

@@ -19,6 +19,7 @@ use pharos_cluster::agreed_clock::{AgreedClock, ClockMetrics};
 use pharos_model::clock::ManualClock;
 use pharos_model::sample::{is_stale, stale_nan};
 use pharos_model::{Clock as _, FloatHistogram, LabelSet, Supervisor, TenantId, TimeRange, TimestampMs};
+use pharos_node::{Node, Retention};
 use pharos_promql::series::{SequenceValue, SeriesDescription};
 use pharos_promql::{ParserOptions, parse_series_description};
 use pharos_query::memory::MemoryBudget;
@@ -31,7 +32,6 @@ use tokio::sync::watch;
 use super::ClusterStore;
 use crate::app::query_threads::QueryThreads;
 use crate::flags::{self, ServerFlags};
-use crate::node::{self, Node, Retention};
 
 /// When the peer's simulated time begins: 2000-01-01.
 const BEGIN: TimestampMs = 946_684_800_000;
@@ -156,7 +156,7 @@ impl Bench {
         let agreed = Arc::new(AgreedClock::new(clock.clone(), ClockMetrics::register(&registry).unwrap()));
         let threads = QueryThreads::start().unwrap();
         let memory = MemoryBudget::new(1 << 30);
-        let context = node::NodeContext {
+        let context = pharos_node::NodeContext {
             clock: agreed.clone(),
             registry: registry.clone(),
             supervisor: Supervisor::register(&registry, agreed.clone(), tokio::time::sleep).unwrap(),
@@ -165,7 +165,7 @@ impl Bench {
             phase: watch::Sender::default(),
             web: SocketAddr::from(([127, 0, 0, 1], 0)),
         };
-        let node = Node::open(&flags, Retention::new(&flags), context).await.unwrap();
+        let node = Node::open(&flags.node, Retention::new(&flags.node), context).await.unwrap();
         let options = EngineOptions { memory: memory.clone(), ..EngineOptions::default() };
         let engine = Engine::new(node.source().clone(), options, agreed).unwrap();
         let engine = Arc::new(engine.with_runtime(threads.runtime().clone()));

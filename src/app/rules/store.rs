@@ -11,12 +11,11 @@ use pharos_alerting::sample::{Element, Point};
 use pharos_append::{FreshSample, SampleBatch, SamplePlace, Sink};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{LabelSet, Matcher, Sample, TenantId, TimeRange, TimestampMs};
+use pharos_node::{IndexRequest, Newest, NewestValue, Node};
 use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::QueryOrigin;
 use pharos_query::memory::{MemoryBudget, MemoryKind};
 use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
-
-use crate::node::{IndexRequest, Newest, NewestValue, Node};
 
 /// The series of one tenant.
 #[derive(Clone, Debug)]

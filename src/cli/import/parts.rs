@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs, partition};
+use pharos_node::import_part::{PartBuilder, PartHeader};
 use pharos_storage::manifest::ImportPlace;
 use pharos_tsdb_block::{BlockError, BlockFiles, Segments, SeriesRef};
-
-use crate::import::{PartBuilder, PartHeader};
 
 /// Time of a data file, as of those that the cluster joins first.
 const WINDOW_MS: i64 = 24 * 3600 * 1000;

@@ -8,6 +8,8 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::causes::with_causes;
 use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs};
+use pharos_node::ImportState;
+use pharos_node::import_part::block_name;
 use pharos_storage::manifest::ImportPlace;
 use pharos_tsdb_block::{Block, BlockError};
 use serde_json::Value;
@@ -17,8 +19,6 @@ use super::parts::{PartSource, Parts, SeriesByPartition};
 use super::progress::Progress;
 use super::source::{BlockSource, DownloadError};
 use super::{eprint_line, time};
-use crate::import::block_name;
-use crate::node::ImportState;
 
 /// Partitions that are sent to at once: a part waits mostly for disks. Together less than what a node sets aside for bodies of requests.
 const PARTITIONS_AT_ONCE: usize = 12;

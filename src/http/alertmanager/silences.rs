@@ -13,6 +13,7 @@ use pharos_alerting::mute::silence::{PostedSilence, SilenceError};
 use pharos_cluster::meta::SILENCE_BYTES_MAX;
 use pharos_model::labels::{is_legacy_label_name, quote};
 use pharos_model::{MatchOp, Matcher};
+use pharos_node::silences::{WriteError, is_uuid};
 use serde::Deserialize;
 use serde_json::json;
 use tracing::info;
@@ -24,7 +25,6 @@ use super::time::Time;
 use super::{answer, body, choice};
 use crate::app::App;
 use crate::http::HttpState;
-use crate::node::silences::{WriteError, is_uuid};
 
 /// Of a body: what is written of it is as long as the text without JSON's escapes.
 const BODY_BYTES_MAX: usize = 8 * SILENCE_BYTES_MAX;

@@ -7,6 +7,7 @@ use axum::extract::State;
 use axum::response::Response;
 use http::{HeaderMap, header};
 use pharos_model::LabelSet;
+use pharos_node::IndexRequest;
 use pharos_promql::ast::{Expr, ExprKind};
 use pharos_query::engine::QueryRange;
 use pharos_query::resolution::{Resolution, UnknownResolution};
@@ -21,7 +22,6 @@ use super::tenants::{remark_on_nothing, remarked};
 use super::{json_response, success, tenant_of};
 use crate::app::{App, look_up};
 use crate::json::StatsDetail;
-use crate::node::IndexRequest;
 
 /// Most points of one series that a range query may ask for.
 const POINTS_MAX: i64 = 11_000;
@@ -115,7 +115,7 @@ pub(super) fn resolution(app: &App, params: &Params) -> Result<Resolution, ApiEr
             text.parse().map_err(|error: UnknownResolution| ApiError::invalid_parameter(name, error))?
         }
         // Nobody has made any copies, unless with an earlier command line.
-        None if !app.flags.downsampling.is_on => Resolution::Raw,
+        None if !app.flags.node.downsampling.is_on => Resolution::Raw,
         None => app.flags.query_resolution,
     };
     Ok(if app.node.has_downsampled() { wanted } else { Resolution::Raw })

@@ -7,6 +7,7 @@ use axum::response::Response;
 use http::HeaderMap;
 use pharos_model::labels::quote;
 use pharos_model::{LabelSet, Matcher, TenantId, TimeRange};
+use pharos_node::IndexRequest;
 use pharos_query::QueryError;
 use pharos_query::memory::Account;
 use pharos_query::source::RemoteSelector;
@@ -18,7 +19,6 @@ use super::super::params::Params;
 use super::tenants::remark_on_nothing;
 use super::{json_response, tenant_of, truncate};
 use crate::app::{App, look_up};
-use crate::node::IndexRequest;
 
 /// Prefix of a label name that was escaped to fit into a URL path (Prometheus' "values" escaping).
 const ESCAPED_PREFIX: &str = "U__";

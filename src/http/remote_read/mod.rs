@@ -14,6 +14,7 @@ use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_model::{LabelSet, TenantId};
+use pharos_node::IndexRequest;
 use pharos_query::value::Series;
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::{PATH_HEADER, message};
@@ -28,7 +29,6 @@ use super::guarded_body::until_sent;
 use crate::app::{App, look_up};
 use crate::flags::ReadLimits;
 use crate::http::HttpState;
-use crate::node::IndexRequest;
 use request::{AnswerType, BODY_BYTES_MAX, Request, RequestError, Selection};
 
 /// Lets so many requests read at a time.

@@ -162,7 +162,7 @@ mod tests {
 
     use super::super::wrong_clocks::{Cluster, HOUR_MS};
     use super::*;
-    use crate::node::Retention;
+    use crate::Retention;
 
     #[test]
     fn a_file_is_at_most_a_tenth_of_what_is_kept() {

@@ -11,11 +11,13 @@ mod active_queries;
 mod alerts;
 mod ask_members;
 mod cluster_api;
+mod config;
 mod deletion;
 mod disk_cache;
 mod files;
 mod head_stats;
 mod import;
+pub mod import_part;
 mod index;
 mod index_query;
 mod load;
@@ -69,7 +71,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tracing::warn;
 
-use crate::flags::ServerFlags;
+pub use config::{ClusterConfig, Downsampling, NodeConfig, TlsFiles};
 pub use import::{ImportRefused, ImportState};
 pub use index::{IndexRequest, Newest, NewestValue};
 use local_partitions::LocalPartitions;
@@ -169,23 +171,23 @@ impl Node {
     /// Opens the storage path, or begins one, and takes part in the cluster if there is one. When this returns, everything that
     /// was ever acknowledged can be queried.
     pub async fn open(
-        flags: &ServerFlags,
+        config: &NodeConfig,
         retention: Retention,
         surroundings: NodeContext,
     ) -> Result<Arc<Self>, OpenError> {
         let NodeContext { clock: agreed_clock, registry, supervisor, query_threads, memory, phase, web } = surroundings;
         let clock: Arc<dyn Clock> = agreed_clock.clone();
-        let cluster_dir = flags.storage_path.join(CLUSTER_DIR);
+        let cluster_dir = config.storage_path.join(CLUSTER_DIR);
         let head_metrics = partition::Metrics::register(&registry)?;
         let stores = Arc::new(Stores::new(StoreOptions {
-            root: flags.storage_path.join(HEAD_DIR),
+            root: config.storage_path.join(HEAD_DIR),
             metrics: head_metrics.clone(),
             hash_seed: random_bytes::<8>().map(u64::from_le_bytes)?,
         }));
         pushed::register_metrics(&registry, &stores)?;
         let office = Arc::new(PeerApi::default());
         let joining = ClusterOpener {
-            flags,
+            config,
             dir: &cluster_dir,
             stores: &stores,
             application: office.clone(),
@@ -201,21 +203,22 @@ impl Node {
         agreed_clock.begin(keeper.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
         let object_metrics = ObjectMetrics::register(&registry)?;
         let storage_metrics = StorageMetrics::register(&registry)?;
-        let bucket = Bucket::open(&object_store_url(flags)?, std::env::vars(), Arc::new(Disk), object_metrics.clone())?;
+        let bucket =
+            Bucket::open(&object_store_url(config)?, std::env::vars(), Arc::new(Disk), object_metrics.clone())?;
         let fresh_mark = format!("{:016x}", random_bytes::<8>().map(u64::from_le_bytes)?);
         let mark = bucket.claim(&cluster.cluster().id, &fresh_mark).await?;
         // One that takes no samples has no data files to share.
-        if !flags.is_only_alertmanager {
+        if !config.is_only_alertmanager {
             check_object_store(&cluster, mark).await?;
         }
         bucket.remove_abandoned_uploads(cluster.node_id().0, clock.now_ms());
 
         let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
         let catalog = |id| {
-            let grace_ms = i64::try_from(flags.object_delete_delay.as_millis()).unwrap_or(i64::MAX);
+            let grace_ms = i64::try_from(config.object_delete_delay.as_millis()).unwrap_or(i64::MAX);
             Arc::new(Catalog::new(id, bucket.clone(), pointers.clone(), grace_ms))
         };
-        let disk_cache = disk_cache::open(flags, DiskCacheMetrics::register(&registry)?);
+        let disk_cache = disk_cache::open(config, DiskCacheMetrics::register(&registry)?);
         let held = Arc::new(LocalPartitions {
             cluster: cluster.clone(),
             stores: stores.clone(),
@@ -226,7 +229,7 @@ impl Node {
         });
         let local = Local::new(held.clone());
         let source: Arc<dyn SeriesSource> =
-            Arc::new(local.with_fetched_bytes_max(flags.query_store_bytes_max.unwrap_or(u64::MAX)));
+            Arc::new(local.with_fetched_bytes_max(config.query_store_bytes_max.unwrap_or(u64::MAX)));
         let incarnation = random_bytes::<8>().map(u64::from_le_bytes)?;
         let workplace = WorkerContext {
             source: source.clone(),
@@ -250,10 +253,10 @@ impl Node {
             None => Liveness::alone(own, topology.clone()),
         };
         let whereabouts = PartitionLocator { own, topology, liveness };
-        let limits = SeriesLimits { default: flags.series_limit, ..SeriesLimits::default() };
-        let intake = WriteRules { limits, starts: flags.starts() };
+        let limits = SeriesLimits { default: config.series_limit, ..SeriesLimits::default() };
+        let intake = WriteRules { limits, starts: config.starts };
         let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), intake));
-        let slice = flags.seal_interval;
+        let slice = config.seal_interval;
         let maintenance = Maintenance {
             held: held.clone(),
             metrics: storage_metrics,
@@ -261,7 +264,7 @@ impl Node {
             clock: clock.clone(),
             slice,
             retention: retention.clone(),
-            downsampling: flags.downsampling,
+            downsampling: config.downsampling,
             idle: Mutex::default(),
             notice: Mutex::default(),
             keeper,
@@ -269,7 +272,7 @@ impl Node {
             expiry: SeriesExpiry::default(),
         };
         let tasks = Tasks::start(maintenance, &supervisor);
-        let snapshots = snapshot::SnapshotDir::new(flags.storage_path.join(SNAPSHOTS_DIR), object_metrics);
+        let snapshots = snapshot::SnapshotDir::new(config.storage_path.join(SNAPSHOTS_DIR), object_metrics);
         Ok(Arc::new(Self {
             cluster,
             member,
@@ -402,11 +405,11 @@ async fn check_object_store(cluster: &cluster::RaftNode, mark: String) -> Result
 }
 
 /// The URL of the flag, or of a folder below the storage path.
-fn object_store_url(flags: &ServerFlags) -> Result<String, OpenError> {
-    if let Some(url) = &flags.object_store {
+fn object_store_url(config: &NodeConfig) -> Result<String, OpenError> {
+    if let Some(url) = &config.object_store {
         return Ok(url.clone());
     }
-    let path = flags.storage_path.join(OBJECTS_DIR);
+    let path = config.storage_path.join(OBJECTS_DIR);
     let absolute =
         std::path::absolute(&path).map_err(|source| OpenError::Path { path: path.display().to_string(), source })?;
     Ok(format!("file://{}", absolute.display()))

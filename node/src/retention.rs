@@ -18,7 +18,7 @@ use rustix::fs::StatVfs;
 use tracing::{info, warn};
 
 pub use self::rules::RetentionRules;
-use crate::flags::ServerFlags;
+use crate::config::NodeConfig;
 
 /// How long samples are kept where nobody says how long or how much.
 const RETENTION_DEFAULT: PromDuration = PromDuration::from_secs(15 * 24 * 3600);
@@ -35,12 +35,12 @@ pub struct Retention {
 
 impl Retention {
     /// Nothing is deleted until a configuration is applied.
-    pub fn new(flags: &ServerFlags) -> Self {
-        let folder = match &flags.object_store {
+    pub fn new(config: &NodeConfig) -> Self {
+        let folder = match &config.object_store {
             Some(url) => url.strip_prefix("file://").map(PathBuf::from),
-            None => Some(flags.storage_path.clone()),
+            None => Some(config.storage_path.clone()),
         };
-        Self { flags: default_retention(flags), folder, limits: Arc::default(), rules: Arc::default() }
+        Self { flags: default_retention(config), folder, limits: Arc::default(), rules: Arc::default() }
     }
 
     #[cfg(test)]
@@ -109,8 +109,8 @@ impl Retention {
 }
 
 /// What holds where the configuration has no section about it.
-pub fn default_retention(flags: &ServerFlags) -> RetentionConfig {
-    of_flags(flags.retention_time, flags.retention_bytes)
+pub fn default_retention(config: &NodeConfig) -> RetentionConfig {
+    of_flags(config.retention_time, config.retention_bytes)
 }
 
 fn of_flags(time: Option<Duration>, bytes: Option<u64>) -> RetentionConfig {

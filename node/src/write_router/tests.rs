@@ -15,7 +15,7 @@ use pharos_wal::LogOptions;
 use prometheus::Registry;
 
 use super::*;
-use crate::node::stores::StoreOptions;
+use crate::stores::StoreOptions;
 
 const PARTITIONS: u16 = 2;
 const NOW_MS: i64 = 1_700_000_000_000;

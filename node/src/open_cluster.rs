@@ -31,12 +31,11 @@ use tracing::warn;
 
 use super::stores::Stores;
 use super::{DRAIN_MAX, LEADER_WAIT_MAX, OpenError, random_bytes};
-use crate::build_info;
-use crate::flags::{ClusterFlags, ServerFlags, TlsFiles};
+use crate::config::{ClusterConfig, NodeConfig, TlsFiles};
 
 /// What a node is started with.
 pub struct ClusterOpener<'a> {
-    pub flags: &'a ServerFlags,
+    pub config: &'a NodeConfig,
     /// The folder of its groups.
     pub dir: &'a Path,
     pub stores: &'a Arc<Stores>,
@@ -61,7 +60,7 @@ impl ClusterOpener<'_> {
     /// Returns when the node is open, however long that takes among others.
     pub async fn open(self) -> Result<OpenedCluster, OpenError> {
         let open: OpenPartition = self.stores.opener();
-        let Some(of_cluster) = &self.flags.cluster else {
+        let Some(of_cluster) = &self.config.cluster else {
             let dir = NodeDir::lock(Arc::new(Disk), self.dir)?;
             let cluster = Arc::new(cluster::RaftNode::open(dir, self.node_options()?, open).await?);
             return Ok(OpenedCluster { cluster, member: None });
@@ -73,14 +72,14 @@ impl ClusterOpener<'_> {
 
     fn node_options(&self) -> Result<NodeOptions, OpenError> {
         Ok(NodeOptions {
-            partitions: self.flags.partitions,
+            partitions: self.config.partitions,
             fresh: NewIds {
                 node: NodeId(random_bytes::<8>().map(u64::from_le_bytes)?),
                 cluster: random_bytes::<16>().map(u128::from_le_bytes)?,
             },
             log: LogOptions::default(),
             proposer: ProposerOptions::default(),
-            checkpoints: CheckpointPolicy { age_max: self.flags.checkpoint_interval, ..CheckpointPolicy::default() },
+            checkpoints: CheckpointPolicy { age_max: self.config.checkpoint_interval, ..CheckpointPolicy::default() },
             leader_wait_max: LEADER_WAIT_MAX,
             drain_max: DRAIN_MAX,
             cluster: ClusterOptions { remove: self.stores.remover(), ..ClusterOptions::alone() },
@@ -90,7 +89,7 @@ impl ClusterOpener<'_> {
         })
     }
 
-    fn member_options(&self, of_cluster: &ClusterFlags) -> Result<MemberOptions, OpenError> {
+    fn member_options(&self, of_cluster: &ClusterConfig) -> Result<MemberOptions, OpenError> {
         let seed = random_bytes::<8>().map(u64::from_le_bytes)?;
         Ok(MemberOptions {
             flags: BootstrapFlags {
@@ -120,7 +119,7 @@ impl ClusterOpener<'_> {
         })
     }
 
-    fn gossip(&self, of_cluster: &ClusterFlags) -> Result<GossipOptions, OpenError> {
+    fn gossip(&self, of_cluster: &ClusterConfig) -> Result<GossipOptions, OpenError> {
         let (secrets, again) = (gossip_secrets(of_cluster)?, of_cluster.clone());
         if of_cluster.gossip_secret.is_none() && of_cluster.allow_plaintext {
             warn!(
@@ -139,7 +138,7 @@ impl ClusterOpener<'_> {
                 })
             }),
             times: GossipTimes::default(),
-            version: build_info::VERSION.to_owned(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
             meter: Arc::clone(&self.meter),
             metrics: GossipMetrics::register(self.registry)?,
         })
@@ -153,14 +152,14 @@ fn udp(address: &str) -> io::Result<UdpSocket> {
 }
 
 /// What seals gossip: the secrets of the file, or where that is allowed none.
-pub fn gossip_secrets(of_cluster: &ClusterFlags) -> Result<Secrets, OpenError> {
+pub fn gossip_secrets(of_cluster: &ClusterConfig) -> Result<Secrets, OpenError> {
     let Some(file) = &of_cluster.gossip_secret else { return Ok(Secrets::none()) };
     let path = || file.display().to_string();
     let text = std::fs::read_to_string(file).map_err(|source| OpenError::Path { path: path(), source })?;
     Secrets::parse(&text).map_err(|source| OpenError::GossipSecret { path: path(), source })
 }
 
-fn security(of_cluster: &ClusterFlags) -> Result<Security, OpenError> {
+fn security(of_cluster: &ClusterConfig) -> Result<Security, OpenError> {
     match &of_cluster.tls {
         Some(files) => {
             let read = read_tls(files);

@@ -12,7 +12,7 @@ use tracing::warn;
 
 use super::local_partitions::LocalPartitions;
 use super::retention::free_bytes;
-use crate::flags::ServerFlags;
+use crate::config::NodeConfig;
 
 /// Below `--storage.path`.
 const CACHE_DIR: &str = "cache";
@@ -21,15 +21,15 @@ const DEFAULT_PARTS: u64 = 10;
 const DEFAULT_BYTES_MAX: u64 = 10 << 30;
 
 /// `None` where data files are in a folder anyway. A node does without a cache that it cannot open.
-pub(super) fn open(flags: &ServerFlags, metrics: DiskCacheMetrics) -> Option<Arc<DiskCache>> {
-    flags.object_store.as_ref().filter(|url| !url.starts_with("file:"))?;
-    let dir = flags.storage_path.join(CACHE_DIR);
-    let bytes_max = |cached| flags.cache_bytes.unwrap_or_else(|| default_bytes(free_bytes(&dir), cached));
+pub(super) fn open(config: &NodeConfig, metrics: DiskCacheMetrics) -> Option<Arc<DiskCache>> {
+    config.object_store.as_ref().filter(|url| !url.starts_with("file:"))?;
+    let dir = config.storage_path.join(CACHE_DIR);
+    let bytes_max = |cached| config.cache_bytes.unwrap_or_else(|| default_bytes(free_bytes(&dir), cached));
     let opened = DiskCache::open(&dir, Arc::new(Disk), bytes_max, metrics);
     let opened = opened.inspect_err(|error| {
         warn!(%error, dir = %dir.display(), "cannot open the disk cache: queries read the bucket, nothing is lost");
     });
-    opened.ok().filter(|_| flags.cache_bytes != Some(0)).map(Arc::new)
+    opened.ok().filter(|_| config.cache_bytes != Some(0)).map(Arc::new)
 }
 
 fn default_bytes(free: Option<u64>, cached: u64) -> u64 {

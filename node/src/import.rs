@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::Node;
 use super::local_partitions::LocalPartitions;
 use super::peer_api::{self, method, refused};
-use crate::import::{PART_BYTES_MAX, Part, PartError, PartHeader, ResumePosition};
+use crate::import_part::{PART_BYTES_MAX, Part, PartError, PartHeader, ResumePosition};
 
 /// Longest search for a partition's leader.
 const LEADER_MAX: Duration = Duration::from_secs(10);

@@ -23,9 +23,9 @@ use pharos_wal::LogOptions;
 use prometheus::Registry;
 
 use super::*;
-use crate::node::manifest_pointers::MetaPointers;
-use crate::node::stores::{StoreOptions, Stores};
-use crate::node::write_router::WriteRules;
+use crate::manifest_pointers::MetaPointers;
+use crate::stores::{StoreOptions, Stores};
+use crate::write_router::WriteRules;
 
 const BEGAN_MS: i64 = 1_790_000_000_000;
 const MINUTE_MS: i64 = 60_000;

@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use super::open_cluster;
 use super::peer_api::{self, method};
 use super::{Node, OpenError, maintenance};
-use crate::flags::ServerFlags;
+use crate::config::NodeConfig;
 
 /// A node that does not say within this what it goes by is left out.
 const CONFIG_ANSWER_MAX: Duration = Duration::from_secs(2);
@@ -62,8 +62,8 @@ impl Node {
     }
 
     /// Reads the secret of gossip again.
-    pub fn reread_gossip_secret(&self, flags: &ServerFlags) -> Result<(), OpenError> {
-        if let (Some(gossip), Some(of_cluster)) = (self.gossip(), &flags.cluster) {
+    pub fn reread_gossip_secret(&self, config: &NodeConfig) -> Result<(), OpenError> {
+        if let (Some(gossip), Some(of_cluster)) = (self.gossip(), &config.cluster) {
             gossip.replace_secrets(&open_cluster::gossip_secrets(of_cluster)?);
         }
         Ok(())

@@ -29,7 +29,7 @@ pub use self::compaction::has_downsampled;
 pub use self::damage::Damage;
 use super::local_partitions::LocalPartitions;
 use super::{Retention, WriteRouter, disk_cache};
-use crate::flags::Downsampling;
+use crate::config::Downsampling;
 
 /// Looks for slices to seal, and for files to compact, come this many times in the width of a slice, within the bounds below.
 const SEAL_LOOKS_PER_SLICE: u32 = 60;

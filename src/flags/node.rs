@@ -1,0 +1,56 @@
+//! The flags of a node's stores.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use pharos_node::{Downsampling, NodeConfig};
+use pharos_storage::record::StartTimestampMode;
+
+use super::FlagError;
+use super::cluster::read_cluster;
+use super::reader::FlagReader;
+use super::table::{DELETE_DELAY, RETENTION_TIME};
+
+/// What a query may take besides its timeout: its way to other nodes, and clocks that differ.
+const QUERY_MARGIN: Duration = Duration::from_secs(5 * 60);
+const DELETE_DELAY_MIN: Duration = Duration::from_secs(15 * 60);
+
+pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<NodeConfig, FlagError> {
+    let texts = read.0;
+    let has = |feature: &str| features.iter().any(|name| name == feature);
+    Ok(NodeConfig {
+        storage_path: PathBuf::from(&texts["storage.path"]),
+        object_store: Some(texts["object-store"].clone()).filter(|url| !url.is_empty()),
+        object_delete_delay: delete_delay(read)?,
+        cache_bytes: match texts["storage.cache.size"].as_str() {
+            "" => None,
+            _ => Some(read.bytes("storage.cache.size")?),
+        },
+        retention_time: read.duration_unless_zero(RETENTION_TIME)?,
+        retention_bytes: read.bytes_unless_zero("storage.tsdb.retention.size")?,
+        seal_interval: read.duration("storage.seal-interval")?,
+        downsampling: Downsampling {
+            is_on: read.bool("storage.downsampling"),
+            keep_ms: [
+                read.duration_unless_zero("storage.retention.resolution-5m")?.map(|keep| keep.as_millis() as i64),
+                read.duration_unless_zero("storage.retention.resolution-1h")?.map(|keep| keep.as_millis() as i64),
+            ],
+        },
+        checkpoint_interval: read.duration("storage.checkpoint-interval")?,
+        series_limit: Some(read.number("storage.series-limit", 0)? as u32).filter(|limit| *limit > 0),
+        partitions: read.partitions("cluster.partitions")?,
+        cluster: read_cluster(texts)?,
+        starts: StartTimestampMode { stored: has("st-storage"), zero_samples: has("created-timestamp-zero-ingestion") },
+        query_store_bytes_max: read.bytes_unless_zero("query.max-store-bytes")?,
+        is_only_alertmanager: false,
+    })
+}
+
+fn delete_delay(read: &FlagReader<'_>) -> Result<Duration, FlagError> {
+    let query_timeout = read.duration("query.timeout")?;
+    match read.duration_unless_zero(DELETE_DELAY)? {
+        None => Ok(DELETE_DELAY_MIN.max(query_timeout.saturating_add(QUERY_MARGIN))),
+        Some(given) if given > query_timeout => Ok(given),
+        Some(_) => Err(read.error(DELETE_DELAY, "must be above --query.timeout: queries may still read the files")),
+    }
+}

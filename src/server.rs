@@ -20,7 +20,6 @@ use crate::http::unread::SendTimeout;
 use crate::http::web_config::WebConfigError;
 use crate::http::web_config::access::{Access, AccessOptions, ProtectedService};
 use crate::http::{self, HttpState, listen, server};
-use crate::node;
 
 /// Why a server did not start, or ended early.
 #[derive(Debug, thiserror::Error)]

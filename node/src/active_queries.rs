@@ -14,7 +14,7 @@ use super::targets::ClusterAnswer;
 /// What is asked of a node.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ActiveQueriesRequest {
+pub(crate) enum ActiveQueriesRequest {
     List,
     Cancel(u64),
 }
@@ -22,12 +22,12 @@ pub enum ActiveQueriesRequest {
 /// What a node has under way, or whether what was to be ended was there.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ActiveQueriesResponse {
+pub(crate) enum ActiveQueriesResponse {
     Queries(Vec<ActiveQuery>),
     Canceled(bool),
 }
 
-pub fn respond(engine: &Engine, request: ActiveQueriesRequest) -> ActiveQueriesResponse {
+pub(crate) fn respond(engine: &Engine, request: ActiveQueriesRequest) -> ActiveQueriesResponse {
     match request {
         ActiveQueriesRequest::List => ActiveQueriesResponse::Queries(engine.active_queries()),
         ActiveQueriesRequest::Cancel(number) => ActiveQueriesResponse::Canceled(engine.cancel(number)),

@@ -19,7 +19,7 @@ const LEADER_MAX: Duration = Duration::from_secs(10);
 
 /// A deletion on its way to a partition's leader.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct DeleteQuestion {
+pub(crate) struct DeleteQuestion {
     partition: u16,
     tenant: String,
     matchers: Vec<MatcherText>,
@@ -32,7 +32,7 @@ pub struct DeleteQuestion {
 /// What the node that was asked says.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum DeleteAnswer {
+pub(crate) enum DeleteAnswer {
     Done,
     /// It does not lead the partition.
     Elsewhere,
@@ -96,7 +96,7 @@ async fn run(
 }
 
 /// Answers another node.
-pub async fn answer(held: &LocalPartitions, question: &DeleteQuestion) -> DeleteAnswer {
+pub(crate) async fn answer(held: &LocalPartitions, question: &DeleteQuestion) -> DeleteAnswer {
     let matchers: Result<Vec<Matcher>, _> = question.matchers.iter().map(MatcherText::compile).collect();
     let (tenant, matchers) = match (TenantId::new(&question.tenant), matchers) {
         (Ok(tenant), Ok(matchers)) => (tenant, matchers),

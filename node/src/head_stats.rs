@@ -45,7 +45,7 @@ impl ValueCount {
 }
 
 impl HeadStatsTotals {
-    pub fn add(&mut self, part: HeadStats) {
+    pub(crate) fn add(&mut self, part: HeadStats) {
         let HeadStats { index, chunks, min_ts, max_ts } = part;
         self.series += index.series;
         self.chunks += chunks;
@@ -69,7 +69,7 @@ impl HeadStatsTotals {
     }
 
     /// With the `limit` largest of each list.
-    pub fn largest(self, limit: usize) -> HeadStats {
+    pub(crate) fn largest(self, limit: usize) -> HeadStats {
         let values: Vec<NamedCount> =
             self.values_by_label.into_iter().map(|(name, values)| (name, values.count())).collect();
         let index = IndexStats {

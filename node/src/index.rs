@@ -9,7 +9,7 @@ use pharos_query::distributed::NoReplica;
 use tracing::warn;
 
 use super::Node;
-pub use super::head_stats::HeadStats;
+pub(crate) use super::head_stats::HeadStats;
 use super::head_stats::HeadStatsTotals;
 use super::index_query::{FindAnswer, IndexQuery, IndexResult, WireRequest, run_index_query};
 pub use super::index_query::{IndexRequest, Newest, NewestValue};

@@ -14,7 +14,7 @@ use pharos_storage::select::{PartitionReader, ReadError, SelectRequest};
 use serde::{Deserialize, Serialize};
 
 pub use self::newest::{Newest, NewestValue};
-pub use self::wire::{FindAnswer, WireRequest, answer};
+pub(crate) use self::wire::{FindAnswer, WireRequest, answer};
 use super::head_stats::HeadStats;
 use super::local_partitions::LocalPartitions;
 
@@ -32,7 +32,7 @@ const SERIES_GROWTH: usize = 8;
 /// What is asked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum IndexQuery {
+pub(crate) enum IndexQuery {
     /// Sorted names of the labels that the series have.
     LabelNames,
     /// Sorted values that a label has among the series.
@@ -61,11 +61,11 @@ pub struct IndexRequest {
 }
 
 /// Exemplars of one series.
-pub type OfSeries = (LabelSet, Vec<Exemplar>);
+pub(crate) type OfSeries = (LabelSet, Vec<Exemplar>);
 
 /// The answer of some partitions.
 #[derive(Clone, Debug)]
-pub enum IndexResult {
+pub(crate) enum IndexResult {
     Texts(StringList),
     Series(Vec<LabelSet>),
     Exemplars(Vec<OfSeries>),
@@ -93,7 +93,7 @@ impl IndexRequest {
 }
 
 /// Asks partitions that are here.
-pub async fn run_index_query(
+pub(crate) async fn run_index_query(
     held: &LocalPartitions,
     what: &IndexQuery,
     asked: &IndexRequest,
@@ -170,7 +170,7 @@ async fn series(readers: &[PartitionReader], asked: &IndexRequest) -> Result<Vec
 
 impl IndexResult {
     /// Bytes that it takes.
-    pub fn memory_bytes(&self) -> usize {
+    pub(crate) fn memory_bytes(&self) -> usize {
         let of_exemplars = |(labels, list): &OfSeries| {
             labels_bytes(labels) + list.iter().map(|one| 16 + labels_bytes(&one.labels)).sum::<usize>()
         };

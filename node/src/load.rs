@@ -9,7 +9,7 @@ use pharos_storage::partition;
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Tells what the process used and what its heads took in.
-pub fn read_load(heads: partition::Metrics) -> ReadLoad {
+pub(crate) fn read_load(heads: partition::Metrics) -> ReadLoad {
     Arc::new(move || LoadCounters {
         cpu_seconds: std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| cpu_seconds(&stat)).unwrap_or(0.0),
         samples: heads.samples_appended(),

@@ -25,7 +25,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 
 /// This node's partitions. Catalogs are there for all of the cluster's, for a partition may come at any time.
 #[derive(Debug)]
-pub struct LocalPartitions {
+pub(crate) struct LocalPartitions {
     pub cluster: Arc<cluster::RaftNode>,
     pub stores: Arc<Stores>,
     pub catalogs: Vec<Arc<Catalog>>,
@@ -36,41 +36,41 @@ pub struct LocalPartitions {
 }
 
 impl LocalPartitions {
-    pub fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
         (0..self.cluster.cluster().partitions).map(PartitionId)
     }
 
     /// Readers of all partitions that are here, as far as they have come.
-    pub fn all(&self) -> Vec<PartitionReader> {
+    pub(crate) fn all(&self) -> Vec<PartitionReader> {
         self.stores.all().into_iter().map(|(id, store)| self.reader(id, store)).collect()
     }
 
     /// Tenants with data files in any partition.
-    pub async fn tenants_with_files(&self) -> Result<BTreeSet<TenantId>, PointerError> {
+    pub(crate) async fn tenants_with_files(&self) -> Result<BTreeSet<TenantId>, PointerError> {
         let tenants = try_join_all(self.catalogs.iter().map(|catalog| catalog.tenants())).await?;
         Ok(tenants.into_iter().flatten().collect())
     }
 
     /// What heads and log take of the disk.
-    pub fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         let heads: u64 = self.stores.all().iter().map(|(_, store)| store.chunk_file_bytes()).sum();
         heads + self.cluster.log_bytes()
     }
 
     /// Readers of the partitions that this node leads, and in whose name it may change their data files.
-    pub fn led_partitions(&self) -> Vec<(PartitionReader, WriterTerm)> {
+    pub(crate) fn led_partitions(&self) -> Vec<(PartitionReader, WriterTerm)> {
         let led = |reader: PartitionReader| Some((self.owner(reader.catalog().partition())?, reader));
         self.all().into_iter().filter_map(led).map(|(owner, reader)| (reader, owner)).collect()
     }
 
     /// The reader of a partition that this node leads.
-    pub fn led_partition(&self, partition: PartitionId) -> Option<(PartitionReader, WriterTerm)> {
+    pub(crate) fn led_partition(&self, partition: PartitionId) -> Option<(PartitionReader, WriterTerm)> {
         let owner = self.owner(partition)?;
         Some((self.reader(partition, self.stores.get(partition)?), owner))
     }
 
     /// Has replicas with chunks that cannot be read made anew from the others, if there are any.
-    pub fn report_damage(&self) {
+    pub(crate) fn report_damage(&self) {
         if self.is_clustered {
             let damaged = self.stores.all().into_iter().filter(|(_, store)| store.is_damaged());
             self.cluster.set_unreadable(damaged.map(|(partition, _)| partition).collect());
@@ -78,12 +78,12 @@ impl LocalPartitions {
     }
 
     /// Leaves what could not be done in partitions that others lead to them.
-    pub fn resign(&self) {
+    pub(crate) fn resign(&self) {
         let others = self.catalogs.iter().filter(|catalog| self.owner(catalog.partition()).is_none());
         others.for_each(|catalog| catalog.resign());
     }
 
-    pub fn owner(&self, partition: PartitionId) -> Option<WriterTerm> {
+    pub(crate) fn owner(&self, partition: PartitionId) -> Option<WriterTerm> {
         let status = self.cluster.replica(partition)?.status();
         status.is_leader.then_some(WriterTerm { node: self.cluster.node_id().0, term: status.term })
     }

@@ -25,8 +25,8 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
-pub use self::compaction::has_downsampled;
-pub use self::damage::Damage;
+pub(crate) use self::compaction::has_downsampled;
+pub(crate) use self::damage::Damage;
 use super::local_partitions::LocalPartitions;
 use super::{Retention, WriteRouter, disk_cache};
 use crate::config::Downsampling;
@@ -51,7 +51,7 @@ fn seal_delay_ms(slice_ms: i64, partition: PartitionId, partitions: u16) -> i64 
 
 /// What maintenance needs of the node.
 #[derive(Debug)]
-pub struct Maintenance {
+pub(crate) struct Maintenance {
     pub held: Arc<LocalPartitions>,
     pub metrics: StorageMetrics,
     pub router: Arc<WriteRouter>,
@@ -68,7 +68,7 @@ pub struct Maintenance {
 
 /// Since when the newest sample of each head has been the newest. A restart begins anew, which only delays a seal.
 #[derive(Debug, Default)]
-pub struct IdleTimes(HashMap<(PartitionId, TenantId), (Option<TimestampMs>, Duration)>);
+pub(crate) struct IdleTimes(HashMap<(PartitionId, TenantId), (Option<TimestampMs>, Duration)>);
 
 impl IdleTimes {
     /// How long `max_ts` has not changed, as of the monotonic time `now`.
@@ -83,13 +83,13 @@ impl IdleTimes {
 
 /// The running tasks. They stop when told to, between two steps.
 #[derive(Debug)]
-pub struct Tasks {
+pub(crate) struct Tasks {
     stop: CancellationToken,
     running: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Tasks {
-    pub fn start(maintenance: Maintenance, supervisor: &Supervisor) -> Self {
+    pub(crate) fn start(maintenance: Maintenance, supervisor: &Supervisor) -> Self {
         let stop = CancellationToken::new();
         let maintenance = Arc::new(maintenance);
         let keeping = (maintenance.keeper.clone(), stop.clone());
@@ -118,7 +118,7 @@ impl Tasks {
     }
 
     /// Waits for the step under way; every step can be repeated, so nothing is left half done for good.
-    pub async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         self.stop.cancel();
         let running = std::mem::take(&mut *self.running.lock());
         for task in running {
@@ -278,7 +278,7 @@ pub(super) async fn tenants(reader: &PartitionReader) -> Result<Vec<TenantId>, P
 
 /// The groups as the sealer's way to the heads.
 #[derive(Debug)]
-pub struct RaftHeadLog(pub Arc<cluster::RaftNode>);
+pub(crate) struct RaftHeadLog(pub Arc<cluster::RaftNode>);
 
 #[async_trait]
 impl HeadLog for RaftHeadLog {

@@ -7,7 +7,7 @@ use pharos_storage::manifest::{ManifestPointer, PointerError, PointerStore, Swap
 
 /// The metadata group as the store of pointers. It keeps a version and one text, which holds checksum and key.
 #[derive(Debug)]
-pub struct MetaPointers(pub MetaClient);
+pub(crate) struct MetaPointers(pub MetaClient);
 
 #[async_trait]
 impl PointerStore for MetaPointers {

@@ -34,7 +34,7 @@ use super::{DRAIN_MAX, LEADER_WAIT_MAX, OpenError, random_bytes};
 use crate::config::{ClusterConfig, NodeConfig, TlsFiles};
 
 /// What a node is started with.
-pub struct ClusterOpener<'a> {
+pub(crate) struct ClusterOpener<'a> {
     pub config: &'a NodeConfig,
     /// The folder of its groups.
     pub dir: &'a Path,
@@ -51,14 +51,14 @@ pub struct ClusterOpener<'a> {
 }
 
 /// A node that is open; a member if the flags say so.
-pub struct OpenedCluster {
+pub(crate) struct OpenedCluster {
     pub cluster: Arc<cluster::RaftNode>,
     pub member: Option<Member>,
 }
 
 impl ClusterOpener<'_> {
     /// Returns when the node is open, however long that takes among others.
-    pub async fn open(self) -> Result<OpenedCluster, OpenError> {
+    pub(crate) async fn open(self) -> Result<OpenedCluster, OpenError> {
         let open: OpenPartition = self.stores.opener();
         let Some(of_cluster) = &self.config.cluster else {
             let dir = NodeDir::lock(Arc::new(Disk), self.dir)?;
@@ -152,7 +152,7 @@ fn udp(address: &str) -> io::Result<UdpSocket> {
 }
 
 /// What seals gossip: the secrets of the file, or where that is allowed none.
-pub fn gossip_secrets(of_cluster: &ClusterConfig) -> Result<Secrets, OpenError> {
+pub(crate) fn gossip_secrets(of_cluster: &ClusterConfig) -> Result<Secrets, OpenError> {
     let Some(file) = &of_cluster.gossip_secret else { return Ok(Secrets::none()) };
     let path = || file.display().to_string();
     let text = std::fs::read_to_string(file).map_err(|source| OpenError::Path { path: path(), source })?;

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use super::peer_api::{ANSWER_MAX, method};
 
 /// A node as a worker of queries.
-pub fn worker_of(node: NodeId) -> WorkerId {
+pub(crate) fn worker_of(node: NodeId) -> WorkerId {
     WorkerId::new(&node.to_string()).expect("hexadecimal digits")
 }
 
@@ -28,7 +28,7 @@ fn node_of(worker: &WorkerId) -> Option<NodeId> {
 
 /// Which nodes read which partitions, by the placement that this node knows.
 #[derive(Clone, Debug)]
-pub struct PartitionLocator {
+pub(crate) struct PartitionLocator {
     pub own: NodeId,
     pub topology: watch::Receiver<Arc<Topology>>,
     /// A node that is not heard is asked after all others.
@@ -37,14 +37,14 @@ pub struct PartitionLocator {
 
 impl PartitionLocator {
     /// By node, the partitions that it is to be asked for. This node is before all others, then the preferred leader.
-    pub fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
+    pub(crate) fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
         let topology = Arc::clone(&self.topology.borrow());
         let heard = self.liveness.filter_alive(topology.current_members().map(|member| member.spec.id));
         shares(&topology, self.own, lost, |node| heard.contains(&node))
     }
 
     /// The way to other nodes.
-    pub fn peers(&self) -> &Arc<dyn Peers> {
+    pub(crate) fn peers(&self) -> &Arc<dyn Peers> {
         self.liveness.peers()
     }
 }
@@ -114,7 +114,7 @@ impl Transport for PeerTransport {
 }
 
 /// Channels to all nodes, this one included.
-pub fn channels(own: NodeId, worker: Worker, peers: Arc<dyn Peers>) -> Arc<dyn Channels> {
+pub(crate) fn channels(own: NodeId, worker: Worker, peers: Arc<dyn Peers>) -> Arc<dyn Channels> {
     let near = InProcess::new([(worker_of(own), worker)]);
     Arc::new(LocalAndRemote { near, far: Arc::new(Remote(Arc::new(PeerTransport(peers)))) })
 }

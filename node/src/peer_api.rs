@@ -34,37 +34,37 @@ use super::repair;
 use super::targets::{LocalScrapes, TargetAnswer, TargetQuestion};
 
 /// Methods of this package.
-pub mod method {
+pub(crate) mod method {
     use pharos_rpc::peers::Method;
 
     /// A call: [`pharos_query::distributed::Worker::answer`].
-    pub const QUERY_QUESTION: Method = Method(0x100);
+    pub(crate) const QUERY_QUESTION: Method = Method(0x100);
     /// A download: [`pharos_query::distributed::Worker::serve`].
-    pub const QUERY_PART: Method = Method(0x101);
+    pub(crate) const QUERY_PART: Method = Method(0x101);
     /// A download: what indexes and heads know of some partitions.
-    pub const FIND: Method = Method(0x102);
+    pub(crate) const FIND: Method = Method(0x102);
     /// A download: what the node knows of the targets that it scrapes.
-    pub const TARGETS: Method = Method(0x104);
+    pub(crate) const TARGETS: Method = Method(0x104);
     /// A call: to delete series of a partition that the node leads.
-    pub const DELETE: Method = Method(0x103);
+    pub(crate) const DELETE: Method = Method(0x103);
     /// A call: what the node says of the configuration that it goes by.
-    pub const CONFIG: Method = Method(0x105);
+    pub(crate) const CONFIG: Method = Method(0x105);
     /// A download: what there is to see of the rule groups that the node evaluates.
-    pub const RULES: Method = Method(0x106);
+    pub(crate) const RULES: Method = Method(0x106);
     /// A call, or an upload of what is too long for one: messages to the node's Alertmanager.
-    pub const ALERTS: Method = Method(0x107);
+    pub(crate) const ALERTS: Method = Method(0x107);
     /// A download: the queries that the node has under way; or to end one of them.
-    pub const ACTIVE_QUERIES: Method = Method(0x108);
+    pub(crate) const ACTIVE_QUERIES: Method = Method(0x108);
     /// An upload: a part of a block to a node that leads its partition. A call without a body asks whether the node knows that.
-    pub const IMPORT: Method = Method(0x109);
+    pub(crate) const IMPORT: Method = Method(0x109);
     /// A download: what batch jobs have pushed.
-    pub const PUSHED: Method = Method(0x10a);
+    pub(crate) const PUSHED: Method = Method(0x10a);
     /// A call: to mend a data file of a partition that the node leads.
-    pub const REPAIR: Method = Method(0x10b);
+    pub(crate) const REPAIR: Method = Method(0x10b);
 }
 
 /// Longest wait for the answer to a call.
-pub const ANSWER_MAX: Duration = Duration::from_secs(30);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// Pieces of an answer that are ready before they are asked for.
 const PIECES_AHEAD: usize = 2;
 const PIECE_BYTES: usize = 256 << 10;
@@ -73,7 +73,7 @@ const FOUND_BYTES_MAX: usize = 256 << 20;
 
 /// Answers other nodes. There before the node is open, and refuses until then.
 #[derive(Debug, Default)]
-pub struct PeerApi {
+pub(crate) struct PeerApi {
     open: OnceLock<PeerApiState>,
     scrapes: OnceLock<LocalScrapes>,
     rules: OnceLock<Arc<RuleManager>>,
@@ -87,7 +87,7 @@ pub struct PeerApi {
 
 /// What answers are made of.
 #[derive(Debug)]
-pub struct PeerApiState {
+pub(crate) struct PeerApiState {
     pub held: Arc<LocalPartitions>,
     pub worker: Worker,
     /// Pays for what is found for other nodes.
@@ -99,31 +99,31 @@ pub struct PeerApiState {
 impl PeerApi {
     /// # Panics
     /// When it is open.
-    pub fn open(&self, serving: PeerApiState) {
+    pub(crate) fn open(&self, serving: PeerApiState) {
         assert!(self.open.set(serving).is_ok(), "a node has one Alertmanager");
     }
 
     /// # Panics
     /// When it tells already.
-    pub fn set_scrapes(&self, scrapes: LocalScrapes) {
+    pub(crate) fn set_scrapes(&self, scrapes: LocalScrapes) {
         assert!(self.scrapes.set(scrapes).is_ok(), "a node has one Alertmanager");
     }
 
     /// # Panics
     /// When it tells already.
-    pub fn serve_rules(&self, rules: Arc<RuleManager>) {
+    pub(crate) fn serve_rules(&self, rules: Arc<RuleManager>) {
         assert!(self.rules.set(rules).is_ok(), "a node has one Alertmanager");
     }
 
     /// # Panics
     /// When it tells already.
-    pub fn set_engine(&self, engine: Arc<Engine>) {
+    pub(crate) fn set_engine(&self, engine: Arc<Engine>) {
         assert!(self.engine.set(engine).is_ok(), "a node has one Alertmanager");
     }
 
     /// # Panics
     /// When it takes them already.
-    pub fn receive_alert_messages(&self, alertmanager: Alertmanager) {
+    pub(crate) fn receive_alert_messages(&self, alertmanager: Alertmanager) {
         assert!(self.alertmanager.set(alertmanager).is_ok(), "a node has one Alertmanager");
     }
 
@@ -142,18 +142,18 @@ impl PeerApi {
     }
 
     /// The rule groups that this node evaluates.
-    pub fn rules(&self) -> Vec<EvaluatedGroup> {
+    pub(crate) fn rules(&self) -> Vec<EvaluatedGroup> {
         self.rules.get().map_or_else(Vec::new, |rules| rules.evaluated_here())
     }
 
     /// Lists the queries that clients have sent to this node, or ends one.
-    pub fn active_queries(&self, request: ActiveQueriesRequest) -> Result<ActiveQueriesResponse, CallError> {
+    pub(crate) fn active_queries(&self, request: ActiveQueriesRequest) -> Result<ActiveQueriesResponse, CallError> {
         let engine = self.engine.get().ok_or_else(|| refused("it takes no queries yet"))?;
         Ok(active_queries::respond(engine, request))
     }
 
     /// What this node knows of the targets that it scrapes.
-    pub fn targets(&self, question: TargetQuestion) -> TargetAnswer {
+    pub(crate) fn targets(&self, question: TargetQuestion) -> TargetAnswer {
         match self.scrapes.get() {
             Some(scrapes) => scrapes.answer(question),
             None => TargetAnswer::Failed("it does not scrape yet".to_owned()),
@@ -161,7 +161,7 @@ impl PeerApi {
     }
 
     /// From now on others are told this of the configuration that the node goes by.
-    pub fn report_config(&self, report: &impl Serialize) {
+    pub(crate) fn report_config(&self, report: &impl Serialize) {
         *self.config.write() = Some(encode(report));
     }
 
@@ -270,7 +270,7 @@ pub(super) fn to_stream(whole: Bytes) -> BoxStream<'static, Result<Bytes, CallEr
 
 /// Why there is no answer that may be large.
 #[derive(Debug, thiserror::Error)]
-pub enum DownloadError {
+pub(crate) enum DownloadError {
     #[error(transparent)]
     Call(#[from] CallError),
     /// It does not fit here.
@@ -279,7 +279,7 @@ pub enum DownloadError {
 }
 
 /// Asks a node for an answer that may be large. `memory` pays for its text while that is read.
-pub async fn download<T: DeserializeOwned>(
+pub(crate) async fn download<T: DeserializeOwned>(
     peers: &dyn Peers,
     node: NodeId,
     method: Method,
@@ -318,7 +318,7 @@ impl Drop for PaidText<'_> {
 }
 
 /// Asks a node something with a small answer.
-pub async fn call<T: DeserializeOwned>(
+pub(crate) async fn call<T: DeserializeOwned>(
     peers: &dyn Peers,
     node: NodeId,
     method: Method,
@@ -331,7 +331,7 @@ pub(super) fn encode(message: &impl Serialize) -> Bytes {
     Bytes::from(serde_json::to_vec(message).expect("texts, numbers and lists of them always have a JSON form"))
 }
 
-pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> {
     serde_json::from_slice(bytes).map_err(|error| refused(format!("a message cannot be read: {error}")))
 }
 

@@ -84,7 +84,7 @@ impl Node {
 }
 
 /// What the replica here has, once that is everything that was acknowledged.
-pub async fn current(held: &LocalPartitions) -> Result<Arc<Groups>, String> {
+pub(crate) async fn current(held: &LocalPartitions) -> Result<Arc<Groups>, String> {
     held.readers(&[usize::from(PARTITION.0)]).await.map_err(|error| error.to_string())?;
     held.stores.pushed(PARTITION).ok_or_else(|| "it has no replica here".to_owned())
 }
@@ -97,7 +97,7 @@ struct PushedMetrics {
     bytes_max: IntGauge,
 }
 
-pub fn register_metrics(registry: &Registry, stores: &Arc<Stores>) -> Result<(), prometheus::Error> {
+pub(crate) fn register_metrics(registry: &Registry, stores: &Arc<Stores>) -> Result<(), prometheus::Error> {
     let metrics = PushedMetrics {
         stores: Arc::clone(stores),
         groups: IntGauge::new("pharos_pushgateway_groups", "Groups of pushed metrics, on a node that keeps them.")?,

@@ -37,7 +37,7 @@ pub struct StoreCheck {
 
 /// A repair on its way to a partition's leader.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct RepairQuestion {
+pub(crate) struct RepairQuestion {
     partition: u16,
     tenant: String,
     key: String,
@@ -48,7 +48,7 @@ pub struct RepairQuestion {
 /// What the node that was asked says.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum RepairAnswer {
+pub(crate) enum RepairAnswer {
     Done(Repaired),
     /// It does not lead the partition.
     Elsewhere,
@@ -112,7 +112,7 @@ impl Node {
 }
 
 /// Mends a file of a partition that this node leads.
-pub async fn answer(held: &LocalPartitions, question: &RepairQuestion) -> RepairAnswer {
+pub(crate) async fn answer(held: &LocalPartitions, question: &RepairQuestion) -> RepairAnswer {
     let RepairQuestion { partition, tenant, key, now_ms } = question;
     let Some((reader, owner)) = held.led_partition(PartitionId(*partition)) else { return RepairAnswer::Elsewhere };
     let tenant = match TenantId::new(tenant) {

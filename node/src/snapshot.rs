@@ -34,13 +34,13 @@ pub enum SnapshotError {
 
 /// Where snapshots go.
 #[derive(Debug)]
-pub struct SnapshotDir {
+pub(crate) struct SnapshotDir {
     path: PathBuf,
     metrics: ObjectMetrics,
 }
 
 impl SnapshotDir {
-    pub fn new(path: PathBuf, metrics: ObjectMetrics) -> Self {
+    pub(crate) fn new(path: PathBuf, metrics: ObjectMetrics) -> Self {
         Self { path, metrics }
     }
 

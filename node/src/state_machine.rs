@@ -13,13 +13,13 @@ use pharos_pushgateway::{Groups, RECORD_KIND as PUSH_RECORD};
 use pharos_remote_write::position::{Positions, RECORD_KIND as SENT_RECORD};
 use pharos_storage::partition::{self, Partition};
 
-pub use auxiliary::Malformed;
+pub(crate) use auxiliary::Malformed;
 use auxiliary::{AuxiliaryReader, AuxiliaryState};
 
 /// Hands committed commands to whom their first byte says: the store, the rule groups, what is known of destinations, or
 /// what was pushed.
 #[derive(Debug)]
-pub struct PartitionStateMachine {
+pub(crate) struct PartitionStateMachine {
     partition: Arc<Partition>,
     rules: Arc<ReplicatedGroups>,
     sent: Arc<Positions>,
@@ -28,7 +28,7 @@ pub struct PartitionStateMachine {
 
 impl PartitionStateMachine {
     /// With what a checkpoint has; returns the state of the Raft group in it, too.
-    pub fn open(partition: Arc<Partition>, checkpoint: Option<Bytes>) -> Result<(Self, Option<Bytes>), Malformed> {
+    pub(crate) fn open(partition: Arc<Partition>, checkpoint: Option<Bytes>) -> Result<(Self, Option<Bytes>), Malformed> {
         let (AuxiliaryState { rules, sent, pushed }, raft_state) = match checkpoint {
             Some(checkpoint) => auxiliary::split(&checkpoint).map(|(beside, raft_state)| (beside, Some(raft_state)))?,
             None => (AuxiliaryState::default(), None),
@@ -38,17 +38,17 @@ impl PartitionStateMachine {
     }
 
     /// As they are now and will be.
-    pub fn rules(&self) -> &Arc<ReplicatedGroups> {
+    pub(crate) fn rules(&self) -> &Arc<ReplicatedGroups> {
         &self.rules
     }
 
     /// What destinations of remote write have, as it is now and will be.
-    pub fn sent(&self) -> &Arc<Positions> {
+    pub(crate) fn sent(&self) -> &Arc<Positions> {
         &self.sent
     }
 
     /// What batch jobs have pushed, as it is now and will be.
-    pub fn pushed(&self) -> &Arc<Groups> {
+    pub(crate) fn pushed(&self) -> &Arc<Groups> {
         &self.pushed
     }
 

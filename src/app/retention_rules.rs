@@ -17,7 +17,7 @@ pub(super) fn apply_new_version(seen: &AppliedVersion, documents: &Documents, no
     let version = current.version;
     match RetentionRules::read(&current.content, options) {
         Ok(rules) => {
-            info!(version, rules = rules.len(), "using the cluster's document retention.yml");
+            info!(version, rules = rules.count(), "using the cluster's document retention.yml");
             node.retention().set_rules(rules);
         }
         Err(err) => {

@@ -18,7 +18,7 @@ use super::{IndexQuery, IndexRequest, IndexResult, Newest, NewestValue, OfSeries
 
 /// [`find`] on its way to another node.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct WireRequest {
+pub(crate) struct WireRequest {
     what: IndexQuery,
     tenant: String,
     matcher_sets: Vec<Vec<MatcherText>>,
@@ -29,7 +29,7 @@ pub struct WireRequest {
 }
 
 /// The answer on its way: an error is one too.
-pub type FindAnswer = Result<Vec<WireIndexResult>, FindFailure>;
+pub(crate) type FindAnswer = Result<Vec<WireIndexResult>, FindFailure>;
 
 /// Until this version of the protocol is in force, all failures are words.
 const MEMORY_SINCE: u32 = 3;
@@ -37,7 +37,7 @@ const MEMORY_SINCE: u32 = 3;
 /// Why there is no answer.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
-pub enum FindFailure {
+pub(crate) enum FindFailure {
     Words(String),
     /// Others have the node's memory, of so many bytes.
     Busy {
@@ -52,7 +52,7 @@ pub enum FindFailure {
 /// [`Found`] on its way.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum WireIndexResult {
+pub(crate) enum WireIndexResult {
     Texts(Vec<String>),
     Series(Vec<WireLabels>),
     Exemplars(Vec<(WireLabels, Vec<SentExemplar>)>),
@@ -93,7 +93,7 @@ const HINTS: [CounterResetHint; 4] = [
 ];
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct WireStats {
+pub(crate) struct WireStats {
     series: usize,
     label_pairs: usize,
     chunks: usize,
@@ -109,7 +109,7 @@ pub struct WireStats {
 }
 
 impl WireRequest {
-    pub fn new(what: &IndexQuery, asked: &IndexRequest, partitions: &[PartitionId]) -> Self {
+    pub(crate) fn new(what: &IndexQuery, asked: &IndexRequest, partitions: &[PartitionId]) -> Self {
         let texts = |matchers: &Vec<Matcher>| matchers.iter().map(MatcherText::from).collect();
         Self {
             what: what.clone(),
@@ -137,7 +137,7 @@ impl WireRequest {
 }
 
 /// Answers another node. `memory` pays for what is found.
-pub async fn answer(held: &LocalPartitions, question: WireRequest, memory: Arc<Account>) -> FindAnswer {
+pub(crate) async fn answer(held: &LocalPartitions, question: WireRequest, memory: Arc<Account>) -> FindAnswer {
     let (what, asked, partitions) = question.read(memory).map_err(FindFailure::Words)?;
     if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= Readers::partitions(held)) {
         return Err(FindFailure::Words(format!("there is no partition {unknown}")));
@@ -160,7 +160,7 @@ impl FindFailure {
     }
 
     /// Only a node's own trouble names it: another one may be asked then.
-    pub fn of(self, worker: WorkerId) -> QueryError {
+    pub(crate) fn of(self, worker: WorkerId) -> QueryError {
         match self {
             Self::Words(reason) => QueryError::Worker { worker, reason },
             Self::Busy { memory_busy } => MemoryError::Busy { limit_bytes: memory_busy }.into(),

@@ -26,7 +26,7 @@ const RETENTION_PARTS: i64 = 10;
 const ROOM_PARTS: u64 = 4;
 
 /// Whether all nodes that speak this version of the protocol know downsampled files.
-pub fn has_downsampled(protocol: u32) -> bool {
+pub(crate) fn has_downsampled(protocol: u32) -> bool {
     protocol >= DOWNSAMPLED_FILES_SINCE
 }
 

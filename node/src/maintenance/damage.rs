@@ -13,11 +13,11 @@ const GRACE_PERIOD: Duration = Duration::from_secs(3600);
 
 /// Since when slices of heads are not sealed because of that.
 #[derive(Debug, Default)]
-pub struct Damage(Mutex<HashMap<(PartitionId, TenantId), Duration>>);
+pub(crate) struct Damage(Mutex<HashMap<(PartitionId, TenantId), Duration>>);
 
 impl Damage {
     /// Takes note of how a run ended at the monotonic time `now`.
-    pub fn note(&self, head: (PartitionId, TenantId), sealed: &Result<SealReport, SealError>, now: Duration) {
+    pub(crate) fn note(&self, head: (PartitionId, TenantId), sealed: &Result<SealReport, SealError>, now: Duration) {
         if let Err(SealError::Read(ReadError::DamagedChunk { .. })) = sealed {
             self.0.lock().entry(head).or_insert(now);
         } else {
@@ -25,7 +25,7 @@ impl Damage {
         }
     }
 
-    pub fn verdict(&self, head: &(PartitionId, TenantId), now: Duration) -> OnDamage {
+    pub(crate) fn verdict(&self, head: &(PartitionId, TenantId), now: Duration) -> OnDamage {
         let is_over = |since: &Duration| now.saturating_sub(*since) >= GRACE_PERIOD;
         if self.0.lock().get(head).is_some_and(is_over) { OnDamage::LeaveOut } else { OnDamage::Fail }
     }

@@ -58,7 +58,7 @@ impl RetentionRules {
         rules.map(rule).collect::<Result<_, String>>().map(Self)
     }
 
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.0.len()
     }
 

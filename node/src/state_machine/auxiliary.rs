@@ -27,7 +27,7 @@ pub(super) struct AuxiliaryState {
 /// Bytes that cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error("beside samples: {0}")]
-pub struct Malformed(String);
+pub(crate) struct Malformed(String);
 
 pub(super) fn encode(rules: &ReplicatedGroups, sent: &Positions, pushed: &Groups) -> Vec<u8> {
     let parts = [rules.encode(), sent.encode(), pushed.encode()];

@@ -16,7 +16,6 @@ use super::super::parser_options;
 use super::super::rules::{self, RuleFiles};
 use super::super::scraping::client_context;
 use crate::flags::ServerFlags;
-use crate::node;
 
 /// The document that holds the whole configuration, for all nodes.
 pub const CONFIG_DOCUMENT: &str = "prometheus.yml";

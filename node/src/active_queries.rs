@@ -40,13 +40,13 @@ impl Node {
     /// # Panics
     /// When it does already.
     pub fn serve_active_queries(&self, engine: Arc<Engine>) {
-        self.office.set_engine(engine);
+        self.peer_api.set_engine(engine);
     }
 
     /// Queries that clients have sent to any node, with that node. One that does not answer is named in a warning.
     pub async fn active_queries(&self) -> ClusterAnswer<Vec<(NodeId, ActiveQuery)>> {
         let (memory, list) = (self.memory.account(MemoryKind::Metadata), ActiveQueriesRequest::List);
-        let own = self.office.active_queries(list).map_err(|error| error.to_string());
+        let own = self.peer_api.active_queries(list).map_err(|error| error.to_string());
         let others = self.ask_others(method::ACTIVE_QUERIES, &list, &memory).await;
         let mut told = ClusterAnswer { merged: Vec::new(), warnings: Vec::new() };
         for (node, answer) in std::iter::once((self.id(), own)).chain(others) {
@@ -65,7 +65,7 @@ impl Node {
     pub async fn cancel_query(&self, node: NodeId, number: u64) -> Result<bool, String> {
         let (memory, cancel) = (self.memory.account(MemoryKind::Metadata), ActiveQueriesRequest::Cancel(number));
         let answer = if node == self.id() {
-            self.office.active_queries(cancel).map_err(|error| error.to_string())
+            self.peer_api.active_queries(cancel).map_err(|error| error.to_string())
         } else {
             self.ask_node(node, method::ACTIVE_QUERIES, &cancel, &memory).await
         };

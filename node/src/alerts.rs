@@ -37,7 +37,7 @@ pub(super) struct RejectionCounts(Mutex<BTreeMap<NodeId, u32>>);
 #[derive(Debug)]
 struct ClusterPeers {
     cluster: Arc<cluster::RaftNode>,
-    whereabouts: PartitionLocator,
+    locator: PartitionLocator,
     refusals: RejectionCounts,
 }
 
@@ -46,7 +46,7 @@ impl Node {
     pub fn alertmanager_peers(&self) -> Arc<dyn Peers> {
         Arc::new(ClusterPeers {
             cluster: Arc::clone(&self.cluster),
-            whereabouts: self.whereabouts.clone(),
+            locator: self.locator.clone(),
             refusals: RejectionCounts::default(),
         })
     }
@@ -56,7 +56,7 @@ impl Node {
     /// # Panics
     /// When they can already.
     pub fn receive_alert_messages(&self, alertmanager: Alertmanager) {
-        self.office.receive_alert_messages(alertmanager);
+        self.peer_api.receive_alert_messages(alertmanager);
     }
 }
 
@@ -77,14 +77,13 @@ impl RejectionCounts {
 #[async_trait]
 impl Peers for ClusterPeers {
     fn alive_peers(&self) -> BTreeSet<u64> {
-        let topology = Arc::clone(&self.whereabouts.topology.borrow());
-        let peers =
-            topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.whereabouts.own);
-        self.whereabouts.liveness.filter_alive(peers).into_iter().map(|node| node.0).collect()
+        let topology = Arc::clone(&self.locator.topology.borrow());
+        let peers = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.locator.own);
+        self.locator.liveness.filter_alive(peers).into_iter().map(|node| node.0).collect()
     }
 
     fn members(&self) -> usize {
-        self.whereabouts.topology.borrow().current_members().count().max(1)
+        self.locator.topology.borrow().current_members().count().max(1)
     }
 
     fn support_leases(&self) -> bool {
@@ -97,7 +96,7 @@ impl Peers for ClusterPeers {
 
     async fn send(&self, to: u64, messages: Bytes) -> Result<(), String> {
         let to = NodeId(to);
-        let peers = self.whereabouts.peers();
+        let peers = self.locator.peers();
         let sent = if messages.len() <= CALL_BYTES_MAX {
             peers.call(to, method::ALERTS, messages, ANSWER_MAX).await
         } else {

@@ -19,7 +19,7 @@ impl Node {
         question: &(impl Serialize + Sync),
         memory: &Account,
     ) -> Vec<(NodeId, Result<T, String>)> {
-        let topology = Arc::clone(&self.whereabouts.topology.borrow());
+        let topology = Arc::clone(&self.locator.topology.borrow());
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
         join_all(others.map(|node| async move { (node, self.ask_node(node, method, question, memory).await) })).await
     }
@@ -32,10 +32,10 @@ impl Node {
         question: &(impl Serialize + Sync),
         memory: &Account,
     ) -> Result<T, String> {
-        if !self.whereabouts.liveness.is_alive(node) {
+        if !self.locator.liveness.is_alive(node) {
             return Err("nothing is heard of it".to_owned());
         }
-        let answer = peer_api::download(&**self.whereabouts.peers(), node, method, question, memory).await;
+        let answer = peer_api::download(&**self.locator.peers(), node, method, question, memory).await;
         answer.map_err(|error| error.to_string())
     }
 }

@@ -55,7 +55,7 @@ impl Node {
 
     /// From now on others are told this of the configuration that the node goes by; in gossip, in short.
     pub fn publish_config(&self, report: &impl Serialize, short: String) {
-        self.office.report_config(report);
+        self.peer_api.report_config(report);
         if let Some(gossip) = self.gossip() {
             gossip.publish_config(short);
         }
@@ -75,10 +75,10 @@ impl Node {
 
     /// What the other members that can be heard say of theirs.
     pub async fn peer_configs<T: DeserializeOwned>(&self) -> Vec<(NodeId, T)> {
-        let peers = self.whereabouts.peers();
+        let peers = self.locator.peers();
         let topology = self.meta().topology().borrow().clone();
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
-        let heard = self.whereabouts.liveness.filter_alive(others);
+        let heard = self.locator.liveness.filter_alive(others);
         let asked: Vec<_> = heard
             .into_iter()
             .map(|node| async move {

@@ -48,7 +48,7 @@ impl Node {
         matchers: &[Matcher],
         range: TimeRange,
     ) -> Result<(), DeleteError> {
-        for partition in self.held.partitions() {
+        for partition in self.local.partitions() {
             self.delete_in(partition, Deletion { tenant, matchers, range }).await?;
         }
         Ok(())
@@ -64,12 +64,12 @@ impl Node {
             end_ms: deletion.range.end_ms,
             now_ms: self.clock.now_ms(),
         };
-        let (held, question) = (&*self.held, &question);
+        let (local, question) = (&*self.local, &question);
         let ask = |node: NodeId| async move {
             if node == self.id() {
-                return run(held, partition, deletion, question.now_ms).await;
+                return run(local, partition, deletion, question.now_ms).await;
             }
-            match peer_api::call(&**self.whereabouts.peers(), node, method::DELETE, question).await {
+            match peer_api::call(&**self.locator.peers(), node, method::DELETE, question).await {
                 Ok(DeleteAnswer::Done) => Some(Ok(())),
                 Ok(DeleteAnswer::Failed(reason)) => Some(Err(HeadLogError(reason).into())),
                 Ok(DeleteAnswer::Elsewhere) | Err(CallError::Unreachable { .. } | CallError::Rejected { .. }) => None,
@@ -85,18 +85,18 @@ impl Node {
 
 /// Deletes in a partition that this node leads; none when it does not.
 async fn run(
-    held: &LocalPartitions,
+    local: &LocalPartitions,
     partition: PartitionId,
     deletion: Deletion<'_>,
     now_ms: i64,
 ) -> Option<Result<(), DeleteError>> {
-    let (reader, owner) = held.led_partition(partition)?;
-    let log = RaftHeadLog(held.cluster.clone());
+    let (reader, owner) = local.led_partition(partition)?;
+    let log = RaftHeadLog(local.cluster.clone());
     Some(deletion.run(&reader, &log, owner, now_ms).await)
 }
 
 /// Answers another node.
-pub(crate) async fn answer(held: &LocalPartitions, question: &DeleteQuestion) -> DeleteAnswer {
+pub(crate) async fn answer(local: &LocalPartitions, question: &DeleteQuestion) -> DeleteAnswer {
     let matchers: Result<Vec<Matcher>, _> = question.matchers.iter().map(MatcherText::compile).collect();
     let (tenant, matchers) = match (TenantId::new(&question.tenant), matchers) {
         (Ok(tenant), Ok(matchers)) => (tenant, matchers),
@@ -105,7 +105,7 @@ pub(crate) async fn answer(held: &LocalPartitions, question: &DeleteQuestion) ->
     };
     let range = TimeRange::new(question.start_ms, question.end_ms);
     let deletion = Deletion { tenant: &tenant, matchers: &matchers, range };
-    match run(held, PartitionId(question.partition), deletion, question.now_ms).await {
+    match run(local, PartitionId(question.partition), deletion, question.now_ms).await {
         None => DeleteAnswer::Elsewhere,
         Some(Ok(())) => DeleteAnswer::Done,
         Some(Err(error)) => DeleteAnswer::Failed(error.to_string()),

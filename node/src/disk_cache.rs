@@ -37,10 +37,10 @@ fn default_bytes(free: Option<u64>, cached: u64) -> u64 {
 }
 
 /// Has the indexes of this node's replicas on disk, from its start on.
-pub(super) async fn follow_loop(held: Arc<LocalPartitions>, pause: Duration, stop: CancellationToken) {
+pub(super) async fn follow_loop(local: Arc<LocalPartitions>, pause: Duration, stop: CancellationToken) {
     let work = async {
-        while held.cache.has_disk() {
-            if let Err(error) = follow(&held).await {
+        while local.cache.has_disk() {
+            if let Err(error) = follow(&local).await {
                 warn!(%error, "cannot fetch indexes for the disk cache, retrying: queries fetch those that they need");
             }
             tokio::time::sleep(pause).await;
@@ -50,8 +50,8 @@ pub(super) async fn follow_loop(held: Arc<LocalPartitions>, pause: Duration, sto
     stop.run_until_cancelled(work).await.unwrap_or(())
 }
 
-async fn follow(held: &LocalPartitions) -> Result<(), ReadError> {
-    let (readers, mut manifests) = (held.all(), Vec::new());
+async fn follow(local: &LocalPartitions) -> Result<(), ReadError> {
+    let (readers, mut manifests) = (local.all(), Vec::new());
     for catalog in readers.iter().map(|reader| reader.catalog()) {
         for tenant in catalog.tenants().await.map_err(CommitError::from)? {
             manifests.push(catalog.current(&tenant).await?);
@@ -59,7 +59,7 @@ async fn follow(held: &LocalPartitions) -> Result<(), ReadError> {
     }
     // A node that has just started may not have opened its replicas yet, and would empty the cache.
     let Some(reader) = readers.first() else { return Ok(()) };
-    held.cache.follow_manifests(reader.catalog().bucket(), &manifests).await
+    local.cache.follow_manifests(reader.catalog().bucket(), &manifests).await
 }
 
 #[cfg(test)]

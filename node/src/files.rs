@@ -11,16 +11,16 @@ use super::Node;
 impl Node {
     /// The current manifests of all partitions, whichever node holds them.
     pub async fn manifests(&self, tenant: &TenantId) -> Result<Vec<Arc<Manifest>>, CommitError> {
-        Catalog::current_of(&self.held.catalogs.iter().collect::<Vec<_>>(), tenant).await
+        Catalog::current_of(&self.local.catalogs.iter().collect::<Vec<_>>(), tenant).await
     }
 
     /// Whether the tenant has series in the heads that are on this node.
     pub fn has_series(&self, tenant: &TenantId) -> bool {
-        self.held.stores.all().iter().any(|(_, partition)| partition.tenants().contains(tenant))
+        self.local.stores.all().iter().any(|(_, partition)| partition.tenants().contains(tenant))
     }
 
     /// Tenants with series in the heads that are on this node.
     pub fn current_tenants(&self) -> BTreeSet<TenantId> {
-        self.held.stores.all().into_iter().flat_map(|(_, partition)| partition.tenants()).collect()
+        self.local.stores.all().into_iter().flat_map(|(_, partition)| partition.tenants()).collect()
     }
 }

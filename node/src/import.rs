@@ -86,8 +86,8 @@ impl Node {
     async fn check_others_know_imports(&self) -> Result<(), ImportRefused> {
         let topology = self.meta().topology().borrow().clone();
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
-        for node in self.whereabouts.liveness.filter_alive(others) {
-            match self.whereabouts.peers().call(node, method::IMPORT, Bytes::new(), PROBE_MAX).await {
+        for node in self.locator.liveness.filter_alive(others) {
+            match self.locator.peers().call(node, method::IMPORT, Bytes::new(), PROBE_MAX).await {
                 Ok(_) => {}
                 Err(CallError::Rejected { .. }) => {
                     let reason =
@@ -109,18 +109,18 @@ impl Node {
     ) -> Result<Option<TimestampMs>, CommitError> {
         let rule = self.retention.rule();
         let in_files = manifests.iter().flat_map(|manifest| &manifest.files).map(|file| file.max_ts);
-        let stores = self.held.stores.all();
+        let stores = self.local.stores.all();
         let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
         let newest_ms = in_files.chain(in_heads).fold(newest_ms, TimestampMs::max).min(self.clock.settled_ms());
         let time_ms = self.retention.of_series(tenant).map_or(rule.time_ms, |rules| rules.longest_ms());
         let by_time = time_ms.map(|time_ms| newest_ms.saturating_sub(time_ms));
         let Some(bytes_max) = rule.bytes else { return Ok(by_time) };
-        let catalogs: Vec<_> = self.held.catalogs.iter().collect();
+        let catalogs: Vec<_> = self.local.catalogs.iter().collect();
         let mut all = Vec::new();
-        for tenant in self.held.tenants_with_files().await? {
+        for tenant in self.local.tenants_with_files().await? {
             all.extend(Catalog::current_of(&catalogs, &tenant).await?);
         }
-        let excess = retention::excess(&all, bytes_max, self.held.bytes().saturating_add(bytes));
+        let excess = retention::excess(&all, bytes_max, self.local.bytes().saturating_add(bytes));
         Ok(by_time.max(excess.map(|excess| excess.until_ms)))
     }
 
@@ -131,7 +131,7 @@ impl Node {
         let (question, part) = (&question, &part);
         let ask = |node: NodeId| async move {
             let answer = if node == self.id() {
-                run(&self.held, question, part.clone()).await
+                run(&self.local, question, part.clone()).await
             } else {
                 self.send_part(node, question, part.clone()).await?
             };
@@ -141,7 +141,7 @@ impl Node {
                 ImportAnswer::Failed(refused) => Some(Err(refused)),
             }
         };
-        if usize::from(partition) >= self.held.catalogs.len() {
+        if usize::from(partition) >= self.local.catalogs.len() {
             return Err(ImportRefused { reason: format!("there is no partition {partition}"), is_temporary: false });
         }
         let done = self.cluster.call_leader(PartitionId(partition), LEADER_MAX, ask).await;
@@ -151,7 +151,7 @@ impl Node {
     /// `None` where the node has certainly done nothing.
     async fn send_part(&self, node: NodeId, question: &ImportQuestion, part: Bytes) -> Option<ImportAnswer> {
         let pieces = peer_api::to_stream(part);
-        let sent = self.whereabouts.peers().upload(node, method::IMPORT, peer_api::encode(question), pieces);
+        let sent = self.locator.peers().upload(node, method::IMPORT, peer_api::encode(question), pieces);
         let answer = match tokio::time::timeout(UPLOAD_MAX, sent).await {
             Ok(Ok(answer)) => peer_api::decode(&answer).map_err(|error| error.to_string()),
             Ok(Err(CallError::Unreachable { .. } | CallError::Rejected { .. })) => return None,
@@ -167,30 +167,30 @@ fn unreadable(error: &PartError) -> ImportRefused {
 }
 
 /// Takes a part in where this node leads its partition. Goes on to its end when nobody waits any more, so that what it writes is named or deleted.
-async fn run(held: &Arc<LocalPartitions>, question: &ImportQuestion, part: Bytes) -> ImportAnswer {
+async fn run(local: &Arc<LocalPartitions>, question: &ImportQuestion, part: Bytes) -> ImportAnswer {
     let tenant = match TenantId::new(&question.tenant) {
         Ok(tenant) => tenant,
         Err(error) => return ImportAnswer::Failed(ImportRefused { reason: error.to_string(), is_temporary: false }),
     };
-    let (held, now_ms) = (Arc::clone(held), question.now_ms);
-    let taken = tokio::spawn(async move { take(&held, &tenant, part, now_ms).await }).await;
+    let (local, now_ms) = (Arc::clone(local), question.now_ms);
+    let taken = tokio::spawn(async move { take(&local, &tenant, part, now_ms).await }).await;
     taken.unwrap_or_else(|panicked| ImportAnswer::Failed(temporary(panicked.to_string())))
 }
 
-async fn take(held: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: TimestampMs) -> ImportAnswer {
+async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: TimestampMs) -> ImportAnswer {
     let decoded = tokio::task::spawn_blocking(move || Part::decode(part)).await;
     let part = match decoded {
         Ok(Ok(part)) => part,
         Ok(Err(error)) => return ImportAnswer::Failed(unreadable(&error)),
         Err(panicked) => return ImportAnswer::Failed(temporary(panicked.to_string())),
     };
-    let (id, partitions) = (PartitionId(part.header.partition), held.cluster.cluster().partitions);
+    let (id, partitions) = (PartitionId(part.header.partition), local.cluster.cluster().partitions);
     if let Some(labels) = part.labels().find(|labels| partition::of_series(tenant, labels, partitions) != id) {
         let reason = format!("series {labels} does not belong to partition {id}");
         return ImportAnswer::Failed(ImportRefused { reason, is_temporary: false });
     }
-    let Some((reader, owner)) = held.led_partition(id) else { return ImportAnswer::Elsewhere };
-    let importer = Importer { catalog: reader.catalog().clone(), metrics: held.metrics.clone() };
+    let Some((reader, owner)) = local.led_partition(id) else { return ImportAnswer::Elsewhere };
+    let importer = Importer { catalog: reader.catalog().clone(), metrics: local.metrics.clone() };
     match importer.run(tenant, part.into_import(), owner, now_ms).await {
         Ok(samples) => ImportAnswer::Done { samples },
         Err(error) => {
@@ -202,7 +202,7 @@ async fn take(held: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: Ti
 
 /// Answers another node.
 pub(super) async fn answer(
-    held: &Arc<LocalPartitions>,
+    local: &Arc<LocalPartitions>,
     header: &[u8],
     mut pieces: ByteStream,
 ) -> Result<Bytes, CallError> {
@@ -214,5 +214,5 @@ pub(super) async fn answer(
         }
         part.extend_from_slice(&piece);
     }
-    Ok(peer_api::encode(&run(held, &question, part.into()).await))
+    Ok(peer_api::encode(&run(local, &question, part.into()).await))
 }

@@ -132,8 +132,8 @@ impl Node {
     /// By node, the partitions that it is to be asked for.
     fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
         match &self.member {
-            Some(_) => self.whereabouts.shares(lost),
-            None => Ok(vec![(self.id(), self.held.partitions().collect())]),
+            Some(_) => self.locator.shares(lost),
+            None => Ok(vec![(self.id(), self.local.partitions().collect())]),
         }
     }
 
@@ -145,11 +145,11 @@ impl Node {
         partitions: &[PartitionId],
     ) -> Result<Vec<IndexResult>, QueryError> {
         if node == self.id() {
-            return run_index_query(&self.held, what, asked, partitions).await;
+            return run_index_query(&self.local, what, asked, partitions).await;
         }
         let question = WireRequest::new(what, asked, partitions);
         let broken = |reason: String| QueryError::Worker { worker: worker_of(node), reason };
-        let peers = &**self.whereabouts.peers();
+        let peers = &**self.locator.peers();
         let answer = peer_api::download(peers, node, method::FIND, &question, &asked.memory).await;
         let answer: FindAnswer = answer.map_err(|error| match error {
             DownloadError::Memory(error) => error.into(),

@@ -94,13 +94,13 @@ impl IndexRequest {
 
 /// Asks partitions that are here.
 pub(crate) async fn run_index_query(
-    held: &LocalPartitions,
+    local: &LocalPartitions,
     what: &IndexQuery,
     asked: &IndexRequest,
     partitions: &[PartitionId],
 ) -> Result<Vec<IndexResult>, QueryError> {
     let partitions: Vec<usize> = partitions.iter().map(|partition| usize::from(partition.0)).collect();
-    let readers = held.readers(&partitions).await?;
+    let readers = local.readers(&partitions).await?;
     let texts = |texts: Vec<StringList>| texts.into_iter().map(IndexResult::Texts).collect();
     let found: Vec<IndexResult> = match what {
         IndexQuery::LabelNames => {

@@ -152,13 +152,13 @@ pub struct Node {
     cluster: Arc<cluster::RaftNode>,
     /// Missing on a node that is alone.
     member: Option<Member>,
-    held: Arc<LocalPartitions>,
-    office: Arc<PeerApi>,
+    local: Arc<LocalPartitions>,
+    peer_api: Arc<PeerApi>,
     router: Arc<WriteRouter>,
     source: Arc<dyn SeriesSource>,
     worker: Worker,
     memory: MemoryBudget,
-    whereabouts: PartitionLocator,
+    locator: PartitionLocator,
     tasks: Tasks,
     supervisor: Supervisor,
     clock: Arc<dyn Clock>,
@@ -170,12 +170,8 @@ pub struct Node {
 impl Node {
     /// Opens the storage path, or begins one, and takes part in the cluster if there is one. When this returns, everything that
     /// was ever acknowledged can be queried.
-    pub async fn open(
-        config: &NodeConfig,
-        retention: Retention,
-        surroundings: NodeContext,
-    ) -> Result<Arc<Self>, OpenError> {
-        let NodeContext { clock: agreed_clock, registry, supervisor, query_threads, memory, phase, web } = surroundings;
+    pub async fn open(config: &NodeConfig, retention: Retention, context: NodeContext) -> Result<Arc<Self>, OpenError> {
+        let NodeContext { clock: agreed_clock, registry, supervisor, query_threads, memory, phase, web } = context;
         let clock: Arc<dyn Clock> = agreed_clock.clone();
         let cluster_dir = config.storage_path.join(CLUSTER_DIR);
         let head_metrics = partition::Metrics::register(&registry)?;
@@ -185,22 +181,22 @@ impl Node {
             hash_seed: random_bytes::<8>().map(u64::from_le_bytes)?,
         }));
         pushed::register_metrics(&registry, &stores)?;
-        let office = Arc::new(PeerApi::default());
-        let joining = ClusterOpener {
+        let peer_api = Arc::new(PeerApi::default());
+        let opener = ClusterOpener {
             config,
             dir: &cluster_dir,
             stores: &stores,
-            application: office.clone(),
-            meter: load::read_load(head_metrics),
+            application: peer_api.clone(),
+            read_load: load::read_load(head_metrics),
             phase,
             web,
             clock: agreed_clock.clone(),
             registry: &registry,
             supervisor: &supervisor,
         };
-        let OpenedCluster { cluster, member } = joining.open().await?;
-        let keeper = ClockFile::new(Arc::new(Disk), &cluster_dir, agreed_clock.clone());
-        agreed_clock.begin(keeper.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
+        let OpenedCluster { cluster, member } = opener.open().await?;
+        let clock_file = ClockFile::new(Arc::new(Disk), &cluster_dir, agreed_clock.clone());
+        agreed_clock.begin(clock_file.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
         let object_metrics = ObjectMetrics::register(&registry)?;
         let storage_metrics = StorageMetrics::register(&registry)?;
         let bucket =
@@ -219,7 +215,7 @@ impl Node {
             Arc::new(Catalog::new(id, bucket.clone(), pointers.clone(), grace_ms))
         };
         let disk_cache = disk_cache::open(config, DiskCacheMetrics::register(&registry)?);
-        let held = Arc::new(LocalPartitions {
+        let local = Arc::new(LocalPartitions {
             cluster: cluster.clone(),
             stores: stores.clone(),
             catalogs: (0..cluster.cluster().partitions).map(PartitionId).map(catalog).collect(),
@@ -227,11 +223,11 @@ impl Node {
             metrics: storage_metrics.clone(),
             is_clustered: member.is_some(),
         });
-        let local = Local::new(held.clone());
-        let source: Arc<dyn SeriesSource> =
-            Arc::new(local.with_fetched_bytes_max(config.query_store_bytes_max.unwrap_or(u64::MAX)));
+        let source: Arc<dyn SeriesSource> = Arc::new(
+            Local::new(local.clone()).with_fetched_bytes_max(config.query_store_bytes_max.unwrap_or(u64::MAX)),
+        );
         let incarnation = random_bytes::<8>().map(u64::from_le_bytes)?;
-        let workplace = WorkerContext {
+        let worker_context = WorkerContext {
             source: source.clone(),
             clock: clock.clone(),
             memory: memory.clone(),
@@ -240,9 +236,9 @@ impl Node {
                 move || cluster.protocol()
             }),
         };
-        let worker = Worker::at(workplace, incarnation);
-        office.open(PeerApiState {
-            held: held.clone(),
+        let worker = Worker::at(worker_context, incarnation);
+        peer_api.open(PeerApiState {
+            local: local.clone(),
             worker: worker.clone(),
             memory: memory.clone(),
             threads: query_threads,
@@ -252,13 +248,13 @@ impl Node {
             Some(member) => member.liveness(),
             None => Liveness::alone(own, topology.clone()),
         };
-        let whereabouts = PartitionLocator { own, topology, liveness };
+        let locator = PartitionLocator { own, topology, liveness };
         let limits = SeriesLimits { default: config.series_limit, ..SeriesLimits::default() };
-        let intake = WriteRules { limits, starts: config.starts };
-        let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), intake));
+        let write_rules = WriteRules { limits, starts: config.starts };
+        let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
         let slice = config.seal_interval;
         let maintenance = Maintenance {
-            held: held.clone(),
+            local: local.clone(),
             metrics: storage_metrics,
             router: router.clone(),
             clock: clock.clone(),
@@ -267,7 +263,7 @@ impl Node {
             downsampling: config.downsampling,
             idle: Mutex::default(),
             notice: Mutex::default(),
-            keeper,
+            clock_file,
             damage: maintenance::Damage::default(),
             expiry: SeriesExpiry::default(),
         };
@@ -276,13 +272,13 @@ impl Node {
         Ok(Arc::new(Self {
             cluster,
             member,
-            held,
-            office,
+            local,
+            peer_api,
             router,
             source,
             worker,
             memory,
-            whereabouts,
+            locator,
             tasks,
             supervisor,
             clock,
@@ -317,8 +313,8 @@ impl Node {
     /// Where queries of this node read what it has not itself; nothing on a node that is alone.
     pub fn workers(&self) -> Option<(Arc<dyn Placement>, Arc<dyn Channels>)> {
         self.member.as_ref()?;
-        let channels = partition_locator::channels(self.id(), self.worker.clone(), self.whereabouts.peers().clone());
-        Some((Arc::new(self.whereabouts.clone()), channels))
+        let channels = partition_locator::channels(self.id(), self.worker.clone(), self.locator.peers().clone());
+        Some((Arc::new(self.locator.clone()), channels))
     }
 
     /// What of a tenant's work is this node's: its rule groups to evaluate, and its targets to scrape.

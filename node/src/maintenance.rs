@@ -52,7 +52,7 @@ fn seal_delay_ms(slice_ms: i64, partition: PartitionId, partitions: u16) -> i64 
 /// What maintenance needs of the node.
 #[derive(Debug)]
 pub(crate) struct Maintenance {
-    pub held: Arc<LocalPartitions>,
+    pub local: Arc<LocalPartitions>,
     pub metrics: StorageMetrics,
     pub router: Arc<WriteRouter>,
     pub clock: Arc<dyn Clock>,
@@ -61,7 +61,7 @@ pub(crate) struct Maintenance {
     pub downsampling: Downsampling,
     pub idle: Mutex<IdleTimes>,
     pub notice: Mutex<Notice>,
-    pub keeper: ClockFile,
+    pub clock_file: ClockFile,
     pub damage: Damage,
     pub expiry: SeriesExpiry,
 }
@@ -92,9 +92,9 @@ impl Tasks {
     pub(crate) fn start(maintenance: Maintenance, supervisor: &Supervisor) -> Self {
         let stop = CancellationToken::new();
         let maintenance = Arc::new(maintenance);
-        let keeping = (maintenance.keeper.clone(), stop.clone());
+        let keeping = (maintenance.clock_file.clone(), stop.clone());
         let compacting = (maintenance.clone(), stop.clone());
-        let caching = (maintenance.held.clone(), look_pause(maintenance.slice), stop.clone());
+        let caching = (maintenance.local.clone(), look_pause(maintenance.slice), stop.clone());
         let (sealing, flushing) = ((maintenance.clone(), stop.clone()), (maintenance, stop.clone()));
         // None is vital: without them the node still takes samples and answers, for as long as there is room.
         let sealing = supervisor.run("seal", Need::Optional, move || seal_loop(sealing.0.clone(), sealing.1.clone()));
@@ -141,10 +141,10 @@ async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(pause) => {}
         }
-        maintenance.held.resign();
+        maintenance.local.resign();
         let after_ms = maintenance.room_from().await;
-        maintenance.held.report_damage();
-        for (reader, owner) in maintenance.held.led_partitions() {
+        maintenance.local.report_damage();
+        for (reader, owner) in maintenance.local.led_partitions() {
             if stop.is_cancelled() {
                 return;
             }
@@ -154,12 +154,12 @@ async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
 }
 
 /// Keeps what the node knows of the time, once more at the end.
-async fn keep_time(keeper: ClockFile, stop: CancellationToken) {
+async fn keep_time(clock_file: ClockFile, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}
-        () = keeper.clone().run() => {}
+        () = clock_file.clone().run() => {}
     }
-    match tokio::task::spawn_blocking(move || keeper.save()).await {
+    match tokio::task::spawn_blocking(move || clock_file.save()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => warn!(%error, "cannot write what this node knows of the time"),
         Err(error) => warn!(%error, "writing what this node knows of the time failed"),
@@ -172,7 +172,7 @@ async fn flush_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(FLUSH_RETRY) => {}
         }
-        let stores = maintenance.held.stores.all();
+        let stores = maintenance.local.stores.all();
         for (_, partition) in stores.into_iter().filter(|(_, partition)| partition.check_writable().is_err()) {
             match tokio::task::spawn_blocking(move || partition.flush()).await {
                 Ok(Ok(())) => {}
@@ -193,15 +193,15 @@ impl Maintenance {
             self.metrics.notice_bytes.set(0);
             return None;
         };
-        let catalogs: Vec<_> = self.held.catalogs.iter().collect();
-        let tenants = self.held.tenants_with_files().await;
+        let catalogs: Vec<_> = self.local.catalogs.iter().collect();
+        let tenants = self.local.tenants_with_files().await;
         let tenants = tenants.inspect_err(|error| warn!(%error, "cannot read all lists of data files, retrying: nothing is deleted by size meanwhile")).ok()?;
         let mut manifests = Vec::new();
         for tenant in tenants {
             // A manifest that cannot be read is reported where its partition is sealed. Until then the tenant's files are not counted.
             manifests.extend(Catalog::current_of(&catalogs, &tenant).await.into_iter().flatten());
         }
-        let excess = retention::excess(&manifests, bytes_max, self.held.bytes());
+        let excess = retention::excess(&manifests, bytes_max, self.local.bytes());
         let bytes = excess.map_or(0, |excess| excess.bytes);
         let verdict = self.notice.lock().verdict(bytes, bytes_max, self.clock.monotonic());
         self.metrics.notice_bytes.set(if verdict == Verdict::Delete { 0 } else { bytes as i64 });
@@ -225,12 +225,12 @@ impl Maintenance {
     async fn seal(&self, reader: &PartitionReader, owner: WriterTerm, after_ms: Option<TimestampMs>) {
         let (block_ms, partition) = (self.slice.as_millis() as i64, reader.catalog().partition());
         let rule = SealRule::default();
-        let delay_ms = seal_delay_ms(block_ms, partition, self.held.cluster.cluster().partitions);
+        let delay_ms = seal_delay_ms(block_ms, partition, self.local.cluster.cluster().partitions);
         let mut sealer = Sealer {
             partition: reader.partition().clone(),
             catalog: reader.catalog().clone(),
-            cache: self.held.cache.clone(),
-            log: Arc::new(RaftHeadLog(self.held.cluster.clone())),
+            cache: self.local.cache.clone(),
+            log: Arc::new(RaftHeadLog(self.local.cluster.clone())),
             metrics: self.metrics.clone(),
             rule: SealRule {
                 block_ms,

@@ -42,7 +42,7 @@ pub(crate) struct ClusterOpener<'a> {
     /// Answers the methods of this package.
     pub application: Arc<dyn Service>,
     /// What the node says of how busy it is.
-    pub meter: ReadLoad,
+    pub read_load: ReadLoad,
     pub phase: watch::Sender<Phase>,
     pub web: SocketAddr,
     pub clock: Arc<AgreedClock>,
@@ -139,7 +139,7 @@ impl ClusterOpener<'_> {
             }),
             times: GossipTimes::default(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            meter: Arc::clone(&self.meter),
+            meter: Arc::clone(&self.read_load),
             metrics: GossipMetrics::register(self.registry)?,
         })
     }

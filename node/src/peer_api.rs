@@ -88,7 +88,7 @@ pub(crate) struct PeerApi {
 /// What answers are made of.
 #[derive(Debug)]
 pub(crate) struct PeerApiState {
-    pub held: Arc<LocalPartitions>,
+    pub local: Arc<LocalPartitions>,
     pub worker: Worker,
     /// Pays for what is found for other nodes.
     pub memory: MemoryBudget,
@@ -192,10 +192,10 @@ impl Service for PeerApi {
             }
             method::DELETE => {
                 let question: DeleteQuestion = decode(&body)?;
-                let answer = deletion::answer(&serving.held, &question).await;
+                let answer = deletion::answer(&serving.local, &question).await;
                 Ok(encode(&answer))
             }
-            method::REPAIR => Ok(encode(&repair::answer(&serving.held, &decode(&body)?).await)),
+            method::REPAIR => Ok(encode(&repair::answer(&serving.local, &decode(&body)?).await)),
             _ => Err(unknown(method)),
         }
     }
@@ -209,7 +209,7 @@ impl Service for PeerApi {
     ) -> Result<Bytes, CallError> {
         match method {
             method::ALERTS => self.receive(from, &alerts::whole(pieces).await?),
-            method::IMPORT => import::answer(&self.serving()?.held, &header, pieces).await,
+            method::IMPORT => import::answer(&self.serving()?.local, &header, pieces).await,
             _ => Err(unknown(method)),
         }
     }
@@ -221,14 +221,14 @@ impl Service for PeerApi {
             method::FIND => {
                 let question: WireRequest = decode(&header)?;
                 let memory = Arc::new(serving.memory.account(MemoryKind::Metadata));
-                let answer = index_query::answer(&serving.held, question, Arc::clone(&memory)).await;
+                let answer = index_query::answer(&serving.local, question, Arc::clone(&memory)).await;
                 // What has paid for the answer pays for its text, until the last piece was taken.
                 let paid = move |piece| (piece, &memory).0;
                 Ok(to_stream(encode(&answer)).map(paid).boxed())
             }
             method::TARGETS => Ok(to_stream(encode(&self.targets(decode(&header)?)))),
             method::PUSHED => {
-                let groups = pushed::current(&serving.held).await.map_err(refused)?;
+                let groups = pushed::current(&serving.local).await.map_err(refused)?;
                 Ok(to_stream(groups.encode().into()))
             }
             method::RULES => Ok(to_stream(encode(&self.rules()))),

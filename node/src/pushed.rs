@@ -54,11 +54,11 @@ impl Node {
 
     /// All that was pushed before this is called, whichever node has it.
     pub async fn pushed(&self) -> Result<Arc<Groups>, PushError> {
-        let mut problem = match current(&self.held).await {
+        let mut problem = match current(&self.local).await {
             Ok(groups) => return Ok(groups),
             Err(problem) => problem,
         };
-        let topology = Arc::clone(&self.whereabouts.topology.borrow());
+        let topology = Arc::clone(&self.locator.topology.borrow());
         let placed = topology.placement.first().map(|placed| placed.replicas.clone()).unwrap_or_default();
         for node in placed.into_iter().filter(|node| *node != self.id()) {
             match self.pushed_at(node).await {
@@ -70,7 +70,7 @@ impl Node {
     }
 
     async fn pushed_at(&self, node: NodeId) -> Result<Groups, CallError> {
-        let mut pieces = self.whereabouts.peers().download(node, method::PUSHED, Bytes::new()).await?;
+        let mut pieces = self.locator.peers().download(node, method::PUSHED, Bytes::new()).await?;
         let mut bytes = Vec::new();
         while let Some(piece) = pieces.try_next().await? {
             bytes.extend_from_slice(&piece);
@@ -84,9 +84,9 @@ impl Node {
 }
 
 /// What the replica here has, once that is everything that was acknowledged.
-pub(crate) async fn current(held: &LocalPartitions) -> Result<Arc<Groups>, String> {
-    held.readers(&[usize::from(PARTITION.0)]).await.map_err(|error| error.to_string())?;
-    held.stores.pushed(PARTITION).ok_or_else(|| "it has no replica here".to_owned())
+pub(crate) async fn current(local: &LocalPartitions) -> Result<Arc<Groups>, String> {
+    local.readers(&[usize::from(PARTITION.0)]).await.map_err(|error| error.to_string())?;
+    local.stores.pushed(PARTITION).ok_or_else(|| "it has no replica here".to_owned())
 }
 
 /// How much was pushed, as the replica here knows it when somebody asks.

@@ -30,7 +30,7 @@ pub struct LedPartitions(Arc<LocalPartitions>);
 impl Node {
     /// Where remote write takes its samples.
     pub fn led_partitions(&self) -> Arc<LedPartitions> {
-        Arc::new(LedPartitions(Arc::clone(&self.held)))
+        Arc::new(LedPartitions(Arc::clone(&self.local)))
     }
 }
 

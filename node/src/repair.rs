@@ -59,7 +59,7 @@ impl Node {
     /// Looks at the data files of all tenants.
     pub async fn check_files(&self, depth: CheckDepth) -> Result<StoreCheck, CommitError> {
         let mut manifests = Vec::new();
-        for tenant in self.held.tenants_with_files().await? {
+        for tenant in self.local.tenants_with_files().await? {
             manifests.extend(self.manifests(&tenant).await?);
         }
         // Owned: a closure over borrowed entries makes a future that cannot be boxed as `Send`.
@@ -71,7 +71,7 @@ impl Node {
         let files: Vec<_> = manifests.into_iter().flat_map(of_manifest).collect();
         let count = files.len();
         // Any catalog has the store that all share.
-        let bucket = self.held.catalogs[0].bucket();
+        let bucket = self.local.catalogs[0].bucket();
         let checks = files.into_iter().map(|(tenant, partition, file)| {
             let bucket = bucket.clone();
             async move {
@@ -85,16 +85,16 @@ impl Node {
 
     /// Mends a file at the partition's leader, wherever that is. `key` is the data file's or its index's.
     pub async fn repair_file(&self, tenant: &TenantId, partition: u16, key: &str) -> Result<Repaired, String> {
-        if usize::from(partition) >= self.held.catalogs.len() {
+        if usize::from(partition) >= self.local.catalogs.len() {
             return Err(format!("there is no partition {partition}"));
         }
         let (tenant, now_ms) = (tenant.as_str().to_owned(), self.clock.now_ms());
         let question = &RepairQuestion { partition, tenant, key: key.to_owned(), now_ms };
         let ask = |node: NodeId| async move {
             let answer = if node == self.id() {
-                answer(&self.held, question).await
+                answer(&self.local, question).await
             } else {
-                match peer_api::call(&**self.whereabouts.peers(), node, method::REPAIR, question).await {
+                match peer_api::call(&**self.locator.peers(), node, method::REPAIR, question).await {
                     Ok(answer) => answer,
                     Err(CallError::Unreachable { .. }) => RepairAnswer::Elsewhere,
                     Err(error) => RepairAnswer::Failed(error.to_string()),
@@ -112,14 +112,14 @@ impl Node {
 }
 
 /// Mends a file of a partition that this node leads.
-pub(crate) async fn answer(held: &LocalPartitions, question: &RepairQuestion) -> RepairAnswer {
+pub(crate) async fn answer(local: &LocalPartitions, question: &RepairQuestion) -> RepairAnswer {
     let RepairQuestion { partition, tenant, key, now_ms } = question;
-    let Some((reader, owner)) = held.led_partition(PartitionId(*partition)) else { return RepairAnswer::Elsewhere };
+    let Some((reader, owner)) = local.led_partition(PartitionId(*partition)) else { return RepairAnswer::Elsewhere };
     let tenant = match TenantId::new(tenant) {
         Ok(tenant) => tenant,
         Err(error) => return RepairAnswer::Failed(error.to_string()),
     };
-    match repair_file(reader.catalog(), &held.cache, (&tenant, key), owner, *now_ms).await {
+    match repair_file(reader.catalog(), &local.cache, (&tenant, key), owner, *now_ms).await {
         Ok(done) => RepairAnswer::Done(done),
         Err(error) => RepairAnswer::Failed(with_causes(&error)),
     }

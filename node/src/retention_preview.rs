@@ -30,7 +30,7 @@ impl Node {
     /// What there would be to delete now; by the rules in force where none are given. Reads the indexes of all data files.
     pub async fn retention_preview(&self, rules: Option<&RetentionRules>) -> Result<Vec<RuleUsage>, CommitError> {
         let mut all = Vec::new();
-        for tenant in self.held.tenants_with_files().await? {
+        for tenant in self.local.tenants_with_files().await? {
             let otherwise_ms = self.retention.rule().time_ms;
             let rules = match rules {
                 Some(rules) => rules.of(&tenant, otherwise_ms),
@@ -48,17 +48,17 @@ impl Node {
         rules: Arc<SeriesRetention>,
     ) -> Result<Vec<RuleUsage>, CommitError> {
         let mut found: Vec<RuleUsage> = (0..=rules.selectors.len()).map(|rule| named(tenant, &rules, rule)).collect();
-        let stores = self.held.stores.all();
+        let stores = self.local.stores.all();
         let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
         let sample_ms = in_heads.max().unwrap_or(TimestampMs::MIN);
         let newest = Newest { sample_ms, settled_ms: self.clock.settled_ms() };
         let expiry = SeriesExpiry::default();
-        let catalogs: Vec<&Arc<Catalog>> = self.held.catalogs.iter().collect();
+        let catalogs: Vec<&Arc<Catalog>> = self.local.catalogs.iter().collect();
         for (catalog, manifest) in catalogs.iter().zip(Catalog::current_of(&catalogs, tenant).await?) {
             let context = ExpiryContext {
                 catalog: Arc::clone(catalog),
-                cache: self.held.cache.clone(),
-                metrics: self.held.metrics.clone(),
+                cache: self.local.cache.clone(),
+                metrics: self.local.metrics.clone(),
                 clock: self.clock.clone(),
                 downsampled_ms: Default::default(),
                 reads_max: usize::MAX,

@@ -27,20 +27,20 @@ const QUEUE_PAUSE: Duration = Duration::from_millis(50);
 /// The rule groups of one tenant.
 #[derive(Debug)]
 pub struct RuleLog {
-    held: Arc<LocalPartitions>,
+    local: Arc<LocalPartitions>,
     tenant: TenantId,
 }
 
 impl Node {
     /// Where rule groups of a tenant are kept.
     pub fn rule_log(&self, tenant: TenantId) -> RuleLog {
-        RuleLog { held: Arc::clone(&self.held), tenant }
+        RuleLog { local: Arc::clone(&self.local), tenant }
     }
 }
 
 impl RuleLog {
     fn partition(&self, file_key: &str, group: &str) -> PartitionId {
-        partition::of_rule_group(&self.tenant, file_key, group, self.held.cluster.cluster().partitions)
+        partition::of_rule_group(&self.tenant, file_key, group, self.local.cluster.cluster().partitions)
     }
 
     fn key(&self, file_key: &str, group: &str) -> GroupKey {
@@ -51,18 +51,18 @@ impl RuleLog {
 #[async_trait]
 impl StateLog for RuleLog {
     fn is_enabled(&self) -> bool {
-        has_rule_records(self.held.cluster.protocol())
+        has_rule_records(self.local.cluster.protocol())
     }
 
     async fn read(&self, file_key: &str, group: &str) -> Result<Option<Arc<ReplicatedGroup>>, String> {
         let partition = usize::from(self.partition(file_key, group).0);
         // Returns once the replica here has everything that was acknowledged.
-        self.held.readers(&[partition]).await.map_err(|error| error.to_string())?;
+        self.local.readers(&[partition]).await.map_err(|error| error.to_string())?;
         Ok(self.known(file_key, group))
     }
 
     fn known(&self, file_key: &str, group: &str) -> Option<Arc<ReplicatedGroup>> {
-        self.held.stores.rules(self.partition(file_key, group))?.get(&self.key(file_key, group))
+        self.local.stores.rules(self.partition(file_key, group))?.get(&self.key(file_key, group))
     }
 
     async fn write(&self, file_key: &str, group: &str, record: Record) -> Result<ApplyResult, WriteError> {
@@ -70,7 +70,7 @@ impl StateLog for RuleLog {
         let propose = |timeout| {
             // A second time it would not follow the newest record.
             let sending = SendOptions { linger: Duration::ZERO, timeout, repeat: OnUnknownOutcome::Report };
-            self.held.cluster.propose(self.partition(file_key, group), command.clone(), sending)
+            self.local.cluster.propose(self.partition(file_key, group), command.clone(), sending)
         };
         let answer = when_there_is_room(WRITE_MAX, propose).await.map_err(|error| match error {
             ProposeError::DiskFull { .. } => WriteError::DiskFull(error.to_string()),

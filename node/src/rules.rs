@@ -34,7 +34,7 @@ impl Node {
     /// # Panics
     /// When it does already.
     pub fn serve_rules(&self, rules: Arc<RuleManager>) {
-        self.office.serve_rules(rules);
+        self.peer_api.serve_rules(rules);
     }
 
     /// The groups of `rules` as the nodes see them that evaluate them, by file and name. All of them, or an error: alerts that are missing would
@@ -64,7 +64,7 @@ impl Node {
 
     /// What all nodes tell, and who does not.
     async fn ask_for_rules(&self, memory: &Account) -> (Vec<EvaluatedGroup>, Vec<String>) {
-        let (mut told, mut silent) = (self.office.rules(), Vec::new());
+        let (mut told, mut silent) = (self.peer_api.rules(), Vec::new());
         for (node, answer) in self.ask_others::<Vec<EvaluatedGroup>>(method::RULES, &(), memory).await {
             match answer {
                 Ok(groups) => told.extend(groups),

@@ -58,9 +58,9 @@ impl Node {
         let number = random_bytes::<8>().map_err(|error| SnapshotError::Name(error.to_string()))?;
         let time = DateTime::from_timestamp_millis(self.clock.now_ms()).unwrap_or_default();
         let name = format!("{}-{:016x}", time.format("%Y%m%dT%H%M%SZ"), u64::from_le_bytes(number));
-        let readers = self.held.all();
+        let readers = self.local.all();
         let missing = |partition: &PartitionId| readers.iter().all(|reader| reader.catalog().partition() != *partition);
-        if let Some(partition) = self.held.partitions().find(missing) {
+        if let Some(partition) = self.local.partitions().find(missing) {
             return Err(SnapshotError::NoLocalReplica(partition));
         }
         let target = self.snapshots.create(&name)?;

@@ -28,7 +28,10 @@ pub(crate) struct PartitionStateMachine {
 
 impl PartitionStateMachine {
     /// With what a checkpoint has; returns the state of the Raft group in it, too.
-    pub(crate) fn open(partition: Arc<Partition>, checkpoint: Option<Bytes>) -> Result<(Self, Option<Bytes>), Malformed> {
+    pub(crate) fn open(
+        partition: Arc<Partition>,
+        checkpoint: Option<Bytes>,
+    ) -> Result<(Self, Option<Bytes>), Malformed> {
         let (AuxiliaryState { rules, sent, pushed }, raft_state) = match checkpoint {
             Some(checkpoint) => auxiliary::split(&checkpoint).map(|(beside, raft_state)| (beside, Some(raft_state)))?,
             None => (AuxiliaryState::default(), None),

@@ -102,7 +102,7 @@ impl Node {
     /// # Panics
     /// When it does already.
     pub fn serve_scrapes(&self, scrapes: LocalScrapes) {
-        self.office.set_scrapes(scrapes);
+        self.peer_api.set_scrapes(scrapes);
     }
 
     /// Targets of all nodes.
@@ -147,7 +147,7 @@ impl Node {
     /// Asks every node of the cluster. One that does not answer is named in a warning: its targets are soon another's.
     async fn ask_all(&self, question: &TargetQuestion) -> ClusterAnswer<Vec<TargetAnswer>> {
         let memory = self.memory.account(MemoryKind::Metadata);
-        let mut told = ClusterAnswer { merged: vec![self.office.targets(question.clone())], warnings: Vec::new() };
+        let mut told = ClusterAnswer { merged: vec![self.peer_api.targets(question.clone())], warnings: Vec::new() };
         for (node, answer) in self.ask_others(method::TARGETS, question, &memory).await {
             match answer {
                 Ok(TargetAnswer::Failed(reason)) | Err(reason) => {

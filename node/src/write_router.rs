@@ -69,7 +69,7 @@ impl WriteRouter {
         cluster: Arc<cluster::RaftNode>,
         stores: Arc<Stores>,
         clock: Arc<dyn Clock>,
-        intake: WriteRules,
+        write_rules: WriteRules,
     ) -> Self {
         let known = stores.all().into_iter().flat_map(|(_, store)| store.tenants());
         Self {
@@ -78,8 +78,8 @@ impl WriteRouter {
             stores,
             clock,
             out_of_order_window_ms: AtomicI64::new(0),
-            starts: intake.starts,
-            limits: ArcSwap::from_pointee(intake.limits),
+            starts: write_rules.starts,
+            limits: ArcSwap::from_pointee(write_rules.limits),
         }
     }
 

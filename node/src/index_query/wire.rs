@@ -137,13 +137,13 @@ impl WireRequest {
 }
 
 /// Answers another node. `memory` pays for what is found.
-pub(crate) async fn answer(held: &LocalPartitions, question: WireRequest, memory: Arc<Account>) -> FindAnswer {
+pub(crate) async fn answer(local: &LocalPartitions, question: WireRequest, memory: Arc<Account>) -> FindAnswer {
     let (what, asked, partitions) = question.read(memory).map_err(FindFailure::Words)?;
-    if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= Readers::partitions(held)) {
+    if let Some(unknown) = partitions.iter().find(|partition| usize::from(partition.0) >= Readers::partitions(local)) {
         return Err(FindFailure::Words(format!("there is no partition {unknown}")));
     }
-    let found = run_index_query(held, &what, &asked, &partitions).await;
-    let found = found.map_err(|error| FindFailure::said(error, held.cluster.protocol()))?;
+    let found = run_index_query(local, &what, &asked, &partitions).await;
+    let found = found.map_err(|error| FindFailure::said(error, local.cluster.protocol()))?;
     Ok(found.into_iter().map(WireIndexResult::from).collect())
 }
 

@@ -60,8 +60,8 @@ impl Maintenance {
     /// Compacts files until there are none to compact, by turns in all partitions and of all tenants. Rests as long as it works: there may be years to
     /// join.
     pub(super) async fn compact(&self) {
-        self.expiry.retain(|partition| self.held.owner(partition).is_some());
-        while self.held.cluster.protocol() >= COMPACTED_FILES_SINCE {
+        self.expiry.retain(|partition| self.local.owner(partition).is_some());
+        while self.local.cluster.protocol() >= COMPACTED_FILES_SINCE {
             let began = self.clock.monotonic();
             if self.compact_in_turn().await == 0 {
                 break;
@@ -73,13 +73,13 @@ impl Maintenance {
     /// At most one merge for each tenant in each partition. Says how many there were.
     async fn compact_in_turn(&self) -> usize {
         let mut joined = 0;
-        for (reader, _) in self.held.led_partitions() {
+        for (reader, _) in self.local.led_partitions() {
             // Where they cannot be told, sealing says so.
             let tenants = tenants(&reader).await.unwrap_or_default();
-            let shares = tenants.len() as u64 * u64::from(self.held.cluster.cluster().partitions);
+            let shares = tenants.len() as u64 * u64::from(self.local.cluster.cluster().partitions);
             for tenant in tenants {
                 // A merge takes a while: the one before may have outlived this node's lead.
-                let Some(owner) = self.held.owner(reader.catalog().partition()) else { break };
+                let Some(owner) = self.local.owner(reader.catalog().partition()) else { break };
                 joined += usize::from(self.compact_one(&reader, (&tenant, shares), owner).await);
             }
         }
@@ -105,12 +105,12 @@ impl Maintenance {
         let retention = RetentionRule { time_ms: default_ms, ..self.retention.rule() };
         let compactor = Compactor {
             catalog: reader.catalog().clone(),
-            cache: self.held.cache.clone(),
+            cache: self.local.cache.clone(),
             metrics: self.metrics.clone(),
             clock: self.clock.clone(),
             rule: merge_rule(slice_ms, &retention, shares, self.retention.room()),
             retention: left_out,
-            resolutions_ms: match self.downsampling.is_on && has_downsampled(self.held.cluster.protocol()) {
+            resolutions_ms: match self.downsampling.is_on && has_downsampled(self.local.cluster.protocol()) {
                 true => RESOLUTIONS_MS.to_vec(),
                 false => Vec::new(),
             },
@@ -133,7 +133,7 @@ impl Maintenance {
         let catalog = reader.catalog();
         let context = ExpiryContext {
             catalog: catalog.clone(),
-            cache: self.held.cache.clone(),
+            cache: self.local.cache.clone(),
             metrics: self.metrics.clone(),
             clock: self.clock.clone(),
             downsampled_ms: self.downsampling.keep_ms,
@@ -180,7 +180,7 @@ mod tests {
         let mut cluster = Cluster::of(1).await;
         cluster.first.retention = Retention::of(None, None);
         cluster.pass(54 * HOUR_MS).await;
-        let catalog = cluster.first.held.catalogs[0].clone();
+        let catalog = cluster.first.local.catalogs[0].clone();
         let manifest = catalog.current(&TenantId::anonymous()).await.unwrap();
         let joined = manifest.files.iter().filter(|file| file.level == 1).count();
         assert!(joined >= 1 && manifest.files.len() < 24, "{:?}", manifest.files);

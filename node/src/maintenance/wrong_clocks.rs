@@ -88,7 +88,7 @@ impl Cluster {
         let bucket = Bucket::open(&url, [], Arc::new(Disk), object_metrics).unwrap();
         let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
         let metrics = metrics.unwrap();
-        let held = Arc::new(LocalPartitions {
+        let local = Arc::new(LocalPartitions {
             cluster: cluster.clone(),
             stores: stores.clone(),
             catalogs: vec![Arc::new(Catalog::new(PartitionId(0), bucket, pointers, HOUR_MS))],
@@ -96,9 +96,9 @@ impl Cluster {
             metrics: metrics.clone(),
             is_clustered: false,
         });
-        let source = Arc::new(Local::new(held.clone()));
+        let source = Arc::new(Local::new(local.clone()));
         let maintenance = Maintenance {
-            held,
+            local,
             metrics,
             router: Arc::new(WriteRouter::new(cluster, stores, first.clone(), WriteRules::default())),
             clock: first.clone(),
@@ -109,7 +109,7 @@ impl Cluster {
             notice: Mutex::default(),
             damage: Damage::default(),
             expiry: SeriesExpiry::default(),
-            keeper: ClockFile::new(Arc::new(Disk), dir.path(), clocks[0].1.clone()),
+            clock_file: ClockFile::new(Arc::new(Disk), dir.path(), clocks[0].1.clone()),
         };
         let engine = Engine::new(source, EngineOptions::default(), first).unwrap();
         Self { true_clock: ManualClock::at(BEGAN_MS), clocks, first: maintenance, engine, kept: Vec::new(), _dir: dir }
@@ -148,7 +148,7 @@ impl Cluster {
             self.compare();
             self.append("scraped", &[clock.now_ms()]).await;
             self.push(&clock).await;
-            for (reader, owner) in self.first.held.led_partitions() {
+            for (reader, owner) in self.first.local.led_partitions() {
                 self.first.seal(&reader, owner, None).await;
             }
             self.first.compact().await;

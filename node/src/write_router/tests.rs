@@ -31,7 +31,7 @@ impl Bench {
         Self::taking(proposer, WriteRules::default()).await
     }
 
-    async fn taking(proposer: ProposerOptions, intake: WriteRules) -> Self {
+    async fn taking(proposer: ProposerOptions, write_rules: WriteRules) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let stores = Arc::new(Stores::new(StoreOptions {
             root: dir.path().join("head"),
@@ -54,7 +54,7 @@ impl Bench {
         };
         let node_dir = NodeDir::lock(Arc::new(Disk), &dir.path().join("node")).unwrap();
         let cluster = Arc::new(RaftNode::open(node_dir, options, stores.opener()).await.unwrap());
-        let router = WriteRouter::new(cluster.clone(), stores, clock, intake);
+        let router = WriteRouter::new(cluster.clone(), stores, clock, write_rules);
         router.set_out_of_order_window(Duration::from_secs(3600));
         Self { router, cluster, _dir: dir }
     }

@@ -1,6 +1,6 @@
 //! One node: its Raft groups, the stores behind them, the tasks that keep the stores in shape, and its part in a cluster.
 //!
-//! - `open_cluster` starts it alone or as a member; `stores` has the stores of its replicas, which come and go.
+//! - `open` starts it, `open_cluster` its groups: alone or as a member; `stores` has the stores of its replicas, which come and go.
 //! - `write_router` takes samples to their partitions.
 //! - `local_partitions` reads the replicas here, up to the read index of their leaders, else the query runs once more elsewhere;
 //!   `partition_locator` says which node reads which partition for a query.
@@ -24,6 +24,7 @@ mod load;
 mod local_partitions;
 mod maintenance;
 mod manifest_pointers;
+mod open;
 mod open_cluster;
 mod ownership;
 mod partition_locator;
@@ -43,61 +44,34 @@ mod stores;
 mod targets;
 mod write_router;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use pharos_cluster::agreed_clock::{AgreedClock, ClockFile, SavedClock};
-use pharos_cluster::liveness::Liveness;
-use pharos_cluster::member::{Member, MemberError, Phase};
+use pharos_cluster::member::{Member, MemberError};
 use pharos_cluster::node::{self as cluster, DirError, NodeError};
-use pharos_fs::Disk;
 use pharos_gossip::SecretError;
 use pharos_ingest::scrape::{Ownership, OwnsAll};
-use pharos_model::{Clock, NodeId, PartitionId, Supervisor, TenantId};
-use pharos_query::distributed::{Channels, Placement, Worker, WorkerContext};
+use pharos_model::{Clock, NodeId, Supervisor, TenantId};
+use pharos_query::distributed::{Channels, Placement, Worker};
 use pharos_query::memory::MemoryBudget;
-use pharos_query::source::{Local, SeriesSource};
-use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
-use pharos_storage::disk_cache::DiskCacheMetrics;
-use pharos_storage::manifest::Catalog;
-use pharos_storage::metrics::StorageMetrics;
-use pharos_storage::object::{Bucket, ClaimError, ObjectMetrics, UrlError};
-use pharos_storage::partition;
-use pharos_storage::retention::SeriesExpiry;
-use prometheus::Registry;
-use tokio::runtime::Handle;
-use tokio::sync::watch;
-use tracing::warn;
+use pharos_query::source::SeriesSource;
+use pharos_storage::object::{ClaimError, UrlError};
 
 pub use config::{ClusterConfig, Downsampling, NodeConfig, TlsFiles};
 pub use import::{ImportRefused, ImportState};
 pub use index::{IndexRequest, Newest, NewestValue};
 use local_partitions::LocalPartitions;
-use maintenance::{Maintenance, Tasks};
-use manifest_pointers::MetaPointers;
-use open_cluster::{ClusterOpener, OpenedCluster};
+use maintenance::Tasks;
+pub use open::NodeContext;
 pub use ownership::LedShare;
 use partition_locator::PartitionLocator;
-use peer_api::{PeerApi, PeerApiState};
+use peer_api::PeerApi;
 pub use pushed::PushError;
 pub use remote_read::OtherStores;
 pub use retention::{Retention, RetentionRules, default_retention};
-use stores::{StoreOptions, Stores};
 pub use targets::LocalScrapes;
-use write_router::WriteRules;
 pub use write_router::{SeriesLimits, WriteRouter};
 
-/// Folders below the storage path.
-const CLUSTER_DIR: &str = "cluster";
-const HEAD_DIR: &str = "head";
-const OBJECTS_DIR: &str = "objects";
-const SNAPSHOTS_DIR: &str = "snapshots";
-/// Longest wait for the groups to have their leaders: a node alone elects itself at once.
-const LEADER_WAIT_MAX: Duration = Duration::from_secs(30);
-/// Longest wait at the end for commands that were already taken.
-const DRAIN_MAX: Duration = Duration::from_secs(10);
 /// Why the node's stores could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -128,24 +102,6 @@ pub enum OpenError {
     Metrics(#[from] prometheus::Error),
 }
 
-/// What a node shares with the rest of the process.
-#[derive(Clone, Debug)]
-pub struct NodeContext {
-    /// What the process goes by; the node compares it with others.
-    pub clock: Arc<AgreedClock>,
-    pub registry: Registry,
-    /// Starts tasks of the node again that fail.
-    pub supervisor: Supervisor,
-    /// Where parts of queries that other nodes ask for work.
-    pub query_threads: Handle,
-    /// Pays for what is held for users and for other nodes' users.
-    pub memory: MemoryBudget,
-    /// Told how far a start among others is.
-    pub phase: watch::Sender<Phase>,
-    /// Where the web interface listens.
-    pub web: SocketAddr,
-}
-
 /// A running node.
 #[derive(Debug)]
 pub struct Node {
@@ -168,126 +124,6 @@ pub struct Node {
 }
 
 impl Node {
-    /// Opens the storage path, or begins one, and takes part in the cluster if there is one. When this returns, everything that
-    /// was ever acknowledged can be queried.
-    pub async fn open(config: &NodeConfig, retention: Retention, context: NodeContext) -> Result<Arc<Self>, OpenError> {
-        let NodeContext { clock: agreed_clock, registry, supervisor, query_threads, memory, phase, web } = context;
-        let clock: Arc<dyn Clock> = agreed_clock.clone();
-        let cluster_dir = config.storage_path.join(CLUSTER_DIR);
-        let head_metrics = partition::Metrics::register(&registry)?;
-        let stores = Arc::new(Stores::new(StoreOptions {
-            root: config.storage_path.join(HEAD_DIR),
-            metrics: head_metrics.clone(),
-            hash_seed: random_bytes::<8>().map(u64::from_le_bytes)?,
-        }));
-        pushed::register_metrics(&registry, &stores)?;
-        let peer_api = Arc::new(PeerApi::default());
-        let opener = ClusterOpener {
-            config,
-            dir: &cluster_dir,
-            stores: &stores,
-            application: peer_api.clone(),
-            read_load: load::read_load(head_metrics),
-            phase,
-            web,
-            clock: agreed_clock.clone(),
-            registry: &registry,
-            supervisor: &supervisor,
-        };
-        let OpenedCluster { cluster, member } = opener.open().await?;
-        let clock_file = ClockFile::new(Arc::new(Disk), &cluster_dir, agreed_clock.clone());
-        agreed_clock.begin(clock_file.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
-        let object_metrics = ObjectMetrics::register(&registry)?;
-        let storage_metrics = StorageMetrics::register(&registry)?;
-        let bucket =
-            Bucket::open(&object_store_url(config)?, std::env::vars(), Arc::new(Disk), object_metrics.clone())?;
-        let fresh_mark = format!("{:016x}", random_bytes::<8>().map(u64::from_le_bytes)?);
-        let mark = bucket.claim(&cluster.cluster().id, &fresh_mark).await?;
-        // One that takes no samples has no data files to share.
-        if !config.is_only_alertmanager {
-            check_object_store(&cluster, mark).await?;
-        }
-        bucket.remove_abandoned_uploads(cluster.node_id().0, clock.now_ms());
-
-        let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
-        let catalog = |id| {
-            let grace_ms = i64::try_from(config.object_delete_delay.as_millis()).unwrap_or(i64::MAX);
-            Arc::new(Catalog::new(id, bucket.clone(), pointers.clone(), grace_ms))
-        };
-        let disk_cache = disk_cache::open(config, DiskCacheMetrics::register(&registry)?);
-        let local = Arc::new(LocalPartitions {
-            cluster: cluster.clone(),
-            stores: stores.clone(),
-            catalogs: (0..cluster.cluster().partitions).map(PartitionId).map(catalog).collect(),
-            cache: Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, storage_metrics.clone()).with_disk(disk_cache)),
-            metrics: storage_metrics.clone(),
-            is_clustered: member.is_some(),
-        });
-        let source: Arc<dyn SeriesSource> = Arc::new(
-            Local::new(local.clone()).with_fetched_bytes_max(config.query_store_bytes_max.unwrap_or(u64::MAX)),
-        );
-        let incarnation = random_bytes::<8>().map(u64::from_le_bytes)?;
-        let worker_context = WorkerContext {
-            source: source.clone(),
-            clock: clock.clone(),
-            memory: memory.clone(),
-            protocol: Box::new({
-                let cluster = cluster.clone();
-                move || cluster.protocol()
-            }),
-        };
-        let worker = Worker::at(worker_context, incarnation);
-        peer_api.open(PeerApiState {
-            local: local.clone(),
-            worker: worker.clone(),
-            memory: memory.clone(),
-            threads: query_threads,
-        });
-        let (own, topology) = (cluster.node_id(), cluster.meta().topology());
-        let liveness = match &member {
-            Some(member) => member.liveness(),
-            None => Liveness::alone(own, topology.clone()),
-        };
-        let locator = PartitionLocator { own, topology, liveness };
-        let limits = SeriesLimits { default: config.series_limit, ..SeriesLimits::default() };
-        let write_rules = WriteRules { limits, starts: config.starts };
-        let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
-        let slice = config.seal_interval;
-        let maintenance = Maintenance {
-            local: local.clone(),
-            metrics: storage_metrics,
-            router: router.clone(),
-            clock: clock.clone(),
-            slice,
-            retention: retention.clone(),
-            downsampling: config.downsampling,
-            idle: Mutex::default(),
-            notice: Mutex::default(),
-            clock_file,
-            damage: maintenance::Damage::default(),
-            expiry: SeriesExpiry::default(),
-        };
-        let tasks = Tasks::start(maintenance, &supervisor);
-        let snapshots = snapshot::SnapshotDir::new(config.storage_path.join(SNAPSHOTS_DIR), object_metrics);
-        Ok(Arc::new(Self {
-            cluster,
-            member,
-            local,
-            peer_api,
-            router,
-            source,
-            worker,
-            memory,
-            locator,
-            tasks,
-            supervisor,
-            clock,
-            retention,
-            slice,
-            snapshots,
-        }))
-    }
-
     pub fn router(&self) -> &Arc<WriteRouter> {
         &self.router
     }
@@ -378,37 +214,6 @@ impl Node {
             None => self.cluster.shutdown().await,
         }
     }
-}
-
-/// Makes sure that this node's object store is that of the others: a folder that is not shared has data files that nobody else can read.
-async fn check_object_store(cluster: &cluster::RaftNode, mark: String) -> Result<(), OpenError> {
-    let meta = cluster.meta();
-    let in_force = match meta.store() {
-        Some(known) => known,
-        None => match meta.mark_store(mark.clone()).await {
-            Ok(in_force) => in_force,
-            Err(error) => {
-                // Nobody knows yet: it is said with the next start.
-                warn!(
-                    error = &error as &dyn std::error::Error,
-                    "could not check that all nodes use the same --object-store, the next start checks again"
-                );
-                return Ok(());
-            }
-        },
-    };
-    if in_force == mark { Ok(()) } else { Err(OpenError::OtherStore) }
-}
-
-/// The URL of the flag, or of a folder below the storage path.
-fn object_store_url(config: &NodeConfig) -> Result<String, OpenError> {
-    if let Some(url) = &config.object_store {
-        return Ok(url.clone());
-    }
-    let path = config.storage_path.join(OBJECTS_DIR);
-    let absolute =
-        std::path::absolute(&path).map_err(|source| OpenError::Path { path: path.display().to_string(), source })?;
-    Ok(format!("file://{}", absolute.display()))
 }
 
 /// Random bytes from the system.

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use pharos_cluster::agreed_clock::AgreedClock;
 use pharos_cluster::bootstrap::BootstrapFlags;
@@ -30,8 +31,13 @@ use tokio::sync::watch;
 use tracing::warn;
 
 use super::stores::Stores;
-use super::{DRAIN_MAX, LEADER_WAIT_MAX, OpenError, random_bytes};
+use super::{OpenError, random_bytes};
 use crate::config::{ClusterConfig, NodeConfig, TlsFiles};
+
+/// Longest wait for the groups to have their leaders: a node alone elects itself at once.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(30);
+/// Longest wait at the end for commands that were already taken.
+const DRAIN_MAX: Duration = Duration::from_secs(10);
 
 /// What a node is started with.
 pub(crate) struct ClusterOpener<'a> {

@@ -44,4 +44,4 @@ pub use grid::{Grid, Samples, ScalarArg, StepValues, StepWriter};
 pub use histogram::{HistogramSamples, HistogramStat, HistogramSteps, PointsOut, SeriesSamples};
 pub use labels::LabelKernel;
 pub use math::MathKernel;
-pub use range::{RangeFunction, RangeKernel, RangeWindow, Selection, SeriesContext};
+pub use range::{Accuracy, RangeFunction, RangeKernel, RangeWindow, Selection, SeriesContext};

@@ -17,7 +17,7 @@ use crate::plan::{
 impl Lowering<'_> {
     pub(super) fn call(&mut self, call: &Call, span: Span) -> Result<Plan, QueryError> {
         use FunctionId as F;
-        if let Some(function) = range_function(call.function.id) {
+        if let Some(function) = RangeFunction::of(call.function.id) {
             return self.range_call(function, call, span);
         }
         let args = &call.args;
@@ -303,40 +303,6 @@ fn absent_labels(arg: &Expr) -> LabelSet {
         }
     }
     builder.build()
-}
-
-pub(crate) fn range_function(id: FunctionId) -> Option<RangeFunction> {
-    use {FunctionId as F, RangeFunction as R};
-    Some(match id {
-        F::Rate => R::Rate,
-        F::Increase => R::Increase,
-        F::Delta => R::Delta,
-        F::Irate => R::Irate,
-        F::Idelta => R::Idelta,
-        F::Resets => R::Resets,
-        F::Changes => R::Changes,
-        F::Deriv => R::Deriv,
-        F::PredictLinear => R::PredictLinear,
-        F::AvgOverTime => R::AvgOverTime,
-        F::MinOverTime => R::MinOverTime,
-        F::MaxOverTime => R::MaxOverTime,
-        F::SumOverTime => R::SumOverTime,
-        F::CountOverTime => R::CountOverTime,
-        F::LastOverTime => R::LastOverTime,
-        F::FirstOverTime => R::FirstOverTime,
-        F::PresentOverTime => R::PresentOverTime,
-        F::StddevOverTime => R::StddevOverTime,
-        F::StdvarOverTime => R::StdvarOverTime,
-        F::QuantileOverTime => R::QuantileOverTime,
-        F::Integral => R::Integral,
-        F::MadOverTime => R::MadOverTime,
-        F::TsOfMinOverTime => R::TsOfMinOverTime,
-        F::TsOfMaxOverTime => R::TsOfMaxOverTime,
-        F::TsOfLastOverTime => R::TsOfLastOverTime,
-        F::TsOfFirstOverTime => R::TsOfFirstOverTime,
-        F::DoubleExponentialSmoothing => R::DoubleExponentialSmoothing,
-        _ => return None,
-    })
 }
 
 fn date_part(id: FunctionId) -> Option<DatePart> {

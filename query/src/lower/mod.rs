@@ -9,7 +9,6 @@ mod info;
 mod selector;
 mod unique;
 
-pub(crate) use self::call::range_function;
 use pharos_model::TimestampMs;
 use pharos_promql::ast::{ExprKind, UnaryOp};
 use pharos_promql::{Expr, ValueType};

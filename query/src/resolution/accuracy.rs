@@ -4,20 +4,9 @@
 use pharos_promql::Function;
 use pharos_storage::select::Aggregate;
 
+pub use crate::functions::Accuracy;
 use crate::functions::{RangeFunction, Selection};
-use crate::lower::range_function;
 use crate::plan::Read;
-
-/// Of an answer from downsampled samples.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Accuracy {
-    /// The same, where evaluation times are multiples of the resolution.
-    Exact,
-    /// The same, where the range is a multiple of it, too.
-    ExactForWholeWindows,
-    /// Differs by what the windows at both ends of the range have, or in the last digits of a sum.
-    Near,
-}
 
 /// What a selector or range function has of downsampled samples; `None` where it needs all of them.
 pub(crate) fn accuracy_of(read: &Read) -> Option<(Accuracy, Aggregate)> {
@@ -25,38 +14,9 @@ pub(crate) fn accuracy_of(read: &Read) -> Option<(Accuracy, Aggregate)> {
         Read::Instant { .. } | Read::SampleTime { .. } | Read::FloatTime { .. } | Read::StartTime { .. } => {
             Some((Accuracy::Exact, Aggregate::Last))
         }
-        Read::Range { call, selection: Selection::Plain, .. } => of_function(call.function),
+        Read::Range { call, selection: Selection::Plain, .. } => call.function.downsampled(),
         Read::Smoothed { .. } | Read::Range { .. } => None,
     }
-}
-
-/// The table.
-fn of_function(function: RangeFunction) -> Option<(Accuracy, Aggregate)> {
-    use RangeFunction as F;
-    Some(match function {
-        F::LastOverTime | F::TsOfLastOverTime | F::PresentOverTime => (Accuracy::Exact, Aggregate::Last),
-        F::MinOverTime => (Accuracy::ExactForWholeWindows, Aggregate::Min),
-        F::MaxOverTime => (Accuracy::ExactForWholeWindows, Aggregate::Max),
-        F::CountOverTime => (Accuracy::ExactForWholeWindows, Aggregate::Sum),
-        F::SumOverTime | F::AvgOverTime => (Accuracy::Near, Aggregate::Sum),
-        F::Rate | F::Increase | F::Delta => (Accuracy::Near, Aggregate::Last),
-        F::Irate
-        | F::Idelta
-        | F::Resets
-        | F::Changes
-        | F::Deriv
-        | F::PredictLinear
-        | F::FirstOverTime
-        | F::TsOfFirstOverTime
-        | F::StddevOverTime
-        | F::StdvarOverTime
-        | F::QuantileOverTime
-        | F::MadOverTime
-        | F::TsOfMinOverTime
-        | F::TsOfMaxOverTime
-        | F::DoubleExponentialSmoothing
-        | F::Integral => return None,
-    })
 }
 
 /// The rows of the manual's table: the functions of range vectors, by accuracy and name.
@@ -64,8 +24,8 @@ pub fn table() -> Vec<(Option<Accuracy>, Vec<&'static str>)> {
     let kinds = [Some(Accuracy::Exact), Some(Accuracy::ExactForWholeWindows), Some(Accuracy::Near), None];
     let of_kind = |kind: Option<Accuracy>| {
         let functions =
-            Function::all().iter().filter_map(|function| Some((function.name, range_function(function.id)?)));
-        let own = functions.filter(|(_, id)| of_function(*id).map(|(accuracy, _)| accuracy) == kind);
+            Function::all().iter().filter_map(|function| Some((function.name, RangeFunction::of(function.id)?)));
+        let own = functions.filter(|(_, id)| id.downsampled().map(|(accuracy, _)| accuracy) == kind);
         let mut names: Vec<_> = own.map(|(name, _)| name).collect();
         names.sort_unstable();
         names

@@ -65,35 +65,6 @@ wire_enum!(Read {
     4 = Smoothed { lookback_ms },
     5 = Range { range_ms, selection, lookback_ms, call },
 });
-wire_enum!(RangeFunction {
-    0 = Rate,
-    1 = Increase,
-    2 = Delta,
-    3 = Irate,
-    4 = Idelta,
-    5 = Resets,
-    6 = Changes,
-    7 = Deriv,
-    8 = PredictLinear,
-    9 = AvgOverTime,
-    10 = MinOverTime,
-    11 = MaxOverTime,
-    12 = SumOverTime,
-    13 = CountOverTime,
-    14 = LastOverTime,
-    15 = FirstOverTime,
-    16 = PresentOverTime,
-    17 = StddevOverTime,
-    18 = StdvarOverTime,
-    19 = QuantileOverTime,
-    20 = MadOverTime,
-    21 = TsOfMinOverTime,
-    22 = TsOfMaxOverTime,
-    23 = TsOfLastOverTime,
-    24 = TsOfFirstOverTime,
-    25 = DoubleExponentialSmoothing,
-    26 = Integral,
-});
 wire_enum!(MapFunction {
     0 = Negate,
     1 = Math(function),
@@ -202,5 +173,16 @@ impl WireFormat for FunctionId {
         let name = String::decode(bytes)?;
         let unknown = || WireError::Invalid { kind: "function", reason: format!("`{name}` is not known") };
         Function::by_name(&name).map(|function| function.id).ok_or_else(unknown)
+    }
+}
+
+impl WireFormat for RangeFunction {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.push(*self as u8);
+    }
+
+    fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
+        let tag = u8::decode(bytes)?;
+        Self::numbered(tag).ok_or(WireError::Tag { kind: "RangeFunction", tag: tag.into() })
     }
 }

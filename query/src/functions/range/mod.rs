@@ -16,6 +16,7 @@ mod rate;
 mod regression;
 mod smoothing;
 pub(super) mod start_timestamps;
+mod table;
 mod windows;
 
 use std::collections::VecDeque;
@@ -28,6 +29,7 @@ use self::extremes::Extreme;
 use self::integral::{Rule, integral};
 pub use self::mixed::SeriesContext;
 use self::smoothing::Factors;
+pub use self::table::{Accuracy, RangeFunction};
 use self::windows::{Window, Windows};
 use crate::functions::annotations;
 use crate::functions::error::FunctionError;
@@ -80,43 +82,6 @@ impl RangeWindow {
     fn range_secs(&self) -> f64 {
         (self.range_ms / 1000) as f64 + (self.range_ms % 1000 * 1_000_000) as f64 / 1e9
     }
-}
-
-/// The functions of one range vector, `absent_over_time` left out: it is the complement of [`RangeFunction::PresentOverTime`]
-/// over all series.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum RangeFunction {
-    Rate,
-    Increase,
-    Delta,
-    Irate,
-    Idelta,
-    Resets,
-    Changes,
-    Deriv,
-    /// Parameter: seconds ahead.
-    PredictLinear,
-    AvgOverTime,
-    MinOverTime,
-    MaxOverTime,
-    SumOverTime,
-    CountOverTime,
-    LastOverTime,
-    FirstOverTime,
-    PresentOverTime,
-    StddevOverTime,
-    StdvarOverTime,
-    /// Parameter: the quantile.
-    QuantileOverTime,
-    MadOverTime,
-    TsOfMinOverTime,
-    TsOfMaxOverTime,
-    TsOfLastOverTime,
-    TsOfFirstOverTime,
-    /// Parameters: smoothing factor, trend factor.
-    DoubleExponentialSmoothing,
-    /// Parameter: the rule of integration, 0 to 2.
-    Integral,
 }
 
 impl RangeFunction {

@@ -9,6 +9,7 @@
 
 mod encode;
 mod job;
+mod lone_copy;
 mod plan;
 mod run;
 mod tombstones;

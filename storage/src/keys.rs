@@ -51,6 +51,14 @@ pub(crate) fn downsampled_key(data_key: &str, resolution_ms: i64) -> String {
     format!("{what}-r{resolution_ms}-n{owner}")
 }
 
+/// Key of a copy that is written anew by itself: it stands for the same as before.
+pub(crate) fn rewritten_key(copy_key: &str, (owner, version): (WriterTerm, u64)) -> String {
+    let (what, _) = copy_key.rsplit_once("-n").expect("a data file has its owner in its name");
+    let (span_and_level, rest) = what.rsplit_once("-v").expect("a copy has a version in its name");
+    let kind = rest.trim_start_matches(|digit: char| digit.is_ascii_digit());
+    format!("{span_and_level}-v{version}{kind}-n{}-t{}.parquet", owner.node, owner.term)
+}
+
 /// Key of the index of a data file.
 pub fn index_key(data_key: &str) -> String {
     format!("{}.idx", data_key.strip_suffix(".parquet").unwrap_or(data_key))

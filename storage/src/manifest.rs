@@ -225,7 +225,7 @@ impl Manifest {
                 }
             }
             Edit::Replace { keys, by, downsampled } => {
-                if !keys.iter().all(|key| self.files.iter().any(|file| file.key == *key)) {
+                if !keys.iter().all(|key| self.all_files().any(|file| file.key == *key)) {
                     return None;
                 }
                 next.retire(&self.with_copies(keys), now_ms);

@@ -53,7 +53,7 @@ pub(super) fn encode(
     std::iter::once(writer).chain(copies.into_iter().map(|copy| copy.writer)).map(finish).collect()
 }
 
-fn finish(writer: Writer<UploadWriter>) -> Result<FileSummary, CompactError> {
+pub(super) fn finish(writer: Writer<UploadWriter>) -> Result<FileSummary, CompactError> {
     let (summary, mut sink) = writer.finish()?;
     sink.flush()?;
     Ok(summary)

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use pharos_model::{BlockSpan, PartitionId, TenantId, TimestampMs};
 
-use super::{CompactError, Merge};
-use crate::keys::{SEVERAL_BLOCKS, compacted_key, downsampled_key, imported_key, is_imported};
+use super::CompactError;
+use crate::keys::{SEVERAL_BLOCKS, compacted_key, downsampled_key, imported_key, is_imported, rewritten_key};
 use crate::manifest::{FileEntry, Manifest, WriterTerm, imported_span};
 
 /// Files to be compacted, of one version of the manifest.
@@ -23,14 +23,17 @@ impl Job {
     /// `closed_until_ms` is the time before which the head has no samples and takes none.
     pub(super) fn new(
         manifest: &Arc<Manifest>,
-        merge: Merge,
+        (files, level): (Vec<FileEntry>, u8),
         (tenant, partition, owner): (&TenantId, PartitionId, WriterTerm),
         closed_until_ms: TimestampMs,
         resolutions_ms: &[i64],
     ) -> Self {
-        let (files, level) = (manifest.files[merge.files].to_vec(), merge.level);
         let end_ms = files.iter().map(|file| file.end_ms).max().expect("a merge has files");
         let (span, made_of) = (BlockSpan::new(files[0].start_ms, end_ms), (owner, manifest.version));
+        if files[0].resolution_ms > 0 {
+            let keys = vec![rewritten_key(&files[0].key, made_of)];
+            return Self { manifest: Arc::clone(manifest), files, level, keys, span };
+        }
         // A file that stood for slices which the head may still get would have them pass for sealed.
         let key = if files.iter().all(FileEntry::is_imported) && (level == 0 || end_ms > closed_until_ms) {
             imported_key(tenant, partition, (span, level), SEVERAL_BLOCKS, made_of)
@@ -42,9 +45,15 @@ impl Job {
         Self { manifest: Arc::clone(manifest), files, level, keys, span }
     }
 
+    /// The copy that is written anew, where the job is that: one whose file is past retention.
+    pub(super) fn lone_copy(&self) -> Option<&FileEntry> {
+        self.files.first().filter(|file| file.resolution_ms > 0)
+    }
+
     /// What the file stands for, which has its last sample at this time.
     pub(super) fn span(&self, max_ts: TimestampMs) -> BlockSpan {
-        if is_imported(&self.keys[0]) { imported_span(max_ts) } else { self.span }
+        // Copies of one file are known by their span.
+        if is_imported(&self.keys[0]) && self.lone_copy().is_none() { imported_span(max_ts) } else { self.span }
     }
 
     /// Refuses a file that lacks samples or has too many, where the list alone says how many there are: no time is in two files, and none of

@@ -9,8 +9,8 @@ use tracing::{info, warn};
 
 use super::encode::encode;
 use super::job::Job;
-use super::{Merge, MergeRule, merges};
-use crate::datafile::{FileCache, WriteError, write_together};
+use super::{MergeRule, lone_copy, merges};
+use crate::datafile::{FileCache, FileSummary, UploadWriter, WriteError, write_together};
 use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTerm};
 use crate::metrics::StorageMetrics;
 use crate::object::ObjectError;
@@ -98,14 +98,14 @@ impl Compactor {
         let writer = (tenant, self.catalog.partition(), owner);
         let job = Job::new(&manifest, merge, writer, closed_until_ms, &self.resolutions_ms);
         let began = self.clock.monotonic();
-        let joined = self.compact(tenant, &job, owner).await;
+        let compacted = self.compact(tenant, &job, owner).await;
         let first_key = &job.files[0].key;
-        match joined {
-            Ok(joined) => {
+        match compacted {
+            Ok(compacted) => {
                 self.catalog.note_compacted(first_key);
                 self.metrics.compactions.inc();
                 self.metrics.compaction_seconds.observe((self.clock.monotonic() - began).as_secs_f64());
-                Ok(Some(joined))
+                Ok(Some(compacted))
             }
             Err(error) => {
                 self.metrics.compactions_failed.inc();
@@ -120,8 +120,13 @@ impl Compactor {
         }
     }
 
-    /// The most urgent merge that has not failed lately. `with_deleted` is the key of a file that has deleted samples.
-    fn plan(&self, manifest: &Manifest, closed_until_ms: TimestampMs, with_deleted: Option<&String>) -> Option<Merge> {
+    /// Files and level of the most urgent merge that has not failed lately. `with_deleted` is the key of a file that has deleted samples.
+    fn plan(
+        &self,
+        manifest: &Manifest,
+        closed_until_ms: TimestampMs,
+        with_deleted: Option<&String>,
+    ) -> Option<(Vec<FileEntry>, u8)> {
         let now_ms = self.clock.now_ms();
         let is_importing =
             self.catalog.since_import_ms(now_ms) < (self.rule.slice_ms / IMPORT_QUIET_PARTS).unsigned_abs();
@@ -129,29 +134,22 @@ impl Compactor {
             self.catalog.may_compact(&files[0].key, now_ms)
                 && !(is_importing && files.iter().any(FileEntry::is_imported))
         };
-        let rewrites = self.retention.iter().flat_map(|retention| &retention.rewrite).chain(with_deleted);
-        let rewrites = rewrites.filter_map(|key| {
-            let at = manifest.files.iter().position(|file| file.key == *key)?;
-            Some(Merge { level: manifest.files[at].level, files: at..at + 1 })
-        });
-        let mut all = merges(&manifest.files, closed_until_ms, &self.rule).into_iter().chain(rewrites);
-        all.find(|merge| may_compact(&manifest.files[merge.files.clone()]))
+        let expired = self.retention.iter().flat_map(|retention| &retention.rewrite);
+        let expired = expired.filter_map(|key| manifest.files.iter().find(|file| file.key == *key));
+        let with_deleted = with_deleted.and_then(|key| manifest.all_files().find(|file| file.key == *key));
+        let rewrites = expired.chain(with_deleted).map(|file| (std::slice::from_ref(file), file.level));
+        let merges = merges(&manifest.files, closed_until_ms, &self.rule);
+        let mut all = merges.into_iter().map(|merge| (&manifest.files[merge.files], merge.level)).chain(rewrites);
+        all.find(|(files, _)| may_compact(files)).map(|(files, level)| (files.to_vec(), level))
     }
 
     async fn compact(&self, tenant: &TenantId, job: &Job, owner: WriterTerm) -> Result<Compacted, CompactError> {
         let Job { manifest, files, level, keys: made, .. } = job;
-        let bucket = self.catalog.bucket();
-        let opened = open_files(bucket, &self.cache, manifest, files.clone()).await?;
-        let cutoff = self.retention.as_ref().map(|retention| retention.cutoff.clone());
-        let (opened, left_out) = leave_out(cutoff, opened).await?;
-        let series = SeriesInOrder::new(bucket.clone(), Handle::current(), opened);
-        let resolutions_ms = self.resolutions_ms.clone();
-        let encode = move |sinks, caller: &CancelCheck| encode(series, sinks, &resolutions_ms, caller);
-        let written = write_together(bucket, made, encode).await?;
+        let (written, left_out) = self.write(job).await?;
         job.check(written.first().map_or(0, |summary| summary.samples), left_out)
             .inspect_err(|_| self.catalog.discard_compacted(tenant, made))?;
         let span = job.span(written.first().and_then(|summary| summary.times).map_or(0, |(_, max_ts)| max_ts));
-        let resolutions_ms = std::iter::once(0).chain(self.resolutions_ms.iter().copied());
+        let resolutions_ms = std::iter::once(files[0].resolution_ms).chain(self.resolutions_ms.iter().copied());
         let entries = written.iter().zip(made).zip(resolutions_ms).map(|((summary, key), resolution_ms)| FileEntry {
             level: *level,
             resolution_ms,
@@ -162,7 +160,8 @@ impl Compactor {
         let keys: Vec<_> = files.iter().map(|file| file.key.clone()).collect();
         let edit = Edit::Replace { keys: keys.clone(), by: by.clone(), downsampled };
         let done = self.catalog.begin_change(tenant).await.commit(&edit, owner, self.clock.now_ms()).await?;
-        if done.files.iter().any(|file| keys.contains(&file.key)) || by.iter().any(|by| !done.files.contains(by)) {
+        let is_there = |entry: &FileEntry| done.all_files().any(|file| file == entry);
+        if done.all_files().any(|file| keys.contains(&file.key)) || !by.iter().all(is_there) {
             return Err(CompactError::Overtaken);
         }
         self.cache.evict(&keys);
@@ -175,6 +174,26 @@ impl Compactor {
         let (partition, start_ms, files) = (self.catalog.partition(), files[0].min_ts, files.len());
         info!(%tenant, %partition, start_ms, to_level = level, files, samples, bytes, "compacted data files");
         Ok(Compacted { files, level: *level, samples })
+    }
+
+    /// Puts the objects of a job into the store. Also says how many samples were left out for retention.
+    async fn write(&self, job: &Job) -> Result<(Vec<FileSummary>, u64), CompactError> {
+        let (bucket, runtime) = (self.catalog.bucket(), Handle::current());
+        let opened = open_files(bucket, &self.cache, &job.manifest, job.files.clone()).await?;
+        if job.lone_copy().is_some() {
+            let own_bucket = bucket.clone();
+            let encode = move |sinks: Vec<UploadWriter>, caller: &CancelCheck| {
+                let rewrite = |(copy, sink)| lone_copy::rewrite((&own_bucket, &runtime), copy, sink, caller);
+                opened.iter().zip(sinks).map(rewrite).collect()
+            };
+            return Ok((write_together::<CompactError>(bucket, &job.keys, encode).await?, 0));
+        }
+        let cutoff = self.retention.as_ref().map(|retention| retention.cutoff.clone());
+        let (opened, left_out) = leave_out(cutoff, opened).await?;
+        let series = SeriesInOrder::new(bucket.clone(), runtime, opened);
+        let resolutions_ms = self.resolutions_ms.clone();
+        let encode = move |sinks, caller: &CancelCheck| encode(series, sinks, &resolutions_ms, caller);
+        Ok((write_together(bucket, &job.keys, encode).await?, left_out))
     }
 }
 

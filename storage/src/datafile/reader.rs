@@ -10,6 +10,7 @@ mod fetch;
 mod mixed;
 mod open;
 mod starts;
+mod whole_copy;
 
 pub(crate) use open::{DataFile, FileIdentity, IndexOrigin};
 
@@ -19,6 +20,7 @@ use std::sync::Arc;
 
 use self::aggregates::AggregatePages;
 use self::decoded::RowPage;
+use self::whole_copy::AllAggregatePages;
 use super::decimal::join_all;
 use super::index::Index;
 use super::page::PageMetadata;
@@ -44,6 +46,8 @@ pub(crate) struct RowReader {
     histograms: Option<RowPage<DeltaLengthByteArray>>,
     starts: Option<RowPage<DeltaBinaryPacked>>,
     aggregates: AggregatePages,
+    /// Only where a copy is read as a whole.
+    all_aggregates: Option<AllAggregatePages>,
 }
 
 /// The page of a column that a row is in, and the number of the page's first row.
@@ -66,6 +70,7 @@ impl RowReader {
             histograms: None,
             starts: None,
             aggregates: AggregatePages::default(),
+            all_aggregates: None,
         }
     }
 
@@ -112,7 +117,7 @@ impl RowReader {
     fn columns_of(&self, row: u32) -> impl Iterator<Item = SampleColumn> {
         let with_starts = self.with_starts;
         let own = self.file.columns_of(row).filter(move |column| with_starts || *column != SampleColumn::Starts);
-        own.chain(self.aggregate_columns(row))
+        own.chain(self.aggregate_columns(row)).chain(self.whole_copy_columns())
     }
 
     /// Whether a row comes as times and values, with nothing beside them.
@@ -194,7 +199,7 @@ impl RowReader {
             }
         }
         if !self.aggregate_columns(row).is_empty() {
-            self.read_aggregates(row, &kept, before.0, out)?;
+            self.read_aggregates((row, self.aggregate), &kept, before.0, out)?;
         }
         if layout.starts && self.with_starts { self.read_starts(row, &kept, before, out) } else { Ok(()) }
     }

@@ -60,7 +60,7 @@ pub(crate) struct SelectedFile {
 
 impl SelectedFile {
     /// Ranges of a series that are deleted.
-    pub(super) fn deleted_ranges(&self, labels: &LabelSet) -> Vec<TimeRange> {
+    pub(crate) fn deleted_ranges(&self, labels: &LabelSet) -> Vec<TimeRange> {
         self.hidden.iter().filter(|(matchers, _)| all_match(matchers, labels)).map(|(_, range)| *range).collect()
     }
 

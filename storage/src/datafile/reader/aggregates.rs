@@ -12,7 +12,7 @@ use crate::start_timestamps;
 /// The open pages of the columns that only downsampled files have.
 #[derive(Debug, Default)]
 pub(super) struct AggregatePages {
-    counts: Option<RowPage<DeltaBinaryPacked>>,
+    pub(super) counts: Option<RowPage<DeltaBinaryPacked>>,
     distances: Option<RowPage<ByteStreamSplit>>,
     doubles: Option<RowPage<Plain>>,
 }
@@ -48,12 +48,12 @@ impl RowReader {
     /// Puts the aggregate in place of each float of a row, which were read behind so many others.
     pub(super) fn read_aggregates(
         &mut self,
-        row: u32,
+        (row, aggregate): (u32, Aggregate),
         kept: &WantedSamples,
         floats: usize,
         out: &mut SampleColumns,
     ) -> Result<(), String> {
-        let place = place_of(self.aggregate).expect("there are columns to read");
+        let place = place_of(aggregate).expect("there are columns to read");
         let [distances_of, doubles_of] = AGGREGATES[place];
         let scale = self.file.index().row_layout(row).scale;
         let AggregatePages { counts, distances, doubles } = std::mem::take(&mut self.aggregates);

@@ -24,7 +24,7 @@ fn value(ts: i64) -> f64 {
 }
 
 /// A day that is compacted, with its copies, and two slices behind it.
-async fn joined_node() -> TestNode {
+async fn compacted_node() -> TestNode {
     let mut node = TestNode::new();
     node.resolutions_ms = RESOLUTIONS_MS.to_vec();
     for ts in (0..(DAY + 3) * SLICE_MS).step_by(5_000) {
@@ -67,7 +67,7 @@ async fn windows(node: &TestNode, aggregate: Aggregate, resolution_ms: i64) -> (
 
 #[tokio::test]
 async fn copies_say_the_same_of_whole_windows_as_all_samples() {
-    let node = joined_node().await;
+    let node = compacted_node().await;
     for aggregate in [Aggregate::Last, Aggregate::Sum, Aggregate::Min, Aggregate::Max] {
         let (all, _) = windows(&node, aggregate, 0).await;
         assert_eq!(all.values().map(|(_, count)| count).sum::<i64>(), (DAY + 3) * SLICE_MS / 5_000 - 1);
@@ -87,7 +87,7 @@ async fn copies_say_the_same_of_whole_windows_as_all_samples() {
 #[tokio::test]
 async fn a_copy_that_cannot_be_read_gives_way_to_all_samples() {
     for damage in ["missing", "torn", "index"] {
-        let node = joined_node().await;
+        let node = compacted_node().await;
         let (all, _) = windows(&node, Aggregate::Max, 0).await;
         for copy in &node.manifest().await.downsampled {
             match damage {
@@ -111,7 +111,7 @@ async fn a_copy_that_cannot_be_read_gives_way_to_all_samples() {
 
 #[tokio::test]
 async fn what_is_deleted_is_in_no_copy() {
-    let node = joined_node().await;
+    let node = compacted_node().await;
     let deletion =
         Deletion { tenant: &tenant(), matchers: &[Matcher::equal("job", "x")], range: TimeRange::new(1, 250_000) };
     deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
@@ -128,8 +128,46 @@ async fn what_is_deleted_is_in_no_copy() {
 }
 
 #[tokio::test]
+async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted() {
+    let mut node = TestNode::new();
+    node.resolutions_ms = RESOLUTIONS_MS.to_vec();
+    let (secret, native) = (labels(&[("__name__", "secret")]), labels(&[("__name__", "native")]));
+    for ts in (0..(DAY + 3) * SLICE_MS).step_by(5_000) {
+        node.append(&series(), ts, value(ts));
+        node.append(&secret, ts, 1.0);
+        node.append_histogram(&native, ts, &crate::test_histograms::counter(ts / 5_000));
+    }
+    node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
+    node.compact(owner(1)).await.unwrap();
+    let keys = vec![node.manifest().await.files[0].key.clone()];
+    node.catalog.begin_change(&tenant()).await.commit(&Edit::RemoveRaw(keys), owner(1), 0).await.unwrap();
+    let part = TimeRange::new(130_000, 250_000);
+    for (name, range) in [("secret", TimeRange::ALL), ("a_total", part), ("native", part)] {
+        let deletion = Deletion { tenant: &tenant(), matchers: &[Matcher::equal("__name__", name)], range };
+        deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
+    }
+    let read = async || {
+        let mut all = Vec::new();
+        for aggregate in [Aggregate::Last, Aggregate::Sum, Aggregate::Min, Aggregate::Max] {
+            all.push(windows(&node, aggregate, 0).await);
+        }
+        all
+    };
+    let (hidden, before) = (read().await, node.manifest().await);
+    node.compact(owner(2)).await.unwrap();
+    let after = node.manifest().await;
+    assert_eq!((after.tombstones.len(), after.files_with_deleted()), (0, 0));
+    assert_eq!(after.downsampled.len(), 2);
+    for (before, after) in before.downsampled.iter().zip(&after.downsampled) {
+        assert_eq!((before.rows, after.rows), (3, 2), "its bytes are gone");
+        assert_eq!((after.span(), after.resolution_ms), (before.span(), before.resolution_ms));
+    }
+    assert_eq!(read().await, hidden);
+}
+
+#[tokio::test]
 async fn whoever_needs_all_samples_is_told_that_there_are_copies_alone() {
-    let node = joined_node().await;
+    let node = compacted_node().await;
     let keys = vec![node.manifest().await.files[0].key.clone()];
     node.catalog.begin_change(&tenant()).await.commit(&Edit::RemoveRaw(keys), owner(1), 0).await.unwrap();
     let all = node.reader().select(&request(Vec::new(), TimeRange::ALL)).await.unwrap();

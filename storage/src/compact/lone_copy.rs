@@ -1,0 +1,66 @@
+//! Writes a downsampled copy anew without what was deleted, where the file that it was made of is past retention.
+
+use std::sync::Arc;
+
+use pharos_model::{LabelSet, TimeRange, TimestampMs};
+use tokio::runtime::Handle;
+
+use super::CompactError;
+use super::encode::finish;
+use crate::datafile::{Aggregates, FileColumns, FileSummary, LabelFrequency, RowReader, UploadWriter, Writer};
+use crate::object::Bucket;
+use crate::read::{CancelCheck, SampleColumns, histograms};
+use crate::select::SelectedFile;
+
+/// Compressed bytes that are fetched ahead, and rows that are looked at for that.
+const AHEAD_BYTES_MAX: u64 = 4 << 20;
+const AHEAD_ROWS_MAX: usize = 256;
+
+/// CPU work, but for waiting until pages are fetched and finished ones are taken.
+pub(super) fn rewrite(
+    (bucket, runtime): (&Bucket, &Handle),
+    copy: &SelectedFile,
+    sink: UploadWriter,
+    caller: &CancelCheck,
+) -> Result<FileSummary, CompactError> {
+    let index = copy.file.index();
+    let mut census = LabelFrequency::default();
+    index.count_labels(&mut census);
+    let columns =
+        FileColumns { labels_with_column: census.labels_with_column(), starts: index.has_starts(), aggregates: true };
+    let mut writer = Writer::new(sink, columns)?;
+    let mut reader = RowReader::of_whole_copy(Arc::clone(&copy.file));
+    let (rows, mut label_bytes) = ((0..index.len() as u32).collect::<Vec<_>>(), Vec::new());
+    for (at, &row) in rows.iter().enumerate() {
+        caller.check()?;
+        let missing = reader.missing(&rows[at..rows.len().min(at + AHEAD_ROWS_MAX)], 1, AHEAD_BYTES_MAX);
+        if !missing.is_empty() {
+            reader.fetch_pages(runtime.block_on(copy.file.fetch(bucket, missing))?);
+        }
+        index.label_bytes(row, &mut label_bytes);
+        let labels = LabelSet::from_canonical_trusted(&label_bytes);
+        let (mut samples, mut aggregates) = reader.read_whole(row)?;
+        leave_out(&copy.deleted_ranges(&labels), &mut samples, &mut aggregates);
+        if !samples.is_empty() {
+            writer.append_downsampled(&labels, &samples, &aggregates)?;
+        }
+    }
+    finish(writer)
+}
+
+/// What is left is what a query read while they were hidden.
+fn leave_out(hidden: &[TimeRange], samples: &mut SampleColumns, aggregates: &mut Aggregates) {
+    let is_visible = |ts: TimestampMs| !hidden.iter().any(|range| range.contains(ts));
+    let visible = |times: &[TimestampMs]| times.iter().map(|ts| is_visible(*ts)).collect::<Vec<_>>();
+    let (floats, of_histograms) = (visible(&samples.ts), visible(&samples.histogram_ts));
+    let Aggregates { counts, sums, mins, maxs, histogram_counts } = aggregates;
+    [&mut samples.ts, &mut samples.start_ts, counts].into_iter().for_each(|list| retain(list, &floats));
+    [&mut samples.values, sums, mins, maxs].into_iter().for_each(|list| retain(list, &floats));
+    retain(histogram_counts, &of_histograms);
+    histograms::retain(samples, is_visible);
+}
+
+fn retain<T>(list: &mut Vec<T>, are_kept: &[bool]) {
+    let mut are_kept = are_kept.iter();
+    list.retain(|_| are_kept.next() == Some(&true));
+}

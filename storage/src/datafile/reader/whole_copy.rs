@@ -1,0 +1,72 @@
+//! Reads the rows of a downsampled file with all that their samples stand for, as they were written.
+
+use std::sync::Arc;
+
+use super::super::aggregates::{AGGREGATES, Aggregates};
+use super::super::schema::SampleColumn;
+use super::aggregates::AggregatePages;
+use super::mixed::ListCursor;
+use super::{DataFile, RowReader, WantedSamples};
+use crate::read::histograms::{HistogramDetail, HistogramRequest};
+use crate::read::{Aggregate, ReadError, SampleColumns};
+
+/// The open pages of each of [`AGGREGATES`].
+pub(super) type AllAggregatePages = Box<[AggregatePages; AGGREGATES.len()]>;
+
+impl RowReader {
+    pub(crate) fn of_whole_copy(file: Arc<DataFile>) -> Self {
+        Self { all_aggregates: Some(Box::default()), ..Self::new(file, true, Aggregate::Last) }
+    }
+
+    /// The columns that such a reader needs besides those of the samples.
+    pub(super) fn whole_copy_columns(&self) -> impl Iterator<Item = SampleColumn> {
+        let all = || std::iter::once(SampleColumn::Counts).chain(AGGREGATES.into_iter().flatten());
+        self.all_aggregates.is_some().then(all).into_iter().flatten()
+    }
+
+    /// Its pages have been supplied. CPU work.
+    pub(crate) fn read_whole(&mut self, row: u32) -> Result<(SampleColumns, Aggregates), ReadError> {
+        let mut samples = SampleColumns::default();
+        let range = self.file.index().row_range(row);
+        self.read(row, HistogramRequest { range, form: HistogramDetail::Whole }, &mut samples)?;
+        samples.complete_starts();
+        let aggregates = self.all_aggregates_of(row, &samples).map_err(|reason| self.file.error(reason))?;
+        Ok((samples, aggregates))
+    }
+
+    fn all_aggregates_of(&mut self, row: u32, samples: &SampleColumns) -> Result<Aggregates, String> {
+        let (counts, histogram_counts) = self.counts_of(row, samples)?;
+        let mut of = |place: usize, aggregate| {
+            let mut floats = SampleColumns { values: samples.values.clone(), ..SampleColumns::default() };
+            // A row with histograms has all of its floats: each stands for itself.
+            if samples.histogram_ts.is_empty() {
+                let swap = |reader: &mut Self| {
+                    let all = reader.all_aggregates.as_mut().expect("it reads a whole copy");
+                    std::mem::swap(&mut all[place], &mut reader.aggregates);
+                };
+                swap(self);
+                let all = WantedSamples { len: samples.len(), kept: 0..samples.len() };
+                self.read_aggregates((row, aggregate), &all, 0, &mut floats)?;
+                swap(self);
+            }
+            Ok::<_, String>(floats.values)
+        };
+        let (sums, mins, maxs) = (of(0, Aggregate::Sum)?, of(1, Aggregate::Min)?, of(2, Aggregate::Max)?);
+        Ok(Aggregates { counts, sums, mins, maxs, histogram_counts })
+    }
+
+    /// Of floats and of histograms, which are in one list by their times.
+    fn counts_of(&mut self, row: u32, samples: &SampleColumns) -> Result<(Vec<i64>, Vec<i64>), String> {
+        let open = self.aggregates.counts.take();
+        let page = self.page_with(SampleColumn::Counts, row, open)?;
+        let mut counts = ListCursor::new(self.aggregates.counts.insert(page).row(row)?);
+        let (mut of_floats, mut of_histograms) = (Vec::new(), Vec::new());
+        for position in 0..samples.len() {
+            let count = *counts.at(position).ok_or_else(|| format!("row {row} lacks the count of a sample"))?;
+            let (float, histogram) = (samples.ts.get(of_floats.len()), samples.histogram_ts.get(of_histograms.len()));
+            let is_float = float.is_some_and(|float| histogram.is_none_or(|histogram| float < histogram));
+            if is_float { &mut of_floats } else { &mut of_histograms }.push(count);
+        }
+        Ok((of_floats, of_histograms))
+    }
+}

@@ -1,6 +1,7 @@
 //! Which data files a query reads: those with all samples, or their downsampled copies. See [`accuracy`] for what functions make of these.
 
 pub mod accuracy;
+mod by_step;
 
 use std::str::FromStr;
 
@@ -9,6 +10,7 @@ use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::select::Downsampling;
 
 use self::accuracy::{Accuracy, accuracy_of};
+pub(crate) use self::by_step::by_step;
 use crate::functions::Grid;
 use crate::plan::{Read, Scan};
 
@@ -26,7 +28,7 @@ pub enum Resolution {
 
 /// A text that names no resolution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("must be raw, auto, 5m or 1h")]
+#[error("must be raw, auto, step, 5m or 1h")]
 pub struct UnknownResolution;
 
 impl FromStr for Resolution {
@@ -42,6 +44,22 @@ impl FromStr for Resolution {
         let at_most_ms = duration::parse_ms(text).map_err(|_| UnknownResolution)?;
         let coarsest = RESOLUTIONS_MS.into_iter().rev().find(|resolution_ms| *resolution_ms <= at_most_ms);
         Ok(coarsest.map_or(Self::Raw, Self::UpTo))
+    }
+}
+
+/// What a user asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResolutionChoice {
+    Fixed(Resolution),
+    /// Follows from each query: [`crate::Engine::resolution`].
+    ByStep,
+}
+
+impl FromStr for ResolutionChoice {
+    type Err = UnknownResolution;
+
+    fn from_str(text: &str) -> Result<Self, UnknownResolution> {
+        if text == "step" { Ok(Self::ByStep) } else { text.parse().map(Self::Fixed) }
     }
 }
 

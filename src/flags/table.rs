@@ -297,7 +297,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "query.resolution",
         "RESOLUTION",
         "auto",
-        "Which data files queries of the API read that do not say it: raw ones with all samples; auto, downsampled ones where the answer is the same; 5m or 1h, up to this resolution.",
+        "Which data files queries of the API read that do not say it: raw ones with all samples; auto, downsampled ones where the answer is the same; step, those that fit the step and the ranges, with answers that are near; 5m or 1h, up to this resolution.",
     ),
     text("query.timeout", "DURATION", "2m", "Maximum time of a query before it is aborted."),
     text("query.max-concurrency", "N", "20", "Maximum number of queries executed concurrently."),

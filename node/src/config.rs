@@ -39,8 +39,16 @@ pub struct NodeConfig {
 pub struct Downsampling {
     /// Whether compacted files get them.
     pub is_on: bool,
+    /// But not under a retention by size, where they would take the place of samples: nobody has asked for them.
+    pub yields_to_size: bool,
     /// See [`pharos_storage::retention::Keep::downsampled_ms`].
     pub keep_ms: [Option<i64>; RESOLUTIONS_MS.len()],
+}
+
+impl Downsampling {
+    pub fn makes_copies(&self, is_size_bound: bool) -> bool {
+        self.is_on && !(self.yields_to_size && is_size_bound)
+    }
 }
 
 /// How a node takes part in a cluster of several. There is one as soon as it has an address for others.

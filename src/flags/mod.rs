@@ -157,7 +157,13 @@ impl ServerFlags {
             .map(|flag| (flag.name.to_owned(), text_in_force(matches, flag)))
             .collect();
         take_old_names(&mut texts);
-        Self::from_texts(texts, FLAGS.iter().filter_map(|flag| warning(matches, flag)).collect())
+        let is_unsaid = !FLAGS.iter().any(|flag| flag.name == node::DOWNSAMPLING && is_given(matches, flag));
+        if is_unsaid {
+            texts.insert(node::DOWNSAMPLING.to_owned(), node::is_bucket(&texts["object-store"]).to_string());
+        }
+        let mut flags = Self::from_texts(texts, FLAGS.iter().filter_map(|flag| warning(matches, flag)).collect())?;
+        flags.node.downsampling.yields_to_size = is_unsaid;
+        Ok(flags)
     }
 
     fn from_texts(mut texts: BTreeMap<String, String>, mut warnings: Vec<String>) -> Result<Self, FlagError> {
@@ -393,6 +399,17 @@ mod tests {
         assert_eq!(delay(&["--query.timeout=1h"]), Ok(65 * 60));
         assert_eq!(delay(&["--query.timeout=20s", "--object-store.delete-delay=21s"]), Ok(21));
         assert!(delay(&["--object-store.delete-delay=2m"]).unwrap_err().contains("must be above --query.timeout"));
+    }
+
+    #[test]
+    fn a_bucket_is_downsampled_unless_its_size_is_bound() {
+        let is_on = |args: &[&str]| parse(args).unwrap().node.downsampling.makes_copies(false);
+        let bucket = "--object-store=s3://b";
+        assert!(is_on(&[bucket]) && is_on(&["--storage.downsampling"]));
+        assert!(!is_on(&[]) && !is_on(&["--object-store=file:///b"]));
+        assert!(!is_on(&[bucket, "--no-storage.downsampling"]));
+        let with_size = |args: &[&str]| parse(args).unwrap().node.downsampling.makes_copies(true);
+        assert!(!with_size(&[bucket]) && with_size(&[bucket, "--storage.downsampling"]));
     }
 
     #[test]

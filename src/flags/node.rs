@@ -11,6 +11,8 @@ use super::cluster::read_cluster;
 use super::reader::FlagReader;
 use super::table::{DELETE_DELAY, RETENTION_TIME};
 
+pub(super) const DOWNSAMPLING: &str = "storage.downsampling";
+
 /// What a query may take besides its timeout: its way to other nodes, and clocks that differ.
 const QUERY_MARGIN: Duration = Duration::from_secs(5 * 60);
 const DELETE_DELAY_MIN: Duration = Duration::from_secs(15 * 60);
@@ -30,7 +32,8 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         retention_bytes: read.bytes_unless_zero("storage.tsdb.retention.size")?,
         seal_interval: read.duration("storage.seal-interval")?,
         downsampling: Downsampling {
-            is_on: read.bool("storage.downsampling"),
+            is_on: read.bool(DOWNSAMPLING),
+            yields_to_size: false,
             keep_ms: [
                 read.duration_unless_zero("storage.retention.resolution-5m")?.map(|keep| keep.as_millis() as i64),
                 read.duration_unless_zero("storage.retention.resolution-1h")?.map(|keep| keep.as_millis() as i64),
@@ -44,6 +47,10 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         query_store_bytes_max: read.bytes_unless_zero("query.max-store-bytes")?,
         is_only_alertmanager: false,
     })
+}
+
+pub(super) fn is_bucket(object_store: &str) -> bool {
+    object_store.contains("://") && !object_store.starts_with("file:")
 }
 
 fn delete_delay(read: &FlagReader<'_>) -> Result<Duration, FlagError> {

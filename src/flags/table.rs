@@ -185,7 +185,7 @@ pub(super) const FLAGS: &[Flag] = &[
     ),
     switch(
         "storage.downsampling",
-        "Make copies of compacted data files with a sample for each 5 minutes and for each hour, for queries of long times.",
+        "Make copies of compacted data files with a sample for each 5 minutes and for each hour, for queries of long times. On with a bucket, unless there is a retention by size.",
     ),
     text(
         "storage.retention.resolution-5m",

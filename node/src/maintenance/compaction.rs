@@ -103,6 +103,7 @@ impl Maintenance {
             }
         };
         let retention = RetentionRule { time_ms: default_ms, ..self.retention.rule() };
+        let makes_copies = self.downsampling.makes_copies(retention.bytes.is_some());
         let compactor = Compactor {
             catalog: reader.catalog().clone(),
             cache: self.local.cache.clone(),
@@ -110,7 +111,7 @@ impl Maintenance {
             clock: self.clock.clone(),
             rule: merge_rule(slice_ms, &retention, shares, self.retention.room()),
             retention: left_out,
-            resolutions_ms: match self.downsampling.is_on && has_downsampled(self.local.cluster.protocol()) {
+            resolutions_ms: match makes_copies && has_downsampled(self.local.cluster.protocol()) {
                 true => RESOLUTIONS_MS.to_vec(),
                 false => Vec::new(),
             },

@@ -1,7 +1,7 @@
 //! The resolution that follows from a query's step, for those who take a near answer in seconds over the exact one in minutes.
 
-use pharos_promql::ast::ExprKind;
-use pharos_promql::{DurationValue, Expr};
+use pharos_promql::ast::DurationValue;
+use pharos_promql::{Expr, ExprKind};
 use pharos_storage::downsample::RESOLUTIONS_MS;
 
 use super::Resolution;

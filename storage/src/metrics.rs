@@ -23,6 +23,7 @@ pub struct StorageMetrics {
     /// Slices sealed, which is the first step of compaction, and merges of data files: Prometheus counts both.
     pub compactions: IntCounter,
     pub compactions_failed: IntCounter,
+    pub compaction_paused: IntGauge,
     /// Of merges.
     pub compaction_seconds: Histogram,
     /// Of data files that were compacted.
@@ -121,6 +122,10 @@ impl StorageMetrics {
             compactions_failed: counter(
                 "prometheus_tsdb_compactions_failed_total",
                 "Attempts to seal a slice or to compact data files that failed.",
+            )?,
+            compaction_paused: gauge(
+                "pharos_storage_compaction_paused",
+                "1 while data files are not compacted because their disk is nearly full.",
             )?,
             compaction_seconds: keep(registry, Histogram::with_opts(compaction_seconds())?)?,
             compaction_read_bytes: counter(

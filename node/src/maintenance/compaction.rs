@@ -22,7 +22,7 @@ const DOWNSAMPLED_FILES_SINCE: u32 = 6;
 /// A data file goes as a whole, so one has at most this part of what is kept. Prometheus has the same rule for its blocks.
 const RETENTION_PARTS: i64 = 10;
 
-/// What is joined is there twice until no query reads it any more, and so is what was joined just before.
+/// What is compacted is there twice until no query reads it any more, and so is what was compacted just before.
 const ROOM_PARTS: u64 = 4;
 
 /// Whether all nodes that speak this version of the protocol know downsampled files.
@@ -34,8 +34,17 @@ pub(crate) fn has_downsampled(protocol: u32) -> bool {
 pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
     let pause = look_pause(maintenance.slice);
     let work = async {
+        let mut had_room = true;
         loop {
             tokio::time::sleep(pause).await;
+            let has_room = maintenance.retention.room() != Some(0);
+            maintenance.metrics.compaction_paused.set(i64::from(!has_room));
+            if had_room && !has_room {
+                warn!(
+                    "compaction is paused: less than a tenth of the disk with the data files is free. Nothing is lost, make room or shorten retention"
+                );
+            }
+            had_room = has_room;
             maintenance.compact().await;
         }
     };
@@ -58,7 +67,7 @@ fn merge_rule(slice_ms: i64, retention: &RetentionRule, shares: u64, room: Optio
 
 impl Maintenance {
     /// Compacts files until there are none to compact, by turns in all partitions and of all tenants. Rests as long as it works: there may be years to
-    /// join.
+    /// compact.
     pub(super) async fn compact(&self) {
         self.expiry.retain(|partition| self.local.owner(partition).is_some());
         while self.local.cluster.protocol() >= COMPACTED_FILES_SINCE {
@@ -72,7 +81,7 @@ impl Maintenance {
 
     /// At most one merge for each tenant in each partition. Says how many there were.
     async fn compact_in_turn(&self) -> usize {
-        let mut joined = 0;
+        let mut compacted = 0;
         for (reader, _) in self.local.led_partitions() {
             // Where they cannot be told, sealing says so.
             let tenants = tenants(&reader).await.unwrap_or_default();
@@ -80,10 +89,10 @@ impl Maintenance {
             for tenant in tenants {
                 // A merge takes a while: the one before may have outlived this node's lead.
                 let Some(owner) = self.local.owner(reader.catalog().partition()) else { break };
-                joined += usize::from(self.compact_one(&reader, (&tenant, shares), owner).await);
+                compacted += usize::from(self.compact_one(&reader, (&tenant, shares), owner).await);
             }
         }
-        joined
+        compacted
     }
 
     async fn compact_one(
@@ -177,14 +186,14 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn a_node_joins_the_files_of_a_day() {
+    async fn a_node_compacts_the_files_of_a_day() {
         let mut cluster = Cluster::of(1).await;
         cluster.first.retention = Retention::of(None, None);
         cluster.pass(54 * HOUR_MS).await;
         let catalog = cluster.first.local.catalogs[0].clone();
         let manifest = catalog.current(&TenantId::anonymous()).await.unwrap();
-        let joined = manifest.files.iter().filter(|file| file.level == 1).count();
-        assert!(joined >= 1 && manifest.files.len() < 24, "{:?}", manifest.files);
+        let compacted = manifest.files.iter().filter(|file| file.level == 1).count();
+        assert!(compacted >= 1 && manifest.files.len() < 24, "{:?}", manifest.files);
         cluster.has_all("pushed", 50).await;
     }
 }

@@ -30,7 +30,9 @@ if ! [ -x "$python" ] && ! python3 -m venv --system-site-packages "$venv" >>/tmp
 	exit 0
 fi
 # The client's classes for metrics need pandas, which it does not bring unless asked.
-for module in duckdb:duckdb prometheus_api_client.metric:prometheus-api-client[dataframe]; do
+modules="duckdb:duckdb pyarrow:pyarrow prometheus_api_client.metric:prometheus-api-client[dataframe]"
+command -v java >/dev/null && modules="$modules pyspark:pyspark"
+for module in $modules; do
 	name=${module%%:*} package=${module##*:}
 	"$python" -c "import $name" 2>/dev/null && continue
 	"$python" -m pip install -q "$package" >>/tmp/pharos-peers.log 2>&1 ||

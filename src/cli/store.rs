@@ -54,6 +54,13 @@ pub fn command() -> Command {
                         .action(ArgAction::SetTrue)
                         .conflicts_with_all(["files", "json"])
                         .help("Print a DuckDB statement that reads the samples of these files."),
+                )
+                .arg(
+                    Arg::new("paths")
+                        .long("paths")
+                        .action(ArgAction::SetTrue)
+                        .conflicts_with_all(["files", "json", "sql"])
+                        .help("Print where the files with all samples are, a line each: for pandas and Spark."),
                 ),
         )
         .subcommand(

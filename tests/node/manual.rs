@@ -4,5 +4,6 @@ mod commands;
 mod metrics;
 #[path = "../docs/page.rs"]
 mod page;
+mod readers;
 #[path = "../docs/sources.rs"]
 mod sources;

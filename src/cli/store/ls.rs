@@ -16,6 +16,8 @@ pub fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCod
     let files = opened.files();
     if matches.get_flag("sql") {
         print_text(sql::statement(opened, &files)?)?;
+    } else if matches.get_flag("paths") {
+        print_text(sql::paths(opened, &files)?)?;
     } else if matches.get_flag("json") {
         let files: Vec<Value> = files.iter().map(|(manifest, file)| as_json(manifest, file)).collect();
         print_line(serde_json::to_string_pretty(&json!({"files": files}))?)?;

@@ -1,4 +1,4 @@
-//! A DuckDB statement over data files as they are now.
+//! Data files as they are now, for other programs: their paths, or a DuckDB statement over them.
 
 use std::fmt::Write as _;
 
@@ -8,16 +8,29 @@ use pharos_storage::manifest::{FileEntry, Manifest};
 use super::super::table::time;
 use super::opened::OpenedStore;
 
-/// One row for each sample, with the labels as the files have them: those that are frequent in columns of their own.
-pub fn statement(opened: &OpenedStore, files: &[(&Manifest, &FileEntry)]) -> anyhow::Result<String> {
+type Listed<'a> = (&'a Manifest, &'a FileEntry);
+
+/// Those that have the samples of one tenant, at least one.
+fn with_samples<'a>(files: &[Listed<'a>]) -> anyhow::Result<Vec<Listed<'a>>> {
     // Downsampled copies have no samples of their own.
-    let files: Vec<_> = files.iter().filter(|(_, file)| file.resolution_ms == 0).collect();
+    let files: Vec<_> = files.iter().copied().filter(|(_, file)| file.resolution_ms == 0).collect();
     let Some((first, _)) = files.first() else {
         bail!("there is no data file of this tenant and time: the newest hours are not in files yet");
     };
     if files.iter().any(|(manifest, _)| manifest.tenant != first.tenant) {
         bail!("the files are of several tenants: choose one with --tenant");
     }
+    Ok(files)
+}
+
+/// A line each.
+pub fn paths(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::Result<String> {
+    Ok(with_samples(files)?.iter().map(|(_, file)| format!("{}/{}\n", opened.base, file.key)).collect())
+}
+
+/// One row for each sample, with the labels as the files have them: those that are frequent in columns of their own.
+pub fn statement(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::Result<String> {
+    let files = with_samples(files)?;
     let (from, to) = (files.iter().map(|(_, file)| file.min_ts).min(), files.iter().map(|(_, file)| file.max_ts).max());
     let mut text = format!(
         "-- Samples of tenant {} from {} to {}. Files are replaced as they are compacted: make the statement anew after a quarter of an hour.\n\
@@ -25,7 +38,7 @@ pub fn statement(opened: &OpenedStore, files: &[(&Manifest, &FileEntry)]) -> any
          FROM (\n    \
          SELECT COLUMNS('^(name|l_.+|labels_rest|scale)$'), unnest(ts) AS ts, unnest(m) AS m, unnest(v) AS v\n    \
          FROM read_parquet([\n",
-        first.tenant,
+        files[0].0.tenant,
         time(from.unwrap_or_default()),
         time(to.unwrap_or_default()),
     );

@@ -73,7 +73,7 @@ struct Arguments {
     /// An empty bucket for the history part, as `--object-store` has it.
     #[arg(long)]
     history_store: Option<String>,
-    /// Where the history part keeps its data for the next run, which then only asks.
+    /// Where the history part keeps its data for the next run, which then only asks. With it, a Thanos on the path takes part.
     #[arg(long)]
     history_dir: Option<PathBuf>,
     /// Targets of the scrape part, 800 samples each, every 2 s.

@@ -1,8 +1,9 @@
-//! Months of data: what it takes at rest and to compact, and what dashboards over it cost, beside VictoriaMetrics.
+//! Months of data: what it takes at rest and to compact, and what dashboards over it cost, beside VictoriaMetrics and Thanos.
 
 mod load;
 mod queries;
 mod series;
+mod thanos;
 
 use std::path::{Path, PathBuf};
 
@@ -53,6 +54,15 @@ pub async fn run(kinds: &[Kind], archive: &Path, plan: &Plan, now_ms: TimestampM
             std::fs::write(done_file, "")?;
         }
         servers.push(start(kind, plan, &["--query.timeout=1h"]).await?);
+    }
+    // It takes the blocks that were kept.
+    if kinds.contains(&Kind::Pharos) && plan.is_kept && Kind::Thanos.program().is_some() {
+        let done_file = plan.folder.join(format!("{}-{DONE_FILE}", Kind::Thanos.name()));
+        if !done_file.exists() {
+            thanos::fill(plan)?;
+            std::fs::write(done_file, "")?;
+        }
+        servers.push(thanos::start(plan).await?);
     }
     if kinds.contains(&Kind::Pharos) {
         report::print("queries of history", &queries::run(&mut servers, plan, end_ms).await?);

@@ -34,6 +34,9 @@ pub enum Kind {
     VictoriaMetrics,
     /// Only for alerts.
     Alertmanager,
+    /// Only for history: its querier, and the store gateway behind that.
+    Thanos,
+    ThanosStore,
 }
 
 impl Kind {
@@ -45,6 +48,8 @@ impl Kind {
             Self::Prometheus => "prometheus",
             Self::VictoriaMetrics => "victoria-metrics",
             Self::Alertmanager => "prometheus-alertmanager",
+            Self::Thanos => "thanos",
+            Self::ThanosStore => "thanos-store",
         }
     }
 
@@ -54,14 +59,13 @@ impl Kind {
             let here = std::env::current_exe().ok()?;
             return Some(here.with_file_name("pharos")).filter(|path| path.exists());
         }
-        std::env::split_paths(&std::env::var_os("PATH")?)
-            .map(|folder| folder.join(self.name()))
-            .find(|path| path.exists())
+        let name = if self == Self::ThanosStore { Self::Thanos.name() } else { self.name() };
+        std::env::split_paths(&std::env::var_os("PATH")?).map(|folder| folder.join(name)).find(|path| path.exists())
     }
 
     fn ready_path(self) -> &'static str {
         match self {
-            Self::Pharos | Self::Prometheus | Self::Alertmanager => "/-/ready",
+            Self::Pharos | Self::Prometheus | Self::Alertmanager | Self::Thanos | Self::ThanosStore => "/-/ready",
             Self::VictoriaMetrics => "/health",
         }
     }
@@ -71,6 +75,8 @@ impl Kind {
 #[derive(Debug)]
 pub struct Server {
     pub kind: Kind,
+    /// A process that this one asks: it is started anew with it, and its CPU counts too.
+    pub backend: Option<Box<Server>>,
     child: Child,
     program: PathBuf,
     port: u16,
@@ -98,11 +104,12 @@ impl Server {
         let program = program.with_context(|| format!("{} is not installed", kind.name()))?;
         let folder = root.join(kind.name());
         fs::create_dir_all(&folder)?;
-        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+        let port = free_port()?;
         let extra: Vec<String> = extra.iter().map(|&arg| arg.to_owned()).collect();
         let child = spawn((kind, &program), &folder, port, config, &extra)?;
         let client = reqwest::Client::builder().pool_max_idle_per_host(4).build()?;
-        let server = Self { kind, child, program, port, folder, config: config.to_owned(), extra, client };
+        let server =
+            Self { kind, backend: None, child, program, port, folder, config: config.to_owned(), extra, client };
         server.wait_ready().await?;
         Ok(server)
     }
@@ -222,7 +229,8 @@ impl Server {
         // The command name, in parentheses, may hold spaces.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks: u64 = fields.iter().skip(11).take(2).map(|field| field.parse::<u64>().unwrap_or(0)).sum();
-        Ok(ticks as f64 / TICKS_PER_SECOND)
+        let of_backend = self.backend.as_ref().map_or(Ok(0.0), |backend| backend.cpu_seconds())?;
+        Ok(ticks as f64 / TICKS_PER_SECOND + of_backend)
     }
 
     /// CPU seconds that `work` takes of the server, and what it gave.
@@ -238,7 +246,9 @@ impl Server {
     fn thread_cpu_ns(&self) -> Result<BTreeMap<PathBuf, u64>> {
         let threads = fs::read_dir(format!("/proc/{}/task", self.child.id()))?.flatten().map(|entry| entry.path());
         let ns = |thread: &Path| fs::read_to_string(thread.join("schedstat")).ok()?.split(' ').next()?.parse().ok();
-        Ok(threads.filter_map(|thread| Some((thread.clone(), ns(&thread)?))).collect())
+        let mut all = self.backend.as_ref().map_or(Ok(BTreeMap::new()), |backend| backend.thread_cpu_ns())?;
+        all.extend(threads.filter_map(|thread| Some((thread.clone(), ns(&thread)?))));
+        Ok(all)
     }
 
     /// The sum of a counter over its labels, as the server exposes it. With a label in braces behind the name, of that label alone.
@@ -246,7 +256,8 @@ impl Server {
         let text = self.client.get(self.url("/metrics")).send().await?.text().await?;
         let of_name = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
         let values = text.lines().filter(of_name).filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok());
-        Ok(values.sum())
+        // The sum of no floats is -0.
+        Ok(values.sum::<f64>() + 0.0)
     }
 
     /// Anonymous resident bytes now.
@@ -282,6 +293,9 @@ impl Server {
         self.child.kill()?;
         self.child.wait()?;
         let started = Instant::now();
+        if let Some(backend) = &mut self.backend {
+            Box::pin(backend.kill_and_restart()).await?;
+        }
         self.child = spawn((self.kind, &self.program), &self.folder, self.port, &self.config, &self.extra)?;
         self.wait_ready().await?;
         Ok(started.elapsed())
@@ -293,6 +307,10 @@ impl Drop for Server {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
+}
+
+pub fn free_port() -> Result<u16> {
+    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
 fn spawn((kind, program): (Kind, &Path), folder: &Path, port: u16, config: &str, extra: &[String]) -> Result<Child> {
@@ -317,6 +335,12 @@ fn spawn((kind, program): (Kind, &Path), folder: &Path, port: u16, config: &str,
             command.arg(format!("--storage.path={}", data.display()));
             command.arg(format!("--config.file={}", config_file.display()));
             command.arg(format!("--web.listen-address={address}")).arg("--cluster.listen-address=");
+        }
+        Kind::Thanos => _ = command.arg("query").arg(format!("--http-address={address}")).args(extra),
+        Kind::ThanosStore => {
+            command.arg("store").arg(format!("--data-dir={}", data.display()));
+            command.arg(format!("--objstore.config-file={}", config_file.display()));
+            command.arg(format!("--http-address={address}")).args(extra);
         }
         Kind::VictoriaMetrics => {
             command.arg(format!("-storageDataPath={}", data.display())).arg("-retentionPeriod=100y");

@@ -16,6 +16,9 @@ const SETTLE: Duration = Duration::from_secs(3);
 /// How far the peers' `rate`, which is another function, may be from ours on average.
 const TOLERANCE: f64 = 0.05;
 
+/// How Pharos and how Thanos are told to choose a resolution by the step.
+const BY_STEP: [(&str, &str); 2] = [("resolution", "step"), ("max_source_resolution", "auto")];
+
 /// `RANGE` is twice the step.
 const EXPRESSIONS: [(&str, &str); 4] = [
     (
@@ -38,28 +41,28 @@ pub(super) async fn run(servers: &mut [Server], plan: &Plan, end_ms: TimestampMs
                 ("step", format!("{step_hours}h")),
             ];
             let name = format!("{days} days, {name}");
-            let mut ours = None;
-            let mut of_query = Figures::new(&name);
-            for server in &mut *servers {
-                let mean = of_query.measure(server, &parameters).await?;
-                let ours = *ours.get_or_insert(mean);
-                ensure!(
-                    (mean / ours - 1.0).abs() < TOLERANCE,
-                    "{name}: {} has {mean}, we have {ours}",
-                    server.kind.name()
-                );
-            }
-            figures.extend(of_query.0);
-            if name.contains("rate, all") || name.contains("rate, 10") {
-                let mut of_copies = Figures::new(&format!("{name}, resolution=1h"));
-                of_copies
-                    .measure(&mut servers[0], &[parameters, vec![("resolution", "1h".to_owned())]].concat())
-                    .await?;
-                figures.extend(of_copies.0);
-            }
+            figures.extend(compare(servers.iter_mut(), &name, &parameters).await?);
+            let by_step = [parameters, BY_STEP.map(|(name, value)| (name, value.to_owned())).into()].concat();
+            let with_copies = servers.iter_mut().filter(|server| server.kind != Kind::VictoriaMetrics);
+            figures.extend(compare(with_copies, &format!("{name}, by step"), &by_step).await?);
         }
     }
     Ok(figures)
+}
+
+/// The first server is Pharos.
+async fn compare(
+    servers: impl Iterator<Item = &mut Server>,
+    name: &str,
+    parameters: &[(&str, String)],
+) -> Result<[Figure; 6]> {
+    let (mut ours, mut figures) = (None, Figures::new(name));
+    for server in servers {
+        let mean = figures.measure(server, parameters).await?;
+        let ours = *ours.get_or_insert(mean);
+        ensure!((mean / ours - 1.0).abs() < TOLERANCE, "{name}: {} has {mean}, we have {ours}", server.kind.name());
+    }
+    Ok(figures.0)
 }
 
 struct Figures([Figure; 6]);
@@ -89,10 +92,10 @@ impl Figures {
             (seconds, answer) = server.cpu_of(server.query("/api/v1/query_range", parameters)).await?;
             time.values.insert(server.kind, began.elapsed().as_secs_f64() * 1e3);
             cpu.values.insert(server.kind, seconds * 1e3);
-            if server.kind == Kind::Pharos {
+            if server.kind != Kind::VictoriaMetrics {
                 let after = store_use(server).await?;
-                requests.values.entry(Kind::Pharos).or_insert(after.0 - before.0);
-                bytes.values.entry(Kind::Pharos).or_insert((after.1 - before.1) / 1e6);
+                requests.values.entry(server.kind).or_insert(after.0 - before.0);
+                bytes.values.entry(server.kind).or_insert((after.1 - before.1) / 1e6);
             }
         }
         let points = answer.as_array().into_iter().flatten().filter_map(|series| series["values"].as_array()).flatten();
@@ -104,6 +107,10 @@ impl Figures {
 
 /// Requests to the object store and their bytes so far.
 async fn store_use(server: &Server) -> Result<(f64, f64)> {
+    if let Some(store) = &server.backend {
+        let requests = store.counter("thanos_objstore_bucket_operations_total").await?;
+        return Ok((requests, store.counter("thanos_objstore_bucket_operation_fetched_bytes_total").await?));
+    }
     let requests = server.counter("pharos_object_store_operations_total").await?;
     Ok((requests, server.counter("pharos_object_store_bytes_total").await?))
 }

@@ -1,6 +1,6 @@
 //! The resolution that follows from a query's step, for those who take a near answer in seconds over the exact one in minutes.
 
-use pharos_promql::ast::DurationValue;
+use pharos_promql::duration::DurationValue;
 use pharos_promql::{Expr, ExprKind};
 use pharos_storage::downsample::RESOLUTIONS_MS;
 

@@ -165,7 +165,7 @@ fn a_short_histogram_cannot_claim_many_buckets() {
     let mut bytes = vec![0, 0, 1, 0];
     put_varint(&mut bytes, u64::from(u32::MAX));
     bytes.extend_from_slice(&[0; 40]);
-    assert_eq!(decode(&bytes), Err(CUT_OFF));
+    assert_eq!(decode(&bytes), Err(MalformedHistogram(CUT_OFF)));
     assert_eq!(decode(&[0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f]), Err(MalformedHistogram("count")));
     assert_eq!(decode(&[FLAG_AFTER]), Err(MalformedHistogram("changes to no histogram")));
     assert_eq!(decode(&[1 << 6]), Err(MalformedHistogram("flags")));

@@ -225,7 +225,7 @@ impl SimHost {
         let removing = disk.clone();
         let remove = move |partition| {
             for path in ElementList::paths(partition) {
-                match removing.remove(&path) {
+                match removing.remove_file(&path) {
                     Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
                     // For good, whenever the power goes.
                     _ => removing.delete(&path),

@@ -135,7 +135,7 @@ async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted(
     for ts in (0..(DAY + 3) * SLICE_MS).step_by(5_000) {
         node.append(&series(), ts, value(ts));
         node.append(&secret, ts, 1.0);
-        node.append_histogram(&native, ts, &crate::test_histograms::counter(ts as u32 / 5_000));
+        node.append_histogram(&native, ts, &counter(ts as u32 / 5_000));
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     node.compact(owner(1)).await.unwrap();

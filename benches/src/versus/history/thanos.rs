@@ -14,7 +14,15 @@ pub(super) fn fill(plan: &Plan) -> Result<()> {
     let (store, folder) = (format!("--objstore.config={}", store_config(plan)?), &plan.folder);
     let path = |flag: &str, path: &Path| format!("{flag}={}", path.display());
     let blocks = path("--path", &folder.join("blocks"));
-    run(&["tools", "bucket", "upload-blocks", &store, &blocks, r#"--label=source="versus""#])?;
+    run(&[
+        "tools",
+        "bucket",
+        "upload-blocks",
+        &store,
+        &blocks,
+        "--shipper.upload-compacted",
+        r#"--label=source="versus""#,
+    ])?;
     let work = path("--data-dir", &folder.join("thanos-compact"));
     run(&["compact", &store, &work, "--consistency-delay=0s", "--http-address=127.0.0.1:0"])
 }

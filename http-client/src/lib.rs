@@ -5,6 +5,7 @@
 //! Secrets and certificates in files are read again for each request; no error text contains a secret.
 
 pub mod cloud;
+pub mod credential_program;
 pub mod proxy;
 
 mod assertion;

@@ -284,13 +284,10 @@ fn given(who: &'static str, text: &str) -> Result<Keys, CloudError> {
 
 /// Runs the program that a profile has for keys.
 async fn run(command: String) -> Result<Keys, String> {
-    let run =
-        move || std::process::Command::new("sh").args(["-c", &command]).stdin(std::process::Stdio::null()).output();
-    let output = tokio::task::spawn_blocking(run).await.map_err(|error| error.to_string())?;
-    let output = output.map_err(|error| format!("has a credential_process that does not start: {error}"))?;
-    if !output.status.success() {
-        return Err(format!("has a credential_process that fails: {}", output.status));
-    }
-    let text = String::from_utf8_lossy(&output.stdout);
+    let mut shell = tokio::process::Command::new("sh");
+    shell.args(["-c", &command]);
+    let output = crate::credential_program::output_of(shell).await;
+    let output = output.map_err(|problem| format!("has a credential_process that {problem}"))?;
+    let text = String::from_utf8_lossy(&output);
     given("credential_process", &text).map_err(|_| "has a credential_process that gives no keys".into())
 }

@@ -10,7 +10,8 @@ use pharos_config::scalar::without_password;
 use pharos_config::{HttpClientConfig, ParseError};
 use reqwest::Url;
 
-use super::kubeconfig;
+use super::exec::ExecConfig;
+use super::kubeconfig::{self, ClusterClient};
 
 /// What a pod knows of its cluster: where the API is, and the folder with the token of its account.
 #[derive(Clone, Debug, Default)]
@@ -60,6 +61,7 @@ pub(crate) enum AccessError {
 pub(super) struct Access {
     pub(super) server: Url,
     pub(super) http: HttpClientConfig,
+    pub(super) exec: Option<ExecConfig>,
     /// The pod's namespace, if it is asked for.
     pub(super) own_namespace: Option<String>,
 }
@@ -71,13 +73,13 @@ impl Access {
         fs: &dyn FileSystem,
     ) -> Result<Self, AccessError> {
         if !config.kubeconfig_file.is_empty() {
-            let (server, http) = kubeconfig::read(Path::new(&config.kubeconfig_file), fs)?;
-            return Ok(Self { server: server_url(&server, &http)?, http, own_namespace: None });
+            let ClusterClient { server, http, exec } = kubeconfig::read(Path::new(&config.kubeconfig_file), fs)?;
+            return Ok(Self { server: server_url(&server, &http)?, http, exec, own_namespace: None });
         }
         match &config.api_server {
             Some(server) => {
                 let server = server_url(server.expose(), &HttpClientConfig::default())?;
-                Ok(Self { server, http: config.http.clone(), own_namespace: None })
+                Ok(Self { server, http: config.http.clone(), exec: None, own_namespace: None })
             }
             None => Self::of_pod(account, config.namespaces.own_namespace, fs),
         }

@@ -1,16 +1,20 @@
 //! One request to the API: lists in pages, and the stream of a watch. Answers are judged here; what follows is `follow`'s.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::{ACCEPT, RETRY_AFTER};
+use http::header::{ACCEPT, AUTHORIZATION, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, StatusCode};
-use pharos_http_client::{HttpClient, RequestError, body_problem};
+use pharos_http_client::{ClientError, HttpClient, RequestError, body_problem};
 use reqwest::{Response, Url};
 
 use super::KubernetesMetrics;
+use super::access::Access;
+use super::exec::ExecTokens;
 use super::kind::Kind;
 use super::object::{Object, Page};
 use super::plan::Watch;
+use crate::DiscoveryOptions;
 
 /// Objects of a page.
 pub(super) const PAGE_OBJECTS_MAX: &str = "500";
@@ -31,7 +35,8 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug)]
 pub(super) struct Api {
     pub(super) server: Url,
-    pub(super) client: HttpClient,
+    client: HttpClient,
+    exec: Option<Arc<ExecTokens>>,
     pub(super) metrics: KubernetesMetrics,
 }
 
@@ -39,6 +44,8 @@ pub(super) struct Api {
 pub(super) enum ApiError {
     #[error(transparent)]
     Request(#[from] RequestError),
+    #[error("{0}")]
+    Credentials(String),
     #[error("no answer within {} s", .0.as_secs())]
     Timeout(Duration),
     #[error("server returned HTTP status {status}: {message}")]
@@ -70,6 +77,12 @@ impl Status {
 }
 
 impl Api {
+    pub(super) fn new(access: Access, options: &DiscoveryOptions) -> Result<Self, ClientError> {
+        let exec = access.exec.map(|config| Arc::new(ExecTokens::new(config, options.context.clock.clone())));
+        let client = HttpClient::new(access.http, options.context.clone())?;
+        Ok(Self { server: access.server, client, exec, metrics: options.metrics.kubernetes.clone() })
+    }
+
     /// All objects of a watch, and the version that the watch goes on from.
     pub(super) async fn list(&self, watch: &Watch) -> Result<(Vec<Object>, String), ApiError> {
         let (mut objects, mut next) = (Vec::new(), String::new());
@@ -139,7 +152,10 @@ impl Api {
 
     /// An answer that is no refusal.
     async fn get(&self, url: &Url) -> Result<Response, ApiError> {
-        let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
+        let mut headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
+        if let Some(exec) = &self.exec {
+            headers.insert(AUTHORIZATION, exec.header().await.map_err(ApiError::Credentials)?);
+        }
         let answer = self.client.get(url, &headers).await;
         let status = answer.as_ref().map_or("<error>".to_owned(), |response| response.status().as_u16().to_string());
         self.metrics.requests.with_label_values(&[&status]).inc();
@@ -147,6 +163,9 @@ impl Api {
         let status = response.status();
         if status == StatusCode::OK {
             return Ok(response);
+        }
+        if let (Some(exec), StatusCode::UNAUTHORIZED) = (&self.exec, status) {
+            exec.forget().await;
         }
         let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
         let retry_after = retry_after.map(|seconds| Duration::from_secs(seconds).min(RETRY_AFTER_MAX));

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use super::access::AccessError;
+use super::exec::ExecConfig;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
@@ -61,14 +62,21 @@ struct User {
     client_key_data: String,
     username: String,
     password: String,
-    exec: Option<IgnoredAny>,
+    exec: Option<ExecConfig>,
     auth_provider: Option<IgnoredAny>,
     #[serde(rename = "as")]
     impersonated: Option<IgnoredAny>,
 }
 
-/// The server of a file, and the client for it.
-pub(super) fn read(path: &Path, fs: &dyn FileSystem) -> Result<(String, HttpClientConfig), AccessError> {
+/// The server of a file, and how it is asked.
+#[derive(Debug)]
+pub(super) struct ClusterClient {
+    pub server: String,
+    pub http: HttpClientConfig,
+    pub exec: Option<ExecConfig>,
+}
+
+pub(super) fn read(path: &Path, fs: &dyn FileSystem) -> Result<ClusterClient, AccessError> {
     let shown = || path.display().to_string();
     let text = read_text(fs, path).map_err(|source| AccessError::Unreadable { path: shown(), source })?;
     let file: Option<Kubeconfig> = parse(&text).map_err(|source| AccessError::Text { path: shown(), source })?;
@@ -77,7 +85,7 @@ pub(super) fn read(path: &Path, fs: &dyn FileSystem) -> Result<(String, HttpClie
 }
 
 impl Kubeconfig {
-    fn client(&self, folder: &Path) -> Result<(String, HttpClientConfig), String> {
+    fn client(&self, folder: &Path) -> Result<ClusterClient, String> {
         let find = |list: &'static str, entries: &'_ [Named], name: &str| {
             let found = entries.iter().position(|entry| entry.name == name);
             found.ok_or_else(|| format!("{list} has no entry {name:?}"))
@@ -103,21 +111,20 @@ impl Kubeconfig {
             ..HttpClientConfig::default()
         };
         user.check()?;
-        Ok((cluster.server.clone(), http))
+        // As in kubectl, the program is for a user who has nothing else.
+        let has_credentials = http.authorization.is_some() || http.basic_auth.is_some();
+        let exec = user.exec.clone().filter(|_| !has_credentials).map(|exec| exec.in_folder(folder));
+        Ok(ClusterClient { server: cluster.server.clone(), http, exec })
     }
 }
 
 impl User {
     /// Refuses what would make requests of somebody else.
     fn check(&self) -> Result<(), String> {
-        let odd = [
-            ("exec", self.exec.is_some()),
-            ("auth-provider", self.auth_provider.is_some()),
-            ("as", self.impersonated.is_some()),
-        ];
+        let odd = [("auth-provider", self.auth_provider.is_some()), ("as", self.impersonated.is_some())];
         match odd.into_iter().find(|(_, is_used)| *is_used) {
             Some((key, _)) => Err(format!(
-                "the user's key {key:?} is not supported: use a token, a client certificate, or the token of a service account"
+                "the user's key {key:?} is not supported: use a token, a client certificate, exec, or the token of a service account"
             )),
             None => Ok(()),
         }
@@ -178,7 +185,7 @@ mod tests {
 
     use super::*;
 
-    fn client(user: &str) -> Result<(String, HttpClientConfig), String> {
+    fn client(user: &str) -> Result<ClusterClient, String> {
         let text = format!(
             "apiVersion: v1\nkind: Config\npreferences: {{}}\ncurrent-context: b\ncontexts:\n- {{name: a, context: {{cluster: x, user: x}}}}\n\
              - {{name: b, context: {{cluster: c, user: u, namespace: n}}}}\nclusters:\n- name: c\n  cluster: {{server: 'https://k:6443', \
@@ -190,7 +197,7 @@ mod tests {
 
     #[test]
     fn the_current_context_says_who_asks_whom() {
-        let (server, http) = client("{tokenFile: secrets/token, token: old}").unwrap();
+        let ClusterClient { server, http, .. } = client("{tokenFile: secrets/token, token: old}").unwrap();
         assert_eq!((server.as_str(), http.tls_config.ca_file.as_str()), ("https://k:6443", "/home/ca.pem"));
         assert_eq!(http.tls_config.server_name, "k.local");
         let authorization = http.authorization.unwrap();
@@ -198,15 +205,18 @@ mod tests {
             (authorization.credentials_file.as_str(), authorization.credentials.expose()),
             ("/home/secrets/token", "")
         );
-        let (_, http) = client("{client-certificate-data: Q0VSVA==, client-key: /k.pem}").unwrap();
+        let ClusterClient { http, .. } = client("{client-certificate-data: Q0VSVA==, client-key: /k.pem}").unwrap();
         assert_eq!((http.tls_config.cert.as_str(), http.tls_config.key_file.as_str()), ("CERT", "/k.pem"));
-        assert_eq!(client("{username: u, password: p}").unwrap().1.basic_auth.unwrap().password.expose(), "p");
+        assert_eq!(client("{username: u, password: p}").unwrap().http.basic_auth.unwrap().password.expose(), "p");
     }
 
     #[test]
-    fn users_that_need_a_program_are_refused_clearly() {
-        let error = client("{exec: {command: aws, args: [eks, get-token]}}").unwrap_err();
-        assert!(error.starts_with("kubeconfig /home/config: the user's key \"exec\" is not supported: "), "{error}");
+    fn users_that_are_not_supported_are_refused_clearly() {
+        let error = client("{auth-provider: {name: oidc}}").unwrap_err();
+        assert!(
+            error.starts_with("kubeconfig /home/config: the user's key \"auth-provider\" is not supported: "),
+            "{error}"
+        );
         let error = client("{client-key-data: '?'}").unwrap_err();
         assert_eq!(error, "kubeconfig /home/config: client-key-data is not PEM in base64");
     }

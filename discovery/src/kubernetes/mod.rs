@@ -7,6 +7,7 @@
 mod access;
 mod api;
 mod backoff;
+mod exec;
 mod follow;
 mod groups;
 mod kind;
@@ -59,16 +60,14 @@ impl Discoverer for KubernetesDiscovery {
     const NAME: &'static str = "kubernetes";
 
     fn new(config: KubernetesSdConfig, options: &DiscoveryOptions) -> Result<Self, DiscovererError> {
-        let context = options.context.clone();
-        let access = Access::new(&config, &options.service_account, &*context.fs);
+        let access = Access::new(&config, &options.service_account, &*options.context.fs);
         let access = access.map_err(|error| DiscovererError::Access(error.into()))?;
         if config.api_server.is_none() && config.kubeconfig_file.is_empty() {
             info!("Using pod service account via in-cluster config");
         }
         let role = config.role.expect("a configuration without role is refused");
         let watches = plan::watches(&config, role, access.own_namespace.as_deref());
-        let client = HttpClient::new(access.http, context)?;
-        let api = Api { server: access.server, client, metrics: options.metrics.kubernetes.clone() };
+        let api = Api::new(access, options)?;
         Ok(Self { api, kind: Kind::of(role), attach: config.attach_metadata, watches, pace: BackoffOptions::default() })
     }
 

@@ -54,8 +54,7 @@ impl MonitorCluster {
     ) -> Result<Self, MonitorClusterError> {
         let config = KubernetesSdConfig { kubeconfig_file: kubeconfig, ..KubernetesSdConfig::default() };
         let access = Access::new(&config, &options.service_account, &*options.context.fs).map_err(Reason::from)?;
-        let client = HttpClient::new(access.http, options.context.clone()).map_err(Reason::from)?;
-        let api = Api { server: access.server, client, metrics: options.metrics.kubernetes.clone() };
+        let api = Api::new(access, options).map_err(Reason::from)?;
         Ok(Self { api, namespaces, label_selector })
     }
 

@@ -147,6 +147,34 @@ async fn a_token_in_a_file_is_read_again() {
     assert!(running.sample("prometheus_sd_kubernetes_failures_total 0"));
 }
 
+#[tokio::test]
+async fn the_program_of_a_kubeconfig_is_run_again_when_its_token_is_refused() {
+    let cluster = Cluster::start().await;
+    cluster.put(pod("a", 1));
+    cluster.want_token("one");
+    let folder = tempfile::tempdir().unwrap();
+    let (token, kubeconfig) = (folder.path().join("token"), folder.path().join("config"));
+    let print = |text: &str| std::fs::write(&token, format!(r#"{{"status": {{"token": "{text}"}}}}"#)).unwrap();
+    print("one");
+    let text = format!(
+        "current-context: a\ncontexts: [{{name: a, context: {{cluster: c, user: u}}}}]\nclusters: [{{name: c, cluster: {{server: '{}'}}}}]\n\
+         users: [{{name: u, user: {{exec: {{command: cat, args: ['{}'], env: null}}}}}}]\n",
+        cluster.server.url(""),
+        token.display()
+    );
+    std::fs::write(&kubeconfig, text).unwrap();
+    let config = format!("{{role: pod, kubeconfig_file: '{}'}}", kubeconfig.display());
+    let mut running = Running::start(&config, ServiceAccount::default());
+    running.next().await;
+    wait_for(|| cluster.watches() == 1).await;
+    print("two");
+    cluster.want_token("two");
+    cluster.cut(Cut::Between);
+    cluster.put(pod("b", 2));
+    while running.next().await.len() < 2 {}
+    assert_eq!(cluster.server.last_header("authorization"), "Bearer two");
+}
+
 /// Numbers that follow from a seed.
 struct Random(u64);
 

@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn peers_alone_make_a_cluster() {
         let flags = parse(&["--cluster.peer=b:9094", "--cluster.peer=c:9094", "--cluster.advertise-address=a:9094"]);
-        let cluster = flags.unwrap().cluster.unwrap();
+        let cluster = flags.unwrap().node.cluster.unwrap();
         assert_eq!((cluster.name.as_str(), cluster.listen.as_str()), ("alertmanager", "0.0.0.0:9094"));
         assert_eq!(cluster.initial_nodes, ["a:9094", "b:9094", "c:9094"]);
         assert!(cluster.allow_plaintext);

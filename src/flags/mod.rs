@@ -425,9 +425,9 @@ mod tests {
     fn the_old_name_of_retention_counts_unless_the_new_one_is_given() {
         let day = Duration::from_secs(24 * 3600);
         let old = parse(&["--storage.tsdb.retention=3d"]).unwrap();
-        assert_eq!((old.retention_time, old.warnings.len()), (Some(3 * day), 1));
+        assert_eq!((old.node.retention_time, old.warnings.len()), (Some(3 * day), 1));
         let both = parse(&["--storage.tsdb.retention=3d", "--storage.tsdb.retention.time=5d"]).unwrap();
-        assert_eq!(both.retention_time, Some(5 * day));
+        assert_eq!(both.node.retention_time, Some(5 * day));
     }
 
     #[test]

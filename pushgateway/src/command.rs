@@ -35,6 +35,15 @@ pub enum Change {
     Wipe,
 }
 
+impl Change {
+    /// Notes the time of a failure in a group, and changes nothing else: a push that every release refuses, for its timestamp.
+    pub fn failure(group: Labels) -> Self {
+        let mut family = MetricFamily::gauge("failure", "", 0.0);
+        family.metric.iter_mut().for_each(|metric| metric.timestamp_ms = Some(0));
+        Self::Push { group, families: BTreeMap::from([(family.name().to_owned(), family)]), replace: false }
+    }
+}
+
 /// What became of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {

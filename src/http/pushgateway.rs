@@ -127,7 +127,11 @@ async fn change(
         let body = bodies.read(body, BODY_BYTES_MAX).await.map_err(Rejection::Body)?;
         families(&headers, &body.bytes).map_err(Rejection::Invalid)?
     };
-    check_readable(&group, &families).map_err(invalid)?;
+    if let Err(reason) = check_readable(&group, &families) {
+        // Its own refusal is no news.
+        let _ = apply(&app, Change::failure(group)).await;
+        return Err(invalid(reason));
+    }
     apply(&app, Change::Push { group, families, replace: method == Method::PUT }).await?;
     Ok(StatusCode::OK.into_response())
 }

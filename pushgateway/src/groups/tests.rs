@@ -181,3 +181,16 @@ fn the_api_shows_the_buckets_of_a_native_histogram() {
     let expected = serde_json::json!([[3, "-0.001", "0.001", "1"], [0, "1", "2", "1"], [0, "4", "8", "2"]]);
     assert_eq!(crate::as_json(&groups)[0]["h"]["metrics"][0]["buckets"], expected);
 }
+
+#[test]
+fn a_failure_that_is_told_leaves_its_time_and_nothing_else() {
+    let groups = Groups::default();
+    assert_eq!(push(&groups, 1, &[("job", "a")], "x 1\n", true), Answer::Done);
+    groups.apply(&Command { at_ns: 2 * SECOND, change: Change::failure(group(&[("job", "a")])) }.encode());
+    assert_eq!(shown(&groups), ["x{instance=\"\",job=\"a\"} 1"]);
+    let labels = "{instance=\"\",job=\"a\"}";
+    assert_eq!(
+        times(&groups),
+        [format!("push_failure_time_seconds{labels} 2"), format!("push_time_seconds{labels} 1")]
+    );
+}

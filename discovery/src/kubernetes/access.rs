@@ -112,7 +112,7 @@ impl Access {
             read.map_err(|source| AccessError::Namespace { path, source })
         });
         let server = server_url(&server, &http)?;
-        Ok(Self { server, http, own_namespace: own_namespace.transpose()? })
+        Ok(Self { server, http, exec: None, own_namespace: own_namespace.transpose()? })
     }
 }
 

@@ -137,6 +137,17 @@ tests:
         exp_alerts:
           - exp_labels: {job: "pharos", severity: "warning"}
             exp_annotations: {summary: "Nodes run 2 different releases."}
+  - name: PharosDiskNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'pharos_storage_disk_free_bytes{job="pharos", instance="a"}', values: '5x60'}
+      - {series: 'pharos_storage_disk_size_bytes{job="pharos", instance="a"}', values: '100x60'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: PharosDiskNearlyFull
+        exp_alerts:
+          - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
+            exp_annotations: {summary: "a has 5% of its disk free."}
   - name: PharosLogStalled
     interval: 1m
     input_series:

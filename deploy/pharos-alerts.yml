@@ -83,6 +83,12 @@ groups:
 
   - name: pharos-storage
     rules:
+      - alert: PharosDiskNearlyFull
+        expr: pharos_storage_disk_free_bytes{job="pharos"} / pharos_storage_disk_size_bytes{job="pharos"} < 0.1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk free."
       - alert: PharosLogStalled
         expr: pharos_log_stalled{job="pharos"} > 0
         for: 1m

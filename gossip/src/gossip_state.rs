@@ -47,6 +47,9 @@ pub struct Load {
     pub series: u64,
     /// Partitions that it leads.
     pub leads: u64,
+    /// Of the disk with its storage path. Older releases do not say it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub free_bytes: Option<u64>,
 }
 
 /// Counters of a node, from which its load is made.
@@ -55,20 +58,21 @@ pub struct LoadCounters {
     pub cpu_seconds: f64,
     pub samples: u64,
     pub series: u64,
+    pub free_bytes: Option<u64>,
 }
 
 impl Load {
     /// The load between two looks at a node's counters; of the first one alone there is none yet.
     pub(super) fn between(before: Option<(LoadCounters, Duration)>, now: (LoadCounters, Duration), leads: u64) -> Self {
-        let series = now.0.series;
+        let LoadCounters { series, free_bytes, .. } = now.0;
         let Some((meter, at)) = before.filter(|(_, at)| *at < now.1) else {
-            return Self { series, leads, ..Self::default() };
+            return Self { series, leads, free_bytes, ..Self::default() };
         };
         let seconds = (now.1 - at).as_secs_f64();
         let cpu = (now.0.cpu_seconds - meter.cpu_seconds).max(0.0) / seconds;
         let samples = now.0.samples.saturating_sub(meter.samples) as f64 / seconds;
         // Digits that say nothing are bytes in every datagram.
-        Self { cpu: (cpu * 1000.0).round() / 1000.0, samples: samples.round(), series, leads }
+        Self { cpu: (cpu * 1000.0).round() / 1000.0, samples: samples.round(), series, leads, free_bytes }
     }
 }
 
@@ -106,7 +110,7 @@ mod tests {
     fn what_is_said_is_read_and_what_another_version_says_is_left_out() {
         let said = GossipState {
             who: Some(NodeInfo { address: "a:1".into(), version: "0.1.0".into(), ..NodeInfo::default() }),
-            load: Some(Load { cpu: 0.25, samples: 1e6, series: 7, leads: 8 }),
+            load: Some(Load { cpu: 0.25, samples: 1e6, series: 7, leads: 8, free_bytes: Some(9) }),
             config: Some("f00d".into()),
         };
         let mut keys: BTreeMap<&str, String> = said.keys().into_iter().collect();
@@ -120,11 +124,11 @@ mod tests {
 
     #[test]
     fn a_load_is_what_came_between_two_looks() {
-        let meter = |cpu_seconds, samples, series| LoadCounters { cpu_seconds, samples, series };
+        let meter = |cpu_seconds, samples, series| LoadCounters { cpu_seconds, samples, series, free_bytes: None };
         let at = Duration::from_secs;
         let now = (meter(3.5, 1500, 9), at(10));
         let load = Load::between(Some((meter(1.0, 500, 4), at(5))), now, 2);
-        assert_eq!(load, Load { cpu: 0.5, samples: 200.0, series: 9, leads: 2 });
+        assert_eq!(load, Load { cpu: 0.5, samples: 200.0, series: 9, leads: 2, free_bytes: None });
         let first = Load { series: 9, leads: 2, ..Load::default() };
         assert_eq!(Load::between(None, now, 2), first);
         assert_eq!(Load::between(Some(now), now, 2), first);

@@ -11,8 +11,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::local_partitions::LocalPartitions;
-use super::retention::free_bytes;
 use crate::config::NodeConfig;
+use crate::disk_space::DiskSpace;
 
 /// Below `--storage.path`.
 const CACHE_DIR: &str = "cache";
@@ -24,7 +24,9 @@ const DEFAULT_BYTES_MAX: u64 = 10 << 30;
 pub(super) fn open(config: &NodeConfig, metrics: DiskCacheMetrics) -> Option<Arc<DiskCache>> {
     config.object_store.as_ref().filter(|url| !url.starts_with("file:"))?;
     let dir = config.storage_path.join(CACHE_DIR);
-    let bytes_max = |cached| config.cache_bytes.unwrap_or_else(|| default_bytes(free_bytes(&dir), cached));
+    let bytes_max = |cached| {
+        config.cache_bytes.unwrap_or_else(|| default_bytes(DiskSpace::of(&dir).map(|disk| disk.free_bytes), cached))
+    };
     let opened = DiskCache::open(&dir, Arc::new(Disk), bytes_max, metrics);
     let opened = opened.inspect_err(|error| {
         warn!(%error, dir = %dir.display(), "cannot open the disk cache: queries read the bucket, nothing is lost");

@@ -14,6 +14,7 @@ mod cluster_api;
 mod config;
 mod deletion;
 mod disk_cache;
+mod disk_space;
 mod files;
 mod head_stats;
 mod import;

@@ -1,19 +1,23 @@
 //! How busy this node is, for gossip.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use pharos_gossip::{LoadCounters, ReadLoad};
 use pharos_storage::partition;
 
+use crate::disk_space::DiskSpace;
+
 /// Linux counts a process' time in these, whatever the kernel's own clock does.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Tells what the process used and what its heads took in.
-pub(crate) fn read_load(heads: partition::Metrics) -> ReadLoad {
+pub(crate) fn read_load(heads: partition::Metrics, storage_path: PathBuf) -> ReadLoad {
     Arc::new(move || LoadCounters {
         cpu_seconds: std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| cpu_seconds(&stat)).unwrap_or(0.0),
         samples: heads.samples_appended(),
         series: heads.series(),
+        free_bytes: DiskSpace::of(&storage_path).map(|disk| disk.free_bytes),
     })
 }
 

@@ -36,7 +36,7 @@ use crate::retention::Retention;
 use crate::snapshot::SnapshotDir;
 use crate::stores::{StoreOptions, Stores};
 use crate::write_router::{SeriesLimits, WriteRouter, WriteRules};
-use crate::{Node, OpenError, disk_cache, load, pushed, random_bytes};
+use crate::{Node, OpenError, disk_cache, disk_space, load, pushed, random_bytes};
 
 /// Folders below the storage path.
 const CLUSTER_DIR: &str = "cluster";
@@ -135,12 +135,13 @@ async fn open_groups(
         hash_seed: random_bytes::<8>().map(u64::from_le_bytes)?,
     }));
     pushed::register_metrics(&context.registry, &stores)?;
+    disk_space::register_metrics(&context.registry, &config.storage_path)?;
     let opener = ClusterOpener {
         config,
         dir: &config.storage_path.join(CLUSTER_DIR),
         stores: &stores,
         application: peer_api.clone(),
-        read_load: load::read_load(head_metrics),
+        read_load: load::read_load(head_metrics, config.storage_path.clone()),
         phase: context.phase.clone(),
         web: context.web,
         clock: context.clock.clone(),

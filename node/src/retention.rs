@@ -5,7 +5,7 @@
 
 mod rules;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use pharos_config::server::RetentionConfig;
 use pharos_config::{ByteSize, Config, PromDuration};
 use pharos_model::TenantId;
 use pharos_storage::retention::{RetentionRule, SeriesRetention};
-use rustix::fs::StatVfs;
 use tracing::{info, warn};
 
 pub use self::rules::RetentionRules;
 use crate::config::NodeConfig;
+use crate::disk_space::DiskSpace;
 
 /// How long samples are kept where nobody says how long or how much.
 const RETENTION_DEFAULT: PromDuration = PromDuration::from_secs(15 * 24 * 3600);
@@ -87,7 +87,7 @@ impl Retention {
 
     /// Bytes that may still be used of the disk where data files are; `None` where that is not known.
     pub fn room(&self) -> Option<u64> {
-        self.folder.as_deref().and_then(disk_of).as_ref().map(room)
+        self.folder.as_deref().and_then(DiskSpace::of).map(DiskSpace::room)
     }
 
     /// As Prometheus words it: `15d or 10GiB`.
@@ -104,7 +104,7 @@ impl Retention {
 
     /// Bytes of the disk that data files are on.
     fn capacity(&self) -> Option<u64> {
-        self.folder.as_deref().and_then(disk_bytes)
+        self.folder.as_deref().and_then(DiskSpace::of).map(|disk| disk.size_bytes)
     }
 }
 
@@ -143,27 +143,10 @@ fn remarks(flags: &RetentionConfig, limits: &RetentionConfig, knows_capacity: bo
     .collect()
 }
 
-/// The file system that a folder is on, or will be once it exists.
-fn disk_of(folder: &Path) -> Option<StatVfs> {
-    let existing = folder.ancestors().find(|path| path.exists());
-    rustix::fs::statvfs(existing.unwrap_or(Path::new("."))).ok().filter(|disk| disk.f_blocks > 0)
-}
-
-fn disk_bytes(folder: &Path) -> Option<u64> {
-    disk_of(folder).map(|disk| disk.f_blocks.saturating_mul(disk.f_frsize))
-}
-
-pub(super) fn free_bytes(folder: &Path) -> Option<u64> {
-    disk_of(folder).map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize))
-}
-
-/// Free bytes, but for a tenth of the disk, which is left for what comes in.
-fn room(disk: &StatVfs) -> u64 {
-    disk.f_bavail.saturating_sub(disk.f_blocks / 10).saturating_mul(disk.f_frsize)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use pharos_config::fs::InMemory;
     use pharos_config::load_with;
 

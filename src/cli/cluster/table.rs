@@ -285,7 +285,7 @@ mod tests {
     fn what_is_heard_in_gossip_has_a_line_for_each_node() {
         let mut status = status();
         assert!(!show(&status, &[], false).contains("gossip"), "none gossips");
-        let load = Load { cpu: 0.1234, samples: 1200.4, series: 98_765, leads: 8 };
+        let load = Load { cpu: 0.1234, samples: 1200.4, series: 98_765, leads: 8, free_bytes: None };
         for node in &mut status.nodes {
             let heard = GossipStatus { alive: true, heard_ms: Some(400), load: Some(load), ..GossipStatus::default() };
             node.gossip = Some(heard);

@@ -1,0 +1,58 @@
+//! How full a disk is.
+
+use std::path::{Path, PathBuf};
+
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
+use prometheus::{IntGauge, Registry};
+
+/// Of a file system.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DiskSpace {
+    /// For a process that is not root's.
+    pub free_bytes: u64,
+    pub size_bytes: u64,
+}
+
+impl DiskSpace {
+    /// Of the one that a folder is on, or will be once it exists; `None` where it does not tell.
+    pub(crate) fn of(folder: &Path) -> Option<Self> {
+        let existing = folder.ancestors().find(|path| path.exists());
+        let disk = rustix::fs::statvfs(existing.unwrap_or(Path::new("."))).ok().filter(|disk| disk.f_blocks > 0)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        Some(Self { free_bytes: bytes(disk.f_bavail), size_bytes: bytes(disk.f_blocks) })
+    }
+
+    /// Free bytes, but for a tenth of the disk, which is left for what comes in.
+    pub(crate) fn room(self) -> u64 {
+        self.free_bytes.saturating_sub(self.size_bytes / 10)
+    }
+}
+
+/// Looks when somebody asks.
+struct DiskMetrics {
+    folder: PathBuf,
+    free: IntGauge,
+    size: IntGauge,
+}
+
+pub(crate) fn register_metrics(registry: &Registry, storage_path: &Path) -> prometheus::Result<()> {
+    registry.register(Box::new(DiskMetrics {
+        folder: storage_path.to_owned(),
+        free: IntGauge::new("pharos_storage_disk_free_bytes", "Free bytes of the disk with --storage.path.")?,
+        size: IntGauge::new("pharos_storage_disk_size_bytes", "Size of the disk with --storage.path.")?,
+    }))
+}
+
+impl Collector for DiskMetrics {
+    fn desc(&self) -> Vec<&Desc> {
+        [&self.free, &self.size].into_iter().flat_map(Collector::desc).collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let Some(disk) = DiskSpace::of(&self.folder) else { return Vec::new() };
+        self.free.set(disk.free_bytes as i64);
+        self.size.set(disk.size_bytes as i64);
+        [&self.free, &self.size].into_iter().flat_map(Collector::collect).collect()
+    }
+}

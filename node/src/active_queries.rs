@@ -1,9 +1,9 @@
-//! The queries under way on all nodes, and ending one of them wherever it runs.
+//! The queries under way on all nodes, the last slow ones, and ending one of them wherever it runs.
 
 use std::sync::Arc;
 
 use pharos_model::NodeId;
-use pharos_query::engine::{ActiveQuery, Engine};
+use pharos_query::engine::{ActiveQuery, Engine, SlowQuery};
 use pharos_query::memory::MemoryKind;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,8 @@ use super::targets::ClusterAnswer;
 pub(crate) enum ActiveQueriesRequest {
     List,
     Cancel(u64),
+    /// Older releases refuse it.
+    Slow,
 }
 
 /// What a node has under way, or whether what was to be ended was there.
@@ -25,11 +27,13 @@ pub(crate) enum ActiveQueriesRequest {
 pub(crate) enum ActiveQueriesResponse {
     Queries(Vec<ActiveQuery>),
     Canceled(bool),
+    Slow(Vec<SlowQuery>),
 }
 
 pub(crate) fn respond(engine: &Engine, request: ActiveQueriesRequest) -> ActiveQueriesResponse {
     match request {
         ActiveQueriesRequest::List => ActiveQueriesResponse::Queries(engine.active_queries()),
+        ActiveQueriesRequest::Slow => ActiveQueriesResponse::Slow(engine.slow_queries()),
         ActiveQueriesRequest::Cancel(number) => ActiveQueriesResponse::Canceled(engine.cancel(number)),
     }
 }
@@ -45,16 +49,28 @@ impl Node {
 
     /// Queries that clients have sent to any node, with that node. One that does not answer is named in a warning.
     pub async fn active_queries(&self) -> ClusterAnswer<Vec<(NodeId, ActiveQuery)>> {
-        let (memory, list) = (self.memory.account(MemoryKind::Metadata), ActiveQueriesRequest::List);
-        let own = self.peer_api.active_queries(list).map_err(|error| error.to_string());
-        let others = self.ask_others(method::ACTIVE_QUERIES, &list, &memory).await;
+        let pick = |response| if let ActiveQueriesResponse::Queries(queries) = response { queries } else { Vec::new() };
+        self.queries_of_all(ActiveQueriesRequest::List, pick).await
+    }
+
+    /// The same of the last slow ones.
+    pub async fn slow_queries(&self) -> ClusterAnswer<Vec<(NodeId, SlowQuery)>> {
+        let pick = |response| if let ActiveQueriesResponse::Slow(queries) = response { queries } else { Vec::new() };
+        self.queries_of_all(ActiveQueriesRequest::Slow, pick).await
+    }
+
+    async fn queries_of_all<T>(
+        &self,
+        request: ActiveQueriesRequest,
+        pick: fn(ActiveQueriesResponse) -> Vec<T>,
+    ) -> ClusterAnswer<Vec<(NodeId, T)>> {
+        let memory = self.memory.account(MemoryKind::Metadata);
+        let own = self.peer_api.active_queries(request).map_err(|error| error.to_string());
+        let others = self.ask_others(method::ACTIVE_QUERIES, &request, &memory).await;
         let mut told = ClusterAnswer { merged: Vec::new(), warnings: Vec::new() };
         for (node, answer) in std::iter::once((self.id(), own)).chain(others) {
             match answer {
-                Ok(ActiveQueriesResponse::Queries(queries)) => {
-                    told.merged.extend(queries.into_iter().map(|query| (node, query)));
-                }
-                Ok(ActiveQueriesResponse::Canceled(_)) => {}
+                Ok(response) => told.merged.extend(pick(response).into_iter().map(|query| (node, query))),
                 Err(reason) => told.warnings.push(format!("no list of queries from node {node}: {reason}")),
             }
         }

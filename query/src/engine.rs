@@ -22,8 +22,8 @@ use pharos_model::{Clock, TenantId, TimestampMs};
 use pharos_promql::{Expr, ParserOptions};
 use tokio::runtime::Handle;
 
-pub use self::active::ActiveQuery;
 use self::active::{ActiveQueries, Listed};
+pub use self::active::{ActiveQuery, SlowQuery};
 use self::cached::ResultsCache;
 pub use self::explain::{ExplainRequest, ExplainTimes, Explained, Explanation, OnWorker};
 use self::gate::Gate;
@@ -248,6 +248,11 @@ impl Engine {
         self.active.list(self.clock.monotonic())
     }
 
+    /// The last ones that took a second or more, the newest first.
+    pub fn slow_queries(&self) -> Vec<SlowQuery> {
+        self.active.slow()
+    }
+
     /// Ends a query that [`Engine::active_queries`] has named. Whether it was still there.
     pub fn cancel(&self, number: u64) -> bool {
         self.active.cancel(number)
@@ -328,6 +333,7 @@ impl Engine {
             |memory| QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
         // Each attempt asks for a turn of its own, so that nobody waits for a turn behind a query that waits for memory.
         let outcome = begun.listed.unless_canceled(waits.attempts(|memory| self.attempt(run(memory)))).await;
+        begun.listed.set_outcome(outcome.as_ref().map(|outcome| outcome.stats.samples_read));
         let log = self.log.read().clone();
         if let Some(log) = log {
             let Times { start_ms, end_ms, step_ms } = times;
@@ -357,7 +363,7 @@ impl Engine {
         let timeout = options.timeout.map_or(self.options.timeout, |own| own.min(self.options.timeout));
         let started = self.clock.monotonic();
         let ends = tokio::time::Instant::now() + timeout;
-        let listed = self.active.add(query, times, started, options.origin.clone());
+        let listed = self.active.add(query, times, &self.clock, options.origin.clone());
         RegisteredQuery { started, ends, deadline: started + timeout, listed, _counted: self.metrics.begin() }
     }
 

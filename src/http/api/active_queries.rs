@@ -1,11 +1,11 @@
-//! `status/active_queries`: the queries under way on all nodes, as VictoriaMetrics lists them, and ending one.
+//! `status/active_queries`: the queries under way on all nodes, as VictoriaMetrics lists them, and ending one. `status/slow_queries`.
 
 use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
 use pharos_model::NodeId;
-use pharos_query::engine::{ActiveQuery, QueryOrigin};
+use pharos_query::engine::{ActiveQuery, QueryOrigin, SlowQuery};
 use serde::Serialize;
 
 use super::super::error::{ApiError, ErrorType};
@@ -62,6 +62,26 @@ fn parse_id(id: &str) -> Option<(NodeId, u64)> {
 pub async fn list(State(app): State<Arc<App>>) -> Response {
     let told = app.node.active_queries().await;
     let listed: Vec<_> = told.merged.into_iter().map(Listed::of).collect();
+    warned(&listed, &told.warnings)
+}
+
+/// The newest first.
+pub async fn slow(State(app): State<Arc<App>>) -> Response {
+    #[derive(Serialize)]
+    struct Slow {
+        #[serde(flatten)]
+        query: Listed,
+        ended: i64,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        error: Option<String>,
+    }
+    let told = app.node.slow_queries().await;
+    let listed = |(node, SlowQuery { query, ended_ms, error })| {
+        let state = if error.is_some() { "failed" } else { "done" };
+        Slow { query: Listed { state, ..Listed::of((node, query)) }, ended: ended_ms, error }
+    };
+    let mut listed: Vec<_> = told.merged.into_iter().map(listed).collect();
+    listed.sort_by_key(|slow| std::cmp::Reverse(slow.ended));
     warned(&listed, &told.warnings)
 }
 

@@ -65,6 +65,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/status/retention", get(retention::preview).post(retention::preview))
         .route("/status/active_queries", get(active_queries::list))
         .route("/status/active_queries/cancel", post(active_queries::cancel).put(active_queries::cancel))
+        .route("/status/slow_queries", get(active_queries::slow))
         .route("/status/self_metrics", get(self_metrics::self_metrics))
         .route("/status/walreplay", get(status::wal_replay))
         .route("/features", get(features::features))

@@ -21,7 +21,8 @@ fn a_query_is_ended_from_any_node() {
     let line = format!("GET /api/v1/query_range?query={query}&start={}&end={end}&step=1 HTTP/1.1", end - 10_900);
     let address = cluster.nodes[0].address.clone();
     let asked = std::thread::spawn(move || send(&line, &address, &[], b"").unwrap());
-    eventually("another node lists it", || !long_ones(&cluster.nodes[1]).is_empty());
+    let is_slow = |query: &Value| query["duration"].as_str().is_some_and(|text| !text.starts_with("0."));
+    eventually("another node lists it", || long_ones(&cluster.nodes[1]).iter().any(is_slow));
     let found = long_ones(&cluster.nodes[1]).remove(0);
     assert_eq!(
         (&found["state"], &found["step"], &found["end"]),
@@ -35,4 +36,7 @@ fn a_query_is_ended_from_any_node() {
     assert!(status == 499 && answer.contains(r#""errorType":"canceled""#), "{status} {answer}");
     assert!(long_ones(&cluster.nodes[1]).is_empty());
     assert_eq!(cancel().0, 404);
+    let slow = cluster.nodes[2].data("/api/v1/status/slow_queries");
+    let slow = slow.as_array().unwrap().iter().find(|query| query["id"] == id).unwrap();
+    assert!(slow["state"] == "failed" && slow["error"].as_str().unwrap().contains("canceled"), "{slow}");
 }

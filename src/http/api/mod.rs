@@ -58,6 +58,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/status/notifications", get(notifications::told))
         .route("/status/config", get(status::config))
         .route("/status/flags", get(status::flags))
+        .route("/status/warnings", get(status::warnings))
         .route("/status/runtimeinfo", get(status::runtime_info))
         .route("/status/buildinfo", get(status::build_info))
         .route("/status/tsdb", get(status::tsdb))

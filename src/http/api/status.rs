@@ -29,6 +29,13 @@ pub async fn flags(State(app): State<Arc<App>>) -> Response {
     success(&app.flags.texts)
 }
 
+/// What the log said of flags and configuration when they were read: mostly what has no effect.
+pub async fn warnings(State(app): State<Arc<App>>) -> Response {
+    let unknown = app.flags.unknown_features.iter().map(|name| format!("--enable-feature={name} is not known"));
+    let flags: Vec<_> = app.flags.warnings.iter().cloned().chain(unknown).collect();
+    success(&json!({"flags": flags, "config": app.config().loaded.warnings}))
+}
+
 pub async fn build_info() -> Response {
     success(&build_info_fields())
 }

@@ -23,7 +23,7 @@ export interface Node {
   coming: number;
   clock_ahead_ms: number | null;
   config?: Config | null;
-  gossip?: { heard_ms: number | null; refused?: string | null; version?: string; config?: string; load?: { cpu: number; samples: number; series: number } };
+  gossip?: { heard_ms: number | null; refused?: string | null; version?: string; config?: string; load?: { cpu: number; samples: number; series: number; free_bytes?: number } };
 }
 
 export interface Partition {

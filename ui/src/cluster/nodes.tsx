@@ -1,8 +1,12 @@
-import { short as shortNumber } from "../lib/numbers";
+import { usePolled } from "../api/polled";
+import { bytes, short as shortNumber } from "../lib/numbers";
 import { Pill } from "../parts/pill";
 import { Wide } from "../parts/wide";
+import { ownMetrics, sumOf } from "../store/own_metrics";
 import type { Cluster, Node } from "./api";
 import { configText } from "./problems";
+
+const OWN_EVERY_MS = 10_000;
 
 function heard(ms: number | null | undefined): string {
   if (ms === null || ms === undefined) return "never";
@@ -18,11 +22,17 @@ function Gossip({ of }: { of: Node["gossip"] }) {
   return <td title={title}>{of.refused ? "refused" : heard(of.heard_ms)}</td>;
 }
 
+/** A node that is alone does not gossip. */
+function OwnFreeDisk() {
+  const { data } = usePolled(ownMetrics, OWN_EVERY_MS);
+  return <>{data ? bytes(sumOf(data, "pharos_storage_disk_free_bytes")) : "–"}</>;
+}
+
 export function Nodes({ status, short }: { status: Cluster; short: (id: string) => string }) {
   return <Wide label="Nodes"><table>
     <thead><tr>
       {["Node", "State", "Zone", "HTTP", "Peers", "Configuration", "Last heard", "Gossip"].map((head) => <th key={head}>{head}</th>)}
-      {["Leaders", "Replicas", "Moving in", "CPU", "Samples/s", "Series"].map((head) => <th key={head} class="value">{head}</th>)}
+      {["Leaders", "Replicas", "Moving in", "CPU", "Samples/s", "Series", "Free disk"].map((head) => <th key={head} class="value">{head}</th>)}
     </tr></thead>
     <tbody>{status.nodes.map((node) => {
       const load = node.gossip?.load;
@@ -41,6 +51,7 @@ export function Nodes({ status, short }: { status: Cluster; short: (id: string) 
         <td class="value">{load ? load.cpu.toFixed(2) : "–"}</td>
         <td class="value">{load ? shortNumber(Math.round(load.samples)) : "–"}</td>
         <td class="value">{load ? shortNumber(load.series) : "–"}</td>
+        <td class="value">{load?.free_bytes !== undefined ? bytes(load.free_bytes) : status.nodes.length === 1 ? <OwnFreeDisk /> : "–"}</td>
       </tr>;
     })}</tbody>
   </table></Wide>;

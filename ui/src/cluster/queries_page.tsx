@@ -1,16 +1,18 @@
-/** Queries that clients wait for, on all nodes, and a way to end one. */
+/** Queries that clients wait for, on all nodes, with a way to end one; and the last slow ones. */
 import { useState } from "preact/hooks";
 import { get, post } from "../api/client";
 import { usePolled } from "../api/polled";
 import { formatDuration } from "../lib/duration";
 import { count } from "../lib/numbers";
-import { shownTime } from "../lib/time";
+import { ago, shownTime } from "../lib/time";
 import { ExpressionLink } from "../parts/expression_link";
 import { Empty, Note, Warnings } from "../parts/notes";
 import { PageHead } from "../parts/page";
 import { Pill } from "../parts/pill";
 
 const EVERY_MS = 1000;
+const SLOW_EVERY_MS = 5000;
+const TONES = { running: "good", queued: "warn", done: "good", failed: "bad" } as const;
 
 interface ActiveQuery {
   id: string;
@@ -22,7 +24,10 @@ interface ActiveQuery {
   end: number;
   step: number;
   duration: string;
-  state: "running" | "queued";
+  state: "running" | "queued" | "done" | "failed";
+  /** Of one that has ended; milliseconds. */
+  ended?: number;
+  error?: string;
   samples: number;
   httpRequest?: { clientIP: string; path: string };
   ruleGroup?: { file: string; name: string };
@@ -36,27 +41,40 @@ export function QueriesPage() {
     <PageHead title="Running queries" polled={polled} />
     <Warnings warnings={polled.data?.warnings} />
     {queries?.map((query) => <QueryCard key={query.id} query={query} onEnded={polled.refresh} />)}
-    {queries?.length === 0 && <Empty title="No query is running">Those of dashboards and rules are here while they run. The query log keeps slow ones.</Empty>}
+    {queries?.length === 0 && <Empty title="No query is running">Those of dashboards and rules are here while they run.</Empty>}
+    <SlowQueries />
   </>;
 }
 
-function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded: () => void }) {
+function SlowQueries() {
+  const slow = usePolled(() => get<ActiveQuery[]>("status/slow_queries"), SLOW_EVERY_MS).data?.data;
+  if (!slow) return null;
+  return <>
+    <div class="page-head"><h2>Slow queries</h2><span class="soft">the last 100 of each node that took a second or more</span></div>
+    {slow.map((query) => <QueryCard key={query.id} query={query} />)}
+    {slow.length === 0 && <Empty title="None since the nodes were started" />}
+  </>;
+}
+
+function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded?: () => void }) {
   const [error, setError] = useState<string>();
   const end = () => post("status/active_queries/cancel", { id: query.id }).then(onEnded, (reason: Error) => setError(reason.message));
-  return <section class="card" aria-label={query.query}>
+  return <section class="card" aria-label={`${query.id}: ${query.query}`}>
     <div class="card-head">
-      <Pill tone={query.state === "running" ? "good" : "warn"}>{query.state}</Pill>
+      <Pill tone={TONES[query.state]}>{query.state}</Pill>
       <span class="grow"><ExpressionLink expr={query.query} /></span>
       <span>{query.duration}</span>
-      <button type="button" onClick={end}>End</button>
+      {onEnded && <button type="button" onClick={end}>End</button>}
     </div>
     <div class="soft">
+      {query.ended !== undefined && `Ended ${ago(new Date(query.ended).toISOString())}: `}
       {times(query)}, {count(query.samples)} samples read, node <span class="mono">{query.node}</span>
       {query.httpRequest && <>, asked by {query.httpRequest.clientIP}</>}
       {query.ruleGroup && <>, for rules of <span title={query.ruleGroup.file}>{query.ruleGroup.name}</span></>}
       {query.tenant !== "anonymous" && <>, tenant {query.tenant}</>}
     </div>
     {error && <Note kind="error">{error}</Note>}
+    {query.error && <Note kind="warning">{query.error}</Note>}
   </section>;
 }
 

@@ -5,6 +5,7 @@ import { usePolled } from "../api/polled";
 import { bytes } from "../lib/numbers";
 import { ago } from "../lib/time";
 import { PageHead } from "../parts/page";
+import { WithoutEffect } from "./without_effect";
 
 interface Document {
   name: string;
@@ -29,6 +30,7 @@ export function ConfigPage() {
   const { own, documents = [], ofAlerts } = polled.data ?? {};
   return <>
     <PageHead title="Configuration" polled={polled} />
+    <WithoutEffect of="config" />
     {documents.length > 0 && <Documents documents={documents} />}
     {own !== undefined && <Text title="prometheus.yml" text={own} />}
     {ofAlerts !== undefined && <Text title="alertmanager.yml" text={ofAlerts} />}

@@ -5,6 +5,7 @@ import { useSetting } from "../lib/setting";
 import { Empty } from "../parts/notes";
 import { Filter, PageHead, fits } from "../parts/page";
 import { Fields } from "./fields";
+import { WithoutEffect } from "./without_effect";
 
 const EVERY_MS = 60_000;
 
@@ -14,6 +15,7 @@ export function FlagsPage() {
   const found = Object.entries(polled.data ?? {}).filter(([name, value]) => fits(filter, name, value));
   return <>
     <PageHead title="Flags" polled={polled}><Filter value={filter} onChange={setFilter} placeholder="name or value" /></PageHead>
+    <WithoutEffect of="flags" />
     {found.length > 0 && <section class="card"><Fields data={Object.fromEntries(found.map(([name, value]) => [`--${name}`, value]))} /></section>}
     {polled.data && !found.length && <Empty title="No flag matches" />}
   </>;

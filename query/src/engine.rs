@@ -333,7 +333,7 @@ impl Engine {
             |memory| QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
         // Each attempt asks for a turn of its own, so that nobody waits for a turn behind a query that waits for memory.
         let outcome = begun.listed.unless_canceled(waits.attempts(|memory| self.attempt(run(memory)))).await;
-        begun.listed.set_outcome(outcome.as_ref().map(|outcome| outcome.stats.samples_read));
+        begun.listed.set_outcome(outcome.as_ref().map(|outcome| outcome.stats.total_queryable_samples));
         let log = self.log.read().clone();
         if let Some(log) = log {
             let Times { start_ms, end_ms, step_ms } = times;

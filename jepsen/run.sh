@@ -52,6 +52,7 @@ sealing=(--hours-of-samples=6 --flag=--storage.seal-interval=5m)
 deaths=kill,kill-leader,kill-majority,kill-all,terminate,rolling,pause-leader,pause-majority
 deaths+=,power-loss,power-loss-leader,power-loss-majority,power-loss-all,power-loss-and-pause
 links=partition,leader-alone,loss,loss-all,slow-link,slow-link-all,clock,disk-full,full-restart,slow-disk,hung-disk
+with_alerts=kill,pause,leader-alone,disk-full,full-restart,clock,damaged-log,damaged-checkpoints,expired-certificate,undeletable
 members=replace,resize
 accidents=clock-all,damaged-checkpoints,damaged-log,undeletable,expired-certificate
 # What is sealed is listed anew, so that there is something to delete; slowly enough that nodes look for it in between.
@@ -81,6 +82,7 @@ long)
 		cluster "bound-$round" --seconds=120 --paths=bound --faults="$links,$deaths"
 		cluster "sealing-$round" --seconds=180 --quiet-ms=8000 --faults=kill,terminate,power-loss,replace "${often[@]}" "${sealing[@]}"
 		cluster "accidents-$round" --seconds=180 --faults="$accidents,damaged-manifests,kill-leader,power-loss" "${often[@]}" "${listing[@]}"
+		cluster "own-alerts-$round" --seconds=300 --faults="$with_alerts" --own-alerts="$(dirname "$0")/../deploy/pharos-alerts.yml" "${often[@]}" "${listing[@]}"
 		upgrade "upgrade-$round" --seconds=120 --faults="upgrade,$deaths,partition"
 		run "alone-$round" --seconds=180 --quiet-ms=2500 --faults=kill,power-loss,full-restart,hung-disk "${often[@]}"
 		run "late-samples-$round" --seconds=90 --late-window=10m "${often[@]}"

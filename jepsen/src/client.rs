@@ -7,6 +7,7 @@ mod reading;
 pub use encode::encode;
 pub use reading::Reading;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -128,6 +129,13 @@ impl Client {
     pub async fn metrics(&self, api: &str) -> Option<String> {
         let (status, text) = self.get(api, "/metrics").await.ok()?;
         status.is_success().then(|| String::from_utf8_lossy(&text).into_owned())
+    }
+
+    pub async fn label_values(&self, api: &str, name: &str) -> Result<BTreeSet<String>, String> {
+        let asked = self.get(api, &format!("/api/v1/label/{name}/values")).await;
+        let (_, text) = asked.map_err(|error| error.to_string())?;
+        let mut answer: serde_json::Value = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
+        serde_json::from_value(answer["data"].take()).map_err(|error| error.to_string())
     }
 
     async fn get(&self, api: &str, path: &str) -> Result<(StatusCode, Bytes), SendError> {

@@ -21,6 +21,7 @@ pub mod targets;
 pub mod workload;
 
 pub mod bugs;
+mod observer;
 pub mod receiver;
 pub mod report;
 pub mod run;

@@ -5,7 +5,7 @@ mod options;
 pub use crate::facts::Facts;
 pub use options::RunOptions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -26,6 +26,7 @@ use crate::env::{Alerting, Endpoint, Environment, EnvironmentOptions, command, i
 use crate::history::{Action, Event, EventDetails, Kind, Mark, Recorder, Sample, outages};
 use crate::nemesis::schedule::{Detail, Schedule, Step};
 use crate::nemesis::{Extent, Fault, Nemesis, Outcome};
+use crate::observer::Observer;
 use crate::receiver;
 use crate::report::{self, Report};
 use crate::targets;
@@ -106,6 +107,7 @@ pub fn judge(events: &[Event], facts: &Facts) -> Vec<Verdict> {
     if has(|action| matches!(action, Action::Farewell(_))) {
         verdicts.push(check::graceful_stop::check(events, facts.nodes > 1, facts.time_bounds));
     }
+    verdicts.extend(facts.own_alerts.as_ref().map(|fired| check::own_alerts::check(&facts.faults, fired)));
     verdicts.push(nodes_live(facts));
     verdicts
 }
@@ -143,7 +145,7 @@ async fn drive(options: &RunOptions, seed: u64, recorder: &Recorder) -> Result<F
     };
     let mut environment = Environment::create(&options.out, environment_options, client).await?;
     let mut outcome = Outcome::default();
-    let mut run = Run { options, seed, recorder, processes: Processes::default() };
+    let mut run = Run { options, seed, recorder, processes: Processes::default(), own_alerts: None };
     let result = tokio::select! {
         result = run.phases(&mut environment, faults, &mut outcome) => result,
         signal = ended_by_signal() => Err(signal),
@@ -161,6 +163,7 @@ async fn drive(options: &RunOptions, seed: u64, recorder: &Recorder) -> Result<F
         skipped,
         crashes: outcome.crashes,
         alarms: alarms(&environment)?,
+        own_alerts: run.own_alerts,
         broken: result.err().map(|error| format!("{error:#}")),
     })
 }
@@ -204,6 +207,7 @@ struct Run<'a> {
     seed: u64,
     recorder: &'a Recorder,
     processes: Processes,
+    own_alerts: Option<BTreeSet<String>>,
 }
 
 impl Run<'_> {
@@ -219,6 +223,7 @@ impl Run<'_> {
         }
         environment.wait_ready().await?;
         environment.settle().await.context("after the first start")?;
+        let observer = self.observer(environment)?;
         self.mark(Mark::LoadBegins);
 
         let (stop, stopped) = watch::channel(false);
@@ -253,6 +258,9 @@ impl Run<'_> {
             self.mark(Mark::AlertsSettled);
         }
         self.mark(Mark::LoadEnds);
+        if let Some(observer) = observer {
+            self.own_alerts = Some(observer.fired(&environment.client).await?);
+        }
 
         // What only memory holds must not count.
         let finale = match struck {
@@ -265,6 +273,12 @@ impl Run<'_> {
         environment.observe().await;
         let complete = workload::read_everything(&writers, &shared).await;
         if complete { Ok(()) } else { bail!("not everything could be read back") }
+    }
+
+    fn observer(&self, environment: &Environment) -> Result<Option<Observer>> {
+        let RunOptions { pharos, own_alerts, out, .. } = self.options;
+        let nodes = environment.endpoints().borrow().clone();
+        own_alerts.as_ref().map(|rules| Observer::start(pharos, rules, &out.join("observer"), &nodes)).transpose()
     }
 
     fn mark(&self, mark: Mark) {

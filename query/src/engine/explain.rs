@@ -87,7 +87,9 @@ impl Engine {
             let explained = tokio::time::timeout_at(begun.ends, run.explain(request.analyze)).await;
             explained.map_err(over_time(PHASE_EVALUATION))?
         };
-        begun.listed.unless_canceled(explained).await
+        let explained = begun.listed.unless_canceled(explained).await;
+        begun.listed.set_outcome(explained.as_ref().map(|_| 0));
+        explained
     }
 }
 

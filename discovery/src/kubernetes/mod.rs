@@ -23,7 +23,6 @@ mod tests;
 use std::time::Duration;
 
 use pharos_config::discovery::{AttachMetadata, KubernetesSdConfig};
-use pharos_http_client::HttpClient;
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;

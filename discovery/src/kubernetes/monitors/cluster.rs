@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use http::StatusCode;
 use pharos_config::discovery::KubernetesSdConfig;
-use pharos_http_client::{ClientError, HttpClient};
+use pharos_http_client::ClientError;
 
 use super::super::DiscoveryOptions;
 use super::super::access::{Access, AccessError};

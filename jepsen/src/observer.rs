@@ -14,13 +14,13 @@ use crate::env::Endpoint;
 
 /// Ends with its handle.
 #[derive(Debug)]
-pub struct Observer {
+pub(crate) struct Observer {
     api: String,
     _process: Child,
 }
 
 impl Observer {
-    pub fn start(pharos: &Path, rules: &Path, folder: &Path, nodes: &[Endpoint]) -> Result<Self> {
+    pub(crate) fn start(pharos: &Path, rules: &Path, folder: &Path, nodes: &[Endpoint]) -> Result<Self> {
         fs::create_dir_all(folder)?;
         let rules = fs::read_to_string(rules).with_context(|| rules.display().to_string())?;
         fs::write(folder.join("rules.yml"), without_waiting(&rules))?;
@@ -38,7 +38,7 @@ impl Observer {
     }
 
     /// Names of the alerts that have fired so far.
-    pub async fn fired(&self, client: &Client) -> Result<BTreeSet<String>> {
+    pub(crate) async fn fired(&self, client: &Client) -> Result<BTreeSet<String>> {
         client.label_values(&self.api, "alertname").await.map_err(|error| anyhow!("the observer: {error}"))
     }
 }

@@ -194,7 +194,7 @@ mod tests {
     fn a_percentage_is_of_the_disk_that_data_files_are_on() {
         let dir = tempfile::tempdir().unwrap();
         let folder = dir.path().join("not/there/yet");
-        let whole = disk_bytes(&folder).unwrap();
+        let whole = DiskSpace::of(&folder).unwrap().size_bytes;
         let flags = of_flags(Some(WEEK), None);
         let half = retention(flags.clone(), Some(folder), "retention: {percentage: 50, size: 1MB, time: 1d}");
         assert_eq!(half.rule(), RetentionRule { time_ms: Some(DAY_MS), bytes: Some(whole / 2) });

@@ -131,6 +131,8 @@ pub(super) struct PointLabels<'a> {
     common_end: usize,
     /// By name.
     own: Vec<(Cow<'a, str>, Cow<'a, [u8]>)>,
+    /// The keys that these were made of, one each and in their order; none where that is not so.
+    keys: Vec<&'a [u8]>,
 }
 
 /// Why a point has no labels.
@@ -151,12 +153,26 @@ impl<'a> PointLabels<'a> {
         ignored: &[&str],
         replaced: &str,
     ) -> Result<(), LabelsError> {
-        self.own.clear();
         // In one order, so that equal sets are equal bytes, and values that are joined are joined alike.
         if !attributes.is_sorted_by_key(|(key, _)| *key) {
             attributes.sort_by_key(|(key, _)| *key);
         }
-        for (key, value) in attributes.iter() {
+        // Points of a metric mostly have the same keys, whose names are known then.
+        if ignored.is_empty() && !self.keys.is_empty() && attributes.iter().map(|(key, _)| key).eq(&self.keys) {
+            for ((_, own), (_, value)) in self.own.iter_mut().zip(attributes.iter()) {
+                *own = value.text()?;
+            }
+        } else {
+            self.take(attributes, namer, ignored)?;
+        }
+        self.write(shared, replaced);
+        Ok(())
+    }
+
+    fn take(&mut self, attributes: &[Attribute<'a>], namer: &Namer, ignored: &[&str]) -> Result<(), LabelsError> {
+        self.own.clear();
+        self.keys.clear();
+        for (key, value) in attributes {
             if *key == METRIC_NAME.as_bytes() || ignored.iter().any(|name| name.as_bytes() == *key) {
                 continue;
             }
@@ -164,8 +180,9 @@ impl<'a> PointLabels<'a> {
         }
         if namer.escapes && !self.own.is_sorted_by(|(a, _), (b, _)| a < b) {
             self.join();
+        } else if self.own.len() == attributes.len() {
+            self.keys.extend(attributes.iter().map(|(key, _)| *key));
         }
-        self.write(shared, replaced);
         Ok(())
     }
 

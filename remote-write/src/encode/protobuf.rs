@@ -2,10 +2,12 @@
 
 use pharos_model::binary::{put_varint, varint_len, zigzag};
 
+#[inline]
 pub(super) fn put_tag(out: &mut Vec<u8>, field: u32, wire_type: u32) {
     put_varint(out, u64::from(field << 3 | wire_type));
 }
 
+#[inline]
 pub(super) fn put_integer(out: &mut Vec<u8>, field: u32, value: u64) {
     if value != 0 {
         put_tag(out, field, 0);
@@ -18,6 +20,7 @@ pub(super) fn put_signed(out: &mut Vec<u8>, field: u32, value: i64) {
 }
 
 /// Left out only if all its bits are 0, which -0 has not.
+#[inline]
 pub(super) fn put_double(out: &mut Vec<u8>, field: u32, value: f64) {
     if value.to_bits() != 0 {
         put_tag(out, field, 1);
@@ -25,6 +28,7 @@ pub(super) fn put_double(out: &mut Vec<u8>, field: u32, value: f64) {
     }
 }
 
+#[inline]
 pub(super) fn put_bytes(out: &mut Vec<u8>, field: u32, bytes: &[u8]) {
     put_tag(out, field, 2);
     put_varint(out, bytes.len() as u64);

@@ -2,24 +2,23 @@
 
 use pharos_model::Metadata;
 use pharos_model::binary::{put_varint, varint_len};
-use pharos_model::labels::iter_canonical;
+use pharos_model::labels::iter_encoded;
 
 use super::histogram;
 use super::protobuf::{put_bytes, put_double, put_integer, put_tag};
 use super::type_number;
-use crate::batch::Batch;
+use crate::batch::{Batch, FloatSample};
+
+/// With its share of labels.
+const SAMPLE_BYTES_USUAL: usize = 64;
 
 pub(super) fn encode(batch: &Batch) -> Vec<u8> {
-    let (mut out, mut series_bytes, mut bytes) = (Vec::new(), Vec::new(), Vec::new());
+    let mut out = Vec::with_capacity(batch.counts().samples() * SAMPLE_BYTES_USUAL);
+    let (mut series_bytes, mut bytes) = (Vec::new(), Vec::new());
     for series in batch.series() {
         series_bytes.clear();
         put_labels(&mut series_bytes, series.labels);
-        for sample in series.floats {
-            bytes.clear();
-            put_double(&mut bytes, 1, sample.value);
-            put_integer(&mut bytes, 2, sample.ts as u64);
-            put_bytes(&mut series_bytes, 2, &bytes);
-        }
+        series.floats.iter().for_each(|sample| put_sample(&mut series_bytes, sample));
         for exemplar in series.exemplars {
             bytes.clear();
             put_labels(&mut bytes, exemplar.labels.as_bytes());
@@ -37,14 +36,24 @@ pub(super) fn encode(batch: &Batch) -> Vec<u8> {
     out
 }
 
+/// Field 2 of series, written where it stays: its length is one byte.
+fn put_sample(out: &mut Vec<u8>, sample: &FloatSample) {
+    put_tag(out, 2, 2);
+    let length_at = out.len();
+    out.push(0);
+    put_double(out, 1, sample.value);
+    put_integer(out, 2, sample.ts as u64);
+    out[length_at] = (out.len() - length_at - 1) as u8;
+}
+
 /// Field 1 of series and exemplars.
 fn put_labels(out: &mut Vec<u8>, labels: &[u8]) {
-    for label in iter_canonical(labels) {
-        let length = |text: &str| 1 + varint_len(text.len() as u64) + text.len();
+    for label in iter_encoded(labels) {
+        let length = |text: &[u8]| 1 + varint_len(text.len() as u64) + text.len();
         put_tag(out, 1, 2);
         put_varint(out, (length(label.name) + length(label.value)) as u64);
-        put_bytes(out, 1, label.name.as_bytes());
-        put_bytes(out, 2, label.value.as_bytes());
+        put_bytes(out, 1, label.name);
+        put_bytes(out, 2, label.value);
     }
 }
 

@@ -161,6 +161,7 @@ pub fn iter_canonical(bytes: &[u8]) -> Iter<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EncodedLabel<'a> {
     pub name: &'a [u8],
+    pub value: &'a [u8],
     /// Name and value with their lengths, as [`push_label`] writes them.
     pub encoded: &'a [u8],
 }
@@ -175,8 +176,8 @@ pub fn iter_encoded(bytes: &[u8]) -> impl Iterator<Item = EncodedLabel<'_>> {
         }
         let start = rest;
         let name = take_bytes(&mut rest).expect(VALID);
-        take_bytes(&mut rest).expect(VALID);
-        Some(EncodedLabel { name, encoded: &start[..start.len() - rest.len()] })
+        let value = take_bytes(&mut rest).expect(VALID);
+        Some(EncodedLabel { name, value, encoded: &start[..start.len() - rest.len()] })
     })
 }
 

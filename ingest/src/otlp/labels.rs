@@ -217,7 +217,7 @@ impl<'a> PointLabels<'a> {
     }
 
     fn write(&mut self, shared: &Shared, replaced: &str) {
-        let Self { fields, common_end, own } = self;
+        let Self { fields, common_end, own, .. } = self;
         let own = &own[..];
         fields.clear();
         let is_fixed = |name: &str| name == METRIC_NAME || shared.fixed.contains_key(name);

@@ -77,7 +77,7 @@ pub struct DiscoveryOptions {
 
 impl std::fmt::Debug for DiscoveryOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("DiscoveryOptions").field("surroundings", &self.context).finish_non_exhaustive()
+        f.debug_struct("DiscoveryOptions").field("context", &self.context).finish_non_exhaustive()
     }
 }
 

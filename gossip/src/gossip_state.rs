@@ -65,12 +65,12 @@ impl Load {
     /// The load between two looks at a node's counters; of the first one alone there is none yet.
     pub(super) fn between(before: Option<(LoadCounters, Duration)>, now: (LoadCounters, Duration), leads: u64) -> Self {
         let LoadCounters { series, free_bytes, .. } = now.0;
-        let Some((meter, at)) = before.filter(|(_, at)| *at < now.1) else {
+        let Some((counters, at)) = before.filter(|(_, at)| *at < now.1) else {
             return Self { series, leads, free_bytes, ..Self::default() };
         };
         let seconds = (now.1 - at).as_secs_f64();
-        let cpu = (now.0.cpu_seconds - meter.cpu_seconds).max(0.0) / seconds;
-        let samples = now.0.samples.saturating_sub(meter.samples) as f64 / seconds;
+        let cpu = (now.0.cpu_seconds - counters.cpu_seconds).max(0.0) / seconds;
+        let samples = now.0.samples.saturating_sub(counters.samples) as f64 / seconds;
         // Digits that say nothing are bytes in every datagram.
         Self { cpu: (cpu * 1000.0).round() / 1000.0, samples: samples.round(), series, leads, free_bytes }
     }
@@ -124,15 +124,15 @@ mod tests {
 
     #[test]
     fn a_load_is_what_came_between_two_looks() {
-        let meter = |cpu_seconds, samples, series| LoadCounters { cpu_seconds, samples, series, free_bytes: None };
+        let counters = |cpu_seconds, samples, series| LoadCounters { cpu_seconds, samples, series, free_bytes: None };
         let at = Duration::from_secs;
-        let now = (meter(3.5, 1500, 9), at(10));
-        let load = Load::between(Some((meter(1.0, 500, 4), at(5))), now, 2);
+        let now = (counters(3.5, 1500, 9), at(10));
+        let load = Load::between(Some((counters(1.0, 500, 4), at(5))), now, 2);
         assert_eq!(load, Load { cpu: 0.5, samples: 200.0, series: 9, leads: 2, free_bytes: None });
         let first = Load { series: 9, leads: 2, ..Load::default() };
         assert_eq!(Load::between(None, now, 2), first);
         assert_eq!(Load::between(Some(now), now, 2), first);
-        let counted_anew = Load::between(Some((meter(9.0, 9000, 4), at(5))), now, 2);
+        let counted_anew = Load::between(Some((counters(9.0, 9000, 4), at(5))), now, 2);
         assert_eq!(counted_anew, first);
     }
 }

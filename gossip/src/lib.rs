@@ -81,7 +81,7 @@ pub struct GossipOptions {
     pub times: GossipTimes,
     /// Of the program.
     pub version: String,
-    pub meter: ReadLoad,
+    pub read_load: ReadLoad,
     pub metrics: GossipMetrics,
 }
 
@@ -157,7 +157,7 @@ impl std::fmt::Debug for Gossip {
 /// What changes while one chitchat runs.
 struct GossipRun {
     random: fastrand::Rng,
-    metered: Option<(LoadCounters, Duration)>,
+    last_counters: Option<(LoadCounters, Duration)>,
     said_at: Option<Duration>,
 }
 
@@ -279,7 +279,7 @@ impl Gossip {
         let handle = spawn_chitchat(self.config(own), Vec::new(), &way).await?;
         let ended = handle.termination_watcher();
         tokio::pin!(ended);
-        let mut round = GossipRun { random, metered: None, said_at: None };
+        let mut round = GossipRun { random, last_counters: None, said_at: None };
         let mut looks = interval(self.options.times.refresh);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -326,8 +326,8 @@ impl Gossip {
             return Ok(());
         }
         round.said_at = Some(now);
-        let meter = (self.options.meter)();
-        let load = Load::between(round.metered.replace((meter, now)), (meter, now), leads());
+        let counters = (self.options.read_load)();
+        let load = Load::between(round.last_counters.replace((counters, now)), (counters, now), leads());
         let keys = {
             let mut said = self.said.lock();
             said.load = Some(load);

@@ -112,15 +112,15 @@ mod tests {
 
     #[test]
     fn a_node_is_heard_when_its_heartbeat_rises() {
-        let (old, new, stranger) = (id(NodeId(1), 1), id(NodeId(1), 2), id(NodeId(9), 1));
+        let (old, new, unknown) = (id(NodeId(1), 1), id(NodeId(1), 2), id(NodeId(9), 1));
         let process = |id, heartbeat, alive| Process { id, heartbeat, alive, said: GossipState::default() };
         let mut peer_states = PeerStates::default();
         let mut look = |at, processes: Vec<Process<'_>>| {
             peer_states.update(processes.into_iter(), |node| node < NodeId(9), Duration::from_secs(at));
             (heard(&peer_states, NodeId(1)), peer_states.get(NodeId(9)).is_none())
         };
-        assert_eq!(look(1, vec![process(&old, 5, false), process(&stranger, 1, true)]), (None, true));
-        assert_eq!(look(2, vec![process(&old, 6, true), process(&stranger, 2, true)]), (Some((true, 2)), true));
+        assert_eq!(look(1, vec![process(&old, 5, false), process(&unknown, 1, true)]), (None, true));
+        assert_eq!(look(2, vec![process(&old, 6, true), process(&unknown, 2, true)]), (Some((true, 2)), true));
         assert_eq!(look(3, vec![process(&old, 6, true)]), (Some((true, 2)), true));
         assert_eq!(look(4, vec![process(&old, 6, false), process(&new, 1, false)]), (Some((false, 2)), true));
         assert_eq!(look(5, vec![process(&old, 6, false), process(&new, 2, true)]), (Some((true, 5)), true));

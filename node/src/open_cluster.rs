@@ -145,7 +145,7 @@ impl ClusterOpener<'_> {
             }),
             times: GossipTimes::default(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            meter: Arc::clone(&self.read_load),
+            read_load: Arc::clone(&self.read_load),
             metrics: GossipMetrics::register(self.registry)?,
         })
     }

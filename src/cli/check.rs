@@ -127,8 +127,8 @@ fn check(file: &Path, alone: bool) -> anyhow::Result<Loaded> {
     }
     let mut loaded = load(file, &Disk, &environment)?;
     loaded.warnings.extend(check_files(&loaded, &Disk)?);
-    let surroundings = crate::app::client_context(Arc::new(SystemClock::default()));
-    check_clients_and_credentials(&loaded, &surroundings)?;
+    let context = crate::app::client_context(Arc::new(SystemClock::default()));
+    check_clients_and_credentials(&loaded, &context)?;
     Ok(loaded)
 }
 

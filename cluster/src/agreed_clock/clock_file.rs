@@ -76,8 +76,8 @@ impl ClockFile {
             self.clock.look();
             let now = self.clock.monotonic();
             if kept_at.is_none_or(|kept_at| now.saturating_sub(kept_at) >= KEEP_EVERY) {
-                let keeper = self.clone();
-                match blocking::spawn(move || keeper.save()).await {
+                let clock_file = self.clone();
+                match blocking::spawn(move || clock_file.save()).await {
                     Ok(Ok(())) => kept_at = Some(now),
                     Ok(Err(error)) => {
                         warn!(path = %self.path.display(), %error, "cannot write what this node knows of the time, retrying")
@@ -99,7 +99,7 @@ mod tests {
     use super::super::ClockMetrics;
     use super::*;
 
-    fn keeper(disk: &Sim, own: &Arc<ManualClock>) -> ClockFile {
+    fn clock_file(disk: &Sim, own: &Arc<ManualClock>) -> ClockFile {
         let clock = AgreedClock::new(Arc::clone(own) as _, ClockMetrics::register(&Registry::new()).unwrap());
         ClockFile::new(Arc::new(disk.clone()), Path::new("/node"), Arc::new(clock))
     }
@@ -109,13 +109,13 @@ mod tests {
         const DAY: Duration = Duration::from_secs(86_400);
         let (disk, own) = (Sim::new(), Arc::new(ManualClock::at(1_790_000_000_000)));
         disk.create_dir_all(Path::new("/node")).unwrap();
-        let first = keeper(&disk, &own);
+        let first = clock_file(&disk, &own);
         assert_eq!(first.load(), None);
         first.clock.begin(None);
         first.save().unwrap();
         let settled_ms = first.clock.settled_ms();
         own.advance(DAY);
-        let second = keeper(&disk, &own);
+        let second = clock_file(&disk, &own);
         second.clock.begin(second.load());
         assert_eq!(second.clock.settled_ms(), settled_ms + super::super::SETTLED_AHEAD_MAX_MS);
     }
@@ -125,13 +125,13 @@ mod tests {
     fn kept_files_are_read() {
         let disk = Sim::new();
         disk.create_dir_all(Path::new("/node")).unwrap();
-        let keeper = keeper(&disk, &Arc::new(ManualClock::at(1_790_000_000_000)));
+        let clock_file = clock_file(&disk, &Arc::new(ManualClock::at(1_790_000_000_000)));
         let old = br#"{"version":1,"settled_ms":1790000000000,"readings_ms":[0,-4,86400000],"next_in_ms":1200000}"#;
-        replace(&disk, &keeper.path, old).unwrap();
-        keeper.clock.begin(keeper.load());
-        keeper.save().unwrap();
-        assert_eq!(read_all(&*disk.open(&keeper.path).unwrap()).unwrap(), old);
-        replace(&disk, &keeper.path, br#"{"version":2}"#).unwrap();
-        assert_eq!(keeper.load(), None);
+        replace(&disk, &clock_file.path, old).unwrap();
+        clock_file.clock.begin(clock_file.load());
+        clock_file.save().unwrap();
+        assert_eq!(read_all(&*disk.open(&clock_file.path).unwrap()).unwrap(), old);
+        replace(&disk, &clock_file.path, br#"{"version":2}"#).unwrap();
+        assert_eq!(clock_file.load(), None);
     }
 }

@@ -63,8 +63,8 @@ fn refused(decision: Decision, says: &str) {
     }
 }
 
-fn waits(whom: &[&str], reason: WaitReason) -> Decision {
-    Decision::Wait { nodes: list(whom), reason }
+fn waits(nodes: &[&str], reason: WaitReason) -> Decision {
+    Decision::Wait { nodes: list(nodes), reason }
 }
 
 #[test]

@@ -217,7 +217,7 @@ impl State {
     /// The next state and the answer: a function of both alone.
     pub(super) fn apply_command(&mut self, command: Command) -> Answer {
         match command {
-            Command::Found(founding) => self.found(founding),
+            Command::Found(bootstrap) => self.found(bootstrap),
             Command::SwapManifest { partition, tenant, expected, object } => {
                 if object.len() > OBJECT_NAME_BYTES_MAX {
                     let bytes = object.len();
@@ -261,8 +261,8 @@ impl State {
         }
     }
 
-    fn found(&mut self, founding: Bootstrap) -> Answer {
-        let Bootstrap { cluster, founder } = founding;
+    fn found(&mut self, bootstrap: Bootstrap) -> Answer {
+        let Bootstrap { cluster, founder } = bootstrap;
         if cluster.name.len() > CLUSTER_NAME_BYTES_MAX {
             let bytes = cluster.name.len();
             return Answer::Refused(format!("cluster name of {bytes} bytes, allowed are {CLUSTER_NAME_BYTES_MAX}"));

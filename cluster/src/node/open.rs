@@ -206,8 +206,8 @@ impl NodeOpener<'_> {
             self.wait_for_metadata(&group, &machine).await?
         };
         // A first start that was interrupted left partitions that nobody else can have.
-        let founding = self.options.cluster.start == StartMode::Found && !self.dir.is_initialized();
-        let damaged = if alone || founding {
+        let is_bootstrap = self.options.cluster.start == StartMode::Found && !self.dir.is_initialized();
+        let damaged = if alone || is_bootstrap {
             self.open_partitions((0..cluster.partitions).map(PartitionId), StartMode::Found).await?
         } else {
             let had = self.context.log.groups().into_iter().filter_map(partition_of);
@@ -238,8 +238,8 @@ impl NodeOpener<'_> {
         let id = format!("{:032x}", self.options.fresh.cluster);
         let fresh = Cluster { id, name: self.options.cluster.name.clone(), partitions: asked };
         let node = self.options.cluster.place.spec(self.context.node_id);
-        let founder = FirstMember { node, at_ms: self.options.clock.now_ms() };
-        let cluster = meta.bootstrap(fresh, founder).await?;
+        let first = FirstMember { node, at_ms: self.options.clock.now_ms() };
+        let cluster = meta.bootstrap(fresh, first).await?;
         if cluster.partitions != asked {
             return Err(NodeError::Partitions { stored: cluster.partitions, asked });
         }

@@ -91,9 +91,9 @@ impl Queue {
             state.due = Some(due);
         }
         // The worker sleeps until what it knew to be due, or until an entry is answered.
-        let company_bytes = self.options.batch_bytes_min;
-        let has_company = state.bytes >= company_bytes && state.bytes - bytes < company_bytes;
-        let wakes = sooner || has_company || self.fills_entry(&state);
+        let batch_bytes = self.options.batch_bytes_min;
+        let fills_batch = state.bytes >= batch_bytes && state.bytes - bytes < batch_bytes;
+        let wakes = sooner || fills_batch || self.fills_entry(&state);
         drop(state);
         self.metrics.proposals.inc();
         self.metrics.queued_proposals.inc();
@@ -120,8 +120,8 @@ impl Queue {
             return Next::Idle;
         }
         let Some(due) = state.due else { return Next::Idle };
-        let company = if self.waits_for_batch(&state) { self.options.batch_delay } else { Duration::ZERO };
-        let left = (due + company).saturating_sub(self.clock.monotonic());
+        let batch_delay = if self.waits_for_batch(&state) { self.options.batch_delay } else { Duration::ZERO };
+        let left = (due + batch_delay).saturating_sub(self.clock.monotonic());
         if !left.is_zero() && !state.closed && !self.fills_entry(&state) {
             return Next::Wait(left);
         }

@@ -408,7 +408,7 @@ impl SimCluster {
         }
         self.reconnect();
         for (host, sim_host) in self.houses.iter().enumerate() {
-            sim_host.0.state.lock().disk.as_ref().expect("a house has a disk").spare_power();
+            sim_host.0.state.lock().disk.as_ref().expect("a host has a disk").spare_power();
             if let Some(Some(at)) = self.down.get_mut(&host) {
                 *at = Duration::ZERO;
             }

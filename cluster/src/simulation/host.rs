@@ -128,7 +128,7 @@ impl SimHost {
     }
 
     pub(super) fn disk(&self) -> Sim {
-        self.0.state.lock().disk.clone().expect("a house has a disk")
+        self.0.state.lock().disk.clone().expect("a host has a disk")
     }
 
     pub(super) fn member(&self) -> Option<Arc<Member>> {
@@ -145,15 +145,15 @@ impl SimHost {
             let mut state = self.0.state.lock();
             state.started += 1;
             state.stores = Stores::default();
-            (state.disk.clone().expect("a house has a disk"), state.flags.clone(), state.stores.clone(), state.started)
+            (state.disk.clone().expect("a host has a disk"), state.flags.clone(), state.stores.clone(), state.started)
         };
         let random = fastrand::Rng::with_seed(self.0.shared.seed ^ hash(&self.0.name) ^ (process << 40));
         let mut seeds = random.clone();
         disk.set_latency(Duration::from_micros(100), Duration::from_millis(4), seeds.u64(..));
         let options = self.options(flags, &disk, &mut seeds);
         let open = opener(&disk, &stores);
-        let keeper = ClockFile::new(Arc::new(disk.clone()), Path::new("/node"), Arc::clone(&options.clock));
-        self.begin_clock(&keeper, &options.clock);
+        let clock_file = ClockFile::new(Arc::new(disk.clone()), Path::new("/node"), Arc::clone(&options.clock));
+        self.begin_clock(&clock_file, &options.clock);
         let member = match Member::start(Arc::new(disk), Path::new("/node"), open, options).await {
             Ok(member) => Arc::new(member),
             Err(error @ (MemberError::Refused { .. } | MemberError::OtherCluster { .. })) => {
@@ -188,7 +188,7 @@ impl SimHost {
             biased;
             reason = member.node().failed() => self.end(Ended::Failed(reason)),
             () = member.removed() => self.end(Ended::Removed),
-            () = keeper.run() => {}
+            () = clock_file.run() => {}
             ((), ()) = join(working, self.carry_out_orders(&member)) => {}
         }
     }
@@ -198,8 +198,8 @@ impl SimHost {
         (state.ended, state.member, state.agreed_clock) = (Some(ended), None, None);
     }
 
-    fn begin_clock(&self, keeper: &ClockFile, clock: &Arc<AgreedClock>) {
-        let kept = keeper.load();
+    fn begin_clock(&self, clock_file: &ClockFile, clock: &Arc<AgreedClock>) {
+        let kept = clock_file.load();
         let mut state = self.0.state.lock();
         state.began_wrong |= kept.is_none() && self.0.clock.error_ms() != 0;
         state.agreed_clock = Some(Arc::clone(clock));

@@ -58,7 +58,7 @@ impl TestCluster {
             read_secrets,
             times: GossipTimes { round: ms(20), refresh: ms(10), say: ms(50) },
             version: "1.2.3".to_owned(),
-            meter: Arc::new(move || LoadCounters { series: node.0 * 10, ..LoadCounters::default() }),
+            read_load: Arc::new(move || LoadCounters { series: node.0 * 10, ..LoadCounters::default() }),
             metrics: metrics.clone(),
         };
         let gossip = Arc::new(Gossip::new(local_node, options));

@@ -92,15 +92,15 @@ impl Settings {
         }
     }
 
-    fn context(&self, workplace: &WorkerContext) -> Result<QueryContext> {
+    fn context(&self, worker_context: &WorkerContext) -> Result<QueryContext> {
         let tenant = TenantId::new(&self.tenant).map_err(|error| DataFusionError::External(Box::new(error)))?;
         let limits = Limits {
             samples_max: self.samples_max,
             memory_bytes_max: self.memory_bytes_max,
-            deadline: workplace.clock.monotonic() + Duration::from_millis(self.time_left_ms),
+            deadline: worker_context.clock.monotonic() + Duration::from_millis(self.time_left_ms),
         };
-        let (source, clock) = (Arc::clone(&workplace.source), Arc::clone(&workplace.clock));
-        let memory = Arc::new(workplace.memory.account(MemoryKind::Part));
+        let (source, clock) = (Arc::clone(&worker_context.source), Arc::clone(&worker_context.clock));
+        let memory = Arc::new(worker_context.memory.account(MemoryKind::Part));
         let mut query = QueryContext::new(source, tenant, limits, clock, memory);
         query.type_and_unit_labels = self.type_and_unit_labels;
         query.use_start_timestamps = self.use_start_timestamps;
@@ -123,7 +123,7 @@ pub(super) struct FragmentExec {
 /// What the partitions of a fragment share while it runs.
 #[derive(Debug)]
 struct Running {
-    workplace: Arc<WorkerContext>,
+    worker_context: Arc<WorkerContext>,
     query: Arc<QueryContext>,
     /// Whose figures are reported at the end.
     measured: Option<Arc<dyn ExecutionPlan>>,
@@ -164,15 +164,16 @@ impl FragmentExec {
         if let Some(running) = self.running.get() {
             return Ok(Arc::clone(running));
         }
-        let workplace = task.session_config().get_extension::<WorkerContext>();
-        let workplace = workplace.ok_or_else(|| internal_datafusion_err!("a fragment runs outside of a worker"))?;
-        let mut query = self.settings.context(&workplace)?;
+        let worker_context = task.session_config().get_extension::<WorkerContext>();
+        let worker_context =
+            worker_context.ok_or_else(|| internal_datafusion_err!("a fragment runs outside of a worker"))?;
+        let mut query = self.settings.context(&worker_context)?;
         query.resolution = self.resolution;
         let query = Arc::new(query);
         let task = Arc::new(query_task(task.session_config(), &task.runtime_env(), Arc::clone(&query)));
         let open = AtomicUsize::new(self.input.output_partitioning().partition_count());
         let measured = self.settings.measures.then(|| Arc::clone(&self.input));
-        let running = || Arc::new(Running { workplace, query, measured, task, open });
+        let running = || Arc::new(Running { worker_context, query, measured, task, open });
         Ok(Arc::clone(self.running.get_or_init(running)))
     }
 }
@@ -211,7 +212,7 @@ impl Running {
 
     fn failure(&self, error: &DataFusionError) -> Failure {
         let error = QueryError::from_datafusion(error, self.query.limits.memory_bytes_max);
-        Failure::said(error, (self.workplace.protocol)())
+        Failure::said(error, (self.worker_context.protocol)())
     }
 }
 

@@ -19,7 +19,7 @@ use crate::source::{ChangesSince, SeriesSource, estimate};
 #[derive(Clone)]
 pub struct Worker {
     pub(super) inner: datafusion_distributed::Worker,
-    workplace: Arc<WorkerContext>,
+    worker_context: Arc<WorkerContext>,
     incarnation: u64,
 }
 
@@ -38,9 +38,9 @@ impl Worker {
 
     /// A worker over the series of a node. A query's limits come with its plan. `incarnation` is drawn anew for each start of the process:
     /// what has been noted of changes to samples does not outlive it.
-    pub fn at(workplace: WorkerContext, incarnation: u64) -> Self {
-        let workplace = Arc::new(workplace);
-        let of_sessions = Arc::clone(&workplace);
+    pub fn at(worker_context: WorkerContext, incarnation: u64) -> Self {
+        let worker_context = Arc::new(worker_context);
+        let of_sessions = Arc::clone(&worker_context);
         // Made once: a session is asked for with every part of every query.
         let base = bare_state();
         let session = move |mut query: WorkerQueryContext| {
@@ -50,7 +50,7 @@ impl Worker {
                 config.with_extension(Arc::clone(&of_sessions)).with_distributed_user_codec(PlanCodec);
             std::future::ready(Ok(state))
         };
-        Self { inner: datafusion_distributed::Worker::from_session_builder(session), workplace, incarnation }
+        Self { inner: datafusion_distributed::Worker::from_session_builder(session), worker_context, incarnation }
     }
 
     /// Answers what [`super::Channels::ask`] has brought; an error is an answer too. Dropping the future gives up.
@@ -60,12 +60,13 @@ impl Worker {
             Err(error) => Err(QueryError::Internal(error.to_string())),
         };
         encode(
-            &answered.unwrap_or_else(|error| WorkerResponse::Failed(Failure::said(error, (self.workplace.protocol)()))),
+            &answered
+                .unwrap_or_else(|error| WorkerResponse::Failed(Failure::said(error, (self.worker_context.protocol)()))),
         )
     }
 
     async fn answer_to(&self, question: WorkerRequest) -> Result<WorkerResponse, QueryError> {
-        let source = &self.workplace.source;
+        let source = &self.worker_context.source;
         match question {
             WorkerRequest::TrackChanges { relying, since } => {
                 self.check(&relying.partitions)?;
@@ -89,7 +90,7 @@ impl Worker {
 
     /// Refuses partitions that there are not.
     fn check(&self, partitions: &[usize]) -> Result<(), QueryError> {
-        let count = self.workplace.source.partitions();
+        let count = self.worker_context.source.partitions();
         match partitions.iter().find(|partition| **partition >= count) {
             Some(unknown) => Err(unknown_partition(*unknown, count)),
             None => Ok(()),

@@ -70,21 +70,21 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
     };
     let wire = ConnectionMeter::new(Arc::clone(&shared.clock));
     let io = MeteredIo::new(io, Arc::clone(&wire));
-    let visitor = Arc::new(ConnectionPeer {
+    let connection_peer = Arc::new(ConnectionPeer {
         shared: Arc::clone(shared),
         certificate,
         wire,
         node: OnceLock::new(),
         authorized: Notify::new(),
     });
-    let talk = talk(&state, io, Arc::clone(&visitor));
+    let talk = talk(&state, io, Arc::clone(&connection_peer));
     tokio::pin!(talk);
     tokio::select! {
         biased;
         () = shared.stop.cancelled() => return,
         () = place.evicted.cancelled() => return dropped("pushed_out"),
         () = &mut deadline => return dropped("silent"),
-        () = visitor.authorized.notified() => {}
+        () = connection_peer.authorized.notified() => {}
         () = &mut talk => return dropped("left"),
     }
     drop(place);
@@ -97,29 +97,30 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
             () = shared.stop.cancelled() => break,
             () = &mut talk => break,
             _ = tick.tick() => {
-                if visitor.was_removed() {
-                    let node = visitor.node.get().map(|node| node.to_string());
+                if connection_peer.was_removed() {
+                    let node = connection_peer.node.get().map(|node| node.to_string());
                     info!(node, "closed the connection of a removed node");
                     break;
                 }
             }
         }
     }
-    if let Some(node) = visitor.node.get() {
+    if let Some(node) = connection_peer.node.get() {
         shared.forget_unless_member(*node);
     }
 }
 
-async fn talk(state: &Arc<ServerState>, io: MeteredIo, visitor: Arc<ConnectionPeer>) {
+async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<ConnectionPeer>) {
     let options = &state.shared.options;
     let bytes_max = options.message_bytes_max();
     let peer = PeerServer::new(PeerHandler { state: Arc::clone(state) })
         .max_decoding_message_size(bytes_max)
         .max_encoding_message_size(bytes_max);
-    let join_handler = DoorServer::new(JoinServer { state: Arc::clone(state), visitor: Arc::clone(&visitor) })
-        .max_decoding_message_size(QUESTION_BYTES_MAX);
+    let join_handler =
+        DoorServer::new(JoinServer { state: Arc::clone(state), connection_peer: Arc::clone(&connection_peer) })
+            .max_decoding_message_size(QUESTION_BYTES_MAX);
     let service = service_fn(|request: Request<Incoming>| {
-        let (state, visitor) = (Arc::clone(state), Arc::clone(&visitor));
+        let (state, connection_peer) = (Arc::clone(state), Arc::clone(&connection_peer));
         let (mut peer, mut join_handler) = (peer.clone(), join_handler.clone());
         async move {
             if is_for::<DoorServer<JoinServer>>(&request) {
@@ -128,7 +129,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, visitor: Arc<ConnectionPe
                 };
                 return join_handler.call(request).await;
             }
-            answer(&visitor, &mut peer, request).await
+            answer(&connection_peer, &mut peer, request).await
         }
     });
     let served = Builder::new(Tasks(state.shared.tasks.clone()))
@@ -153,11 +154,11 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, visitor: Arc<ConnectionPe
 
 /// Hands the request on if its caller may ask.
 async fn answer(
-    visitor: &ConnectionPeer,
+    connection_peer: &ConnectionPeer,
     peer: &mut PeerServer<PeerHandler>,
     mut request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
-    match visitor.authorize(request.headers()) {
+    match connection_peer.authorize(request.headers()) {
         Ok(from) => {
             request.extensions_mut().insert(from);
             peer.call(request).await
@@ -168,7 +169,7 @@ async fn answer(
                 AuthError::NoCaller => debug!("rejected a request that no node sends"),
                 _ => warn!(%refusal, "rejected a request of another node"),
             }
-            refuse(&visitor.shared, refusal.label(), permission_denied(&refusal))
+            refuse(&connection_peer.shared, refusal.label(), permission_denied(&refusal))
         }
     }
 }

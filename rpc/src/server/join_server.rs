@@ -15,23 +15,23 @@ use crate::wire::door_server::Door as JoinService;
 
 pub(super) struct JoinServer {
     pub(super) state: Arc<ServerState>,
-    pub(super) visitor: Arc<ConnectionPeer>,
+    pub(super) connection_peer: Arc<ConnectionPeer>,
 }
 
 impl JoinServer {
     /// Whether the peer is who it says, as far as can be told of one who is no member.
-    fn identify(&self, visitor: wire::Introduction) -> Result<Introduction, AuthError> {
+    fn identify(&self, introduction: wire::Introduction) -> Result<Introduction, AuthError> {
         let identity = &self.state.shared.identity;
-        let caller = NodeId(visitor.node);
+        let caller = NodeId(introduction.node);
         let ours = (identity.spoken)();
-        let visitor = Introduction::from_wire(visitor, ours).map_err(|theirs| AuthError::Protocol {
+        let introduction = Introduction::from_wire(introduction, ours).map_err(|theirs| AuthError::Protocol {
             caller,
             theirs,
             here: identity.node,
             ours,
         })?;
-        check_certificate(self.visitor.certificate.as_ref(), caller, &visitor.address)?;
-        Ok(visitor)
+        check_certificate(self.connection_peer.certificate.as_ref(), caller, &introduction.address)?;
+        Ok(introduction)
     }
 
     fn refused(&self, refusal: &AuthError) -> Status {

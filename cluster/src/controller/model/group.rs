@@ -55,16 +55,16 @@ impl Config {
 }
 
 impl Group {
-    pub(super) fn new(founder: NodeId) -> Self {
-        let founding =
-            Config { index: 1, term: 1, voters: BTreeSet::from([founder]), old: None, learners: BTreeSet::new() };
+    pub(super) fn new(first: NodeId) -> Self {
+        let initial =
+            Config { index: 1, term: 1, voters: BTreeSet::from([first]), old: None, learners: BTreeSet::new() };
         Self {
             term: 1,
-            leader: Some(founder),
+            leader: Some(first),
             last: 1,
             committed: 1,
-            configs: vec![founding],
-            replicas: BTreeMap::from([(founder, 1)]),
+            configs: vec![initial],
+            replicas: BTreeMap::from([(first, 1)]),
             heard: BTreeSet::new(),
             dropped: BTreeMap::new(),
             damaged: BTreeSet::new(),

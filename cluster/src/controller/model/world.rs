@@ -59,7 +59,7 @@ impl World {
             (0..partitions).map(|at| (GroupKey::Partition(PartitionId(at)), Group::new(NodeId(1)))).collect();
         groups.insert(GroupKey::Meta, Group::new(NodeId(1)));
         let topology = Arc::new(topology);
-        let founder = Node { alive: true, lost: false, silent_since: 0, topology: Arc::clone(&topology) };
+        let first = Node { alive: true, lost: false, silent_since: 0, topology: Arc::clone(&topology) };
         Self {
             random: Random(seed),
             now: 0,
@@ -67,7 +67,7 @@ impl World {
             limits,
             topology,
             groups,
-            nodes: BTreeMap::from([(NodeId(1), founder)]),
+            nodes: BTreeMap::from([(NodeId(1), first)]),
             seen: VecDeque::new(),
             steps: Vec::new(),
             copies_allowed: 0,

@@ -35,7 +35,7 @@ struct TestNode {
 struct TestCluster {
     web: MemoryNetwork,
     sims: BTreeMap<NodeId, Sim>,
-    houses: BTreeMap<NodeId, TestNode>,
+    hosts: BTreeMap<NodeId, TestNode>,
     partitions: u16,
 }
 
@@ -60,7 +60,7 @@ impl TestCluster {
 
     /// Starts a node that the first one takes in.
     async fn join(&mut self, node: NodeId) {
-        let meta = self.houses.values().next().unwrap().running.node.meta_group();
+        let meta = self.hosts.values().next().unwrap().running.node.meta_group();
         let taken_in = async { eventually(async || meta.add_learner(node).await.is_ok()).await };
         tokio::join!(self.start(node, StartMode::Join), taken_in);
     }
@@ -76,7 +76,7 @@ impl TestCluster {
     async fn start(&mut self, node: NodeId, start: StartMode) {
         let sim = self.sims.entry(node).or_default().clone();
         let running = start_in(&self.web, &sim, node, start, self.partitions).await.unwrap();
-        self.houses.insert(node, running);
+        self.hosts.insert(node, running);
     }
 
     /// Starts nodes again at the same time: none waits for the others to be open.
@@ -86,28 +86,28 @@ impl TestCluster {
             (node, started.unwrap())
         };
         let starting: Vec<_> = nodes.iter().map(|&node| start(node)).collect();
-        let houses = futures::future::join_all(starting).await;
-        self.houses.extend(houses);
+        let hosts = futures::future::join_all(starting).await;
+        self.hosts.extend(hosts);
     }
 
     /// Ends a node without its help. Its disk is as the process left it, or the power.
     async fn kill(&mut self, node: NodeId, power_seed: Option<u64>) {
-        let house = self.houses.remove(&node).unwrap();
+        let host = self.hosts.remove(&node).unwrap();
         self.web.leave(node);
         let sim = &self.sims[&node];
         let left = power_seed.map_or_else(|| sim.kill(), |seed| sim.reboot(seed));
         self.sims.insert(node, left);
-        house.running.node.shutdown().await;
+        host.running.node.shutdown().await;
     }
 
     async fn stop(self) {
-        for house in self.houses.values() {
-            house.running.node.shutdown().await;
+        for host in self.hosts.values() {
+            host.running.node.shutdown().await;
         }
     }
 
     fn running(&self, node: NodeId) -> &Running {
-        &self.houses[&node].running
+        &self.hosts[&node].running
     }
 
     fn node(&self, node: NodeId) -> &RaftNode {
@@ -124,7 +124,7 @@ impl TestCluster {
 
     /// The node that leads a partition, as soon as a majority of its voters says so.
     async fn leader(&self, partition: u16) -> NodeId {
-        self.leader_among(&self.houses.keys().copied().collect::<Vec<_>>(), partition).await
+        self.leader_among(&self.hosts.keys().copied().collect::<Vec<_>>(), partition).await
     }
 
     /// As [`SimCluster::leader`], in a part of the cluster.

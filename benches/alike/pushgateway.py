@@ -99,6 +99,13 @@ def has_name_of_gauge_histogram_twice(outcome: Outcome) -> bool:
     return any(name in taken and kind != "GAUGE_HISTOGRAM" for name, kind in families)
 
 
+def has_empty_family_of_other_type(ours: Outcome, refusal: str) -> bool:
+    """Whether it is the one that the Pushgateway has taken the type of."""
+    blamed = re.findall(r'collected metric "(\w+)" .* is not a (\w+)', refusal)
+    empty = {match.groups() for line in groups_of(ours) if (match := re.search(r'\} (\S+) \{.*"metrics": \[\], "type": "(\w+)"', line))}
+    return bool(blamed) and set(blamed) <= empty
+
+
 def documented(theirs: Outcome, ours: Outcome) -> str | None:
     """Which of the differences in the manual it is."""
     if ours.status == theirs.status and sorted(ours.state) == sorted(theirs.state) and without_names(ours) == without_names(theirs):
@@ -110,6 +117,8 @@ def documented(theirs: Outcome, ours: Outcome) -> str | None:
         return "a name outside the old alphabet is in quotes"
     if ours.status != 400 and has_name_of_gauge_histogram_twice(ours):
         return "a gauge histogram shares a name"
+    if (ours.status, theirs.status) == (200, 400) and has_empty_family_of_other_type(ours, theirs.text):
+        return "a family without metrics has another type"
     if ours.status != 400 or BROKEN in ours.state:
         return None
     if "it is not UTF-8" in ours.text:

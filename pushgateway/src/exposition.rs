@@ -21,11 +21,12 @@ fn families(groups: &Groups) -> BTreeMap<String, MetricFamily> {
             let mut family = own.family();
             match all.get_mut(name) {
                 Some(known) => known.metric.append(&mut family.metric),
+                // Its type was compared with no other, and would be taken for that of all.
+                None if family.metric.is_empty() => {}
                 None => drop(all.insert(name.clone(), family)),
             }
         }
     });
-    all.retain(|_, family| !family.metric.is_empty());
     for family in all.values_mut() {
         let values = |metric: &Metric| metric.label.iter().map(|pair| pair.value().to_owned()).collect::<Vec<_>>();
         family.metric.sort_by_cached_key(|metric| (metric.label.len(), values(metric)));

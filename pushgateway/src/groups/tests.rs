@@ -194,3 +194,13 @@ fn a_failure_that_is_told_leaves_its_time_and_nothing_else() {
         [format!("push_failure_time_seconds{labels} 2"), format!("push_time_seconds{labels} 1")]
     );
 }
+
+#[test]
+fn a_family_without_metrics_gives_its_type_to_no_other() {
+    let groups = Groups::default();
+    assert_eq!(push(&groups, 1, &[("job", "b")], "# TYPE x counter\nx 7\n", true), Answer::Done);
+    let empty = MetricFamily { metric: Vec::new(), ..MetricFamily::gauge("x", "", 0.0) };
+    let change = Change::Push { group: group(&[("job", "a")]), families: [("x".into(), empty)].into(), replace: true };
+    assert_eq!(groups.apply(&Command { at_ns: 0, change }.encode()), Answer::Done);
+    assert_eq!(shown(&groups), ["x{instance=\"\",job=\"b\"} 7"]);
+}

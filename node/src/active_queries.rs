@@ -8,7 +8,7 @@ use pharos_query::memory::MemoryKind;
 use serde::{Deserialize, Serialize};
 
 use super::Node;
-use super::peer_api::method;
+use super::peer_client::method;
 use super::targets::ClusterAnswer;
 
 /// What is asked of a node.

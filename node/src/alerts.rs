@@ -15,7 +15,7 @@ use tracing::warn;
 
 use super::Node;
 use super::partition_locator::PartitionLocator;
-use super::peer_api::{ANSWER_MAX, method, refused};
+use super::peer_client::{ANSWER_MAX, method, refused};
 
 /// Since when nodes know how to take turns.
 const PROTOCOL: u32 = 4;

@@ -9,7 +9,7 @@ use pharos_rpc::peers::Method;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Node, peer_api};
+use super::{Node, peer_client};
 
 impl Node {
     /// Asks every other member, all at once. Errors say why there is no answer.
@@ -35,7 +35,7 @@ impl Node {
         if !self.locator.liveness.is_alive(node) {
             return Err("nothing is heard of it".to_owned());
         }
-        let answer = peer_api::download(&**self.locator.peers(), node, method, question, memory).await;
+        let answer = peer_client::download(&**self.locator.peers(), node, method, question, memory).await;
         answer.map_err(|error| error.to_string())
     }
 }

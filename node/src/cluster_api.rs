@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::open_cluster;
-use super::peer_api::{self, method};
+use super::peer_client::{self, method};
 use super::{Node, OpenError, maintenance};
 use crate::config::NodeConfig;
 
@@ -83,7 +83,7 @@ impl Node {
             .into_iter()
             .map(|node| async move {
                 let answer = peers.call(node, method::CONFIG, Bytes::new(), CONFIG_ANSWER_MAX).await.ok()?;
-                Some((node, peer_api::decode(&answer).ok()?))
+                Some((node, peer_client::decode(&answer).ok()?))
             })
             .collect();
         stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).filter_map(std::future::ready).collect().await

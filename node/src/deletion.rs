@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::Node;
 use super::local_partitions::LocalPartitions;
 use super::maintenance::RaftHeadLog;
-use super::peer_api::{self, method};
+use super::peer_client::{self, method};
 
 /// Longest search for a partition's leader.
 const LEADER_MAX: Duration = Duration::from_secs(10);
@@ -69,7 +69,7 @@ impl Node {
             if node == self.id() {
                 return run(local, partition, deletion, question.now_ms).await;
             }
-            match peer_api::call(&**self.locator.peers(), node, method::DELETE, question).await {
+            match peer_client::call(&**self.locator.peers(), node, method::DELETE, question).await {
                 Ok(DeleteAnswer::Done) => Some(Ok(())),
                 Ok(DeleteAnswer::Failed(reason)) => Some(Err(HeadLogError(reason).into())),
                 Ok(DeleteAnswer::Elsewhere) | Err(CallError::Unreachable { .. } | CallError::Rejected { .. }) => None,

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Node;
 use super::local_partitions::LocalPartitions;
-use super::peer_api::{self, method, refused};
+use super::peer_client::{self, method, refused};
 use crate::import_part::{PART_BYTES_MAX, Part, PartError, PartHeader, ResumePosition};
 
 /// Longest search for a partition's leader.
@@ -150,10 +150,10 @@ impl Node {
 
     /// `None` where the node has certainly done nothing.
     async fn send_part(&self, node: NodeId, question: &ImportQuestion, part: Bytes) -> Option<ImportAnswer> {
-        let pieces = peer_api::to_stream(part);
-        let sent = self.locator.peers().upload(node, method::IMPORT, peer_api::encode(question), pieces);
+        let pieces = peer_client::to_stream(part);
+        let sent = self.locator.peers().upload(node, method::IMPORT, peer_client::encode(question), pieces);
         let answer = match tokio::time::timeout(UPLOAD_MAX, sent).await {
-            Ok(Ok(answer)) => peer_api::decode(&answer).map_err(|error| error.to_string()),
+            Ok(Ok(answer)) => peer_client::decode(&answer).map_err(|error| error.to_string()),
             Ok(Err(CallError::Unreachable { .. } | CallError::Rejected { .. })) => return None,
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err(format!("node {node} has not taken a part in within {UPLOAD_MAX:?}")),
@@ -206,7 +206,7 @@ pub(super) async fn answer(
     header: &[u8],
     mut pieces: ByteStream,
 ) -> Result<Bytes, CallError> {
-    let question: ImportQuestion = peer_api::decode(header)?;
+    let question: ImportQuestion = peer_client::decode(header)?;
     let mut part = Vec::new();
     while let Some(piece) = pieces.try_next().await? {
         if part.len() + piece.len() > PART_BYTES_MAX {
@@ -214,5 +214,5 @@ pub(super) async fn answer(
         }
         part.extend_from_slice(&piece);
     }
-    Ok(peer_api::encode(&run(local, &question, part.into()).await))
+    Ok(peer_client::encode(&run(local, &question, part.into()).await))
 }

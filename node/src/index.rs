@@ -14,7 +14,7 @@ use super::head_stats::HeadStatsTotals;
 use super::index_query::{FindAnswer, IndexQuery, IndexResult, WireRequest, run_index_query};
 pub use super::index_query::{IndexRequest, Newest, NewestValue};
 use super::partition_locator::worker_of;
-use super::peer_api::{self, DownloadError, method};
+use super::peer_client::{self, DownloadError, method};
 
 /// Nodes that one request may lose before it fails.
 const FAILED_NODES_MAX: usize = 2;
@@ -150,7 +150,7 @@ impl Node {
         let question = WireRequest::new(what, asked, partitions);
         let broken = |reason: String| QueryError::Worker { worker: worker_of(node), reason };
         let peers = &**self.locator.peers();
-        let answer = peer_api::download(peers, node, method::FIND, &question, &asked.memory).await;
+        let answer = peer_client::download(peers, node, method::FIND, &question, &asked.memory).await;
         let answer: FindAnswer = answer.map_err(|error| match error {
             DownloadError::Memory(error) => error.into(),
             DownloadError::Call(error) => broken(error.to_string()),

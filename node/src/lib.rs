@@ -4,7 +4,7 @@
 //! - `write_router` takes samples to their partitions.
 //! - `local_partitions` reads the replicas here, up to the read index of their leaders, else the query runs once more elsewhere;
 //!   `partition_locator` says which node reads which partition for a query.
-//! - `peer_api` answers other nodes, `ask_members` asks them.
+//! - `peer_api` answers other nodes, `peer_client` and `ask_members` ask them.
 //! - What only a leader may do (sealing, retention, scraping, rules) asks `local_partitions` or `ownership` first.
 
 mod active_queries;
@@ -30,6 +30,7 @@ mod open_cluster;
 mod ownership;
 mod partition_locator;
 mod peer_api;
+mod peer_client;
 mod pushed;
 mod remote_read;
 mod remote_write;

@@ -15,7 +15,7 @@ use pharos_query::distributed::{
 use pharos_rpc::peers::Peers;
 use tokio::sync::watch;
 
-use super::peer_api::{ANSWER_MAX, method};
+use super::peer_client::{ANSWER_MAX, method};
 
 /// A node as a worker of queries.
 pub(crate) fn worker_of(node: NodeId) -> WorkerId {

@@ -2,22 +2,19 @@
 //! messages: `docs/format/wire.md`.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::stream::{self, BoxStream};
-use futures::{StreamExt, TryStreamExt};
+use futures::{StreamExt, stream};
 use parking_lot::RwLock;
 use pharos_alerting::alertmanager::Alertmanager;
 use pharos_alerting::rules::manager::{EvaluatedGroup, RuleManager};
 use pharos_model::NodeId;
 use pharos_query::distributed::Worker;
 use pharos_query::engine::Engine;
-use pharos_query::memory::{Account, MemoryBudget, MemoryError, MemoryKind};
-use pharos_rpc::peers::{ByteStream, CallError, Method, Peers, Service};
+use pharos_query::memory::{MemoryBudget, MemoryKind};
+use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
@@ -29,47 +26,13 @@ use super::deletion::{self, DeleteQuestion};
 use super::import;
 use super::index_query::{self, WireRequest};
 use super::local_partitions::LocalPartitions;
+use super::peer_client::{decode, encode, method, refused, to_stream};
 use super::pushed;
 use super::repair;
 use super::targets::{LocalScrapes, TargetAnswer, TargetQuestion};
 
-/// Methods of this package.
-pub(crate) mod method {
-    use pharos_rpc::peers::Method;
-
-    /// A call: [`pharos_query::distributed::Worker::answer`].
-    pub(crate) const QUERY_QUESTION: Method = Method(0x100);
-    /// A download: [`pharos_query::distributed::Worker::serve`].
-    pub(crate) const QUERY_PART: Method = Method(0x101);
-    /// A download: what indexes and heads know of some partitions.
-    pub(crate) const FIND: Method = Method(0x102);
-    /// A download: what the node knows of the targets that it scrapes.
-    pub(crate) const TARGETS: Method = Method(0x104);
-    /// A call: to delete series of a partition that the node leads.
-    pub(crate) const DELETE: Method = Method(0x103);
-    /// A call: what the node says of the configuration that it goes by.
-    pub(crate) const CONFIG: Method = Method(0x105);
-    /// A download: what there is to see of the rule groups that the node evaluates.
-    pub(crate) const RULES: Method = Method(0x106);
-    /// A call, or an upload of what is too long for one: messages to the node's Alertmanager.
-    pub(crate) const ALERTS: Method = Method(0x107);
-    /// A download: the queries that the node has under way; or to end one of them.
-    pub(crate) const ACTIVE_QUERIES: Method = Method(0x108);
-    /// An upload: a part of a block to a node that leads its partition. A call without a body asks whether the node knows that.
-    pub(crate) const IMPORT: Method = Method(0x109);
-    /// A download: what batch jobs have pushed.
-    pub(crate) const PUSHED: Method = Method(0x10a);
-    /// A call: to mend a data file of a partition that the node leads.
-    pub(crate) const REPAIR: Method = Method(0x10b);
-}
-
-/// Longest wait for the answer to a call.
-pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(30);
 /// Pieces of an answer that are ready before they are asked for.
 const PIECES_AHEAD: usize = 2;
-const PIECE_BYTES: usize = 256 << 10;
-/// Most bytes of an answer about indexes of one node.
-const FOUND_BYTES_MAX: usize = 256 << 20;
 
 /// Answers other nodes. There before the node is open, and refuses until then.
 #[derive(Debug, Default)]
@@ -100,25 +63,25 @@ impl PeerApi {
     /// # Panics
     /// When it is open.
     pub(crate) fn open(&self, serving: PeerApiState) {
-        assert!(self.open.set(serving).is_ok(), "a node has one Alertmanager");
+        assert!(self.open.set(serving).is_ok(), "it is set once");
     }
 
     /// # Panics
     /// When it tells already.
     pub(crate) fn set_scrapes(&self, scrapes: LocalScrapes) {
-        assert!(self.scrapes.set(scrapes).is_ok(), "a node has one Alertmanager");
+        assert!(self.scrapes.set(scrapes).is_ok(), "it is set once");
     }
 
     /// # Panics
     /// When it tells already.
     pub(crate) fn serve_rules(&self, rules: Arc<RuleManager>) {
-        assert!(self.rules.set(rules).is_ok(), "a node has one Alertmanager");
+        assert!(self.rules.set(rules).is_ok(), "it is set once");
     }
 
     /// # Panics
     /// When it tells already.
     pub(crate) fn set_engine(&self, engine: Arc<Engine>) {
-        assert!(self.engine.set(engine).is_ok(), "a node has one Alertmanager");
+        assert!(self.engine.set(engine).is_ok(), "it is set once");
     }
 
     /// # Panics
@@ -260,83 +223,6 @@ impl PeerApiState {
         })
         .boxed()
     }
-}
-
-pub(super) fn to_stream(whole: Bytes) -> BoxStream<'static, Result<Bytes, CallError>> {
-    let cuts = (0..whole.len()).step_by(PIECE_BYTES);
-    let pieces: Vec<_> = cuts.map(|at| Ok(whole.slice(at..whole.len().min(at + PIECE_BYTES)))).collect();
-    stream::iter(pieces).boxed()
-}
-
-/// Why there is no answer that may be large.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DownloadError {
-    #[error(transparent)]
-    Call(#[from] CallError),
-    /// It does not fit here.
-    #[error(transparent)]
-    Memory(#[from] MemoryError),
-}
-
-/// Asks a node for an answer that may be large. `memory` pays for its text while that is read.
-pub(crate) async fn download<T: DeserializeOwned>(
-    peers: &dyn Peers,
-    node: NodeId,
-    method: Method,
-    question: &impl Serialize,
-    memory: &Account,
-) -> Result<T, DownloadError> {
-    let mut pieces = peers.download(node, method, encode(question)).await?;
-    let mut text = PaidText { bytes: Vec::new(), memory };
-    while let Some(piece) = pieces.try_next().await? {
-        if text.bytes.len() + piece.len() > FOUND_BYTES_MAX {
-            return Err(refused(format!("node {node} answers with more than {FOUND_BYTES_MAX} bytes")).into());
-        }
-        text.add(&piece)?;
-    }
-    Ok(decode(&text.bytes)?)
-}
-
-/// The text of an answer. What it takes is given back however the reading ends: the request may go on and ask another node.
-struct PaidText<'a> {
-    bytes: Vec<u8>,
-    memory: &'a Account,
-}
-
-impl PaidText<'_> {
-    fn add(&mut self, piece: &[u8]) -> Result<(), MemoryError> {
-        self.memory.try_grow(piece.len())?;
-        self.bytes.extend_from_slice(piece);
-        Ok(())
-    }
-}
-
-impl Drop for PaidText<'_> {
-    fn drop(&mut self) {
-        self.memory.shrink(self.bytes.len());
-    }
-}
-
-/// Asks a node something with a small answer.
-pub(crate) async fn call<T: DeserializeOwned>(
-    peers: &dyn Peers,
-    node: NodeId,
-    method: Method,
-    question: &impl Serialize,
-) -> Result<T, CallError> {
-    decode(&peers.call(node, method, encode(question), ANSWER_MAX).await?)
-}
-
-pub(super) fn encode(message: &impl Serialize) -> Bytes {
-    Bytes::from(serde_json::to_vec(message).expect("texts, numbers and lists of them always have a JSON form"))
-}
-
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> {
-    serde_json::from_slice(bytes).map_err(|error| refused(format!("a message cannot be read: {error}")))
-}
-
-pub(super) fn refused(reason: impl Into<String>) -> CallError {
-    CallError::Rejected { reason: reason.into() }
 }
 
 fn unknown(method: Method) -> CallError {

@@ -17,7 +17,7 @@ use prometheus::{IntGauge, Registry};
 
 use super::Node;
 use super::local_partitions::LocalPartitions;
-use super::peer_api::{method, refused};
+use super::peer_client::{method, refused};
 use super::stores::Stores;
 
 /// The protocol between nodes since which logs have pushed metrics.

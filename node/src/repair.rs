@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Node;
 use super::local_partitions::LocalPartitions;
-use super::peer_api::{self, method};
+use super::peer_client::{self, method};
 
 /// Longest search for a partition's leader.
 const LEADER_MAX: Duration = Duration::from_secs(10);
@@ -94,7 +94,7 @@ impl Node {
             let answer = if node == self.id() {
                 answer(&self.local, question).await
             } else {
-                match peer_api::call(&**self.locator.peers(), node, method::REPAIR, question).await {
+                match peer_client::call(&**self.locator.peers(), node, method::REPAIR, question).await {
                     Ok(answer) => answer,
                     Err(CallError::Unreachable { .. }) => RepairAnswer::Elsewhere,
                     Err(error) => RepairAnswer::Failed(error.to_string()),

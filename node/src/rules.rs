@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Node;
 use super::partition_locator::worker_of;
-use super::peer_api::method;
+use super::peer_client::method;
 
 /// Longest wait for a node to evaluate a group that nobody does: an election takes 1 to 3 s.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -16,7 +16,7 @@ use tracing::warn;
 
 use super::Node;
 use super::partition_locator::worker_of;
-use super::peer_api::method;
+use super::peer_client::method;
 
 /// What this node has to tell.
 #[derive(Debug)]

@@ -103,7 +103,8 @@ impl User<'_> {
     }
 
     fn url(&self, service: &str, path: &str) -> Result<reqwest::Url, RefreshError> {
-        let host = format!("{service}.{}.oraclecloud.com", self.config.region);
+        let domain = if service == "identity" { "oci.oraclecloud.com" } else { "oraclecloud.com" };
+        let host = format!("{service}.{}.{domain}", self.config.region);
         Ok(self.api.clouds.url(&format!("https://{host}/20160918/{path}"))?)
     }
 

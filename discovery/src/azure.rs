@@ -302,7 +302,7 @@ mod tests {
     const ANSWERS: &str = include_str!("../testdata/azure/answers.json");
     const ACCOUNT: &str = "subscription_id: s1, tenant_id: t, client_id: c, client_secret: s";
 
-    /// Where the API is cannot be said to promtool: what is expected was written by the rules in the source of Prometheus 3.16.
+    /// `benches/alike/clouds.py` compares what is expected with promtool.
     #[tokio::test]
     async fn labels_are_those_of_prometheus() {
         let server = TestServer::start(kept(ANSWERS)).await;

@@ -128,7 +128,7 @@ mod tests {
     use super::super::tests::promtool::assert_kept_labels;
     use super::*;
 
-    /// Where the API is cannot be said to promtool: what is expected was written by the rules in the source of Prometheus 3.16.
+    /// `benches/alike/clouds.py` compares what is expected with promtool.
     #[tokio::test]
     async fn labels_are_those_of_prometheus() {
         let server = TestServer::start(kept(include_str!("../testdata/gce/answers.json"))).await;

@@ -1,5 +1,4 @@
-//! Labels as Prometheus gives them: kept in `testdata`, one target a line. They were written by a program of its own after the rules in the
-//! source of 3.16.
+//! Labels as Prometheus gives them: kept in `testdata`, one target a line. They are those of promtool 3.16.
 //! `PHAROS_PROMTOOL=/path/to/promtool` asks that program in place of the files, and `PHAROS_PROMTOOL_RENEW=1` keeps what it says. It asks the
 //! same server on loopback; `unshare -rn` around the tests makes sure that it asks no other. AWS_CA_BUNDLE must not be set: promtool refuses that.
 
@@ -20,7 +19,7 @@ pub(crate) async fn assert_labels(name: &str, config: &str) {
     assert_found(options().0, name, config, expected).await;
 }
 
-/// The same for services whose address promtool cannot be told: only the file says what is expected.
+/// The same for services whose address promtool cannot be told: `benches/alike/clouds.py` compares these files with it.
 pub(crate) async fn assert_kept_labels(options: DiscoveryOptions, name: &str, config: &str) {
     assert_found(options, name, config, kept(name)).await;
 }

@@ -4,7 +4,7 @@
 # make packages  a release archive, .deb and .rpm in target/dist/packages;  make image  the container image;  both: ARCH=arm64 for another machine
 # make test    every check and test
 # make verify  checks only: format, lints, arrows between crates
-# make t CRATE=storage   one crate's tests
+# make t CRATE=storage   one crate's tests;  make quick CRATE=storage   without the long ones;  ONLY=compact  those with this in their names
 # make fix     formats and applies what the linter can mend
 # make reference   writes the pages of the manual that follow from the code: flags, routes, metrics
 # make fuzz    every fuzz target for a minute
@@ -46,7 +46,7 @@ export PYTHON
 export PATH := $(PATH):$(dir $(PYTHON))
 # `--workspace` everywhere: another selection of packages means other features, and another build of DataFusion.
 
-.PHONY: run demo release packages image test verify t fix reference peers bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo release packages image test verify t quick fix reference peers bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
 	$(DIST)/pharos server --config.file=deploy/prometheus.yml --storage.path=./data --web.listen-address=$(LISTEN)
@@ -77,7 +77,13 @@ verify:
 	$(CARGO) test --workspace --test arrows --test docs
 
 t:
-	$(CARGO) test -p pharos-$(CRATE)
+	$(CARGO) test -p pharos-$(CRATE) -- $(ONLY)
+
+# Those of whole clusters, random histories, sweeps of crashes and real servers. `make t` and `make test` run them.
+LONG_cluster := controller::model simulation:: ::many:: member::tests placement::tests
+LONG_storage := random_histories a_crash_ seaweed tests::size tests::model two_leaders an_old_leader memory_does_not_grow
+quick:
+	$(CARGO) test -p pharos-$(CRATE) --lib -- $(or $(ONLY),$(LONG_$(CRATE):%=--skip %))
 
 fix:
 	$(CARGO) clippy --fix --allow-dirty --workspace --all-targets

@@ -17,7 +17,7 @@ import type { Preferences } from "./lib/preferences";
 
 export { Names } from "./editor/names";
 export { about } from "./editor/help";
-export { partsOf } from "./editor/parts";
+export { partsOf, withoutRange } from "./editor/parts";
 
 export interface EditorOptions {
   value: string;

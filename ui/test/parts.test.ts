@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { partsOf } from "../src/editor/parts";
+import { partsOf, withoutRange } from "../src/editor/parts";
 
 test("an expression is taken apart into what can be asked for itself", () => {
   const parts = partsOf('sum by (a) (rate(x{b="c"}[5m])) / -(y offset 5m) > 3');
@@ -8,4 +8,10 @@ test("an expression is taken apart into what can be asked for itself", () => {
     '0 sum by (a) (rate(x{b="c"}[5m])) / -(y offset 5m) > 3', '1 sum by (a) (rate(x{b="c"}[5m])) / -(y offset 5m)',
     '2 sum by (a) (rate(x{b="c"}[5m]))', '3 rate(x{b="c"}[5m])', '4 x{b="c"}[5m]', "2 -(y offset 5m)", "3 y offset 5m",
   ]);
+});
+
+test("only a range selector that is the whole expression loses its range for a graph", () => {
+  assert.equal(withoutRange("up[5m]"), "up");
+  assert.equal(withoutRange('up{a="[1m]"}[5m] offset 1h @ 100'), 'up{a="[1m]"} offset 1h @ 100');
+  for (const other of ["up", "rate(up[5m])", "up[5m:1m]", "up[5m] + 1", "up[5m"]) assert.equal(withoutRange(other), undefined, other);
 });

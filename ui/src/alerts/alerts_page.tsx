@@ -74,7 +74,7 @@ function RuleCard({ rule, muted }: { rule: Placed; muted: Muted[] }) {
     </summary>
     {rule.lastError && <Note kind="error">{rule.lastError}</Note>}
     <div class="rule-line"><ExpressionLink expr={rule.query} /> <span class="soft">{waits(rule)}</span></div>
-    {!alerts.length && <Annotations annotations={rule.annotations} />}
+    {!alerts.length && <><LabelBoxes labels={rule.labels} /><Annotations annotations={rule.annotations} /></>}
     {alerts.length > 0 && <table class="stacked alerts">
       <thead><tr><th>Alert</th><th>State</th><th>Active since</th><th class="value">Value</th><th><span class="hidden">Actions</span></th></tr></thead>
       <tbody>{alerts.slice(0, ALERTS_MAX).map((alert) => <AlertRow key={JSON.stringify(alert.labels)} alert={alert} muted={mutedOf(alert.labels, muted)} />)}</tbody>

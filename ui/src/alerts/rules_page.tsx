@@ -8,6 +8,7 @@ import { Empty, Note } from "../parts/notes";
 import { Filter, PageHead, Toggle, fits } from "../parts/page";
 import { Pill, type Tone } from "../parts/pill";
 import { LabelBoxes } from "../parts/series";
+import { Annotations } from "./annotations";
 import { rules, type Group, type Rule } from "./api";
 import { waits } from "./waits";
 
@@ -59,6 +60,7 @@ function RuleRow({ rule }: { rule: Rule }) {
         : <b>{rule.name}</b>} <LabelBoxes labels={rule.labels} /></div>
       <ExpressionLink expr={rule.query} />
       {isAlert && <div class="soft">{waits(rule)}</div>}
+      <Annotations annotations={rule.annotations} />
       {rule.lastError && <Note kind="error">{rule.lastError} <a href={queryAddress({ expr: rule.query, tab: "plan" })}>Explain</a></Note>}
     </td>
     <td><Pill tone={tone}>{text}</Pill></td>

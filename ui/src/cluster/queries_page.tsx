@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { get, post } from "../api/client";
 import { usePolled } from "../api/polled";
-import { formatDuration } from "../lib/duration";
+import { formatDuration, formatElapsed } from "../lib/duration";
 import { count } from "../lib/numbers";
 import { ago, shownTime } from "../lib/time";
 import { ExpressionLink } from "../parts/expression_link";
@@ -47,12 +47,14 @@ export function QueriesPage() {
 }
 
 function SlowQueries() {
-  const slow = usePolled(() => get<ActiveQuery[]>("status/slow_queries"), SLOW_EVERY_MS).data?.data;
-  if (!slow) return null;
+  const { data, error } = usePolled(() => get<ActiveQuery[]>("status/slow_queries"), SLOW_EVERY_MS);
+  const slow = data?.data;
   return <>
     <div class="page-head"><h2>Slow queries</h2><span class="soft">the last 100 of each node that took a second or more</span></div>
-    {slow.map((query) => <QueryCard key={query.id} query={query} />)}
-    {slow.length === 0 && <Empty title="None since the nodes were started" />}
+    {error && <Note kind="error">{error}</Note>}
+    <Warnings warnings={data?.warnings} />
+    {slow?.map((query) => <QueryCard key={query.id} query={query} />)}
+    {slow?.length === 0 && <Empty title="No slow query since the start" />}
   </>;
 }
 
@@ -62,13 +64,14 @@ function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded?: () => voi
   return <section class="card" aria-label={`${query.id}: ${query.query}`}>
     <div class="card-head">
       <Pill tone={TONES[query.state]}>{query.state}</Pill>
-      <span class="grow"><ExpressionLink expr={query.query} /></span>
-      <span>{query.duration}</span>
+      <b>{formatElapsed(Number.parseFloat(query.duration))}</b>
+      {query.ended !== undefined && <span class="soft">ended {ago(new Date(query.ended).toISOString())}</span>}
+      <span class="grow" />
       {onEnded && <button type="button" onClick={end}>End</button>}
     </div>
+    <ExpressionLink expr={query.query} />
     <div class="soft">
-      {query.ended !== undefined && `Ended ${ago(new Date(query.ended).toISOString())}: `}
-      {times(query)}, {count(query.samples)} samples read, node <span class="mono">{query.node}</span>
+      <Times query={query} />, {count(query.samples)} samples read, node <span class="mono">{query.node}</span>
       {query.httpRequest && <>, asked by {query.httpRequest.clientIP}</>}
       {query.ruleGroup && <>, for rules of <span title={query.ruleGroup.file}>{query.ruleGroup.name}</span></>}
       {query.tenant !== "anonymous" && <>, tenant {query.tenant}</>}
@@ -78,7 +81,7 @@ function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded?: () => voi
   </section>;
 }
 
-function times({ start, end, step }: ActiveQuery): string {
-  const last = shownTime(end / 1000);
-  return step ? `${formatDuration((end - start) / 1000)} until ${last}, each ${formatDuration(step / 1000)}` : `at ${last}`;
+function Times({ query: { start, end, step } }: { query: ActiveQuery }) {
+  const last = <span class="nowrap">{shownTime(end / 1000)}</span>;
+  return step ? <>Range of {formatDuration((end - start) / 1000)} until {last}, step {formatDuration(step / 1000)}</> : <>At {last}</>;
 }

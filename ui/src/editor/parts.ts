@@ -34,3 +34,12 @@ export function partsOf(text: string): Part[] {
   });
   return parts;
 }
+
+/** `up` of `up[5m]`, with its offset and time. Undefined where the whole is no range selector. */
+export function withoutRange(text: string): string | undefined {
+  const top = parser.parse(text).topNode;
+  let node = top.firstChild;
+  while (node?.name === "OffsetExpr" || node?.name === "StepInvariantExpr") node = node.firstChild;
+  const series = node?.name === "MatrixSelector" && node.getChild("VectorSelector");
+  return node && series && text[node.to - 1] === "]" ? text.slice(0, series.to) + text.slice(node.to) : undefined;
+}

@@ -3,7 +3,7 @@ import { rules, type Rule } from "../alerts/api";
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { count, many } from "../lib/numbers";
-import type { Labels } from "../lib/series";
+import { selector, type Labels } from "../lib/series";
 import { ExpressionLink, queryAddress } from "../parts/expression_link";
 import { Note } from "../parts/notes";
 import { labelUses, type Metadata } from "./api";
@@ -33,11 +33,11 @@ export function MetricDetails({ name, about }: { name: string; about: Metadata |
     <ul class="plain-list suggested">{suggestions(name, about?.type ?? "").map(({ about: text, panel }) =>
       <li key={text}><span class="soft">{text}</span> <a class="mono expression" href={queryAddress(panel)}>{panel.expr}</a></li>)}</ul>
     {error && <Note kind="error">{error}</Note>}
-    {data && <Uses series={data.series} needed={data.needed} />}
+    {data && <Uses name={name} series={data.series} needed={data.needed} />}
   </section>;
 }
 
-function Uses({ series, needed }: { series: Labels[]; needed: Rule[] }) {
+function Uses({ name, series, needed }: { name: string; series: Labels[]; needed: Rule[] }) {
   const isCut = series.length === SERIES_MAX;
   return <>
     <h3>{isCut ? `More than ${count(SERIES_MAX)} series` : many(series.length, "series", "series")}</h3>
@@ -46,7 +46,8 @@ function Uses({ series, needed }: { series: Labels[]; needed: Rule[] }) {
       <tbody>{labelUses(series).map((label) => <tr key={label.name}>
         <td class="mono label-name">{label.name}</td>
         <td class="value" data-head="Values">{count(label.values)}</td>
-        <td>{label.examples.map((value) => <span key={value} class="label mono">{value}</span>)}</td>
+        <td>{label.examples.map((value) =>
+          <a key={value} class="label mono" href={queryAddress({ expr: selector({ __name__: name, [label.name]: value }), tab: "table" })}>{value}</a>)}</td>
       </tr>)}</tbody>
     </table>}
     <h3>{needed.length ? `Needed by ${many(needed.length, "rule")}` : "No rule needs it"}</h3>

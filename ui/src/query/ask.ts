@@ -4,6 +4,7 @@ import { post, type Answer } from "../api/client";
 import type { Grid, RangeSeries } from "../chart/data";
 import { highest, type Exemplar, type SeriesExemplars } from "../chart/exemplars";
 import type { Labels, Histogram } from "../lib/series";
+import { loadEditor } from "./expression";
 import { stepOf, type Panel } from "./panel";
 
 export interface InstantSeries {
@@ -46,7 +47,7 @@ export interface Operator {
 
 export type Result =
   | { tab: "table"; answer: Answer<InstantData> }
-  | { tab: "graph"; answer: Answer<{ result: RangeSeries[] }>; grid: Grid }
+  | { tab: "graph"; answer: Answer<{ result: RangeSeries[] }>; grid: Grid; /** What was asked in place of the expression. */ instead: string | undefined }
   | { tab: "plan"; answer: Answer<Operator> };
 
 export interface Asked {
@@ -64,12 +65,19 @@ function gridOf(panel: Pick<Panel, "range" | "end" | "step">): Grid {
 
 type Question = Pick<Panel, "expr" | "tab" | "range" | "end" | "step">;
 
+/** A range query refuses a range selector. Other expressions do not wait for the editor's script. */
+async function drawable(expr: string): Promise<string | undefined> {
+  if (!/^[^(]*\[/.test(expr.replaceAll(/\{.*\}/gs, ""))) return undefined;
+  return loadEditor().then(({ withoutRange }) => withoutRange(expr), () => undefined);
+}
+
 async function ask(panel: Question, signal: AbortSignal): Promise<Result> {
   const query = panel.expr;
   if (panel.tab === "table") return { tab: "table", answer: await post("query", { query, time: panel.end }, signal) };
   const grid = gridOf(panel);
   if (panel.tab === "plan") return { tab: "plan", answer: await post("explain", { query, ...grid, analyze: "true" }, signal) };
-  return { tab: "graph", grid, answer: await post("query_range", { query, ...grid }, signal) };
+  const instead = await drawable(query);
+  return { tab: "graph", grid, instead, answer: await post("query_range", { query: instead ?? query, ...grid }, signal) };
 }
 
 /** How a graph is drawn needs no new answer. `run` is another number each time that the same is to be asked again. What was there stays until the new answer comes. */

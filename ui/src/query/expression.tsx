@@ -6,7 +6,7 @@ import { usePreferences } from "../lib/preferences";
 import type * as EditorScript from "../editor";
 import { recent } from "./recent";
 
-type Script = Pick<typeof EditorScript, "createEditor" | "partsOf" | "about"> & { names: EditorScript.Names };
+type Script = Pick<typeof EditorScript, "createEditor" | "partsOf" | "withoutRange" | "about"> & { names: EditorScript.Names };
 
 let script: Promise<Script> | undefined;
 
@@ -14,7 +14,8 @@ let script: Promise<Script> | undefined;
 export function loadEditor(): Promise<Script> {
   // A script of its own, which the bundler leaves where it is.
   const address = url("assets/editor.js").href;
-  script ??= import(address).then(({ createEditor, partsOf, about, Names }: typeof EditorScript) => ({ createEditor, partsOf, about, names: new Names(get) }));
+  script ??= import(address).then(({ createEditor, partsOf, withoutRange, about, Names }: typeof EditorScript) =>
+    ({ createEditor, partsOf, withoutRange, about, names: new Names(get) }));
   return script;
 }
 

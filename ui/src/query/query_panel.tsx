@@ -99,6 +99,7 @@ function Shown({ panel, asked, onChange, onAdd }: { asked: Asked } & Pick<Proper
   if (!result || result.tab !== panel.tab) return <p class="soft">Asking…</p>;
   return <>
     <Warnings warnings={warns ? result.answer.warnings : []} infos={notes ? result.answer.infos : []} />
+    {result.tab === "graph" && result.instead && <Note kind="info">A graph has one value for each step, so this is <code>{result.instead}</code>. The table has all samples of the range.</Note>}
     {isEmpty(result) && <NoSeries onExplain={() => onChange({ tab: "plan" })} />}
     {result.tab === "table" && !isEmpty(result) && <InstantTable data={result.answer.data} />}
     {result.tab === "graph" && !isEmpty(result) && <Graph result={result.answer.data.result} grid={result.grid} panel={panel} onChange={onChange} />}

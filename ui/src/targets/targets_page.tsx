@@ -90,8 +90,9 @@ function TargetRow({ target }: { target: Target }) {
     </td>
     <td><Pill tone={HEALTH[target.health]}>{target.health}</Pill></td>
     <td><LabelBoxes labels={target.labels} /></td>
-    <td class="value" title={`every ${target.scrapeInterval}, timeout ${target.scrapeTimeout}`}>
-      {ago(target.lastScrape)}<div class="soft">in {formatElapsed(target.lastScrapeDuration)}</div>
+    <td class="value">
+      {ago(target.lastScrape)} <span class="soft">in {formatElapsed(target.lastScrapeDuration)}</span>
+      <div class="soft">every {target.scrapeInterval}, timeout {target.scrapeTimeout}</div>
       <a href={queryAddress({ expr: selector({ job, instance }), tab: "table" })}>series</a>
     </td>
   </tr>;

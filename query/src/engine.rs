@@ -37,7 +37,7 @@ use crate::exec::SharedScans;
 use crate::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
 use crate::functions::Grid;
 use crate::memory::{MEMORY_WAIT_MAX, MemoryBudget, MemoryKind, MemoryWaits};
-use crate::resolution::{Resolution, ResolutionChoice, by_step};
+use crate::resolution::Resolution;
 use crate::session::Session;
 use crate::source::{RemoteStores, SeriesSource};
 use crate::value::QueryOutcome;
@@ -276,16 +276,6 @@ impl Engine {
         Arc::new(SharedScans::new(self.options.memory_limit / SHARED_PART, memory, outcomes))
     }
 
-    /// What a choice means for a query, which has a step unless it is an instant one.
-    pub fn resolution(&self, choice: ResolutionChoice, text: &str, step: Option<Duration>) -> Resolution {
-        match choice {
-            ResolutionChoice::Fixed(resolution) => resolution,
-            // What is wrong with the text is said when it is run.
-            ResolutionChoice::ByStep => pharos_promql::parse_expr(text, &self.options.parser)
-                .map_or(Resolution::Auto, |tree| by_step(&tree, step.map(positive_ms))),
-        }
-    }
-
     /// Evaluates an expression at one time. Dropping the future cancels the query.
     pub async fn instant(
         &self,
@@ -327,6 +317,7 @@ impl Engine {
         times: Times,
         options: QueryOptions,
     ) -> Result<QueryOutcome, QueryError> {
+        let options = QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options };
         let begun = self.begin((tenant, expression.text), times, &options);
         let waits = MemoryWaits::new(&self.options.memory, MemoryKind::Query, self.options.memory_wait, begun.ends);
         let run =

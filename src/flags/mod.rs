@@ -25,7 +25,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_alerting::remote_alertmanagers;
 use pharos_alerting::rules::restore::OutageOptions;
 use pharos_node::NodeConfig;
-use pharos_query::resolution::ResolutionChoice;
+use pharos_query::Resolution;
 use pharos_storage::record::StartTimestampMode;
 
 pub use alertmanager::{AlertmanagerFlags, grammar};
@@ -78,7 +78,7 @@ pub struct ServerFlags {
     pub node: NodeConfig,
     pub remote_read: ReadLimits,
     pub query_lookback: Duration,
-    pub query_resolution: ResolutionChoice,
+    pub query_resolution: Resolution,
     pub query_timeout: Duration,
     pub query_concurrency_max: usize,
     pub query_samples_max: u64,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pharos_model::{byte_size, duration, number};
-use pharos_query::resolution::{ResolutionChoice, UnknownResolution};
+use pharos_query::resolution::{Resolution, UnknownResolution};
 
 use super::FlagError;
 
@@ -90,7 +90,7 @@ impl FlagReader<'_> {
         }
     }
 
-    pub(super) fn resolution(&self, flag: &'static str) -> Result<ResolutionChoice, FlagError> {
+    pub(super) fn resolution(&self, flag: &'static str) -> Result<Resolution, FlagError> {
         self.0[flag].parse().map_err(|error: UnknownResolution| self.error(flag, error.to_string()))
     }
 

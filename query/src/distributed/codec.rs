@@ -30,8 +30,39 @@ pub(super) enum Node {
     DownsampledFragment(Settings, Resolution),
 }
 
+/// [`Resolution`] as every release knows it.
+enum WireResolution {
+    Raw,
+    Auto,
+    UpTo(i64),
+}
+
+/// [`Resolution::Step`] is a bound that no copy keeps, so that a release which does not know it reads all samples.
+const BY_STEP_MS: i64 = -1;
+
+impl WireFormat for Resolution {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let known = match *self {
+            Self::Raw => WireResolution::Raw,
+            Self::Auto => WireResolution::Auto,
+            Self::Step => WireResolution::UpTo(BY_STEP_MS),
+            Self::UpTo(resolution_ms) => WireResolution::UpTo(resolution_ms),
+        };
+        known.encode(out);
+    }
+
+    fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
+        Ok(match WireResolution::decode(bytes)? {
+            WireResolution::Raw => Self::Raw,
+            WireResolution::Auto => Self::Auto,
+            WireResolution::UpTo(BY_STEP_MS) => Self::Step,
+            WireResolution::UpTo(resolution_ms) => Self::UpTo(resolution_ms),
+        })
+    }
+}
+
 wire_enum!(Node { 0 = Operator(operator), 1 = Fragment(settings), 2 = DownsampledFragment(settings, resolution) });
-wire_enum!(Resolution { 0 = Raw, 1 = Auto, 2 = UpTo(resolution_ms) });
+wire_enum!(WireResolution { 0 = Raw, 1 = Auto, 2 = UpTo(resolution_ms) });
 wire_struct!(Operator { op, stage, grid, span, partitions, share });
 wire_enum!(Stage { 0 = Whole, 1 = Partial, 2 = Combine, 3 = Final });
 

@@ -110,7 +110,7 @@ impl QueryRun<'_> {
         let Query::Rows(plan) = query else { return None };
         // What `step()` is depends on whether there is more than one step.
         let has_steps = self.times.start_ms < self.times.end_ms;
-        let is_exact = !matches!(self.options.resolution, Resolution::UpTo(_));
+        let is_exact = matches!(self.options.resolution, Resolution::Raw | Resolution::Auto);
         if !is_exact || self.options.bypass_cache || self.options.per_step_stats || !has_steps || !is_of_each_step(tree)
         {
             return None;

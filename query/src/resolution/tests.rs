@@ -235,6 +235,35 @@ async fn what_is_near_reads_copies_on_request_and_differs_by_the_windows_at_its_
 }
 
 #[tokio::test]
+async fn by_step_a_step_has_two_samples_and_a_range_five_and_the_rest_is_exact() {
+    let store = Store::new().await;
+    for (query, steps, resolution_ms) in [
+        ("rate(requests_total[5h])", (2 * HOUR_MS, 1), HOUR_MS),
+        ("rate(requests_total[5h])", (HOUR_MS, 1), 300_000),
+        ("rate(requests_total[4h])", (2 * HOUR_MS, 1), 300_000),
+        ("rate(requests_total[20m])", (2 * HOUR_MS, 0), 0),
+        ("rate(requests_total[5h])", (300_000, 0), 0),
+    ] {
+        assert_eq!(store.ask(query, steps, Resolution::Step).await.stats.resolution_ms, resolution_ms, "{query}");
+    }
+    // The counter has a gap of hours, in which a longer lookback would find it.
+    for query in ["requests_total", "max_over_time(requests_total[5h])"] {
+        let query = format!("{query} unless on (job) rate(requests_total[5h]) < 0");
+        let ask = async |resolution| store.ask(&query, (2 * HOUR_MS, 600_000), resolution).await;
+        assert_eq!(bits(&ask(Resolution::Step).await.value), bits(&ask(Resolution::Raw).await.value), "{query}");
+    }
+}
+
+#[test]
+fn by_step_is_to_other_releases_a_resolution_that_no_copy_has() {
+    use crate::wire::WireFormat;
+    let (mut step, mut below) = (Vec::new(), Vec::new());
+    Resolution::Step.encode(&mut step);
+    Resolution::UpTo(-1).encode(&mut below);
+    assert_eq!((&step, Resolution::decode(&mut &step[..]).unwrap()), (&below, Resolution::Step));
+}
+
+#[tokio::test]
 async fn where_all_samples_are_out_of_retention_copies_are_read_and_the_answer_says_so() {
     let store = Store::new().await;
     let tenant = TenantId::anonymous();
@@ -254,6 +283,7 @@ fn a_resolution_is_named_as_in_thanos_too() {
         ("raw", Resolution::Raw),
         ("0s", Resolution::Raw),
         ("auto", Resolution::Auto),
+        ("step", Resolution::Step),
         ("5m", Resolution::UpTo(300_000)),
         ("59m", Resolution::UpTo(300_000)),
         ("1h", Resolution::UpTo(HOUR_MS)),

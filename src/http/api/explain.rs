@@ -28,8 +28,7 @@ pub async fn explain(State(app): State<Arc<App>>, headers: HeaderMap, params: Pa
     };
     let analyze = params.flag("analyze")?;
     let (options, _) = options(&params, &headers)?;
-    let step = if let ExplainTimes::Range(range) = times { Some(range.step) } else { None };
-    let options = QueryOptions { resolution: resolution(&app, &params, step)?, ..options };
+    let options = QueryOptions { resolution: resolution(&app, &params)?, ..options };
     let tenant = tenant_of(&headers)?;
     let request = ExplainRequest { text: params.get("query").unwrap_or_default(), times, analyze };
     let explanation = app.engine.explain(&tenant, request, options).await?;

@@ -10,7 +10,7 @@ use pharos_model::LabelSet;
 use pharos_node::IndexRequest;
 use pharos_promql::ast::{Expr, ExprKind};
 use pharos_query::engine::QueryRange;
-use pharos_query::resolution::{Resolution, ResolutionChoice, UnknownResolution};
+use pharos_query::resolution::{Resolution, UnknownResolution};
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 
 use super::super::error::ApiError;
@@ -37,7 +37,7 @@ pub async fn instant(
     let (options, stats) = options(&params, &headers)?;
     let tenant = tenant_of(&headers)?;
     let query = params.get("query").unwrap_or_default();
-    let options = QueryOptions { origin: Some(origin), resolution: resolution(&app, &params, None)?, ..options };
+    let options = QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options };
     let outcome = app.engine.instant(&tenant, query, ts, options).await?;
     Ok(json_response(json::query_answer(remarked(&app, &tenant, limited(outcome, limit)), stats)))
 }
@@ -53,8 +53,7 @@ pub async fn range(
     let (options, stats) = options(&params, &headers)?;
     let tenant = tenant_of(&headers)?;
     let query = params.get("query").unwrap_or_default();
-    let options =
-        QueryOptions { origin: Some(origin), resolution: resolution(&app, &params, Some(range.step))?, ..options };
+    let options = QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options };
     let outcome = app.engine.range(&tenant, query, range, options).await?;
     Ok(json_response(json::query_answer(remarked(&app, &tenant, limited(outcome, limit)), stats)))
 }
@@ -109,18 +108,17 @@ pub(super) fn options(params: &Params, headers: &HeaderMap) -> Result<(QueryOpti
 }
 
 /// Which data files are read: `resolution`, or `max_source_resolution` as Thanos has it.
-pub(super) fn resolution(app: &App, params: &Params, step: Option<Duration>) -> Result<Resolution, ApiError> {
+pub(super) fn resolution(app: &App, params: &Params) -> Result<Resolution, ApiError> {
     let given = ["resolution", "max_source_resolution"].into_iter().find_map(|name| Some((name, params.get(name)?)));
     let wanted = match given {
         Some((name, text)) => {
             text.parse().map_err(|error: UnknownResolution| ApiError::invalid_parameter(name, error))?
         }
         // Nobody has made any copies, unless with an earlier command line.
-        None if !app.flags.node.downsampling.is_on => ResolutionChoice::Fixed(Resolution::Raw),
+        None if !app.flags.node.downsampling.is_on => Resolution::Raw,
         None => app.flags.query_resolution,
     };
-    let query = params.get("query").unwrap_or_default();
-    Ok(if app.node.has_downsampled() { app.engine.resolution(wanted, query, step) } else { Resolution::Raw })
+    Ok(if app.node.has_downsampled() { wanted } else { Resolution::Raw })
 }
 
 fn is_no_store(headers: &HeaderMap) -> bool {

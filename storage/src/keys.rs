@@ -59,6 +59,11 @@ pub(crate) fn rewritten_key(copy_key: &str, (owner, version): (WriterTerm, u64))
     format!("{span_and_level}-v{version}{kind}-n{}-t{}.parquet", owner.node, owner.term)
 }
 
+/// The part of a key that all copies of a file have in common, however often they are written anew: its time and level.
+pub(crate) fn stem(copy_key: &str) -> &str {
+    copy_key.rsplit_once("-v").map_or(copy_key, |(stem, _)| stem)
+}
+
 /// Key of the index of a data file.
 pub fn index_key(data_key: &str) -> String {
     format!("{}.idx", data_key.strip_suffix(".parquet").unwrap_or(data_key))

@@ -28,6 +28,8 @@ impl Compactor {
         for file in files {
             match self.has_deleted(manifest, &file).await {
                 Some(false) => keys.push(file.key),
+                // A copy that cannot be read and has outlived its file is for `pharos store repair`.
+                None if file.resolution_ms > 0 => {}
                 // What keeps an index from being read fails the rewrite too, which says so and is tried again later.
                 Some(true) | None => _ = found.get_or_insert(file.key),
             }

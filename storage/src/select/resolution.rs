@@ -2,6 +2,7 @@
 
 use pharos_model::TimeRange;
 
+use crate::keys::stem;
 use crate::manifest::{FileEntry, Manifest};
 use crate::read::Downsampling;
 
@@ -77,6 +78,10 @@ fn past_raw<'a>(
         !manifest.files.iter().any(|file| copy.is_copy_of(file)) && !overlaps_others(manifest, copy)
     };
     let mut left: Vec<&FileEntry> = copies.iter().filter(is_left).copied().collect();
+    // Copies of one file end at other times once samples were deleted from them, and a list that is made anew goes by those.
+    let rank = |copy: &FileEntry| (!is_usable(copy), copy.resolution_ms);
+    let all = left.clone();
+    left.retain(|copy| !all.iter().any(|other| stem(&other.key) == stem(&copy.key) && rank(other) < rank(copy)));
     left.sort_by_key(|copy| (copy.start_ms, copy.end_ms, !is_usable(copy), copy.resolution_ms));
     left.dedup_by_key(|copy| (copy.start_ms, copy.end_ms));
     left

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::*;
+use crate::manifest::Manifest;
 use crate::read::{Aggregate, Downsampling};
 use crate::select::ResolutionRead;
+use crate::select::resolution::files_of;
 use crate::test_node::Dump;
 
 /// A fifth of a slice, and a slice.
@@ -142,7 +144,10 @@ async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted(
     let keys = vec![node.manifest().await.files[0].key.clone()];
     node.catalog.begin_change(&tenant()).await.commit(&Edit::RemoveRaw(keys), owner(1), 0).await.unwrap();
     let part = TimeRange::new(130_000, 250_000);
-    for (name, range) in [("secret", TimeRange::ALL), ("a_total", part), ("native", part)] {
+    let end = TimeRange::new(DAY * SLICE_MS - 50_000, DAY * SLICE_MS);
+    for (name, range) in
+        [("secret", TimeRange::ALL), ("a_total", part), ("native", part), ("a_total", end), ("native", end)]
+    {
         let deletion = Deletion { tenant: &tenant(), matchers: &[Matcher::equal("__name__", name)], range };
         deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
     }
@@ -163,6 +168,15 @@ async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted(
         assert_eq!((after.span(), after.resolution_ms), (before.span(), before.resolution_ms));
     }
     assert_eq!(read().await, hidden);
+
+    // As in a snapshot that is restored: what each file stands for is narrowed to its samples.
+    let mut restored = Manifest::clone(&after);
+    restored.leader = None;
+    let narrowed = restored.apply(&Edit::Fence, 0).unwrap();
+    assert_ne!(narrowed.downsampled[0].end_ms, narrowed.downsampled[1].end_ms);
+    let any = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: 0 });
+    let (files, _) = files_of(&narrowed, TimeRange::new(0, SLICE_MS), any, |_| true);
+    assert_eq!(files.iter().map(|file| file.resolution_ms).collect::<Vec<_>>(), RESOLUTIONS_MS[..1]);
 }
 
 #[tokio::test]

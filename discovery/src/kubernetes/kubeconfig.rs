@@ -112,7 +112,8 @@ impl Kubeconfig {
         };
         user.check()?;
         // As in kubectl, the program is for a user who has nothing else.
-        let has_credentials = http.authorization.is_some() || http.basic_auth.is_some();
+        let has_certificate = !http.tls_config.cert.is_empty() || !http.tls_config.cert_file.is_empty();
+        let has_credentials = has_certificate || http.authorization.is_some() || http.basic_auth.is_some();
         let exec = user.exec.clone().filter(|_| !has_credentials).map(|exec| exec.in_folder(folder));
         Ok(ClusterClient { server: cluster.server.clone(), http, exec })
     }

@@ -13,5 +13,10 @@ pub async fn output_of(mut program: Command) -> Result<Vec<u8>, String> {
     let output = tokio::time::timeout(RUN_TIME_MAX, program.stdin(Stdio::null()).kill_on_drop(true).output()).await;
     let output = output.map_err(|_| format!("does not end within {} s", RUN_TIME_MAX.as_secs()))?;
     let output = output.map_err(|error| format!("does not start: {error}"))?;
-    if output.status.success() { Ok(output.stdout) } else { Err(format!("fails: {}", output.status)) }
+    let said = String::from_utf8_lossy(&output.stderr);
+    match said.trim().lines().last() {
+        _ if output.status.success() => Ok(output.stdout),
+        Some(reason) => Err(format!("fails: {}: {reason}", output.status)),
+        None => Err(format!("fails: {}", output.status)),
+    }
 }

@@ -10,7 +10,7 @@ const TOLD_BY: [(&str, &str); 10] = [
     ("pause", "PharosDown"),
     ("leader-alone", "PharosNoMajority"),
     ("disk-full", "PharosDiskNearlyFull"),
-    ("full-restart", "PharosLogStalled"),
+    ("full-restart", "PharosCheckpointsFailing"),
     ("clock", "PharosClockWrong"),
     ("damaged-log", "PharosLogDamaged"),
     ("damaged-checkpoints", "PharosDataDamaged"),

@@ -162,12 +162,15 @@ tests:
     interval: 1m
     input_series:
       - {series: 'pharos_log_damaged_groups{job="pharos", instance="a"}', values: '1x60'}
+      - {series: 'pharos_log_quarantined_segments_total{job="pharos", instance="b"}', values: '0x5 1x60'}
     alert_rule_test:
       - eval_time: 30m
         alertname: PharosLogDamaged
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations: {summary: "a found its write-ahead log damaged: look at the disk."}
+          - exp_labels: {instance: "b", job: "pharos", severity: "critical"}
+            exp_annotations: {summary: "b found its write-ahead log damaged: look at the disk."}
   - name: PharosDataDamaged
     interval: 1m
     input_series:

@@ -96,7 +96,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its log and takes no samples: the disk is full or fails."
       - alert: PharosLogDamaged
-        expr: pharos_log_damaged_groups{job="pharos"} > 0
+        expr: pharos_log_damaged_groups{job="pharos"} > 0 or increase(pharos_log_quarantined_segments_total{job="pharos"}[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found its write-ahead log damaged: look at the disk."

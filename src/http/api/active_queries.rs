@@ -26,7 +26,9 @@ struct Listed {
     step: i64,
     duration: String,
     state: &'static str,
-    samples: u64,
+    /// Not known of one that has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    samples: Option<u64>,
     /// As in the query log.
     #[serde(flatten)]
     origin: Option<QueryOrigin>,
@@ -44,7 +46,7 @@ impl Listed {
             step: query.step_ms.unwrap_or(0),
             duration: format!("{:.3}s", query.took.as_secs_f64()),
             state: if query.runs { "running" } else { "queued" },
-            samples: query.samples,
+            samples: Some(query.samples),
             origin: query.origin,
         }
     }
@@ -77,8 +79,8 @@ pub async fn slow(State(app): State<Arc<App>>) -> Response {
     }
     let told = app.node.slow_queries().await;
     let listed = |(node, SlowQuery { query, ended_ms, error })| {
-        let state = if error.is_some() { "failed" } else { "done" };
-        Slow { query: Listed { state, ..Listed::of((node, query)) }, ended: ended_ms, error }
+        let (state, samples) = if error.is_some() { ("failed", None) } else { ("done", Some(query.samples)) };
+        Slow { query: Listed { state, samples, ..Listed::of((node, query)) }, ended: ended_ms, error }
     };
     let mut listed: Vec<_> = told.merged.into_iter().map(listed).collect();
     listed.sort_by_key(|slow| std::cmp::Reverse(slow.ended));

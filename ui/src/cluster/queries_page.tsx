@@ -28,7 +28,8 @@ interface ActiveQuery {
   /** Of one that has ended; milliseconds. */
   ended?: number;
   error?: string;
-  samples: number;
+  /** Not known of one that has failed. */
+  samples?: number;
   httpRequest?: { clientIP: string; path: string };
   ruleGroup?: { file: string; name: string };
 }
@@ -71,7 +72,7 @@ function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded?: () => voi
     </div>
     <ExpressionLink expr={query.query} />
     <div class="soft">
-      <Times query={query} />, {count(query.samples)} samples read, node <span class="mono">{query.node}</span>
+      <Times query={query} />, {query.samples !== undefined && `${count(query.samples)} samples read, `}node <span class="mono">{query.node}</span>
       {query.httpRequest && <>, asked by {query.httpRequest.clientIP}</>}
       {query.ruleGroup && <>, for rules of <span title={query.ruleGroup.file}>{query.ruleGroup.name}</span></>}
       {query.tenant !== "anonymous" && <>, tenant {query.tenant}</>}

@@ -33,6 +33,10 @@ const GLOB_BYTES_MAX: usize = 1 << 10;
 #[error("error parsing regexp: {0}")]
 pub struct RegexError(pub(crate) String);
 
+fn error(what: &str, expression: &str) -> RegexError {
+    RegexError(format!("{what}: `{expression}`"))
+}
+
 /// A compiled matcher pattern, equivalent to RE2's `^(?s:pattern)$`. Cheap to clone.
 #[derive(Clone)]
 pub struct LabelRegex(Arc<Compiled>);

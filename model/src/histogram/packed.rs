@@ -6,8 +6,11 @@
 
 use std::sync::Arc;
 
-use super::wire::encoded_len_max;
 use super::{CounterResetHint, FloatHistogram, HistogramError, Span};
+use crate::binary::{varint_len, zigzag};
+
+const VARINT_BYTES_MAX: usize = 10;
+pub(super) const FLOAT_BYTES: usize = 8;
 
 /// Largest wire form of one histogram: some 4,000 buckets with float counts.
 pub const HISTOGRAM_BYTES_MAX: usize = 32 << 10;
@@ -104,6 +107,19 @@ impl TryFrom<&FloatHistogram> for PackedHistogram {
             _ => Ok(packed),
         }
     }
+}
+
+/// Most bytes that it takes as a whole, reckoned without writing it.
+pub(super) fn encoded_len_max(histogram: &PackedHistogram) -> usize {
+    let Layout { positive_spans, negative_spans, custom_bound_bits, .. } = &*histogram.layout;
+    let spans = positive_spans.len() + negative_spans.len();
+    let numbers = match histogram.layout.counts {
+        CountKind::Whole => histogram.numbers.iter().map(|number| varint_len(zigzag(*number as i64))).sum(),
+        CountKind::Float => histogram.numbers.len() * FLOAT_BYTES,
+    };
+    // Flags, schema, zero threshold, three lengths and the sum.
+    let fixed = 1 + 4 * VARINT_BYTES_MAX + 2 * FLOAT_BYTES;
+    fixed + spans * VARINT_BYTES_MAX + custom_bound_bits.len() * FLOAT_BYTES + numbers
 }
 
 fn counts_of(histogram: &FloatHistogram) -> impl Iterator<Item = f64> {

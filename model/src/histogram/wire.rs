@@ -6,9 +6,9 @@
 
 use std::sync::Arc;
 
-use super::packed::{CountKind, HISTOGRAM_BYTES_MAX, Layout, PackedHistogram};
+use super::packed::{CountKind, FLOAT_BYTES, HISTOGRAM_BYTES_MAX, Layout, PackedHistogram, encoded_len_max};
 use super::{CounterResetHint, Span};
-use crate::binary::{Malformed, Reader, put_u64, put_varint, unzigzag, varint_len, zigzag};
+use crate::binary::{Malformed, Reader, put_u64, put_varint, unzigzag, zigzag};
 
 const HINT_MASK: u8 = 0b11;
 const FLAG_FLOAT: u8 = 1 << 2;
@@ -20,9 +20,6 @@ const FLAG_SAME: u8 = 1 << 5;
 const FLAGS_WHOLE: u8 = HINT_MASK | FLAG_FLOAT | FLAG_ZERO_THRESHOLD;
 const FLAGS_AFTER: u8 = HINT_MASK | FLAG_AFTER | FLAG_SAME;
 
-const VARINT_BYTES_MAX: usize = 10;
-const FLOAT_BYTES: usize = 8;
-
 /// Why bytes are no histogram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed histogram: {0}")]
@@ -32,19 +29,6 @@ impl From<Malformed> for MalformedHistogram {
     fn from(Malformed(field): Malformed) -> Self {
         Self(field)
     }
-}
-
-/// What [`put`] takes at most, reckoned without doing it.
-pub(super) fn encoded_len_max(histogram: &PackedHistogram) -> usize {
-    let Layout { positive_spans, negative_spans, custom_bound_bits, .. } = &*histogram.layout;
-    let spans = positive_spans.len() + negative_spans.len();
-    let numbers = match histogram.layout.counts {
-        CountKind::Whole => histogram.numbers.iter().map(|number| varint_len(zigzag(*number as i64))).sum(),
-        CountKind::Float => histogram.numbers.len() * FLOAT_BYTES,
-    };
-    // Flags, schema, zero threshold, three lengths and the sum.
-    let fixed = 1 + 4 * VARINT_BYTES_MAX + 2 * FLOAT_BYTES;
-    fixed + spans * VARINT_BYTES_MAX + custom_bound_bits.len() * FLOAT_BYTES + numbers
 }
 
 /// Appends a whole histogram.

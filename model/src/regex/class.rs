@@ -4,8 +4,7 @@
 
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, HirKind};
 
-use super::RegexError;
-use super::parser::error;
+use super::{RegexError, error};
 
 type Result<T> = std::result::Result<T, RegexError>;
 

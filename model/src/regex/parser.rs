@@ -6,7 +6,7 @@
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
 use super::class;
-use super::{PATTERN_BYTES_MAX, RegexError};
+use super::{PATTERN_BYTES_MAX, RegexError, error};
 
 /// Deepest nesting of groups and repetitions. Go allows 1000; the engine's compiler is recursive.
 pub(super) const NESTING_MAX: u32 = 250;
@@ -111,10 +111,6 @@ pub(super) fn parse(pattern: &str, dot_newline: bool) -> Result<Parsed> {
         return Err(error("missing closing )", pattern));
     }
     Ok(Parsed { root: parser.close(group)?.node, capture_names: parser.capture_names })
-}
-
-pub(super) fn error(what: &str, expression: &str) -> RegexError {
-    RegexError(format!("{what}: `{expression}`"))
 }
 
 impl<'a> Parser<'a> {

@@ -6,9 +6,7 @@ use pharos_config::label_limits::LabelLimitError;
 use pharos_model::MetricType;
 use pharos_model::labels::quote;
 
-use super::lexer::Token;
-use super::openmetrics2::CompositeError;
-use super::value::FloatError;
+use super::token::Token;
 use crate::wire::WireError;
 
 /// Longest piece of a body that an error repeats.
@@ -102,6 +100,36 @@ impl ParseErrorKind {
     pub fn is_about_labels(&self) -> bool {
         matches!(self, Self::DuplicateLabel(_) | Self::Limit(_))
     }
+}
+
+/// Why a text is no value. Texts are those of Go's `strconv` and of Prometheus.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FloatError {
+    #[error("unsupported character in float")]
+    Unsupported,
+    #[error("strconv.ParseFloat: parsing {0}: invalid syntax")]
+    Syntax(String),
+    #[error("strconv.ParseFloat: parsing {0}: value out of range")]
+    Range(String),
+}
+
+/// What is wrong with a value in braces.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CompositeError {
+    #[error("composite value is not well formed")]
+    Malformed,
+    #[error("unknown composite field {0:?}")]
+    UnknownField(String),
+    #[error("duplicate composite field {0:?}")]
+    RepeatedField(&'static str),
+    #[error("missing required field: {0}")]
+    MissingField(&'static str),
+    #[error("invalid {field}: {reason}")]
+    Number { field: &'static str, reason: FloatError },
+    #[error("invalid {field}: {text:?}")]
+    Field { field: &'static str, text: String },
+    #[error("classic histogram buckets must include a +Inf threshold")]
+    NoInfiniteBucket,
 }
 
 /// As Go's `%q` of a byte string: invalid UTF-8 as `\xff`. Long strings are cut short.

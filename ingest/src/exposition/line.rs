@@ -8,7 +8,8 @@ use pharos_config::label_limits::LabelLimits;
 use pharos_model::{MetricType, TimestampMs};
 
 use super::error::{ParseErrorKind, quote_bytes};
-use super::lexer::{Dialect, Lexer, Token};
+use super::lexer::{Dialect, Lexer};
+use super::token::Token;
 use super::value;
 
 /// Where a label's name and value stand, without their quotes and with their escapes.

@@ -21,6 +21,7 @@ mod openmetrics2;
 mod protobuf;
 mod series;
 mod text;
+mod token;
 mod value;
 
 use std::borrow::Cow;
@@ -29,12 +30,10 @@ use pharos_config::label_limits::LabelLimits;
 use pharos_model::labels::{TYPE_LABEL, UNIT_LABEL};
 use pharos_model::{FloatHistogram, LabelSet, LabelSetBuilder, MetricType, TimestampMs};
 
-pub use error::{ParseError, ParseErrorKind, Position};
-pub use lexer::Token;
+pub use error::{CompositeError, FloatError, ParseError, ParseErrorKind, Position};
 pub use negotiation::Format;
-pub use openmetrics2::CompositeError;
 pub use series::ExposedLabels;
-pub use value::FloatError;
+pub use token::Token;
 
 use classic_to_native::NhcbConverter;
 

@@ -2,18 +2,7 @@
 
 use pharos_model::number;
 
-use super::error::quote_bytes;
-
-/// Why a text is no value. Texts are those of Go's `strconv` and of Prometheus.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FloatError {
-    #[error("unsupported character in float")]
-    Unsupported,
-    #[error("strconv.ParseFloat: parsing {0}: invalid syntax")]
-    Syntax(String),
-    #[error("strconv.ParseFloat: parsing {0}: value out of range")]
-    Range(String),
-}
+use super::error::{FloatError, quote_bytes};
 
 /// Powers of ten that a double holds exactly.
 const EXACT_POWERS: [f64; 23] = [

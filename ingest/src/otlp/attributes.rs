@@ -1,6 +1,8 @@
 //! Lists of attributes.
 
-use super::value::Value;
+mod value;
+
+pub(super) use self::value::Value;
 use crate::wire::{BYTES, Reader, WireError};
 
 /// Key and value.

@@ -19,7 +19,6 @@ mod settings;
 mod target_info;
 mod translation;
 mod units;
-mod value;
 
 pub use receiver::{Admission, ExportError, ExportHeaders, Format};
 pub use settings::Settings;

@@ -7,30 +7,11 @@ use pharos_model::histogram::classic::ClassicHistogram;
 use pharos_model::labels::BUCKET_LABEL;
 use pharos_model::{CounterResetHint, FloatHistogram};
 
-use super::super::error::ParseErrorKind;
+use super::super::error::{CompositeError, ParseErrorKind};
 use super::super::series::QUANTILE_LABEL;
-use super::super::value::{self, FloatError};
+use super::super::value;
 use super::super::{HistogramConversion, POINTS_MAX};
 use crate::native_histogram::{Native, NativeParts, Side};
-
-/// What is wrong with a value in braces.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum CompositeError {
-    #[error("composite value is not well formed")]
-    Malformed,
-    #[error("unknown composite field {0:?}")]
-    UnknownField(String),
-    #[error("duplicate composite field {0:?}")]
-    RepeatedField(&'static str),
-    #[error("missing required field: {0}")]
-    MissingField(&'static str),
-    #[error("invalid {field}: {reason}")]
-    Number { field: &'static str, reason: FloatError },
-    #[error("invalid {field}: {text:?}")]
-    Field { field: &'static str, text: String },
-    #[error("classic histogram buckets must include a +Inf threshold")]
-    NoInfiniteBucket,
-}
 
 /// One of the samples that a value stands for.
 #[derive(Clone, Copy, Debug, PartialEq)]

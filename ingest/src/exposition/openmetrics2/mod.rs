@@ -11,11 +11,12 @@ use pharos_model::labels::{BUCKET_LABEL, METRIC_NAME};
 use pharos_model::number::format_openmetrics;
 use pharos_model::{CounterResetHint, FloatHistogram, MetricType, TimestampMs};
 
-use super::error::{ParseError, ParseErrorKind, Position, lossy, quote_bytes};
-use super::lexer::{Dialect, Lexer, Token};
+use super::error::{CompositeError, ParseError, ParseErrorKind, Position, lossy, quote_bytes};
+use super::lexer::{Dialect, Lexer};
 use super::line::{LabelSpans, Line, milliseconds};
 use super::series::{self, ExposedLabels, unescape};
 use super::text::{ExemplarText, at_line, pairs, plain, utf8};
+use super::token::Token;
 use super::{
     Event, Exemplar, ExemplarSource, Histogram, HistogramConversion, LabelSource, POINTS_MAX, Sample,
     set_metadata_labels,
@@ -23,7 +24,6 @@ use super::{
 
 mod composite;
 
-pub use composite::CompositeError;
 use composite::{HistogramSeries, Point};
 
 /// Stands between the parts of a series key: no text has it.

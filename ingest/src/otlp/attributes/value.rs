@@ -14,7 +14,7 @@ const DEPTH_MAX: usize = 32;
 
 /// An `AnyValue`.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) enum Value<'a> {
+pub(in crate::otlp) enum Value<'a> {
     #[default]
     Empty,
     Text(&'a [u8]),
@@ -27,7 +27,7 @@ pub(super) enum Value<'a> {
 }
 
 impl<'a> Value<'a> {
-    pub(super) fn read(mut fields: Reader<'a>) -> Result<Self, WireError> {
+    pub(in crate::otlp) fn read(mut fields: Reader<'a>) -> Result<Self, WireError> {
         let mut value = Self::Empty;
         while let Some(tag) = fields.tag()? {
             let expected = match tag.field {
@@ -54,7 +54,7 @@ impl<'a> Value<'a> {
     }
 
     /// As a label has it. Lists and maps are JSON.
-    pub(super) fn text(self) -> Result<Cow<'a, [u8]>, WireError> {
+    pub(in crate::otlp) fn text(self) -> Result<Cow<'a, [u8]>, WireError> {
         let text = match self {
             Self::Empty => return Ok(Cow::Borrowed(b"")),
             Self::Text(text) => return Ok(Cow::Borrowed(text)),
@@ -101,7 +101,7 @@ fn list_json(mut list: Reader<'_>, depth: usize) -> Result<Option<String>, WireE
 
 fn map_json(map: Reader<'_>, depth: usize) -> Result<Option<String>, WireError> {
     let mut entries = BTreeMap::new();
-    for (key, value) in super::attributes::read(map, 1)? {
+    for (key, value) in super::read(map, 1)? {
         let Some(value) = value.json(depth + 1)? else { return Ok(None) };
         entries.insert(key, value);
     }

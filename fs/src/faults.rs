@@ -13,7 +13,7 @@ use super::{Disk, File, FileSystem, LockGuard, Map};
 #[derive(Debug)]
 struct Faults {
     /// Bytes that can still be written.
-    room: AtomicI64,
+    space_left: AtomicI64,
     sync_fails: AtomicBool,
     /// Files that can still be opened before one cannot.
     descriptors: AtomicI64,
@@ -23,8 +23,8 @@ struct Faults {
 }
 
 impl Faults {
-    fn check_room(&self) -> io::Result<()> {
-        if self.room.load(Ordering::SeqCst) > 0 { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
+    fn check_space(&self) -> io::Result<()> {
+        if self.space_left.load(Ordering::SeqCst) > 0 { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
     }
 
     fn check_sectors(&self, path: &Path, end: u64) -> io::Result<()> {
@@ -47,7 +47,7 @@ impl Default for FaultyFileSystem {
     fn default() -> Self {
         Self {
             faults: Arc::new(Faults {
-                room: AtomicI64::new(i64::MAX),
+                space_left: AtomicI64::new(i64::MAX),
                 sync_fails: AtomicBool::new(false),
                 descriptors: AtomicI64::new(i64::MAX),
                 reads_differ: AtomicBool::new(false),
@@ -59,8 +59,8 @@ impl Default for FaultyFileSystem {
 
 impl FaultyFileSystem {
     /// From now on `bytes` more can be written; the write that would exceed them is torn there.
-    pub fn set_room(&self, bytes: i64) {
-        self.faults.room.store(bytes, Ordering::SeqCst);
+    pub fn set_space_left(&self, bytes: i64) {
+        self.faults.space_left.store(bytes, Ordering::SeqCst);
     }
 
     /// From now on `files` more can be opened, and the one after them cannot, as while others are at the process's limit.
@@ -83,7 +83,7 @@ impl FaultyFileSystem {
     }
 
     fn faulty(&self, path: &Path, open: impl FnOnce() -> io::Result<Arc<dyn File>>) -> io::Result<Arc<dyn File>> {
-        self.faults.check_room()?;
+        self.faults.check_space()?;
         if self.faults.descriptors.fetch_sub(1, Ordering::SeqCst) == 0 {
             return Err(io::Error::from_raw_os_error(libc::EMFILE));
         }
@@ -94,7 +94,7 @@ impl FaultyFileSystem {
 impl FileSystem for FaultyFileSystem {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         if !dir.is_dir() {
-            self.faults.check_room()?;
+            self.faults.check_space()?;
         }
         Disk.create_dir_all(dir)
     }
@@ -177,12 +177,12 @@ impl File for FaultyFile {
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let room = self.faults.room.fetch_sub(bytes.len() as i64, Ordering::SeqCst);
-        if room >= bytes.len() as i64 {
+        let space_left = self.faults.space_left.fetch_sub(bytes.len() as i64, Ordering::SeqCst);
+        if space_left >= bytes.len() as i64 {
             return self.file.write_all_at(bytes, offset);
         }
-        self.faults.room.store(0, Ordering::SeqCst);
-        self.file.write_all_at(&bytes[..room.max(0) as usize], offset)?;
+        self.faults.space_left.store(0, Ordering::SeqCst);
+        self.file.write_all_at(&bytes[..space_left.max(0) as usize], offset)?;
         Err(io::ErrorKind::StorageFull.into())
     }
 

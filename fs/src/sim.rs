@@ -115,8 +115,8 @@ impl Sim {
         self.state.lock().faults.panics_at = Some(name.to_owned());
     }
 
-    pub fn refuse_removals(&self, refuse: bool) {
-        self.state.lock().faults.no_removals = refuse;
+    pub fn fail_removals(&self, fail: bool) {
+        self.state.lock().faults.no_removals = fail;
     }
 
     pub fn fail_next_sync(&self) {

@@ -336,7 +336,7 @@ impl SimCluster {
             Fault::FullDisk(host, bytes) => self.houses[*host].disk().set_space_left(Some(*bytes)),
             Fault::BrokenDisk(host) => self.houses[*host].disk().set_write_error(Some(std::io::ErrorKind::Other)),
             Fault::FailedSync(host) => self.houses[*host].disk().fail_next_sync(),
-            Fault::NoDeletions(host) => self.houses[*host].disk().refuse_removals(true),
+            Fault::NoDeletions(host) => self.houses[*host].disk().fail_removals(true),
             Fault::ExpiredCertificate(host) => self.set_expired(*host, true),
             Fault::Damage(host) => {
                 // One that was never open yet may come back without a log: it does not know whether it had one.
@@ -384,7 +384,7 @@ impl SimCluster {
             }
             Fault::FullDisk(host, _) => self.houses[*host].disk().set_space_left(None),
             Fault::BrokenDisk(host) => self.houses[*host].disk().set_write_error(None),
-            Fault::NoDeletions(host) => self.houses[*host].disk().refuse_removals(false),
+            Fault::NoDeletions(host) => self.houses[*host].disk().fail_removals(false),
             Fault::ExpiredCertificate(host) => self.set_expired(*host, false),
             Fault::WrongClock(host, by) => drop(self.houses[*host].0.clock.off_ms.fetch_sub(*by, Ordering::SeqCst)),
             Fault::WrongClocks(by) => drop(self.all_off_ms.fetch_sub(*by, Ordering::SeqCst)),

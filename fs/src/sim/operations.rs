@@ -157,8 +157,8 @@ impl File for SimFile {
             return Err(kind.into());
         }
         let dark = state.operate()?;
-        let has_room = state.faults.space_left.is_none_or(|left| bytes.len() as u64 <= left);
-        if state.faults.copies_on_write && !has_room {
+        let has_space = state.faults.space_left.is_none_or(|left| bytes.len() as u64 <= left);
+        if state.faults.copies_on_write && !has_space {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let node = state.nodes.get_mut(&self.node).expect("a file keeps its node");

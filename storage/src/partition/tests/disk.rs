@@ -30,7 +30,7 @@ fn a_full_disk_loses_nothing_and_heals() {
     let files = FaultyFileSystem::default();
     let partition = open_with(dir.path(), Arc::new(files.clone())).partition;
     append_run(&partition, 0, 0, 500);
-    files.set_room(700);
+    files.set_space_left(700);
     assert!(partition.flush().is_err(), "the write is torn");
     append_run(&partition, 0, 500 * 15_000, 5_000);
     assert!(partition.flush().is_err());
@@ -38,7 +38,7 @@ fn a_full_disk_loses_nothing_and_heals() {
     assert!(matches!(partition.checkpoint(b""), Err(CheckpointError::Chunks(_))));
     let full = dump(&partition);
     assert_eq!(full[0].1.len(), 5_500);
-    files.set_room(i64::MAX);
+    files.set_space_left(i64::MAX);
     partition.flush().unwrap();
     assert_eq!(partition.check_writable(), Ok(()));
     assert_eq!(dump(&partition), full);
@@ -58,10 +58,10 @@ fn a_full_disk_has_room_for_a_start_without_a_checkpoint() {
     partition.flush().unwrap();
     assert!(!chunk_files(dir.path()).is_empty());
     drop(partition);
-    files.set_room(0);
+    files.set_space_left(0);
     let partition = open_with(dir.path(), Arc::new(files.clone())).partition;
     assert_eq!((dump(&partition), chunk_files(dir.path())), (vec![], vec![]), "the log brings everything again");
-    files.set_room(i64::MAX);
+    files.set_space_left(i64::MAX);
     append_run(&partition, 0, 0, 500);
     partition.checkpoint(b"whole").unwrap();
     let full = dump(&partition);
@@ -81,7 +81,7 @@ fn a_checkpoint_that_fails_leaves_the_one_before() {
     files.set_sync_fails(true);
     assert!(partition.checkpoint(b"bad").is_err());
     files.set_sync_fails(false);
-    files.set_room(40);
+    files.set_space_left(40);
     assert!(partition.checkpoint(b"bad").is_err());
     drop(partition);
     let opened = open(dir.path());

@@ -210,7 +210,7 @@ impl Log {
         metrics.damaged_groups.set(report.damage.groups().count() as i64);
         metrics.lost_entries.inc_by(report.losses.iter().map(|loss| loss.entries).sum());
 
-        let space = Arc::new(LogSpace::new(room_limits(&options), metrics.clone()));
+        let space = Arc::new(LogSpace::new(space_limits(&options), metrics.clone()));
         let spare_options = spare::Options {
             segment_bytes: options.segment_bytes,
             ready: options.spare_segments,
@@ -406,7 +406,7 @@ fn first_segment(
     writer::start(fs, dir, Spare { path, file, len: options.first_segment_bytes }, number, groups)
 }
 
-fn room_limits(options: &LogOptions) -> space::SpaceLimits {
+fn space_limits(options: &LogOptions) -> space::SpaceLimits {
     /// Room for the states of a thousand groups, and as much again for their votes, purges and blank entries.
     const HOUSEKEEPING_BYTES_MAX: u64 = 128 << 10;
     let housekeeping = HOUSEKEEPING_BYTES_MAX.min(options.segment_bytes / 16);

@@ -107,7 +107,7 @@ pub(super) fn put_purge(out: &mut Vec<u8>, upto: LogId, kept_from: u64) {
 pub(super) fn purge(bytes: &[u8]) -> Result<(LogId, u64), Malformed> {
     let mut reader = Reader::new(bytes);
     let upto = read_log_id(&mut reader)?;
-    let kept_from = if reader.is_empty() { upto.index + 1 } else { read_index(&mut reader)? };
+    let kept_from = if reader.is_empty() { upto.index + 1 } else { read_entry_index(&mut reader)? };
     Ok((upto, kept_from))
 }
 
@@ -116,7 +116,7 @@ pub(super) fn put_index(out: &mut Vec<u8>, index: u64) {
 }
 
 pub(super) fn index(bytes: &[u8]) -> Result<u64, Malformed> {
-    read_index(&mut Reader::new(bytes))
+    read_entry_index(&mut Reader::new(bytes))
 }
 
 fn put_hard_state(out: &mut Vec<u8>, state: &HardState) {
@@ -155,7 +155,7 @@ pub(super) fn group_base(bytes: &[u8]) -> Result<GroupBase, Malformed> {
     let mut reader = Reader::new(bytes);
     let state = read_hard_state(&mut reader)?;
     let records = if reader.is_empty() { None } else { Some(reader.u64("count of records")?) };
-    let last = if reader.is_empty() { None } else { reader.option("last entry", read_index)? };
+    let last = if reader.is_empty() { None } else { reader.option("last entry", read_entry_index)? };
     Ok(GroupBase { state, records, last })
 }
 
@@ -168,11 +168,11 @@ fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: fn(&mut Vec<u8>, T)) 
 
 /// The last index there is counts as unreadable: every index has one after it.
 fn read_log_id(reader: &mut Reader<'_>) -> Result<LogId, Malformed> {
-    let id = LogId { term: reader.u64("term")?, node: NodeId(reader.u64("node")?), index: read_index(reader)? };
+    let id = LogId { term: reader.u64("term")?, node: NodeId(reader.u64("node")?), index: read_entry_index(reader)? };
     require(id.index < u64::MAX, "index").map(|()| id)
 }
 
-fn read_index(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
+fn read_entry_index(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
     reader.u64("index")
 }
 
@@ -182,7 +182,7 @@ fn read_hard_state(reader: &mut Reader<'_>) -> Result<HardState, Malformed> {
         committed: reader.option("committed", read_log_id)?,
         purged: reader.option("purged", read_log_id)?,
         // Not in records of programs that dropped no groups.
-        dropped: if reader.is_empty() { None } else { reader.option("dropped", read_index)? },
+        dropped: if reader.is_empty() { None } else { reader.option("dropped", read_entry_index)? },
     })
 }
 

@@ -25,7 +25,7 @@ use super::entry::{GroupId, HardState, LogId};
 use super::group_index::RecordLocation;
 use super::payload::{self, GroupBase};
 use super::record::{Kind, Record};
-use super::repair::{self, KeptUpTo, Quarantined};
+use super::repair::{self, LastIndexes, Quarantined};
 use super::segment::{self, HEADER_BYTES, HeaderCheck, Scan};
 use super::spare::write_zeros;
 use super::writer::ActiveSegment;
@@ -170,7 +170,7 @@ pub(super) struct Reading {
     /// Segments to rewrite, with their unreadable ranges.
     pub repairs: BTreeMap<u64, Vec<Range<usize>>>,
     /// Newest entry to keep of each group that lost some.
-    keep: KeptUpTo,
+    keep: LastIndexes,
 }
 
 pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Reading, OpenError> {
@@ -319,7 +319,7 @@ impl LogScanner {
     }
 
     fn finish(mut self) -> Reading {
-        let mut keep = KeptUpTo::new();
+        let mut keep = LastIndexes::new();
         // Nothing comes after it that tells.
         let any = self.any || self.damaged.is_some();
         let mut damaged = BTreeSet::new();

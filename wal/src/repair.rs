@@ -27,7 +27,7 @@ pub struct Quarantined {
 }
 
 /// The newest entry that a group keeps; entries above it are dropped wherever they are.
-pub(super) type KeptUpTo = BTreeMap<GroupId, Option<u64>>;
+pub(super) type LastIndexes = BTreeMap<GroupId, Option<u64>>;
 
 const QUARANTINE: &str = "quarantine";
 
@@ -36,7 +36,7 @@ pub(super) fn repair(
     fs: &dyn FileSystem,
     dir: &Path,
     segments: BTreeMap<u64, Vec<Range<usize>>>,
-    keep: &KeptUpTo,
+    keep: &LastIndexes,
 ) -> Result<Vec<Quarantined>, OpenError> {
     let mut quarantined = Vec::new();
     for (number, ranges) in segments.into_iter().rev() {
@@ -66,7 +66,7 @@ fn repair_segment(
     dir: &Path,
     number: u64,
     damaged: bool,
-    keep: &KeptUpTo,
+    keep: &LastIndexes,
 ) -> io::Result<Repaired> {
     let path = segment::path(dir, number);
     let file = match fs.open(&path) {
@@ -86,7 +86,7 @@ fn repair_segment(
     Ok(copy.map_or(Repaired::Rewritten, Repaired::Quarantined))
 }
 
-fn keeps(keep: &KeptUpTo, record: &Record<'_>) -> bool {
+fn keeps(keep: &LastIndexes, record: &Record<'_>) -> bool {
     let Some(&last) = keep.get(&record.group).filter(|_| record.kind == Kind::Entry) else { return true };
     payload::entry_id(record.payload).is_ok_and(|id| Some(id.index) <= last)
 }

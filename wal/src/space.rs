@@ -76,7 +76,7 @@ impl LogSpace {
         if state.reserved + bytes <= self.available(&state) {
             state.reserved += bytes;
             self.metrics.reserved_bytes.set(state.reserved as i64);
-            return Ok(Some(Reservation { room: Arc::clone(self), bytes }));
+            return Ok(Some(Reservation { space: Arc::clone(self), bytes }));
         }
         match &state.prepare_error {
             Some(reason) => Err(SpaceError::DiskFull { reason: reason.clone() }),
@@ -143,13 +143,13 @@ impl LogSpace {
 
 /// Space reserved for one entry in flight.
 pub struct Reservation {
-    room: Arc<LogSpace>,
+    space: Arc<LogSpace>,
     bytes: u64,
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.room.update(|state| state.reserved -= self.bytes);
+        self.space.update(|state| state.reserved -= self.bytes);
     }
 }
 

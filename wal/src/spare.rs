@@ -35,7 +35,7 @@ pub(super) struct Spares {
     fs: Arc<dyn FileSystem>,
     dir: PathBuf,
     options: Options,
-    room: Arc<LogSpace>,
+    space: Arc<LogSpace>,
     state: Mutex<State>,
     changed: Notifier,
 }
@@ -57,7 +57,12 @@ struct State {
 
 impl Spares {
     /// Takes over the spare files that an earlier run left in `dir`.
-    pub(super) fn open(fs: Arc<dyn FileSystem>, dir: &Path, options: Options, room: Arc<LogSpace>) -> io::Result<Self> {
+    pub(super) fn open(
+        fs: Arc<dyn FileSystem>,
+        dir: &Path,
+        options: Options,
+        space: Arc<LogSpace>,
+    ) -> io::Result<Self> {
         let mut state = State::default();
         for name in fs.list_files(dir)?.iter().filter(|name| segment::is_spare_name(name)) {
             let path = dir.join(name);
@@ -71,8 +76,8 @@ impl Spares {
         }
         let numbers = state.ready.iter().filter_map(|spare| segment::spare_number(&spare.path));
         state.next_number = numbers.max().map_or(0, |number| number + 1);
-        room.set_spares(state.lens());
-        Ok(Self { fs, dir: dir.to_owned(), options, room, state: Mutex::new(state), changed: Notifier::default() })
+        space.set_spares(state.lens());
+        Ok(Self { fs, dir: dir.to_owned(), options, space, state: Mutex::new(state), changed: Notifier::default() })
     }
 
     /// Waits for a spare segment; `None` when stopped.
@@ -83,7 +88,7 @@ impl Spares {
                 return None;
             }
             if let Some(spare) = state.ready.pop() {
-                self.room.set_spares(state.lens());
+                self.space.set_spares(state.lens());
                 self.changed.notify();
                 return Some(spare);
             }
@@ -96,8 +101,8 @@ impl Spares {
         let mut state = self.state.lock();
         let Some(spare) = state.ready.pop() else { return false };
         // Before the others are told that there is one less: nobody is to wait for another.
-        self.room.set_unprepared(Some(reason.to_string()));
-        self.room.set_spares(state.lens());
+        self.space.set_unprepared(Some(reason.to_string()));
+        self.space.set_spares(state.lens());
         drop(state);
         let removed = self.fs.remove_file(&spare.path).and_then(|()| self.fs.sync_dir(&self.dir));
         match &removed {
@@ -135,7 +140,7 @@ impl Spares {
     fn add(&self, spare: Spare) {
         let mut state = self.state.lock();
         state.ready.push(spare);
-        self.room.set_spares(state.lens());
+        self.space.set_spares(state.lens());
         self.changed.notify();
     }
 
@@ -149,13 +154,13 @@ impl Spares {
                         info!("there is space for log segments again");
                     }
                     self.add(spare);
-                    self.room.set_unprepared(None);
+                    self.space.set_unprepared(None);
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut failing, true) {
                         warn!(%error, dir = %self.dir.display(), "no space for another log segment: writes are rejected once this one is full. Make space on the disk");
                     }
-                    self.room.set_unprepared(Some(error.to_string()));
+                    self.space.set_unprepared(Some(error.to_string()));
                     let mut state = self.state.lock();
                     if !state.stopping {
                         self.changed.wait_for(&mut state, self.options.retry_interval);
@@ -176,7 +181,7 @@ impl Spares {
                 state.next_number += 1;
                 return Some(state.next_number - 1);
             }
-            self.room.set_unprepared(None);
+            self.space.set_unprepared(None);
             self.changed.wait(&mut state);
         }
     }
@@ -184,7 +189,7 @@ impl Spares {
     fn prepare(&self, number: u64) -> io::Result<Spare> {
         let path = self.dir.join(segment::spare_name(number));
         let draft = path.with_extension("tmp");
-        self.check_room()?;
+        self.check_space()?;
         let prepared = self.fill(&draft).and_then(|file| {
             self.fs.rename(&draft, &path)?;
             self.fs.sync_dir(&self.dir)?;
@@ -201,7 +206,7 @@ impl Spares {
     }
 
     /// Begins no file that does not fit: until it failed, everything else on the disk would find no room either.
-    fn check_room(&self) -> io::Result<()> {
+    fn check_space(&self) -> io::Result<()> {
         let needed = self.options.segment_bytes + self.rewritten_bytes();
         match self.fs.free_bytes(&self.dir)? {
             Some(free) if free < needed => {
@@ -287,8 +292,8 @@ mod tests {
         sim.create_dir_all(dir).unwrap();
         let options = Options { segment_bytes: 64 << 10, ready: 1, retry_interval: Duration::from_millis(1) };
         let limits = SpaceLimits { record_bytes_max: 8 << 10, segment_overhead: 0, housekeeping: 0 };
-        let room = Arc::new(LogSpace::new(limits, LogMetrics::register(&Registry::new()).unwrap()));
-        let spares = Spares::open(Arc::new(sim.clone()), dir, options, room).unwrap();
+        let space = Arc::new(LogSpace::new(limits, LogMetrics::register(&Registry::new()).unwrap()));
+        let spares = Spares::open(Arc::new(sim.clone()), dir, options, space).unwrap();
         sim.set_space_left(Some(options.segment_bytes));
         // Any change of a file would use the last of the power.
         sim.lose_power_after(0, 1);

@@ -120,9 +120,9 @@ impl Drop for End<'_> {
 
 /// The threads that wait on one thing.
 #[derive(Debug, Default)]
-pub(crate) struct Waiting(Mutex<Vec<Arc<ThreadScheduler>>>);
+pub(crate) struct Waiters(Mutex<Vec<Arc<ThreadScheduler>>>);
 
-impl Waiting {
+impl Waiters {
     /// Waits if this is a simulated thread, with what it guards unlocked; tells whether it is one.
     pub(crate) fn wait<T>(&self, guard: &mut MutexGuard<'_, T>, pause: Option<Duration>) -> bool {
         let Some(own) = OWN.with_borrow(Clone::clone) else { return false };

@@ -12,7 +12,7 @@ use parking_lot::{Condvar, MutexGuard};
 use pharos_fs::FileSystem;
 
 #[cfg(any(test, feature = "simulation"))]
-use crate::thread_scheduler::{ThreadScheduler, Waiting};
+use crate::thread_scheduler::{ThreadScheduler, Waiters};
 
 /// A running thread.
 pub(super) struct LogThread {
@@ -58,7 +58,7 @@ impl LogThread {
 pub(super) struct Notifier {
     condvar: Condvar,
     #[cfg(any(test, feature = "simulation"))]
-    waiting: Waiting,
+    waiting: Waiters,
 }
 
 impl Notifier {

@@ -187,7 +187,7 @@ impl Writer {
             purged: false,
             stalled: false,
         };
-        writer.report_room();
+        writer.report_space();
         writer
     }
 
@@ -331,7 +331,7 @@ impl Writer {
         for (group, index, epoch, place) in self.placed.drain(..) {
             group.place(index, epoch, place);
         }
-        self.report_room();
+        self.report_space();
         Ok(())
     }
 
@@ -395,7 +395,7 @@ impl Writer {
         self.resume();
         self.shared.add_segment(next, &self.current.file, self.current.len);
         self.shared.metrics.current_segment.set(next as i64);
-        self.report_room();
+        self.report_space();
         Ok(())
     }
 
@@ -415,7 +415,7 @@ impl Writer {
         }
     }
 
-    fn report_room(&self) {
+    fn report_space(&self) {
         self.shared.space.set_current_left(self.current.len.saturating_sub(self.current.end + SEAL_BYTES as u64));
     }
 }

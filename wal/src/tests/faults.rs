@@ -21,10 +21,10 @@ fn a_full_disk_refuses_reservations_and_takes_them_again_when_there_is_room() {
     sim.set_space_left(Some(0));
     let refused = loop {
         match block_on(log.space().reserve(4200)) {
-            Ok(room) => {
+            Ok(reservation) => {
                 append_commands(&one, index..index + 1, 4000);
                 index += 1;
-                drop(room);
+                drop(reservation);
             }
             Err(refused) => break refused,
         }
@@ -39,9 +39,9 @@ fn a_full_disk_refuses_reservations_and_takes_them_again_when_there_is_room() {
     while log.space().check().is_err() || log.shared.metrics.spare_segments.get() == 0 {
         std::thread::yield_now();
     }
-    let room = block_on(log.space().reserve(4200)).unwrap();
+    let reservation = block_on(log.space().reserve(4200)).unwrap();
     append_commands(&one, index..index + 1, 4000);
-    drop(room);
+    drop(reservation);
     let (log, _) = open(&sim.reboot(1));
     assert_eq!(indexes(&group(&log, 1)), (0..=index).collect::<Vec<_>>());
 }
@@ -57,7 +57,7 @@ fn a_checkpoint_makes_room_on_a_full_disk() {
     }
     sim.set_space_left(Some(0));
     let mut index = 0;
-    while let Ok(_room) = block_on(log.space().reserve(4200)) {
+    while let Ok(_reservation) = block_on(log.space().reserve(4200)) {
         append_commands(&one, index..index + 1, 4000);
         index += 1;
     }
@@ -78,16 +78,16 @@ fn a_full_disk_that_copies_on_write_takes_what_it_promised_in_the_room_of_a_spar
     while log.shared.metrics.spare_segments.get() < small().spare_segments as i64 {
         std::thread::yield_now();
     }
-    let room = block_on(log.space().reserve(4200)).unwrap();
+    let reservation = block_on(log.space().reserve(4200)).unwrap();
     sim.copy_on_write();
     sim.set_space_left(Some(0));
     append_commands(&one, 1..2, 4000);
-    drop(room);
+    drop(reservation);
     // What frees room again needs some as well.
     Pending::of(|done| one.save_vote(Default::default(), done)).wait().unwrap();
     one.purge(LogId { term: 1, node: NodeId(7), index: 0 });
     let mut index = 2;
-    while let Ok(_room) = block_on(log.space().reserve(4200)) {
+    while let Ok(_reservation) = block_on(log.space().reserve(4200)) {
         append_commands(&one, index..index + 1, 4000);
         index += 1;
         assert!(index < 100, "the disk never gets full");
@@ -110,8 +110,8 @@ fn room_in_flight_is_never_promised_twice() {
     sim.set_space_left(Some(0));
     let mut held = Vec::new();
     let all = 2 * small().segment_bytes;
-    while let Some(Ok(room)) = futures::FutureExt::now_or_never(log.space().reserve(4096)) {
-        held.push(room);
+    while let Some(Ok(reservation)) = futures::FutureExt::now_or_never(log.space().reserve(4096)) {
+        held.push(reservation);
     }
     assert!((held.len() as u64) * 4096 < all, "{} reservations", held.len());
     drop(held);
@@ -178,8 +178,8 @@ fn a_thread_that_panics_ends_the_log_and_leaves_nobody_waiting() {
         let one = group(&log, 1);
         let refused = (0..).find_map(|index| append(&one, vec![command_entry(index, &[1; 4000])]).wait().err());
         assert!(refused.is_some());
-        let said = log.failed().borrow().clone().unwrap();
-        assert!(said.contains("a log thread panicked: ") && said.contains("injected panic"), "{said}");
+        let failure = log.failed().borrow().clone().unwrap();
+        assert!(failure.contains("a log thread panicked: ") && failure.contains("injected panic"), "{failure}");
     }
 }
 

@@ -203,7 +203,7 @@ impl ClusterStatus {
     pub(crate) fn with_gossip(mut self, gossip: &Gossip, now: Duration) -> Self {
         for node in &mut self.nodes {
             if let Some(id) = node.id.id() {
-                node.gossip = Some(GossipStatus::of(gossip.peer_state(id), gossip.refused(id), now));
+                node.gossip = Some(GossipStatus::of(gossip.peer_state(id), gossip.rejected(id), now));
             }
         }
         self
@@ -212,12 +212,14 @@ impl ClusterStatus {
 
 impl GossipStatus {
     fn of(peer_state: Option<PeerState>, refused: Option<String>, now: Duration) -> Self {
-        let Some(PeerState { alive, heard_at, said }) = peer_state else { return Self { refused, ..Self::default() } };
-        let heard_ms = u64::try_from(now.saturating_sub(heard_at).as_millis()).unwrap_or(u64::MAX);
+        let Some(PeerState { alive, last_contact_at, published }) = peer_state else {
+            return Self { refused, ..Self::default() };
+        };
+        let heard_ms = u64::try_from(now.saturating_sub(last_contact_at).as_millis()).unwrap_or(u64::MAX);
         // Who is heard may be forged by others, which is for the log.
         let refused = refused.filter(|_| !alive);
-        let GossipState { who, load, config } = said;
-        Self { alive, heard_ms: Some(heard_ms), refused, version: who.map(|who| who.version), load, config }
+        let GossipState { info, load, config } = published;
+        Self { alive, heard_ms: Some(heard_ms), refused, version: info.map(|info| info.version), load, config }
     }
 }
 

@@ -150,7 +150,7 @@ struct Sender {
     /// Opened in the second that began then.
     second: Duration,
     opened: u32,
-    refused: Option<(DropReason, Duration)>,
+    rejected: Option<(DropReason, Duration)>,
 }
 
 struct Process {
@@ -202,7 +202,7 @@ impl DatagramFilter {
         self.keys = keys;
         for sender in self.senders.values_mut() {
             sender.processes.iter_mut().for_each(|process| process.keys.clear());
-            sender.refused = None;
+            sender.rejected = None;
         }
     }
 
@@ -212,8 +212,8 @@ impl DatagramFilter {
         self.metrics.received_bytes.inc_by(datagram.len() as u64);
         match self.open(datagram, now) {
             Ok(opened) => Some(opened),
-            Err(refusal) => {
-                self.refuse(refusal, from, now);
+            Err(drop_reason) => {
+                self.reject(drop_reason, from, now);
                 None
             }
         }
@@ -251,24 +251,24 @@ impl DatagramFilter {
     }
 
     /// Counts a refusal and tells of it, once a minute.
-    pub(super) fn refuse(&mut self, refusal: DropReason, from: SocketAddr, now: Duration) {
-        let reason = refusal.reason();
-        self.metrics.refused(reason).inc();
-        if let Some(node) = refusal.node()
+    pub(super) fn reject(&mut self, drop_reason: DropReason, from: SocketAddr, now: Duration) {
+        let reason = drop_reason.reason();
+        self.metrics.rejected(reason).inc();
+        if let Some(node) = drop_reason.node()
             && matches!((self.members)(node), PeerMembership::Member { .. })
         {
-            self.senders.entry(node).or_default().refused = Some((refusal, now));
+            self.senders.entry(node).or_default().rejected = Some((drop_reason, now));
         }
         let complaint = self.complaints.entry(reason).or_default();
         if let Some(datagrams) = complaint.add(now) {
-            warn!(reason, datagrams, %from, "gossip rejected: {refusal}");
+            warn!(reason, datagrams, %from, "gossip rejected: {drop_reason}");
         }
     }
 
     /// Why the last datagram in the name of a member was refused, if that was within `age`.
-    pub(super) fn refused(&self, node: NodeId, now: Duration, age: Duration) -> Option<DropReason> {
-        let (refusal, at) = self.senders.get(&node)?.refused?;
-        (now.saturating_sub(at) <= age).then_some(refusal)
+    pub(super) fn rejected(&self, node: NodeId, now: Duration, age: Duration) -> Option<DropReason> {
+        let (drop_reason, at) = self.senders.get(&node)?.rejected?;
+        (now.saturating_sub(at) <= age).then_some(drop_reason)
     }
 
     /// What is kept of a node goes, for it is no member any more.
@@ -315,13 +315,13 @@ mod tests {
     #[test]
     fn what_goes_on_is_told_once_a_minute_and_what_passes_is_not() {
         let mut complaint = DropLog::default();
-        let mut told = Vec::new();
+        let mut warnings = Vec::new();
         let seconds = (5..8).chain(100..105).chain(200..350);
         for second in seconds {
             if let Some(datagrams) = complaint.add(Duration::from_secs(second)) {
-                told.push((second, datagrams));
+                warnings.push((second, datagrams));
             }
         }
-        assert_eq!(told, [(210, 11), (270, 60), (330, 60)]);
+        assert_eq!(warnings, [(210, 11), (270, 60), (330, 60)]);
     }
 }

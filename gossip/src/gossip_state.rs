@@ -16,7 +16,7 @@ const VALUE_BYTES_MAX: usize = 2048;
 /// What a node says.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GossipState {
-    pub who: Option<NodeInfo>,
+    pub info: Option<NodeInfo>,
     pub load: Option<Load>,
     /// Which configuration it goes by, in the words of whoever embeds this crate.
     pub config: Option<String>,
@@ -79,17 +79,17 @@ impl Load {
 impl GossipState {
     /// As keys and values.
     pub(super) fn keys(&self) -> Vec<(&'static str, String)> {
-        let who = self.who.as_ref().map(|who| (NODE_KEY, json(who)));
+        let info = self.info.as_ref().map(|info| (NODE_KEY, json(info)));
         let load = self.load.as_ref().map(|load| (LOAD_KEY, json(load)));
         let config = self.config.as_ref().map(|config| (CONFIG_KEY, config.clone()));
-        who.into_iter().chain(load).chain(config).collect()
+        info.into_iter().chain(load).chain(config).collect()
     }
 
     /// What of it can be read: another version may say it otherwise.
     pub(super) fn read<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Self {
         let value = |key| value(key).filter(|value| value.len() <= VALUE_BYTES_MAX);
         Self {
-            who: value(NODE_KEY).and_then(|value| serde_json::from_str(value).ok()),
+            info: value(NODE_KEY).and_then(|value| serde_json::from_str(value).ok()),
             load: value(LOAD_KEY).and_then(|value| serde_json::from_str(value).ok()),
             config: value(CONFIG_KEY).map(str::to_owned),
         }
@@ -108,13 +108,13 @@ mod tests {
 
     #[test]
     fn what_is_said_is_read_and_what_another_version_says_is_left_out() {
-        let said = GossipState {
-            who: Some(NodeInfo { address: "a:1".into(), version: "0.1.0".into(), ..NodeInfo::default() }),
+        let published = GossipState {
+            info: Some(NodeInfo { address: "a:1".into(), version: "0.1.0".into(), ..NodeInfo::default() }),
             load: Some(Load { cpu: 0.25, samples: 1e6, series: 7, leads: 8, free_bytes: Some(9) }),
             config: Some("f00d".into()),
         };
-        let mut keys: BTreeMap<&str, String> = said.keys().into_iter().collect();
-        assert_eq!(GossipState::read(|key| keys.get(key).map(String::as_str)), said);
+        let mut keys: BTreeMap<&str, String> = published.keys().into_iter().collect();
+        assert_eq!(GossipState::read(|key| keys.get(key).map(String::as_str)), published);
         keys.insert(LOAD_KEY, r#"{"cpu":1,"new":[2]}"#.to_owned());
         keys.insert(NODE_KEY, "7".to_owned());
         keys.insert(CONFIG_KEY, "x".repeat(VALUE_BYTES_MAX + 1));

@@ -141,8 +141,8 @@ mod tests {
         }
         assert_eq!(Secrets::parse(&format!("\n{}", &LONG[1..])), Err(SecretError::Short { line: 2, bytes: 31 }));
         assert_eq!(Secrets::parse(&format!("{LONG}\n").repeat(9)), Err(SecretError::TooMany { secrets: 9 }));
-        let said = Secrets::parse("short").unwrap_err().to_string();
-        assert!(said.contains("openssl rand -hex 32"), "{said}");
+        let message = Secrets::parse("short").unwrap_err().to_string();
+        assert!(message.contains("openssl rand -hex 32"), "{message}");
     }
 
     #[test]

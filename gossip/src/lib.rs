@@ -46,7 +46,7 @@ pub use socket::Sealer;
 /// What chitchat's messages name; whose they are is in the seal.
 const CLUSTER: &str = "pharos";
 /// How often a node that is well is heard at least, before it was heard often enough to know.
-const HEARD_EVERY: Duration = Duration::from_secs(2);
+const HEARTBEAT_INTERVAL_INITIAL: Duration = Duration::from_secs(2);
 /// Silences in a row of the usual length after which a node counts as gone.
 const PHI_MAX: f64 = 8.0;
 /// Intervals that tell the usual length.
@@ -57,7 +57,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// fit into one datagram.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(120);
 /// Keys are never deleted; those of chitchat's that would be are kept for so long.
-const DELETED_KEPT: Duration = Duration::from_secs(3600);
+const DELETED_RETENTION: Duration = Duration::from_secs(3600);
 /// Before an address is looked up again that has none, or a gossip begins anew that failed.
 const RETRY: Duration = Duration::from_secs(5);
 /// Longest wait for one name.
@@ -65,7 +65,7 @@ const LOOKUP_MAX: Duration = Duration::from_secs(1);
 /// Silent members that are called at a time.
 const CALLED_MAX: usize = 3;
 /// A refusal is shown for so long.
-const REFUSAL_SHOWN: Duration = Duration::from_secs(60);
+const DROP_REASON_SHOWN: Duration = Duration::from_secs(60);
 
 /// Tells a node's counters whenever it is asked.
 pub type ReadLoad = Arc<dyn Fn() -> LoadCounters + Send + Sync>;
@@ -99,13 +99,13 @@ pub struct GossipTimes {
     /// It is looked what was heard. Default 500 ms.
     pub refresh: Duration,
     /// The load is said anew, and silent members are called. Default 5 s.
-    pub say: Duration,
+    pub publish: Duration,
 }
 
 impl Default for GossipTimes {
     fn default() -> Self {
         let ms = Duration::from_millis;
-        Self { round: ms(1000), refresh: ms(500), say: ms(5000) }
+        Self { round: ms(1000), refresh: ms(500), publish: ms(5000) }
     }
 }
 
@@ -143,7 +143,7 @@ pub struct Gossip {
     filter: Arc<Mutex<DatagramFilter>>,
     sealer: Arc<Sealer>,
     peer_states: RwLock<PeerStates>,
-    said: Mutex<GossipState>,
+    published: Mutex<GossipState>,
     /// What was read of the secrets last, or why that was not possible.
     read: Mutex<Result<Secrets, String>>,
 }
@@ -158,7 +158,7 @@ impl std::fmt::Debug for Gossip {
 struct GossipRun {
     random: fastrand::Rng,
     last_counters: Option<(LoadCounters, Duration)>,
-    said_at: Option<Duration>,
+    published_at: Option<Duration>,
 }
 
 impl Gossip {
@@ -168,13 +168,13 @@ impl Gossip {
         let sealer = Arc::new(Sealer::new(local_node.node, local_node.process, &keys));
         let filter =
             DatagramFilter::new(local_node.node, keys, Arc::clone(&local_node.members), options.metrics.clone());
-        let who = NodeInfo {
+        let info = NodeInfo {
             address: local_node.address.clone(),
             zone: local_node.zone.clone(),
             version: options.version.clone(),
             process: format!("{:016x}", local_node.process),
         };
-        let said = GossipState { who: Some(who), ..GossipState::default() };
+        let published = GossipState { info: Some(info), ..GossipState::default() };
         Self {
             local_node,
             read: Mutex::new(Ok(options.secrets.clone())),
@@ -182,7 +182,7 @@ impl Gossip {
             filter: Arc::new(Mutex::new(filter)),
             sealer,
             peer_states: RwLock::default(),
-            said: Mutex::new(said),
+            published: Mutex::new(published),
         }
     }
 
@@ -194,21 +194,21 @@ impl Gossip {
     /// What is heard of a member; of this node, what it says.
     pub fn peer_state(&self, node: NodeId) -> Option<PeerState> {
         if node == self.local_node.node {
-            let heard_at = self.local_node.clock.monotonic();
-            return Some(PeerState { alive: true, heard_at, said: self.said.lock().clone() });
+            let last_contact_at = self.local_node.clock.monotonic();
+            return Some(PeerState { alive: true, last_contact_at, published: self.published.lock().clone() });
         }
         self.peer_states.read().get(node).cloned()
     }
 
     /// Why what comes in the name of a member is not taken, if anything came in the last minute. Says what to do.
-    pub fn refused(&self, node: NodeId) -> Option<String> {
+    pub fn rejected(&self, node: NodeId) -> Option<String> {
         let now = self.local_node.clock.monotonic();
-        self.filter.lock().refused(node, now, REFUSAL_SHOWN).map(|refusal| refusal.to_string())
+        self.filter.lock().rejected(node, now, DROP_REASON_SHOWN).map(|drop_reason| drop_reason.to_string())
     }
 
     /// From now on others are told this of the configuration that the node goes by.
     pub fn publish_config(&self, config: String) {
-        self.said.lock().config = Some(config);
+        self.published.lock().config = Some(config);
     }
 
     /// From now on the first of these seals, and all of them open.
@@ -238,18 +238,18 @@ impl Gossip {
 
     /// Where others reach this node.
     async fn own_address(&self) -> SocketAddr {
-        let mut told = false;
+        let mut is_logged = false;
         loop {
             let address = &self.local_node.address;
             match self.look_up(address).await {
                 Some(found) => return found,
-                None if told => {}
+                None if is_logged => {}
                 None => {
                     info!(
                         address,
                         "cannot resolve this node's own address (--cluster.advertise-address), retrying: gossip starts once DNS has it"
                     );
-                    told = true;
+                    is_logged = true;
                 }
             }
             sleep(RETRY).await;
@@ -269,17 +269,17 @@ impl Gossip {
         leads: &(impl Fn() -> u64 + Send + Sync),
         random: fastrand::Rng,
     ) -> anyhow::Result<()> {
-        let way = SealedTransport {
+        let transport = SealedTransport {
             socket: Arc::clone(&self.options.socket),
             filter: Arc::clone(&self.filter),
             sealer: Arc::clone(&self.sealer),
             clock: Arc::clone(&self.local_node.clock),
             metrics: self.options.metrics.clone(),
         };
-        let handle = spawn_chitchat(self.config(own), Vec::new(), &way).await?;
+        let handle = spawn_chitchat(self.config(own), Vec::new(), &transport).await?;
         let ended = handle.termination_watcher();
         tokio::pin!(ended);
-        let mut round = GossipRun { random, last_counters: None, said_at: None };
+        let mut round = GossipRun { random, last_counters: None, published_at: None };
         let mut looks = interval(self.options.times.refresh);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -304,10 +304,10 @@ impl Gossip {
                 phi_threshold: PHI_MAX,
                 sampling_window_size: INTERVALS,
                 max_interval: INTERVAL_MAX,
-                initial_interval: HEARD_EVERY,
+                initial_interval: HEARTBEAT_INTERVAL_INITIAL,
                 dead_node_grace_period: FORGOTTEN_AFTER,
             },
-            marked_for_deletion_grace_period: DELETED_KEPT,
+            marked_for_deletion_grace_period: DELETED_RETENTION,
             catchup_callback: None,
             extra_liveness_predicate: None,
         }
@@ -322,20 +322,20 @@ impl Gossip {
         let now = self.local_node.clock.monotonic();
         let addresses = (self.local_node.addresses)();
         handle.with_chitchat(|chitchat| self.update_peers(chitchat, &addresses, now)).await;
-        if round.said_at.is_some_and(|at| now.saturating_sub(at) < self.options.times.say) {
+        if round.published_at.is_some_and(|at| now.saturating_sub(at) < self.options.times.publish) {
             return Ok(());
         }
-        round.said_at = Some(now);
+        round.published_at = Some(now);
         let counters = (self.options.read_load)();
         let load = Load::between(round.last_counters.replace((counters, now)), (counters, now), leads());
         let keys = {
-            let mut said = self.said.lock();
-            said.load = Some(load);
-            said.keys()
+            let mut published = self.published.lock();
+            published.load = Some(load);
+            published.keys()
         };
-        let say =
+        let publish =
             |chitchat: &mut Chitchat| keys.iter().for_each(|(key, value)| chitchat.self_node_state().set(key, value));
-        handle.with_chitchat(say).await;
+        handle.with_chitchat(publish).await;
         self.filter.lock().keep_members();
         self.contact_unseen(handle, &addresses, &mut round.random).await
     }
@@ -346,7 +346,7 @@ impl Gossip {
         let is_member = |node: NodeId| node != own && addresses.contains_key(&node);
         let mut peer_states = self.peer_states.write();
         peer_states.update(Process::of(chitchat), is_member, now);
-        self.options.metrics.nodes_heard.set(i64::try_from(peer_states.alive()).unwrap_or(i64::MAX));
+        self.options.metrics.nodes_alive.set(i64::try_from(peer_states.alive()).unwrap_or(i64::MAX));
     }
 
     /// Calls some of the members that are not heard: those that chitchat does not know yet, or knows at another address.

@@ -11,9 +11,9 @@ pub struct GossipMetrics {
     pub(super) sent_bytes: IntCounter,
     pub(super) received_bytes: IntCounter,
     pub(super) not_sent: IntCounterVec,
-    refused: IntCounterVec,
+    rejected: IntCounterVec,
     pub(super) pauses: IntCounter,
-    pub(super) nodes_heard: IntGauge,
+    pub(super) nodes_alive: IntGauge,
     pub(super) restarts: IntCounter,
 }
 
@@ -35,7 +35,7 @@ impl GossipMetrics {
                 "Datagrams of gossip that could not be sent, by reason.",
                 &["reason"],
             )?,
-            refused: counters(
+            rejected: counters(
                 registry,
                 "pharos_gossip_refused_total",
                 "Datagrams that are no valid gossip of this cluster, by reason.",
@@ -46,12 +46,12 @@ impl GossipMetrics {
                 "pharos_gossip_pauses_total",
                 "Times that reading datagrams paused, because more came than are read in a while.",
             )?,
-            nodes_heard: gauge(registry, "pharos_gossip_nodes_heard", "Other members that gossip says are alive.")?,
+            nodes_alive: gauge(registry, "pharos_gossip_nodes_heard", "Other members that gossip says are alive.")?,
             restarts: counter(registry, "pharos_gossip_restarts_total", "Times that gossip failed and was restarted.")?,
         })
     }
 
-    pub(super) fn refused(&self, reason: &str) -> IntCounter {
-        self.refused.with_label_values(&[reason])
+    pub(super) fn rejected(&self, reason: &str) -> IntCounter {
+        self.rejected.with_label_values(&[reason])
     }
 }

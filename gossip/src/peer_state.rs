@@ -16,8 +16,8 @@ pub struct PeerState {
     /// By phi-accrual: the silence is not long for a node that was heard as often as this one.
     pub alive: bool,
     /// When its heartbeat last rose, by the monotonic clock: what it sent, here or to others who passed it on.
-    pub heard_at: Duration,
-    pub said: GossipState,
+    pub last_contact_at: Duration,
+    pub published: GossipState,
 }
 
 /// All that is heard.
@@ -33,7 +33,7 @@ pub(super) struct Process<'a> {
     pub(super) id: &'a ChitchatId,
     pub(super) heartbeat: u64,
     pub(super) alive: bool,
-    pub(super) said: GossipState,
+    pub(super) published: GossipState,
 }
 
 impl<'a> Process<'a> {
@@ -44,7 +44,7 @@ impl<'a> Process<'a> {
             id,
             heartbeat: state.heartbeat().into(),
             alive: live.contains(id),
-            said: GossipState::read(|key| state.get(key)),
+            published: GossipState::read(|key| state.get(key)),
         };
         chitchat.node_states().iter().filter(move |(id, _)| *id != own).map(process)
     }
@@ -68,7 +68,7 @@ impl PeerStates {
     ) {
         let mut heartbeats = BTreeMap::new();
         // A node whose process was started again has several: the one that is heard is the one that there is.
-        let mut heard: BTreeMap<NodeId, PeerState> = BTreeMap::new();
+        let mut contacted: BTreeMap<NodeId, PeerState> = BTreeMap::new();
         let mut alive: BTreeMap<NodeId, bool> = BTreeMap::new();
         for process in processes {
             let Some(node) = node_of(&process.id.node_id).filter(|node| is_member(*node)) else { continue };
@@ -76,11 +76,14 @@ impl PeerStates {
             let before = self.heartbeats.get(process.id);
             *alive.entry(node).or_default() |= process.alive;
             if before.map_or(process.alive, |before| process.heartbeat > *before) {
-                heard.insert(node, PeerState { alive: process.alive, heard_at: now, said: process.said });
+                contacted.insert(
+                    node,
+                    PeerState { alive: process.alive, last_contact_at: now, published: process.published },
+                );
             }
         }
         self.heartbeats = heartbeats;
-        self.of.extend(heard);
+        self.of.extend(contacted);
         self.of.retain(|node, _| is_member(*node));
         for (node, peer_state) in &mut self.of {
             peer_state.alive = alive.get(node).copied().unwrap_or_default();
@@ -106,18 +109,18 @@ mod tests {
         ChitchatId::new(name_of(node), generation, ([127, 0, 0, 1], 1).into())
     }
 
-    fn heard(peer_states: &PeerStates, node: NodeId) -> Option<(bool, u64)> {
-        peer_states.get(node).map(|peer_state| (peer_state.alive, peer_state.heard_at.as_secs()))
+    fn contacted(peer_states: &PeerStates, node: NodeId) -> Option<(bool, u64)> {
+        peer_states.get(node).map(|peer_state| (peer_state.alive, peer_state.last_contact_at.as_secs()))
     }
 
     #[test]
     fn a_node_is_heard_when_its_heartbeat_rises() {
         let (old, new, unknown) = (id(NodeId(1), 1), id(NodeId(1), 2), id(NodeId(9), 1));
-        let process = |id, heartbeat, alive| Process { id, heartbeat, alive, said: GossipState::default() };
+        let process = |id, heartbeat, alive| Process { id, heartbeat, alive, published: GossipState::default() };
         let mut peer_states = PeerStates::default();
         let mut look = |at, processes: Vec<Process<'_>>| {
             peer_states.update(processes.into_iter(), |node| node < NodeId(9), Duration::from_secs(at));
-            (heard(&peer_states, NodeId(1)), peer_states.get(NodeId(9)).is_none())
+            (contacted(&peer_states, NodeId(1)), peer_states.get(NodeId(9)).is_none())
         };
         assert_eq!(look(1, vec![process(&old, 5, false), process(&unknown, 1, true)]), (None, true));
         assert_eq!(look(2, vec![process(&old, 6, true), process(&unknown, 2, true)]), (Some((true, 2)), true));

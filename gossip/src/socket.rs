@@ -172,7 +172,7 @@ impl Socket for SealedSocket {
                 let node = opened.node;
                 match ChitchatMessage::deserialize(&mut &*opened.message) {
                     Ok(message) => return Ok((from, message)),
-                    Err(_) => filter.refuse(DropReason::Unreadable(node), from, now),
+                    Err(_) => filter.reject(DropReason::Unreadable(node), from, now),
                 }
             }
         }

@@ -56,7 +56,7 @@ impl TestCluster {
             socket,
             secrets,
             read_secrets,
-            times: GossipTimes { round: ms(20), refresh: ms(10), say: ms(50) },
+            times: GossipTimes { round: ms(20), refresh: ms(10), publish: ms(50) },
             version: "1.2.3".to_owned(),
             read_load: Arc::new(move || LoadCounters { series: node.0 * 10, ..LoadCounters::default() }),
             metrics: metrics.clone(),
@@ -82,35 +82,35 @@ async fn members_hear_each_other_and_notice_who_is_gone() {
     let secret = secrets(&[SECRET]);
     let mut all: Vec<Running> = (1..=3).map(|node| street.start(NodeId(node), secret.clone())).collect();
     all[2].gossip.publish_config("f00d".to_owned());
-    let hear_all = |all: &[Running]| {
+    let all_alive = |all: &[Running]| {
         all.iter()
             .zip(1..)
             .all(|(one, own)| (1..=3).filter(|node| *node != own).all(|node| one.gossip.is_alive(NodeId(node))))
     };
-    until("all hear all", || hear_all(&all)).await;
-    let tells = |running: &Running, series| {
+    until("all hear all", || all_alive(&all)).await;
+    let publishes = |running: &Running, series| {
         running.gossip.peer_state(NodeId(3)).is_some_and(|peer_state| {
-            peer_state.said.load.is_some_and(|load| load.series == series && load.leads == 3)
-                && peer_state.said.config.as_deref() == Some("f00d")
-                && peer_state.said.who.is_some_and(|who| who.version == "1.2.3" && who.zone == "z")
+            peer_state.published.load.is_some_and(|load| load.series == series && load.leads == 3)
+                && peer_state.published.config.as_deref() == Some("f00d")
+                && peer_state.published.info.is_some_and(|info| info.version == "1.2.3" && info.zone == "z")
         })
     };
-    until("what node 3 says is heard", || tells(&all[0], 30) && tells(&all[2], 30)).await;
-    assert_eq!(all[0].metrics.nodes_heard.get(), 2);
+    until("what node 3 says is heard", || publishes(&all[0], 30) && publishes(&all[2], 30)).await;
+    assert_eq!(all[0].metrics.nodes_alive.get(), 2);
 
     drop(all.pop());
     until("its silence is noticed", || all.iter().all(|one| !one.gossip.is_alive(NodeId(3)))).await;
     assert!(all[0].gossip.is_alive(NodeId(2)) && all[1].gossip.is_alive(NodeId(1)));
-    let silent_since = all[0].gossip.peer_state(NodeId(3)).unwrap().heard_at;
+    let silent_since = all[0].gossip.peer_state(NodeId(3)).unwrap().last_contact_at;
     all.push(street.start(NodeId(3), secret.clone()));
-    until("it is heard again", || hear_all(&all)).await;
-    assert!(all[0].gossip.peer_state(NodeId(3)).unwrap().heard_at > silent_since);
+    until("it is heard again", || all_alive(&all)).await;
+    assert!(all[0].gossip.peer_state(NodeId(3)).unwrap().last_contact_at > silent_since);
     // By then it has called each of those that it knows several times.
-    assert_eq!(all[2].metrics.refused("own").get(), 0, "it does not call itself");
+    assert_eq!(all[2].metrics.rejected("own").get(), 0, "it does not call itself");
 
     street.roster.send_modify(|roster| _ = roster.insert(NodeId(3), None));
     until("who is removed is ignored", || all[..2].iter().all(|one| one.gossip.peer_state(NodeId(3)).is_none())).await;
-    until("and refused", || all[0].metrics.refused("removed").get() > 0).await;
+    until("and refused", || all[0].metrics.rejected("removed").get() > 0).await;
     assert_eq!(all.iter().map(|one| one.metrics.restarts.get()).sum::<u64>(), 0);
 }
 
@@ -120,10 +120,10 @@ async fn another_secret_is_told_on_both_sides_and_mended_without_a_restart() {
     let one = street.start(NodeId(1), secrets(&[SECRET]));
     let two = street.start(NodeId(2), secrets(&[OTHER_SECRET]));
     for (running, other) in [(&one, 2), (&two, 1)] {
-        until("it is told", || running.gossip.refused(NodeId(other)).is_some()).await;
-        let said = running.gossip.refused(NodeId(other)).unwrap();
-        assert!(said.contains("another secret"), "{said}");
-        assert!(running.metrics.refused("other_secret").get() > 0);
+        until("it is told", || running.gossip.rejected(NodeId(other)).is_some()).await;
+        let reason = running.gossip.rejected(NodeId(other)).unwrap();
+        assert!(reason.contains("another secret"), "{reason}");
+        assert!(running.metrics.rejected("other_secret").get() > 0);
         assert!(!running.gossip.is_alive(NodeId(other)));
     }
     two.gossip.replace_secrets(&secrets(&[SECRET]));
@@ -142,7 +142,7 @@ async fn a_secret_whose_file_changes_is_used_and_a_bad_one_is_not() {
     *file.lock() = Ok(secrets(&[OTHER_SECRET]));
     two.gossip.renew_secrets();
     until("the new one is in use", || {
-        one.gossip.refused(NodeId(2)).is_some_and(|said| said.contains("another secret"))
+        one.gossip.rejected(NodeId(2)).is_some_and(|reason| reason.contains("another secret"))
     })
     .await;
 }
@@ -152,8 +152,8 @@ async fn a_flood_is_bounded_and_gossip_comes_back_after_it() {
     let mut street = TestCluster::of(2).await;
     let secret = secrets(&[SECRET]);
     let (one, two) = (street.start(NodeId(1), secret.clone()), street.start(NodeId(2), secret));
-    let hear = || one.gossip.is_alive(NodeId(2)) && two.gossip.is_alive(NodeId(1));
-    until("they hear each other", hear).await;
+    let both_alive = || one.gossip.is_alive(NodeId(2)) && two.gossip.is_alive(NodeId(1));
+    until("they hear each other", both_alive).await;
     let to = street.sockets[0].local_addr().unwrap();
     let flood = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let pausing = || one.metrics.pauses.get() > 0;
@@ -164,7 +164,7 @@ async fn a_flood_is_bounded_and_gossip_comes_back_after_it() {
         }
     };
     timeout(SOON, pours).await.unwrap();
-    assert!(one.metrics.refused("foreign").get() > 0);
-    until("they hear each other", hear).await;
+    assert!(one.metrics.rejected("foreign").get() > 0);
+    until("they hear each other", both_alive).await;
     assert_eq!(one.metrics.restarts.get(), 0);
 }

@@ -50,7 +50,7 @@ fn reason(filter: &mut DatagramFilter, metrics: &GossipMetrics, datagram: &[u8],
         "forged",
         "unreadable",
     ];
-    let counts = || all.map(|reason| metrics.refused(reason).get());
+    let counts = || all.map(|reason| metrics.rejected(reason).get());
     let before = counts();
     assert_eq!(take(filter, datagram, now), None);
     let after = counts();
@@ -104,14 +104,14 @@ fn what_others_seal_does_not_open() {
 
 #[test]
 fn a_secret_is_changed_in_three_steps_without_a_gap() {
-    let hears = |here: &[&str], there: &[&str]| {
+    let is_alive = |here: &[&str], there: &[&str]| {
         take(&mut filter(here).0, &sealer(THERE, 7, there).seal(b"x").unwrap(), at(1)).is_some()
     };
     let steps: [&[&str]; 4] = [&[SECRET], &[SECRET, OTHER_SECRET], &[OTHER_SECRET, SECRET], &[OTHER_SECRET]];
     for pair in steps.windows(2) {
-        assert!(hears(pair[0], pair[1]) && hears(pair[1], pair[0]), "{pair:?}");
+        assert!(is_alive(pair[0], pair[1]) && is_alive(pair[1], pair[0]), "{pair:?}");
     }
-    assert!(!hears(steps[0], steps[2]));
+    assert!(!is_alive(steps[0], steps[2]));
     // Within a process, from one to the other, counters go on.
     let (mut filter, metrics) = filter(&[SECRET]);
     let there = sealer(THERE, 7, &[SECRET]);
@@ -133,8 +133,8 @@ fn a_flood_in_one_name_keeps_out_no_other() {
     for _ in 0..1000 {
         assert_eq!(take(&mut filter, &forged, at(5)), None);
     }
-    assert_eq!(metrics.refused("forged").get(), 100, "opened at most in a second");
-    assert_eq!(metrics.refused("too_many").get(), 900);
+    assert_eq!(metrics.rejected("forged").get(), 100, "opened at most in a second");
+    assert_eq!(metrics.rejected("too_many").get(), 900);
     assert_eq!(reason(&mut filter, &metrics, &there.seal(b"x").unwrap(), at(5)), ["too_many"]);
     assert!(take(&mut filter, &third.seal(b"x").unwrap(), at(5)).is_some());
     assert!(take(&mut filter, &there.seal(b"x").unwrap(), at(6)).is_some());
@@ -163,9 +163,9 @@ fn a_refusal_is_told_with_what_to_do() {
     let (mut filter, _) = filter(&[SECRET]);
     let datagram = sealer(THERE, 7, &[OTHER_SECRET]).seal(b"x").unwrap();
     assert_eq!(take(&mut filter, &datagram, at(100)), None);
-    assert_eq!(filter.refused(THERE, at(130), at(60)), Some(DropReason::OtherSecret(THERE)));
-    assert_eq!(filter.refused(THERE, at(161), at(60)), None);
-    assert_eq!(filter.refused(THIRD, at(100), at(60)), None);
-    let said = DropReason::OtherSecret(THERE).to_string();
-    assert!(said.contains("0000000000000002") && said.contains("--cluster.gossip-secret-file"), "{said}");
+    assert_eq!(filter.rejected(THERE, at(130), at(60)), Some(DropReason::OtherSecret(THERE)));
+    assert_eq!(filter.rejected(THERE, at(161), at(60)), None);
+    assert_eq!(filter.rejected(THIRD, at(100), at(60)), None);
+    let reason = DropReason::OtherSecret(THERE).to_string();
+    assert!(reason.contains("0000000000000002") && reason.contains("--cluster.gossip-secret-file"), "{reason}");
 }

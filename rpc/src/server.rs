@@ -3,6 +3,7 @@
 //! Invariant: no frame, question or piece is read before [`identity::check`] has agreed to its caller. What an unidentified peer may say
 //! without that is the [`JoinHandler`](super::introduction::JoinHandler)'s, small, and little at a time.
 
+mod caller;
 mod connection;
 mod exchange;
 mod join_server;

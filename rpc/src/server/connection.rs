@@ -1,52 +1,32 @@
 //! One accepted connection.
 
 use std::convert::Infallible;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use http::{HeaderMap, Request, Response};
+use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use pharos_model::NodeId;
-use tokio::sync::Notify;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::metadata::MetadataMap;
 use tonic::server::NamedService;
 use tracing::{debug, info, warn};
 
+use super::caller::ConnectionPeer;
 use super::join_server::JoinServer;
 use super::transfers::PeerHandler;
 use super::{QUESTION_BYTES_MAX, ServerState};
 use crate::Shared;
 use crate::connect::{FRAME_BYTES_MAX, HEADERS_BYTES_MAX, Tasks};
-use crate::identity::{AuthError, PeerMembership, authenticate};
+use crate::identity::AuthError;
 use crate::metrics::OneOf;
-use crate::peer_record::{ConnectionMeter, MeteredIo, PeerRecord};
+use crate::peer_record::{ConnectionMeter, MeteredIo};
 use crate::status::{permission_denied, resource_exhausted};
-use crate::tls::Certificate;
 use crate::transport::Io;
 use crate::wire::door_server::DoorServer;
 use crate::wire::peer_server::PeerServer;
-use crate::wire::take_caller;
-
-/// Who is on the other end, as far as that is known.
-pub(super) struct ConnectionPeer {
-    shared: Arc<Shared>,
-    pub(super) certificate: Option<Certificate>,
-    wire: Arc<ConnectionMeter>,
-    node: OnceLock<NodeId>,
-    authorized: Notify,
-}
-
-/// Goes with every request that was let in.
-#[derive(Clone)]
-pub(super) struct AuthenticatedCaller {
-    pub(super) node: NodeId,
-    pub(super) record: Arc<PeerRecord>,
-}
 
 /// The connection, from its first byte to its last.
 pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
@@ -70,13 +50,7 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
     };
     let wire = ConnectionMeter::new(Arc::clone(&shared.clock));
     let io = MeteredIo::new(io, Arc::clone(&wire));
-    let connection_peer = Arc::new(ConnectionPeer {
-        shared: Arc::clone(shared),
-        certificate,
-        wire,
-        node: OnceLock::new(),
-        authorized: Notify::new(),
-    });
+    let connection_peer = Arc::new(ConnectionPeer::new(Arc::clone(shared), certificate, wire));
     let talk = talk(&state, io, Arc::clone(&connection_peer));
     tokio::pin!(talk);
     tokio::select! {
@@ -186,27 +160,4 @@ fn is_for<S: NamedService>(request: &Request<Incoming>) -> bool {
         .strip_prefix('/')
         .and_then(|path| path.strip_prefix(S::NAME))
         .is_some_and(|rest| rest.starts_with('/'))
-}
-
-impl ConnectionPeer {
-    fn was_removed(&self) -> bool {
-        self.node.get().is_some_and(|node| (self.shared.members)(*node) == PeerMembership::Removed)
-    }
-
-    /// Whose request it is, if it may be read. The first one says whose the connection is.
-    fn authorize(&self, headers: &HeaderMap) -> Result<AuthenticatedCaller, AuthError> {
-        let caller = take_caller(&MetadataMap::from_headers(headers.clone()));
-        let node = authenticate(&self.shared.identity, caller, &self.shared.members, self.certificate.as_ref())?;
-        let record = self.shared.records.get_or_new(node);
-        let first = *self.node.get_or_init(|| {
-            self.wire.belongs_to(Arc::clone(&record));
-            self.authorized.notify_one();
-            self.shared.reconnect_now(node);
-            node
-        });
-        if first != node {
-            return Err(AuthError::TwoNodes { caller: first, theirs: node });
-        }
-        Ok(AuthenticatedCaller { node, record })
-    }
 }

@@ -16,7 +16,7 @@ use tonic::{Status, Streaming};
 use tracing::error;
 
 use super::ServerState;
-use super::connection::AuthenticatedCaller;
+use super::caller::AuthenticatedCaller;
 use crate::peer_record::CallPermit;
 use crate::peers::{CallError, Method};
 use crate::status::truncated;

@@ -6,7 +6,7 @@ use pharos_model::NodeId;
 use tonic::{Request, Response, Status};
 
 use super::ServerState;
-use super::connection::ConnectionPeer;
+use super::caller::ConnectionPeer;
 use crate::identity::{AuthError, PeerMembership, check_certificate};
 use crate::introduction::Introduction;
 use crate::status::{invalid_argument, permission_denied, refused};

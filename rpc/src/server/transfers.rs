@@ -9,7 +9,7 @@ use pharos_model::NodeId;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::ServerState;
-use super::connection::AuthenticatedCaller;
+use super::caller::AuthenticatedCaller;
 use super::exchange::Exchange;
 use crate::byte_stream::{StreamPart, stream_parts};
 use crate::metrics::OneOf;

@@ -9,7 +9,6 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use anyhow::Result;
 
 use super::command::{run, run_with_input};
-use super::node::Node;
 
 const BRIDGE: &str = "jepsen0";
 const API_PORT: u16 = 9090;
@@ -67,13 +66,18 @@ impl Net {
                 Ok(NodeAddress { ip, api: api.local_addr()?, peer: peer.local_addr()?, namespace: None })
             }
             NetKind::Namespaces => {
-                let (name, ip) = (Node::name_of(number), node_ip(number));
+                let (name, ip) = (node_name(number), node_ip(number));
                 add_namespace(&name, ip).await?;
                 let (api, peer) = (SocketAddr::new(ip.into(), API_PORT), SocketAddr::new(ip.into(), PEER_PORT));
                 Ok(NodeAddress { ip, api, peer, namespace: Some(name) })
             }
         }
     }
+}
+
+/// Of the node of this number, counted from 0, and of its namespace.
+pub(super) fn node_name(number: usize) -> String {
+    format!("n{}", number + 1)
 }
 
 fn node_ip(number: usize) -> Ipv4Addr {

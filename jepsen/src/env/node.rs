@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::certificates::{Authority, Validity, name_files};
 use super::disk::{Disk, DiskKind};
-use super::net::NodeAddress;
+use super::net::{NodeAddress, node_name};
 use super::throttle;
 use crate::client::Client;
 use crate::history::ShutdownReport;
@@ -81,10 +81,6 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn name_of(number: usize) -> String {
-        format!("n{}", number + 1)
-    }
-
     /// The node of this number, counted from 0, in a folder of its own below `home`.
     pub(super) async fn create(
         number: usize,
@@ -93,7 +89,7 @@ impl Node {
         disk: DiskKind,
         clustered: Option<Clustered>,
     ) -> Result<Self> {
-        let name = Self::name_of(number);
+        let name = node_name(number);
         let home = home.join(&name);
         fs::create_dir_all(&home)?;
         let disk = Disk::create(&home, disk).await.with_context(|| format!("the disk of {name}"))?;

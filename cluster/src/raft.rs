@@ -5,6 +5,7 @@
 
 #![expect(clippy::result_large_err, reason = "the library's storage errors are what its traits return")]
 
+mod adapter;
 mod arrival;
 mod codec;
 mod config;
@@ -19,14 +20,37 @@ mod wire;
 #[cfg(test)]
 mod tests;
 
+use openraft::BasicNode;
+#[cfg(not(test))]
+use openraft::TokioRuntime as Runtime;
+use pharos_model::NodeId;
+
+#[cfg(test)]
+use crate::simulation::random::Runtime;
+use snapshot::SnapshotData;
+
+pub(crate) use adapter::{RaftStateMachineAdapter, received_snapshot};
 pub(crate) use arrival::Arrival;
 pub(crate) use codec::{AppliedState, to_log_id};
 pub use config::RaftTimes;
-pub(crate) use config::{Commands, Responses, TypeConfig, library_config};
+pub(crate) use config::{Commands, Responses, library_config};
 pub(crate) use copies::Copies;
 pub(crate) use network::GroupNetworkFactory;
-pub(crate) use state_machine::{Checkpoints, RaftStateMachineAdapter, StateMachineDriver, received_snapshot};
+pub(crate) use state_machine::{Checkpoints, StateMachineDriver};
 pub(crate) use store::{LogStore, from_entry, reset_vote, resign};
 pub(crate) use wire::{
     SnapshotHeader, decode_append, decode_vote, encode_append_answer, encode_snapshot_response, encode_vote_answer,
 };
+
+openraft::declare_raft_types!(
+    /// What groups are made of. Peers are addressed by [`BasicNode`].
+    pub(crate) TypeConfig:
+        D = Commands,
+        R = Responses,
+        NodeId = NodeId,
+        Node = BasicNode,
+        Entry = openraft::Entry<TypeConfig>,
+        SnapshotData = SnapshotData,
+        Responder = openraft::impls::OneshotResponder<TypeConfig>,
+        AsyncRuntime = Runtime,
+);

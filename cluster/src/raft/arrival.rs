@@ -5,7 +5,6 @@ use std::fmt;
 use tokio::runtime::Handle;
 
 use super::codec::AppliedState;
-use super::state_machine::StateMachineDriver;
 use crate::state_machine::{CheckpointError, Import};
 
 /// As much of a copy as has come, and the position that it has as a whole.
@@ -16,9 +15,8 @@ pub(crate) struct Arrival {
 }
 
 impl Arrival {
-    /// Blocks.
-    pub(crate) fn begin(machine: &StateMachineDriver, state: AppliedState) -> Result<Self, CheckpointError> {
-        Ok(Self { state, import: Some(machine.import()?) })
+    pub(super) fn new(state: AppliedState, import: Box<dyn Import>) -> Self {
+        Self { state, import: Some(import) }
     }
 
     /// Has something done with the copy.

@@ -1,30 +1,10 @@
-//! The library's type parameters and its settings.
+//! The library's settings, and what its entries and their answers hold.
 
 use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::{BasicNode, Config, SnapshotPolicy};
-use pharos_model::NodeId;
-
-use super::snapshot::SnapshotData;
-#[cfg(test)]
-use crate::simulation::random::Runtime;
-#[cfg(not(test))]
-use openraft::TokioRuntime as Runtime;
-
-openraft::declare_raft_types!(
-    /// What groups are made of. Peers are addressed by [`BasicNode`].
-    pub(crate) TypeConfig:
-        D = Commands,
-        R = Responses,
-        NodeId = NodeId,
-        Node = BasicNode,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = SnapshotData,
-        Responder = openraft::impls::OneshotResponder<TypeConfig>,
-        AsyncRuntime = Runtime,
-);
+use openraft::{Config, SnapshotPolicy};
 
 /// The commands of one entry.
 #[derive(Clone, PartialEq, Eq)]

@@ -20,10 +20,11 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
-use super::config::TypeConfig;
+use super::TypeConfig;
 use super::copies::Copies;
 use super::departure::{Measure, SnapshotDelay, measure, pieces, while_it_moves};
-use super::snapshot::{SnapshotCopy, SnapshotData};
+use super::snapshot::SnapshotData;
+use super::state_machine::SnapshotCopy;
 use super::wire;
 use crate::method;
 use crate::metrics::RaftMetrics;

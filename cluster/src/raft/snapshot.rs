@@ -4,9 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::arrival::Arrival;
-use super::codec::AppliedState;
-use super::state_machine::StateMachineDriver;
-use crate::state_machine::{CheckpointError, Export};
+use super::state_machine::{SnapshotCopy, StateMachineDriver};
+use crate::state_machine::CheckpointError;
 
 /// A copy of a state machine, made when it is asked for: the library wants the current snapshot often and its bytes only
 /// when a peer has fallen behind. The copy may therefore be newer than the snapshot's metadata, so it carries how far it has
@@ -18,12 +17,6 @@ enum Source {
     Received(Arrival),
     /// What the library hands out to be filled by whoever receives a snapshot.
     Blank,
-}
-
-/// A state machine's copy with its position, for another node.
-pub(crate) struct SnapshotCopy {
-    pub state: AppliedState,
-    pub export: Arc<dyn Export>,
 }
 
 impl SnapshotData {
@@ -55,7 +48,7 @@ impl SnapshotData {
             Source::Blank => return Err(nothing("nothing was received")),
         };
         let SnapshotCopy { state, export } = other.export()?;
-        let mut arrival = Arrival::begin(machine, state)?;
+        let mut arrival = machine.begin_arrival(state)?;
         for number in 0.. {
             let Some(piece) = export.piece(number)? else { break };
             arrival.work(|import| import.write(&piece))?;

@@ -1,4 +1,4 @@
-//! A state machine behind the port, as the library wants it.
+//! A state machine behind the port, with how far it has come: applied, checkpointed, installed.
 //!
 //! Invariant: one lock is held while entries are applied and while a checkpoint is captured, so the position that a checkpoint
 //! carries is that of its content. Async threads never wait for it.
@@ -6,33 +6,32 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine, Snapshot, SnapshotMeta};
-use openraft::{BasicNode, EntryPayload, OptionalSend, StorageError, StorageIOError, StoredMembership};
+use openraft::storage::SnapshotMeta;
+use openraft::{BasicNode, EntryPayload, StoredMembership};
 use parking_lot::Mutex;
 use pharos_model::{Clock, NodeId};
 use pharos_wal::entry;
 use tokio::sync::watch;
 
+use super::TypeConfig;
 use super::arrival::Arrival;
 use super::codec::{AppliedState, from_log_id, to_log_id};
-use super::config::{Commands, Responses, TypeConfig};
-use super::snapshot::{SnapshotCopy, SnapshotData};
+use super::config::{Commands, Responses};
 use crate::metrics::RaftMetrics;
-use crate::state_machine::{CheckpointError, Import, StateMachine};
+use crate::state_machine::{CheckpointError, Export, StateMachine};
 
-type RaftEntry = openraft::Entry<TypeConfig>;
-type LogId = openraft::LogId<NodeId>;
-type Meta = SnapshotMeta<NodeId, BasicNode>;
-type Result<T> = std::result::Result<T, StorageError<NodeId>>;
+pub(super) type RaftEntry = openraft::Entry<TypeConfig>;
+pub(super) type LogId = openraft::LogId<NodeId>;
+pub(super) type Meta = SnapshotMeta<NodeId, BasicNode>;
 
 /// Up to this many bytes of commands are applied on the async thread: some 6,000 samples, half a millisecond. Handing one scrape's to
 /// another thread costs about what applying them does.
 const APPLY_INLINE_BYTES_MAX: usize = 32 << 10;
 
 /// Index of the newest entry that is on disk in the state machine, or why no more can be written.
-pub(crate) type DurableIndex = std::result::Result<Option<u64>, String>;
+pub(crate) type DurableIndex = Result<Option<u64>, String>;
 
-/// One group's state machine. [`RaftStateMachineAdapter`] is what the library holds.
+/// One group's state machine. [`super::RaftStateMachineAdapter`] is what the library holds.
 pub(crate) struct StateMachineDriver {
     port: Arc<dyn StateMachine>,
     /// Held while the store's files are written as a whole; false once they may belong to another replica.
@@ -56,6 +55,12 @@ struct Saved {
     /// A checkpoint that the library does not know yet.
     unreported: Option<Meta>,
     checkpoints: Checkpoints,
+}
+
+/// A state machine's copy with its position, for another node.
+pub(crate) struct SnapshotCopy {
+    pub state: AppliedState,
+    pub export: Arc<dyn Export>,
 }
 
 /// Up to where the two newest checkpoints go. The older one is what is left if the newer is damaged.
@@ -131,7 +136,7 @@ impl StateMachineDriver {
     }
 
     /// Whether applying entries on an async thread holds nobody else up.
-    fn applies_at_once(&self, entries: &[RaftEntry]) -> bool {
+    pub(super) fn applies_at_once(&self, entries: &[RaftEntry]) -> bool {
         // Held for long while a checkpoint is captured.
         let is_free = self.applied.try_lock().is_some();
         is_free
@@ -159,7 +164,7 @@ impl StateMachineDriver {
     }
 
     /// Makes everything applied durable and returns up to where. Blocks; entries are applied meanwhile but for the capture.
-    pub(crate) fn checkpoint(&self) -> std::result::Result<Option<LogId>, CheckpointError> {
+    pub(crate) fn checkpoint(&self) -> Result<Option<LogId>, CheckpointError> {
         let started = self.clock.monotonic();
         let open = self.open.lock();
         if !*open {
@@ -191,17 +196,17 @@ impl StateMachineDriver {
     }
 
     /// A copy of everything applied, with its position.
-    pub(super) fn export(&self) -> std::result::Result<SnapshotCopy, CheckpointError> {
+    pub(super) fn export(&self) -> Result<SnapshotCopy, CheckpointError> {
         let applied = self.applied.lock();
         Ok(SnapshotCopy { state: applied.clone(), export: self.port.export()?.into() })
     }
 
-    pub(super) fn import(&self) -> std::result::Result<Box<dyn Import>, CheckpointError> {
-        Arc::clone(&self.port).import()
+    /// Begins to receive a copy whose position is `state`. Blocks.
+    pub(crate) fn begin_arrival(&self, state: AppliedState) -> Result<Arrival, CheckpointError> {
+        Ok(Arrival::new(state, Arc::clone(&self.port).import()?))
     }
 
-    fn install(&self, meta: &Meta, snapshot: SnapshotData) -> std::result::Result<(), CheckpointError> {
-        let arrival = snapshot.into_arrival(self)?;
+    pub(super) fn install(&self, meta: &Meta, arrival: Arrival) -> Result<(), CheckpointError> {
         let open = self.open.lock();
         if !*open {
             return Err(CheckpointError::Closed);
@@ -219,6 +224,34 @@ impl StateMachineDriver {
         Ok(())
     }
 
+    /// The newest entry that is applied, with the membership at that point.
+    pub(super) fn applied_state(&self) -> AppliedState {
+        self.applied.lock().clone()
+    }
+
+    /// The last checkpoint that the library knows.
+    pub(super) fn reported_checkpoint(&self) -> Option<Meta> {
+        self.saved.lock().snapshot.clone()
+    }
+
+    pub(super) fn has_unreported_checkpoint(&self) -> bool {
+        self.saved.lock().unreported.is_some()
+    }
+
+    /// The newest checkpoint, which the library knows from now on.
+    pub(super) fn report_checkpoint(&self) -> Meta {
+        let mut saved = self.saved.lock();
+        let fresh = saved.unreported.take();
+        let meta = fresh.or_else(|| saved.snapshot.clone()).expect("a checkpoint was made or taken in");
+        saved.snapshot = Some(meta.clone());
+        meta
+    }
+
+    /// Nothing becomes durable any more.
+    pub(super) fn set_failed(&self, reason: String) {
+        drop(self.covered.send_replace(Err(reason)));
+    }
+
     fn set_durable(&self, upto: Option<LogId>) {
         self.covered.send_modify(|covered| {
             if let Ok(covered) = covered {
@@ -228,89 +261,10 @@ impl StateMachineDriver {
     }
 }
 
-/// What the library takes in, of a copy that came from the leader.
-pub(crate) fn received_snapshot(arrival: Arrival) -> Snapshot<TypeConfig> {
-    Snapshot { meta: meta(&arrival.state), snapshot: Box::new(SnapshotData::received(arrival)) }
-}
-
 /// The snapshot's name follows from what it covers.
-fn meta(applied: &AppliedState) -> Meta {
+pub(super) fn meta(applied: &AppliedState) -> Meta {
     let id = applied.applied.map_or_else(|| "empty".to_owned(), |id| id.to_string());
     SnapshotMeta { last_log_id: applied.applied, last_membership: applied.membership.clone(), snapshot_id: id }
-}
-
-/// The library's handle on a state machine.
-#[derive(Clone)]
-pub(crate) struct RaftStateMachineAdapter(pub Arc<StateMachineDriver>);
-
-impl RaftStateMachine<TypeConfig> for RaftStateMachineAdapter {
-    type SnapshotBuilder = Self;
-
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership<NodeId, BasicNode>)> {
-        let AppliedState { applied, membership } = self.0.applied.lock().clone();
-        Ok((applied, membership))
-    }
-
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Responses>>
-    where
-        I: IntoIterator<Item = RaftEntry> + OptionalSend,
-        I::IntoIter: OptionalSend,
-    {
-        let entries: Vec<RaftEntry> = entries.into_iter().collect();
-        if self.0.applies_at_once(&entries) {
-            return Ok(self.0.apply(entries));
-        }
-        let machine = Arc::clone(&self.0);
-        let applied = crate::blocking::spawn(move || machine.apply(entries)).await;
-        applied.map_err(|error| StorageIOError::write_state_machine(&error).into())
-    }
-
-    async fn get_snapshot_builder(&mut self) -> Self {
-        self.clone()
-    }
-
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>> {
-        Ok(Box::new(SnapshotData::empty()))
-    }
-
-    async fn install_snapshot(&mut self, meta: &Meta, snapshot: Box<SnapshotData>) -> Result<()> {
-        let (machine, meta) = (Arc::clone(&self.0), meta.clone());
-        let signature = meta.signature();
-        let installed = crate::blocking::spawn(move || machine.install(&meta, *snapshot)).await;
-        let failed = |error: openraft::AnyError| {
-            drop(self.0.covered.send_replace(Err(error.to_string())));
-            StorageError::from(StorageIOError::write_snapshot(Some(signature.clone()), error))
-        };
-        match installed {
-            Ok(installed) => installed.map_err(|error| failed(openraft::AnyError::new(&error))),
-            Err(panicked) => Err(failed(openraft::AnyError::new(&panicked))),
-        }
-    }
-
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>> {
-        let meta = self.0.saved.lock().snapshot.clone();
-        Ok(meta.map(|meta| Snapshot { meta, snapshot: Box::new(SnapshotData::live(Arc::clone(&self.0))) }))
-    }
-}
-
-impl RaftSnapshotBuilder<TypeConfig> for RaftStateMachineAdapter {
-    /// Tells the library of the last checkpoint, made just before by [`crate::group`], where a failure is not fatal.
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>> {
-        if self.0.saved.lock().unreported.is_none() {
-            let machine = Arc::clone(&self.0);
-            let failed = |error| StorageError::from(StorageIOError::write_snapshot(None, error));
-            match crate::blocking::spawn(move || machine.checkpoint()).await {
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => return Err(failed(openraft::AnyError::new(&error))),
-                Err(panicked) => return Err(failed(openraft::AnyError::new(&panicked))),
-            }
-        }
-        let mut saved = self.0.saved.lock();
-        let fresh = saved.unreported.take();
-        let meta = fresh.or_else(|| saved.snapshot.clone()).expect("a checkpoint was made or taken in");
-        saved.snapshot = Some(meta.clone());
-        Ok(Snapshot { meta, snapshot: Box::new(SnapshotData::live(Arc::clone(&self.0))) })
-    }
 }
 
 fn commands(entry: &RaftEntry) -> &[Bytes] {

@@ -11,8 +11,9 @@ use pharos_wal::entry::{Entry, Payload, Vote};
 use pharos_wal::{GroupLog, LogError};
 use tokio::sync::{oneshot, watch};
 
+use super::TypeConfig;
 use super::codec::{decode_membership, encode_membership, from_log_id, to_log_id};
-use super::config::{Commands, TypeConfig};
+use super::config::Commands;
 use super::state_machine::{DurableIndex, StateMachineDriver};
 
 type RaftEntry = openraft::Entry<TypeConfig>;

@@ -10,8 +10,8 @@ use pharos_model::binary::{Malformed, Reader, put_len32, put_u64, require};
 use pharos_wal::entry::GroupId;
 use pharos_wal::payload;
 
+use super::TypeConfig;
 use super::codec::{AppliedState, option_id, put_option_id};
-use super::config::TypeConfig;
 use super::store::{from_entry, to_entry};
 
 type LogId = openraft::LogId<NodeId>;

@@ -60,9 +60,10 @@ use pharos_model::{NodeId, PartitionId};
 
 pub use imbalance::{Imbalance, imbalance};
 pub use limits::ControllerLimits;
-pub use observed::{GroupReport, NodeReport, Observed};
+pub use observed::{NodeReport, Observed};
 pub use step::{GroupKey, Guard, Step};
 
+pub use crate::group::GroupReport;
 use crate::meta::{MemberState, PartitionPlacement, Topology};
 use crate::placement::replication_factor;
 

@@ -7,6 +7,7 @@ mod leader_transfer;
 mod membership;
 mod opening;
 mod replay;
+mod report;
 mod status;
 
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use crate::state_machine::{CheckpointError, StateMachine};
 
 pub use leader_transfer::LeaderTransferError;
 pub use membership::{ConfigPosition, MembershipChange, MembershipError, RemovedVoters};
+pub use report::GroupReport;
 pub use status::GroupStatus;
 pub(crate) use status::StatusWatch;
 
@@ -176,7 +178,7 @@ impl Group {
     /// Begins to take a copy of the store in, beside what is here.
     pub(crate) async fn begin_arrival(&self, state: AppliedState) -> Result<Arrival, CheckpointError> {
         let machine = Arc::clone(&self.machine);
-        let begun = crate::blocking::spawn(move || Arrival::begin(&machine, state)).await;
+        let begun = crate::blocking::spawn(move || machine.begin_arrival(state)).await;
         begun.map_err(|panicked| CheckpointError::Store(panicked.into()))?
     }
 

@@ -4,8 +4,6 @@ use pharos_model::metrics::{counter, counters, gauge};
 use pharos_wal::metrics::LogMetrics;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Registry};
 
-use crate::controller::Step;
-
 /// All metrics of a node's groups and log. Clones share the same counters.
 #[derive(Clone, Debug)]
 pub struct Metrics {
@@ -222,10 +220,10 @@ impl ControllerMetrics {
         })
     }
 
-    /// One step, done or not.
-    pub fn count(&self, step: &Step, done: bool) {
+    /// One step of this kind, done or not.
+    pub fn count(&self, kind: &str, done: bool) {
         let outcome = if done { "done" } else { "not_done" };
-        self.steps.with_label_values(&[step.kind(), outcome]).inc();
+        self.steps.with_label_values(&[kind, outcome]).inc();
     }
 }
 

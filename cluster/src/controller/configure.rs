@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 
 use pharos_model::NodeId;
 
-use super::observed::GroupReport;
 use super::step::{Guard, Step};
 use super::{View, leaders};
+use crate::group::GroupReport;
 
 /// Who should be in a group.
 pub(super) struct TargetConfig {

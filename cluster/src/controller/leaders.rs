@@ -6,9 +6,8 @@ use std::collections::BTreeSet;
 use pharos_model::{NodeId, PartitionId};
 
 use super::View;
-use super::observed::GroupReport;
-use super::progress::guard;
 use super::step::{GroupKey, Guard, Step};
+use crate::group::GroupReport;
 use crate::meta::PartitionPlacement;
 
 /// Transfers in groups where nothing else happens, and none on nodes that take part in one of `steps`, or one under way.
@@ -21,7 +20,7 @@ pub(super) fn leader_transfers(view: View<'_>, at_rest: &BTreeSet<PartitionId>, 
         let Some(to) = better_leader(view, partition, placed, report) else { continue };
         if [report.leader, to].iter().all(|node| !busy.contains(node)) {
             busy.extend([report.leader, to]);
-            transfers.push(Step::TransferLeader { guard: guard(partition, placed, report), to });
+            transfers.push(Step::TransferLeader { guard: Guard::of_partition(partition, placed, report), to });
         }
     }
     transfers

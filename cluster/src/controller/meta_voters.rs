@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use pharos_model::NodeId;
 
 use super::configure::{self, TargetConfig};
-use super::observed::GroupReport;
 use super::step::{GroupKey, Guard, Step};
 use super::{View, leaders};
+use crate::group::GroupReport;
 use crate::meta::Member;
 
 pub(super) fn next(view: View<'_>) -> Vec<Step> {

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::{NodeId, PartitionId};
 
-use super::observed::GroupReport;
 use super::step::Step;
 use super::{ControllerLimits, View};
+use crate::group::GroupReport;
 use crate::meta::{MemberState, PartitionPlacement, ReplicaMove};
 use crate::placement::{Candidate, Replicas, replication_factor, target};
 

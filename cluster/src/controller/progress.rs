@@ -6,8 +6,8 @@ use pharos_model::{NodeId, PartitionId};
 
 use super::View;
 use super::configure::{self, TargetConfig};
-use super::observed::GroupReport;
-use super::step::{GroupKey, Guard, Step};
+use super::step::{Guard, Step};
+use crate::group::GroupReport;
 use crate::meta::{PartitionPlacement, ReplicaMove};
 
 /// Where a partition is on its way.
@@ -25,7 +25,7 @@ pub(super) fn next(view: View<'_>, partition: PartitionId, placed: &PartitionPla
         Some(moving) => advance_move(view, partition, placed, (moving, report)),
         None => {
             let goal = TargetConfig { voters: placed.replicas.clone(), learners: BTreeSet::new() };
-            configure::next_config_change(view, guard(partition, placed, report), report, &goal)
+            configure::next_config_change(view, Guard::of_partition(partition, placed, report), report, &goal)
         }
     };
     match step {
@@ -42,7 +42,7 @@ fn advance_move(
     placed: &PartitionPlacement,
     (replica_move, report): (ReplicaMove, &GroupReport),
 ) -> Option<Step> {
-    let (guard, epoch) = (guard(partition, placed, report), placed.epoch);
+    let (guard, epoch) = (Guard::of_partition(partition, placed, report), placed.epoch);
     let after = TargetConfig { voters: placed.after_move(), learners: BTreeSet::new() };
     if after.is_reached(report) {
         return Some(Step::FinishMove { partition, epoch, replica_move });
@@ -89,14 +89,4 @@ pub(super) fn stale_replicas(view: View<'_>, partition: PartitionId, placed: &Pa
     };
     let drop = |node| Step::DropReplica { partition, node, epoch: placed.epoch, config: report.config_index };
     view.observed.nodes.keys().copied().filter(superfluous).map(drop).collect()
-}
-
-pub(super) fn guard(partition: PartitionId, placed: &PartitionPlacement, report: &GroupReport) -> Guard {
-    Guard {
-        group: GroupKey::Partition(partition),
-        leader: report.leader,
-        term: report.term,
-        config: report.config_index,
-        epoch: placed.epoch,
-    }
 }

@@ -5,7 +5,8 @@ use std::fmt;
 
 use pharos_model::{NodeId, PartitionId};
 
-use crate::meta::ReplicaMove;
+use crate::group::GroupReport;
+use crate::meta::{PartitionPlacement, ReplicaMove};
 
 /// A Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -34,6 +35,18 @@ pub struct Guard {
     pub config: u64,
     /// Of the partition's placement; 0 for the metadata group, which has none.
     pub epoch: u64,
+}
+
+impl Guard {
+    pub(super) fn of_partition(partition: PartitionId, placed: &PartitionPlacement, report: &GroupReport) -> Self {
+        Self {
+            group: GroupKey::Partition(partition),
+            leader: report.leader,
+            term: report.term,
+            config: report.config_index,
+            epoch: placed.epoch,
+        }
+    }
 }
 
 /// One step.

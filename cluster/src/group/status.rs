@@ -9,8 +9,7 @@ use pharos_model::NodeId;
 use pharos_wal::entry::LogId;
 use tokio::sync::watch;
 
-use super::{Group, LeaderTerm, has_applied_own_entry};
-use crate::controller::GroupReport;
+use super::{Group, GroupReport, LeaderTerm, has_applied_own_entry};
 use crate::raft::{TypeConfig, to_log_id};
 use crate::read_error::ReadError;
 

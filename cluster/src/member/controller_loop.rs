@@ -173,7 +173,7 @@ impl ControllerLoop {
             Ok(()) => info!(%step, "rebalancing step done"),
             Err(reason) => info!(%step, reason, "rebalancing step failed, it is planned again"),
         }
-        self.metrics.count(&step, outcome.is_ok());
+        self.metrics.count(step.kind(), outcome.is_ok());
         outcome.is_ok()
     }
 

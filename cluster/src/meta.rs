@@ -26,7 +26,7 @@ mod tests;
 pub use client::{
     DocumentError, MemberChange, MetaClient, MetaError, PlacementChange, PlacementError, SilenceError, SwapError,
 };
-pub use command::{Cluster, FirstMember, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX};
+pub use command::{FirstMember, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX};
 pub use diff::{DIFF_EDITS_MAX, Line, diff};
 pub use documents::{
     DOCUMENT_BYTES_MAX, DOCUMENT_NAME_BYTES_MAX, DOCUMENT_VERSIONS_MAX, DOCUMENTS_BYTES_MAX, DOCUMENTS_MAX, Document,
@@ -42,4 +42,4 @@ pub use silences::{
     SilenceWrite, Silences,
 };
 pub(crate) use state_machine::MetaStateMachine;
-pub use topology::{PartitionPlacement, ReplicaMove, Topology, TopologyView};
+pub use topology::{Cluster, PartitionPlacement, ReplicaMove, Topology, TopologyView};

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use pharos_model::{NodeId, PartitionId, TenantId};
 use tokio::sync::watch;
 
-use super::command::{Answer, Bootstrap, Cluster, Command, FirstMember, ManifestPointer, ManifestRow, PartitionMove};
+use super::command::{Answer, Bootstrap, Command, FirstMember, ManifestPointer, ManifestRow, PartitionMove};
 use super::documents::{DocumentVersion, Documents};
 use super::member::NodeSpec;
 use super::silences::{SilenceWrite, Silences};
 use super::state_machine::MetaStateMachine;
-use super::topology::{PartitionPlacement, ReplicaMove, Topology};
+use super::topology::{Cluster, PartitionPlacement, ReplicaMove, Topology};
 use crate::group::Group;
 use crate::leader_router::{LeaderRouter, OnUnknownOutcome, SendOptions};
 use crate::proposer::ProposeError;

@@ -8,24 +8,12 @@ use serde::{Deserialize, Serialize};
 use super::documents::DocumentVersion;
 use super::member::NodeSpec;
 use super::silences::SilenceWrite;
-use super::topology::{PartitionPlacement, ReplicaMove};
+use super::topology::{Cluster, PartitionPlacement, ReplicaMove};
 
 /// Longest name of a manifest object in bytes.
 pub const OBJECT_NAME_BYTES_MAX: usize = 1024;
 /// Longest mark of an object store in bytes.
 pub(super) const STORE_MARK_BYTES_MAX: usize = 64;
-
-/// What makes this cluster this one; never changes, but that a cluster from before clusters had names gets one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Cluster {
-    /// 32 hexadecimal digits, drawn when the cluster was first started.
-    pub id: String,
-    /// The operator's word for it; empty until it has one.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub name: String,
-    /// The number of partitions: stored data depends on it.
-    pub partitions: u16,
-}
 
 /// The first member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

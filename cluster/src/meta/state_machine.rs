@@ -13,13 +13,13 @@ use tokio::sync::watch;
 
 use super::checkpoint_file;
 use super::command::{
-    Answer, Bootstrap, Cluster, Command, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX, STORE_MARK_BYTES_MAX,
+    Answer, Bootstrap, Command, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX, STORE_MARK_BYTES_MAX,
 };
 use super::documents::{DocumentRejection, DocumentVersion, Documents};
 use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
 use super::moves::PlacementRejection;
 use super::silences::{SilenceWrite, Silences, Unwritten};
-use super::topology::{PartitionPlacement, Topology};
+use super::topology::{Cluster, PartitionPlacement, Topology};
 use crate::metrics::MetaMetrics;
 use crate::state_machine::{CheckpointError, Collected, Export, FinishCheckpoint, Import, StateMachine};
 

@@ -15,11 +15,22 @@ use pharos_rpc::protocol::{PROTOCOL, PROTOCOL_OLDEST};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::command::Cluster;
 use super::member::{Member, MemberState};
 
 /// No number of changes comes near.
 pub(super) const CHANGES_MAX: u64 = 1 << 62;
+
+/// What makes this cluster this one; never changes, but that a cluster from before clusters had names gets one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cluster {
+    /// 32 hexadecimal digits, drawn when the cluster was first started.
+    pub id: String,
+    /// The operator's word for it; empty until it has one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    /// The number of partitions: stored data depends on it.
+    pub partitions: u16,
+}
 
 /// Where a partition is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

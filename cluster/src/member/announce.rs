@@ -10,8 +10,8 @@ use pharos_rpc::Network;
 use tracing::{info, warn};
 
 use super::address_book::AddressBook;
-use super::peer_service::heard;
-use super::start::{introduction_of, jittered};
+use super::peer_service::{heard, introduction_of};
+use super::start::jittered;
 use crate::bootstrap::{BootstrapFlags, addresses};
 use crate::meta::MemberChange;
 use crate::node::{NodeAddresses, RaftNode};

@@ -14,7 +14,6 @@ use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
 use super::address_book::{AddressBook, KnownMembers};
 use super::clocks::Time;
 use super::messages::{self, JoinRequest, JoinResponse, refused};
-use super::start::introduction_of;
 use super::{report_collector, step_executor};
 use crate::agreed_clock::AgreedClock;
 use crate::bootstrap::BootstrapFlags;
@@ -101,6 +100,21 @@ impl Service for PeerService {
     async fn download(&self, from: NodeId, method: Method, header: Bytes) -> Result<ByteStream, CallError> {
         let service: &dyn Service = if method < Method::APPLICATION { &*self.groups } else { &*self.application };
         service.download(from, method, header).await
+    }
+}
+
+/// What a node says about itself; whom it knows is left out.
+pub(super) fn introduction_of(flags: &BootstrapFlags, node: NodeId, cluster: Option<String>) -> Introduction {
+    Introduction {
+        process: flags.process,
+        name: flags.name.clone(),
+        node,
+        address: flags.address.clone(),
+        initial_nodes: flags.initial_nodes.clone(),
+        cluster,
+        members: Vec::new(),
+        removed: Vec::new(),
+        revision: 0,
     }
 }
 

@@ -11,14 +11,14 @@ use futures::stream;
 use parking_lot::Mutex;
 use pharos_fs::FileSystem;
 use pharos_model::{NodeId, PartitionId};
-use pharos_rpc::introduction::{Introduction, JoinHandler};
+use pharos_rpc::introduction::JoinHandler;
 use pharos_rpc::peers::{Peers, Service};
 use pharos_rpc::{Network, NetworkOptions, ProbeError};
 use tracing::{error, info};
 
 use super::address_book::{AddressBook, KnownMembers};
 use super::messages::{self, JoinRequest, JoinResponse};
-use super::peer_service::{PeerService, heard};
+use super::peer_service::{PeerService, heard, introduction_of};
 use super::{MemberError, MemberOptions, Phase};
 use crate::bootstrap::{BootstrapFlags, Decision, JoinRoute, OwnState, Probe, addresses, decide};
 use crate::group::StartMode;
@@ -46,21 +46,6 @@ enum StartOutcome {
 /// Between half of a pause and all of it.
 pub(super) fn jittered(pause: Duration, random: &mut fastrand::Rng) -> Duration {
     pause.mul_f64(0.5 + random.f64() / 2.0)
-}
-
-/// What a node says about itself; whom it knows is left out.
-pub(super) fn introduction_of(flags: &BootstrapFlags, node: NodeId, cluster: Option<String>) -> Introduction {
-    Introduction {
-        process: flags.process,
-        name: flags.name.clone(),
-        node,
-        address: flags.address.clone(),
-        initial_nodes: flags.initial_nodes.clone(),
-        cluster,
-        members: Vec::new(),
-        removed: Vec::new(),
-        revision: 0,
-    }
 }
 
 pub(super) async fn start(

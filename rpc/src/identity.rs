@@ -189,7 +189,7 @@ mod tests {
         Identity { node: NodeId(2), address: "two:9097".to_owned(), ..there }.caller(NodeId(1)).expect("in a cluster")
     }
 
-    fn refused(caller: Option<Caller>) -> &'static str {
+    fn rejected(caller: Option<Caller>) -> &'static str {
         let members: Members = Arc::new(|node| match node {
             NodeId(2) => PeerMembership::Member { address: "two:9097".to_owned() },
             NodeId(3) => PeerMembership::Removed,
@@ -208,14 +208,14 @@ mod tests {
 
     #[test]
     fn each_wrong_thing_is_refused_for_what_it_is() {
-        assert_eq!(refused(None), "no_caller");
-        assert_eq!(refused(Some(Caller { cluster: "other".to_owned(), ..caller() })), "cluster_name");
-        assert_eq!(refused(Some(Caller { cluster_id: "78".to_owned(), ..caller() })), "cluster_id");
-        assert_eq!(refused(Some(Caller { to: 9, ..caller() })), "other_node");
-        assert_eq!(refused(Some(Caller { node: 3, ..caller() })), "removed");
+        assert_eq!(rejected(None), "no_caller");
+        assert_eq!(rejected(Some(Caller { cluster: "other".to_owned(), ..caller() })), "cluster_name");
+        assert_eq!(rejected(Some(Caller { cluster_id: "78".to_owned(), ..caller() })), "cluster_id");
+        assert_eq!(rejected(Some(Caller { to: 9, ..caller() })), "other_node");
+        assert_eq!(rejected(Some(Caller { node: 3, ..caller() })), "removed");
         let newer = Caller { protocol_min: PROTOCOL + 1, protocol_max: PROTOCOL + 2, ..caller() };
-        assert_eq!(refused(Some(newer)), "protocol");
-        assert_eq!(refused(Some(Caller { protocol_min: 0, protocol_max: 0, ..caller() })), "protocol");
+        assert_eq!(rejected(Some(newer)), "protocol");
+        assert_eq!(rejected(Some(Caller { protocol_min: 0, protocol_max: 0, ..caller() })), "protocol");
     }
 
     #[test]
@@ -231,8 +231,8 @@ mod tests {
         let raised = Identity { spoken: Arc::new(|| Versions::default().since(2)), ..here() };
         let old = Caller { protocol_min: 1, protocol_max: 1, ..caller() };
         assert_eq!(authenticate(&here(), Some(old.clone()), &members, None), Ok(NodeId(2)), "while it is not in force");
-        let refused = authenticate(&raised, Some(old), &members, None).expect_err("refused").to_string();
-        assert!(refused.contains("versions 1 to 1") && refused.contains("upgrade the older one"), "{refused}");
+        let rejected = authenticate(&raised, Some(old), &members, None).expect_err("refused").to_string();
+        assert!(rejected.contains("versions 1 to 1") && rejected.contains("upgrade the older one"), "{rejected}");
         assert_eq!(
             raised.caller(NodeId(2)).map(|caller| caller.protocol_min),
             Some(2),

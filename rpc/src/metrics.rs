@@ -13,7 +13,7 @@ pub struct RpcMetrics {
     pub(super) sent_calls: Classes,
     pub(super) served_calls: Classes,
     pub(super) failures: Failures,
-    pub(super) refused: IntCounterVec,
+    pub(super) rejected: IntCounterVec,
     pub(super) dropped: IntCounterVec,
     pub(super) connections_out: IntGauge,
     pub(super) connections_in: IntGauge,
@@ -55,7 +55,7 @@ pub(super) struct Failures {
     pub(super) queue_full: IntCounter,
     pub(super) lost: IntCounter,
     pub(super) timed_out: IntCounter,
-    pub(super) refused: IntCounter,
+    pub(super) rejected: IntCounter,
     pub(super) given_up: IntCounter,
 }
 
@@ -65,7 +65,7 @@ impl Failures {
         match error {
             CallError::Unreachable { .. } => self.unreachable.inc(),
             CallError::NoAnswer { .. } => self.lost.inc(),
-            CallError::Rejected { .. } => self.refused.inc(),
+            CallError::Rejected { .. } => self.rejected.inc(),
         }
     }
 }
@@ -141,10 +141,10 @@ impl RpcMetrics {
                 queue_full: failure("queue_full"),
                 lost: failure("lost"),
                 timed_out: failure("timed_out"),
-                refused: failure("refused"),
+                rejected: failure("refused"),
                 given_up: failure("given_up"),
             },
-            refused: counters(
+            rejected: counters(
                 registry,
                 "pharos_rpc_refused_total",
                 "Requests of other nodes that were refused before they were read, by reason.",

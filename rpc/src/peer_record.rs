@@ -49,7 +49,7 @@ impl PeerRecords {
 pub(super) struct PeerRecord {
     pub(super) metrics: PeerMetrics,
     /// In nanoseconds of the clock, plus one; 0 for never.
-    heard_at: AtomicU64,
+    last_contact_at: AtomicU64,
     serving_calls: AtomicUsize,
     serving_bytes: AtomicUsize,
     serving_transfers: AtomicUsize,
@@ -59,7 +59,7 @@ impl PeerRecord {
     fn new(metrics: PeerMetrics) -> Self {
         Self {
             metrics,
-            heard_at: AtomicU64::new(0),
+            last_contact_at: AtomicU64::new(0),
             serving_calls: AtomicUsize::new(0),
             serving_bytes: AtomicUsize::new(0),
             serving_transfers: AtomicUsize::new(0),
@@ -67,8 +67,8 @@ impl PeerRecord {
     }
 
     pub(super) fn silence(&self, now: Duration) -> Option<Duration> {
-        let heard_at = self.heard_at.load(Ordering::Relaxed).checked_sub(1)?;
-        Some(now.saturating_sub(Duration::from_nanos(heard_at)))
+        let last_contact_at = self.last_contact_at.load(Ordering::Relaxed).checked_sub(1)?;
+        Some(now.saturating_sub(Duration::from_nanos(last_contact_at)))
     }
 
     /// A place among at most `calls_max` calls of `bytes_max` bytes; `None` when there is none.
@@ -172,7 +172,7 @@ impl ConnectionMeter {
         let now = nanos(self.clock.monotonic());
         self.read_at.store(now, Ordering::Relaxed);
         if let Some(record) = self.record.get() {
-            record.heard_at.store(now + 1, Ordering::Relaxed);
+            record.last_contact_at.store(now + 1, Ordering::Relaxed);
             record.metrics.received_bytes.inc_by(bytes as u64);
         }
     }

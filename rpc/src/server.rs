@@ -81,9 +81,9 @@ async fn accept(state: &Arc<ServerState>, accepted: io::Result<Box<dyn Io>>) {
     };
     match Arc::clone(&state.connections).try_acquire_owned() {
         Ok(permit) => {
-            let visit = connection::serve_connection(Arc::clone(state), io);
+            let serving = connection::serve_connection(Arc::clone(state), io);
             shared.tasks.spawn(async move {
-                visit.await;
+                serving.await;
                 drop(permit);
             });
         }

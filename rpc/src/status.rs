@@ -10,13 +10,13 @@ use crate::peers::CallError;
 const REASON_BYTES_MAX: usize = 2048;
 
 /// The service's own words.
-pub(super) fn refused(error: &CallError) -> Status {
+pub(super) fn rejected(error: &CallError) -> Status {
     Status::aborted(truncated(error.to_string()))
 }
 
 /// Not read, because of who asks.
-pub(super) fn permission_denied(refusal: &AuthError) -> Status {
-    Status::permission_denied(truncated(refusal.to_string()))
+pub(super) fn permission_denied(rejection: &AuthError) -> Status {
+    Status::permission_denied(truncated(rejection.to_string()))
 }
 
 /// Not begun, because too much is under way.

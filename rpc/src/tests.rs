@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const ECHO: Method = Method(1);
 const NUMBERED: Method = Method(2);
 const WAIT: Method = Method(3);
-const REFUSE: Method = Method(4);
+const REJECT: Method = Method(4);
 const PANIC: Method = Method(5);
 const LARGE: Method = Method(6);
 const SINK: Method = Method(0x101);
@@ -67,19 +67,19 @@ struct Script {
 }
 
 /// One of [`Script::held`].
-struct Held(Arc<AtomicUsize>);
+struct InFlightGuard(Arc<AtomicUsize>);
 
-impl Drop for Held {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
 impl Script {
-    fn hold(&self) -> Held {
+    fn hold(&self) -> InFlightGuard {
         self.begun.fetch_add(1, Ordering::SeqCst);
         self.held.fetch_add(1, Ordering::SeqCst);
-        Held(Arc::clone(&self.held))
+        InFlightGuard(Arc::clone(&self.held))
     }
 
     fn held(&self) -> usize {
@@ -113,7 +113,7 @@ impl Service for Script {
                 self.go_on.notified().await;
                 Ok(body)
             }
-            REFUSE => Err(CallError::Rejected { reason: format!("not for node {from}") }),
+            REJECT => Err(CallError::Rejected { reason: format!("not for node {from}") }),
             PANIC => panic!("as asked"),
             LARGE => Ok(Bytes::from(vec![0; 9 << 20])),
             _ => Err(CallError::Rejected { reason: "unknown method".to_owned() }),

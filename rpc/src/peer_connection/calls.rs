@@ -22,7 +22,7 @@ pub(super) struct CallQueue {
     bytes_max: usize,
     next_id: u64,
     /// By ascending id.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedCall>,
     waiting_bytes: usize,
     cancels: VecDeque<u64>,
     ping: bool,
@@ -32,7 +32,7 @@ pub(super) struct CallQueue {
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct QueuedCall {
     id: u64,
     method: Method,
     body: Bytes,
@@ -80,7 +80,7 @@ impl CallQueue {
         self.metrics.queue_calls.inc();
         self.metrics.queue_bytes.add(body.len() as i64);
         self.metrics.unanswered.inc();
-        self.waiting.push_back(Waiting { id, method, body });
+        self.waiting.push_back(QueuedCall { id, method, body });
         self.pending.insert(id, Pending { answer, sent: false });
         Ok((id, receiver))
     }
@@ -98,7 +98,7 @@ impl CallQueue {
         if let Some(id) = self.cancels.pop_front() {
             return Some(Frame::new(Kind::Cancel, id, Bytes::new()));
         }
-        let Waiting { id, method, body } = self.waiting.pop_front()?;
+        let QueuedCall { id, method, body } = self.waiting.pop_front()?;
         self.left_queue(body.len());
         if let Some(pending) = self.pending.get_mut(&id) {
             pending.sent = true;

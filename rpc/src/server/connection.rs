@@ -99,7 +99,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
         async move {
             if is_for::<DoorServer<JoinServer>>(&request) {
                 let Ok(_question) = state.questions.try_acquire() else {
-                    return refuse(&state.shared, "too_many_questions", resource_exhausted("ask later".to_owned()));
+                    return reject(&state.shared, "too_many_questions", resource_exhausted("ask later".to_owned()));
                 };
                 return join_handler.call(request).await;
             }
@@ -137,19 +137,19 @@ async fn answer(
             request.extensions_mut().insert(from);
             peer.call(request).await
         }
-        Err(refusal) => {
+        Err(rejection) => {
             // Anybody may send what no node sends, as often as they like.
-            match refusal {
+            match rejection {
                 AuthError::NoCaller => debug!("rejected a request that no node sends"),
-                _ => warn!(%refusal, "rejected a request of another node"),
+                _ => warn!(refusal = %rejection, "rejected a request of another node"),
             }
-            refuse(&connection_peer.shared, refusal.label(), permission_denied(&refusal))
+            reject(&connection_peer.shared, rejection.label(), permission_denied(&rejection))
         }
     }
 }
 
-fn refuse(shared: &Shared, label: &str, status: tonic::Status) -> Result<Response<Body>, Infallible> {
-    shared.metrics.refused.with_label_values(&[label]).inc();
+fn reject(shared: &Shared, label: &str, status: tonic::Status) -> Result<Response<Body>, Infallible> {
+    shared.metrics.rejected.with_label_values(&[label]).inc();
     Ok(status.into_http())
 }
 

@@ -79,7 +79,7 @@ impl Exchange {
         };
         let (calls_max, bytes_max) = (options.serving_calls_max, options.serving_bytes_max);
         let Some(mut serving) = self.from.record.begin_call(frame.body.len(), calls_max, bytes_max) else {
-            shared.metrics.refused.with_label_values(&["busy"]).inc();
+            shared.metrics.rejected.with_label_values(&["busy"]).inc();
             let reason = format!("too many calls of this caller at once: {calls_max} calls or {bytes_max} bytes");
             return Some(Frame::new(Kind::ResourceExhausted, id, reason.into()));
         };

@@ -9,7 +9,7 @@ use super::ServerState;
 use super::caller::ConnectionPeer;
 use crate::identity::{AuthError, PeerMembership, check_certificate};
 use crate::introduction::Introduction;
-use crate::status::{invalid_argument, permission_denied, refused};
+use crate::status::{invalid_argument, permission_denied, rejected};
 use crate::wire;
 use crate::wire::door_server::Door as JoinService;
 
@@ -34,9 +34,9 @@ impl JoinServer {
         Ok(introduction)
     }
 
-    fn refused(&self, refusal: &AuthError) -> Status {
-        self.state.shared.metrics.refused.with_label_values(&[refusal.label()]).inc();
-        permission_denied(refusal)
+    fn rejected(&self, rejection: &AuthError) -> Status {
+        self.state.shared.metrics.rejected.with_label_values(&[rejection.label()]).inc();
+        permission_denied(rejection)
     }
 }
 
@@ -44,27 +44,27 @@ impl JoinServer {
 impl JoinService for JoinServer {
     /// Answers removed nodes too: what they learn is that they were.
     async fn probe(&self, request: Request<wire::Introduction>) -> Result<Response<wire::Introduction>, Status> {
-        self.identify(request.into_inner()).map_err(|refusal| self.refused(&refusal))?;
+        self.identify(request.into_inner()).map_err(|rejection| self.rejected(&rejection))?;
         Ok(Response::new(self.state.join_handler.introduction().to_wire((self.state.shared.identity.spoken)())))
     }
 
     async fn admit(&self, request: Request<wire::Application>) -> Result<Response<wire::Admission>, Status> {
         let wire::Application { applicant, details } = request.into_inner();
         let applicant = applicant.ok_or_else(|| invalid_argument("an application without an introduction"))?;
-        let applicant = self.identify(applicant).map_err(|refusal| self.refused(&refusal))?;
+        let applicant = self.identify(applicant).map_err(|rejection| self.rejected(&rejection))?;
         let caller = applicant.node;
         if (self.state.shared.members)(caller) == PeerMembership::Removed {
-            return Err(self.refused(&AuthError::Removed { caller }));
+            return Err(self.rejected(&AuthError::Removed { caller }));
         }
         let identity = &self.state.shared.identity;
         if applicant.name != identity.cluster {
-            return Err(self.refused(&AuthError::Cluster {
+            return Err(self.rejected(&AuthError::Cluster {
                 ours: identity.cluster.clone(),
                 theirs: applicant.name,
                 here: identity.node,
             }));
         }
         let admitted = self.state.join_handler.handle_join(applicant, details).await;
-        admitted.map(|details| Response::new(wire::Admission { details })).map_err(|error| refused(&error))
+        admitted.map(|details| Response::new(wire::Admission { details })).map_err(|error| rejected(&error))
     }
 }

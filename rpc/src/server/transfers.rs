@@ -15,7 +15,7 @@ use crate::byte_stream::{StreamPart, stream_parts};
 use crate::metrics::OneOf;
 use crate::peer_record::TransferPermit;
 use crate::peers::{ByteStream, CallError, Method};
-use crate::status::{invalid_argument, refused, resource_exhausted, status_text};
+use crate::status::{invalid_argument, rejected, resource_exhausted, status_text};
 use crate::wire::peer_server::Peer;
 use crate::wire::{
     DownloadPart, DownloadQuestion, Frame, Opening, UploadAnswer, UploadPart, download_part, upload_part,
@@ -33,7 +33,7 @@ impl PeerHandler {
         let shared = &self.state.shared;
         let max = shared.options.transfers_max;
         let serving = from.record.begin_transfer(max).ok_or_else(|| {
-            shared.metrics.refused.with_label_values(&["busy"]).inc();
+            shared.metrics.rejected.with_label_values(&["busy"]).inc();
             resource_exhausted(format!("too many transfers of this caller at once: {max} uploads and downloads"))
         })?;
         Ok((serving, OneOf::new(&shared.metrics.transfers_in)))
@@ -61,7 +61,7 @@ impl Peer for PeerHandler {
         };
         let pieces = received(from.node, parts).boxed();
         let answer = self.state.service.upload(from.node, self::method(method)?, header, pieces).await;
-        answer.map(|body| Response::new(UploadAnswer { body })).map_err(|error| refused(&error))
+        answer.map(|body| Response::new(UploadAnswer { body })).map_err(|error| rejected(&error))
     }
 
     async fn download(&self, request: Request<DownloadQuestion>) -> Result<Response<Self::DownloadStream>, Status> {
@@ -69,7 +69,7 @@ impl Peer for PeerHandler {
         let place = self.place(&from)?;
         let DownloadQuestion { method, header } = request.into_inner();
         let pieces = self.state.service.download(from.node, self::method(method)?, header).await;
-        let pieces = pieces.map_err(|error| refused(&error))?;
+        let pieces = pieces.map_err(|error| rejected(&error))?;
         Ok(Response::new(download_parts(pieces, place).boxed()))
     }
 }
@@ -114,7 +114,7 @@ fn download_parts(
         let part = match sent {
             StreamPart::Piece(piece) => download_part::Part::Piece(piece),
             StreamPart::End => download_part::Part::End(true),
-            StreamPart::Failed(error) => return Err(refused(&error)),
+            StreamPart::Failed(error) => return Err(rejected(&error)),
         };
         Ok(DownloadPart { part: Some(part) })
     })

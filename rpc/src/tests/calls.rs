@@ -67,7 +67,7 @@ async fn refusals_and_panics_are_answers_too() {
     let book = AddressBook::default();
     let (one, _two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     let refused = |reason: &str| Err(CallError::Rejected { reason: reason.to_owned() });
-    assert_eq!(one.call(NodeId(2), REFUSE, "").await, refused("not for node 0000000000000001"));
+    assert_eq!(one.call(NodeId(2), REJECT, "").await, refused("not for node 0000000000000001"));
     assert_eq!(
         one.call(NodeId(2), PANIC, "").await,
         refused("the call panicked, see the log of the node that was called")

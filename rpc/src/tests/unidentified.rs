@@ -11,7 +11,7 @@ use super::*;
 use crate::transport::memory::Memory;
 
 /// What a node hears that calls node 2 as `change` makes it.
-async fn refusal(change: impl FnOnce(&mut NetworkOptions), cluster_id: &str) -> String {
+async fn rejection(change: impl FnOnce(&mut NetworkOptions), cluster_id: &str) -> String {
     let book = AddressBook::default();
     let two = TestNode::start(NodeId(2), &book).await;
     let mut setup = setup(NodeId(1), &book, &Registry::new());
@@ -27,12 +27,12 @@ async fn refusal(change: impl FnOnce(&mut NetworkOptions), cluster_id: &str) -> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_another_cluster_is_told_so() {
-    let refused = refusal(|setup| setup.cluster = "test".to_owned(), CLUSTER_ID).await;
+    let refused = rejection(|setup| setup.cluster = "test".to_owned(), CLUSTER_ID).await;
     assert!(
         refused.contains("in cluster `main`, the caller in cluster `test`: check their cluster names"),
         "{refused}"
     );
-    let refused = refusal(|_| (), "bad").await;
+    let refused = rejection(|_| (), "bad").await;
     assert!(refused.contains("two clusters of one name"), "{refused}");
 }
 

@@ -135,7 +135,7 @@ fn list_faults() {
     let best = Setting { nodes, net, disk, help: "--cluster.join", released: true };
     let found = Abilities::find(best);
     for fault in Fault::ALL {
-        let why = found.missing(fault.needs()).map_or_else(String::new, |why| format!(" (not here: {why})"));
-        println!("{:20} {}{why}", fault.name(), fault.about());
+        let reason = found.missing(fault.needs()).map_or_else(String::new, |reason| format!(" (not here: {reason})"));
+        println!("{:20} {}{reason}", fault.name(), fault.about());
     }
 }

@@ -61,8 +61,8 @@ impl Report {
         writeln!(text, "faults: {}", faults.join(", ")).expect("a string takes everything");
         let done: Vec<String> = self.facts.coverage.iter().map(|(name, count)| format!("{name} {count}")).collect();
         writeln!(text, "nodes: {}", done.join(", ")).expect("a string takes everything");
-        for (fault, why) in &self.facts.skipped {
-            writeln!(text, "skipped: {fault}: {why}").expect("a string takes everything");
+        for (fault, reason) in &self.facts.skipped {
+            writeln!(text, "skipped: {fault}: {reason}").expect("a string takes everything");
         }
         for verdict in &self.verdicts {
             let figures: Vec<String> = verdict.figures.iter().map(|(name, value)| format!("{name} {value}")).collect();

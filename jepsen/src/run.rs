@@ -57,8 +57,8 @@ const ALARMS: [&str; 4] = ["panicked at", "damaged log segment", "write-ahead lo
 
 /// Runs, judges and reports; true when all promises were kept.
 pub async fn run(options: &RunOptions) -> Result<bool> {
-    if let Some(why) = impossible(options.net, options.disk) {
-        bail!("{why}");
+    if let Some(reason) = impossible(options.net, options.disk) {
+        bail!("{reason}");
     }
     if isolation::is_inside() {
         isolation::furnish().await?;
@@ -117,7 +117,7 @@ fn nodes_live(facts: &Facts) -> Verdict {
     let mut verdict = Verdict::new("nodes live");
     facts.crashes.iter().for_each(|crash| verdict.violate("crash", || crash.clone()));
     facts.alarms.iter().for_each(|line| verdict.violate("alarm", || line.clone()));
-    facts.broken.iter().for_each(|why| verdict.violate("run broken", || why.clone()));
+    facts.broken.iter().for_each(|reason| verdict.violate("run broken", || reason.clone()));
     verdict
 }
 
@@ -196,7 +196,7 @@ fn choose_faults(wanted: &[String], abilities: &Abilities) -> Result<(Vec<Fault>
     for fault in wanted {
         match abilities.missing(fault.needs()) {
             None => chosen.push(fault),
-            Some(why) => drop(skipped.insert(fault.name().to_owned(), why.to_owned())),
+            Some(reason) => drop(skipped.insert(fault.name().to_owned(), reason.to_owned())),
         }
     }
     Ok((chosen, skipped))

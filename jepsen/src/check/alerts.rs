@@ -9,7 +9,7 @@ use crate::history::{Action, Event, Kind, Mark, Notice};
 use cause::{Cause, troubles};
 
 /// An alert that fired for so long without being told was lost: group, receiver in a bad mood, failover.
-const TOLD_WITHIN_NS: u64 = 60_000_000_000;
+const NOTIFIED_WITHIN_NS: u64 = 60_000_000_000;
 
 /// One alert as its source told of it, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default)]
@@ -73,7 +73,7 @@ pub fn check(events: &[Event]) -> Verdict {
     for (number, course) in &courses {
         let Some(fires) = course.fires else { continue };
         let until = course.over_begun.unwrap_or(end);
-        if until.saturating_sub(fires) > TOLD_WITHIN_NS && !told.contains(number) {
+        if until.saturating_sub(fires) > NOTIFIED_WITHIN_NS && !told.contains(number) {
             verdict.violate("lost", || format!("alert {number} fired from {fires} to {until}"));
         }
     }

@@ -110,9 +110,9 @@ mod tests {
         script.events
     }
 
-    fn report(said: &[bool]) -> Vec<Event> {
+    fn report(readiness: &[bool]) -> Vec<Event> {
         let mut report = ShutdownReport { ended_ms: 9, ..ShutdownReport::default() };
-        (0..).zip(said).for_each(|(ms, &ready)| report.note(ready, ms));
+        (0..).zip(readiness).for_each(|(ms, &ready)| report.note(ready, ms));
         let mut script = Script::default();
         script.event(1, Kind::Info, Action::Farewell(report));
         script.events
@@ -138,8 +138,8 @@ mod tests {
 
     #[test]
     fn a_node_says_that_it_ends_and_does_not_take_it_back() {
-        let violated = |said: &[bool], several: bool| {
-            let verdict = check(&report(said), several, TimeBounds::Strict);
+        let violated = |readiness: &[bool], several: bool| {
+            let verdict = check(&report(readiness), several, TimeBounds::Strict);
             verdict.violations.keys().copied().collect::<Vec<_>>()
         };
         assert_eq!(violated(&[true, false, false], true), [""; 0]);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Verdict;
 
 /// A fault, and the alert that tells of it.
-const TOLD_BY: [(&str, &str); 10] = [
+const REPORTED_BY: [(&str, &str); 10] = [
     ("kill", "PharosDown"),
     ("pause", "PharosDown"),
     ("leader-alone", "PharosNoMajority"),
@@ -21,7 +21,7 @@ const TOLD_BY: [(&str, &str); 10] = [
 /// `faults` says how often each has struck.
 pub fn check(faults: &BTreeMap<String, u64>, fired: &BTreeSet<String>) -> Verdict {
     let mut verdict = Verdict::new("own alerts");
-    let struck: Vec<_> = TOLD_BY.into_iter().filter(|(fault, _)| faults.contains_key(*fault)).collect();
+    let struck: Vec<_> = REPORTED_BY.into_iter().filter(|(fault, _)| faults.contains_key(*fault)).collect();
     for (fault, alert) in struck.iter().filter(|(_, alert)| !fired.contains(*alert)) {
         verdict.violate("silent", || format!("{alert} did not fire for {fault}; these did: {fired:?}"));
     }
@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn all_faults_and_alerts_exist() {
         let rules = include_str!("../../../deploy/pharos-alerts.yml");
-        for (fault, alert) in TOLD_BY {
+        for (fault, alert) in REPORTED_BY {
             assert!(Fault::named(fault).is_some() && rules.contains(&format!("alert: {alert}\n")), "{fault}: {alert}");
         }
     }

@@ -81,8 +81,8 @@ impl Abilities {
         found
     }
 
-    fn lacks(&mut self, need: Need, why: &str) {
-        self.missing.insert(need, why.to_owned());
+    fn lacks(&mut self, need: Need, reason: &str) {
+        self.missing.insert(need, reason.to_owned());
     }
 
     fn lacks_program(&mut self, need: Need, program: &str, package: &str) {

@@ -32,7 +32,7 @@ impl Environment {
     }
 
     /// Whether the others hear a node.
-    pub async fn is_heard(&self, at: usize) -> Result<bool> {
+    pub async fn is_reachable(&self, at: usize) -> Result<bool> {
         let (status, peer) = (self.status_but(Some(at)).await?, self.peer(at));
         Ok(status.nodes.iter().any(|node| node.peer == peer && node.alive))
     }

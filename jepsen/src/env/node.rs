@@ -250,21 +250,21 @@ impl Node {
     /// Asks it to end, and looks on until it did.
     pub(super) async fn terminate(&mut self, client: &Client) -> Result<ShutdownReport> {
         self.signal(Signal::TERM)?;
-        let told = Instant::now();
+        let signalled = Instant::now();
         let mut report = ShutdownReport::default();
         let Some(mut child) = self.child.take() else { return Ok(report) };
         let api = self.address.api.to_string();
         let ended = timeout(TERMINATE_TIMEOUT, async {
             tokio::select! {
                 status = child.wait() => status,
-                never = look_on(client, &api, told, &mut report) => match never {},
+                never = look_on(client, &api, signalled, &mut report) => match never {},
             }
         });
         let status = ended.await.with_context(|| format!("{} does not end when asked to", self.name))??;
         if !status.success() {
             bail!("{} was asked to end and ended with {status}", self.name);
         }
-        report.ended_ms = told.elapsed().as_millis() as u64;
+        report.ended_ms = signalled.elapsed().as_millis() as u64;
         Ok(report)
     }
 
@@ -282,10 +282,10 @@ impl Node {
 }
 
 /// Asks a node over and over whether it is ready.
-async fn look_on(client: &Client, api: &str, told: Instant, report: &mut ShutdownReport) -> Infallible {
+async fn look_on(client: &Client, api: &str, signalled: Instant, report: &mut ShutdownReport) -> Infallible {
     loop {
         if let Some(ready) = client.readiness(api).await {
-            report.note(ready, told.elapsed().as_millis() as u64);
+            report.note(ready, signalled.elapsed().as_millis() as u64);
         }
         sleep(READY_POLL).await;
     }

@@ -228,7 +228,7 @@ async fn heal(environment: &mut Environment, step: &Step) -> Result<()> {
     }
     if step.fault == Fault::Certificate {
         let victim = step.order[0];
-        ensure!(!environment.is_heard(victim).await?, "a node with an expired certificate is let in");
+        ensure!(!environment.is_reachable(victim).await?, "a node with an expired certificate is let in");
         environment.certify(victim, Validity::Valid)?;
         environment.wait_ready().await?;
         return environment.settle().await.context("after a certificate was renewed");

@@ -52,8 +52,8 @@ pub(super) fn page(report: &Report, timeline: &Timeline) -> String {
     for (name, count) in &facts.faults {
         push(&mut page, format_args!("<tr><td>{name}<td>{count}</tr>"));
     }
-    for (name, why) in &facts.skipped {
-        push(&mut page, format_args!("<tr><td>{name}<td>skipped: {}</tr>", escape(why)));
+    for (name, reason) in &facts.skipped {
+        push(&mut page, format_args!("<tr><td>{name}<td>skipped: {}</tr>", escape(reason)));
     }
     page + "</table></body></html>\n"
 }

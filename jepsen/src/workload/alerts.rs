@@ -71,7 +71,7 @@ impl Alert {
     }
 
     /// Whether its source has something to say of it.
-    fn is_told(&self, now: Instant) -> bool {
+    fn is_sent(&self, now: Instant) -> bool {
         !self.is_known_over || now >= self.end_repeated_at
     }
 }
@@ -110,7 +110,7 @@ pub async fn fire_until_stopped(mut source: Source, shared: Shared) {
 impl Source {
     /// Says what fires and what is over. An end that was heard is said once more, and forgotten.
     async fn tell(&mut self, alerts: &mut Vec<Alert>, now: Instant, shared: &Shared) {
-        if !alerts.iter().any(|alert| alert.is_told(now)) {
+        if !alerts.iter().any(|alert| alert.is_sent(now)) {
             return;
         }
         let process = shared.processes.next();
@@ -130,7 +130,7 @@ impl Source {
         for alert in alerts.iter_mut().filter(|alert| alert.ends_at <= now) {
             alert.ended_ms.get_or_insert(wall);
         }
-        let told: Vec<Alert> = alerts.iter().filter(|alert| alert.is_told(now)).copied().collect();
+        let told: Vec<Alert> = alerts.iter().filter(|alert| alert.is_sent(now)).copied().collect();
         let body = if self.by_rules { self.measured(&told, now, wall) } else { posted(&told, wall) };
         for endpoint in shared.endpoints_from_any(&mut self.rng) {
             let outcome = match self.by_rules {

@@ -96,13 +96,13 @@ pub enum Decision {
     /// Found a cluster with itself as its only member.
     Bootstrap,
     /// Ask to be taken in, in one of these ways: who answers may know less than others, or reach nobody.
-    Join { ways: Vec<JoinRoute> },
+    Join { routes: Vec<JoinRoute> },
     /// Go on as the member that it is.
     Resume,
     /// Ask again soon; for whom is to be told to the operator.
     Wait { nodes: Vec<String>, reason: WaitReason },
     /// End, with this error.
-    Refuse { reason: String },
+    Reject { reason: String },
 }
 
 /// How a node comes in.
@@ -146,7 +146,7 @@ pub fn decide(own: &OwnState, flags: &BootstrapFlags, probes: &[Probe]) -> Decis
             .or_else(|| asked.other_clusters(Some(cluster))),
     });
     match (reason, own) {
-        (Some(reason), _) => Decision::Refuse { reason },
+        (Some(reason), _) => Decision::Reject { reason },
         (None, OwnState::Member { .. }) => Decision::Resume,
         (None, OwnState::Fresh) => asked.join_or_found(),
     }
@@ -180,7 +180,7 @@ impl<'a> Probes<'a> {
     fn address_taken(&self) -> Option<String> {
         let address = &self.flags.address;
         let own = self.probes.iter().find(|probe| probe.address == *address && !address.is_empty())?;
-        let (process, who) = match own.answer.as_ref()? {
+        let (process, responder) = match own.answer.as_ref()? {
             ProbeAnswer::Fresh { process, .. } => (*process, "another node".to_owned()),
             ProbeAnswer::InCluster(member) => {
                 (member.process, format!("node {} of cluster `{}`", member.node, member.name))
@@ -188,7 +188,7 @@ impl<'a> Probes<'a> {
         };
         (process != self.flags.process).then(|| {
             format!(
-                "{who} answers at {address}, which is to be this node's own address: give each node its own \
+                "{responder} answers at {address}, which is to be this node's own address: give each node its own \
                  --cluster.advertise-address, and end the other process if it is an old one of this node"
             )
         })
@@ -229,20 +229,20 @@ impl<'a> Probes<'a> {
 
     fn join_or_found(&self) -> Decision {
         let at_own = |(_, address): &&(NodeId, String)| *address == self.flags.address && !address.is_empty();
-        let ways = self.members().map(|(address, member)| JoinRoute {
+        let routes = self.members().map(|(address, member)| JoinRoute {
             via: address.to_owned(),
             replaces: member.members.iter().find(at_own).map(|(node, _)| *node),
         });
-        let ways: Vec<JoinRoute> = ways.collect();
-        if !ways.is_empty() {
-            return Decision::Join { ways };
+        let routes: Vec<JoinRoute> = routes.collect();
+        if !routes.is_empty() {
+            return Decision::Join { routes };
         }
         if !self.flags.join.is_empty() {
             let nodes = self.others().map(|(address, _)| address.to_owned()).collect();
             return Decision::Wait { nodes, reason: WaitReason::ForMember };
         }
         if let Some(reason) = self.conflicting_peers() {
-            return Decision::Refuse { reason };
+            return Decision::Reject { reason };
         }
         let silent: Vec<String> =
             self.others().filter(|(_, answer)| answer.is_none()).map(|(address, _)| address.to_owned()).collect();

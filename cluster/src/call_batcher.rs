@@ -15,11 +15,11 @@ type SharedCall<Q, A, E> = Shared<BoxFuture<'static, Answers<Q, A, E>>>;
 
 /// One call at a time, and one round of callers that waits for the next.
 pub(crate) struct CallBatcher<Q, A, E> {
-    waiting: Mutex<Option<Waiting<Q, A, E>>>,
+    waiting: Mutex<Option<PendingBatch<Q, A, E>>>,
     turn: tokio::sync::Mutex<()>,
 }
 
-struct Waiting<Q, A, E> {
+struct PendingBatch<Q, A, E> {
     questions: BTreeSet<Q>,
     round: SharedCall<Q, A, E>,
 }
@@ -56,7 +56,7 @@ where
                 let answers = call(questions.clone()).await?;
                 Ok(Arc::new(questions.into_iter().zip(answers).collect()))
             };
-            Waiting { questions: BTreeSet::new(), round: round.boxed().shared() }
+            PendingBatch { questions: BTreeSet::new(), round: round.boxed().shared() }
         };
         let round = {
             let mut waiting = self.waiting.lock();

@@ -123,13 +123,15 @@ impl<'a> View<'a> {
     /// Heard from lately. A removed node is not, whatever an old report says: its disk may be gone.
     fn is_alive(self, node: NodeId) -> bool {
         let removed = self.topology.state(node).is_none_or(|state| state == MemberState::Removed);
-        !removed && self.observed.is_heard(node, self.limits)
+        !removed && self.observed.is_alive(node, self.limits)
     }
 
     /// Whether the node says of its replica, as of this placement, that it is damaged: it takes no part, though the node lives.
     fn is_damaged(self, node: NodeId, partition: PartitionId, placed: &PartitionPlacement) -> bool {
-        let said = self.observed.nodes.get(&node);
-        said.is_some_and(|said| said.revision >= placed.revision && said.damaged.contains(&partition))
+        let node_report = self.observed.nodes.get(&node);
+        node_report.is_some_and(|node_report| {
+            node_report.revision >= placed.revision && node_report.damaged.contains(&partition)
+        })
     }
 
     /// A replica that works.

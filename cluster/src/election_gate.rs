@@ -63,13 +63,13 @@ mod tests {
 
     #[test]
     fn a_majority_is_one_of_every_configuration() {
-        let heard = |nodes: &'static [u64]| move |node: NodeId| nodes.contains(&node.0);
-        assert!(has_quorum(&voters(&[&[1]]), heard(&[1])));
-        assert!(has_quorum(&voters(&[&[1, 2, 3]]), heard(&[1, 3])));
-        assert!(!has_quorum(&voters(&[&[1, 2, 3]]), heard(&[1, 4, 5])));
-        assert!(!has_quorum(&voters(&[&[1, 2]]), heard(&[1])));
-        assert!(!has_quorum(&voters(&[&[1, 2, 3], &[3, 4, 5]]), heard(&[1, 2, 3])));
-        assert!(has_quorum(&voters(&[&[1, 2, 3], &[3, 4, 5]]), heard(&[1, 3, 4])));
+        let alive = |nodes: &'static [u64]| move |node: NodeId| nodes.contains(&node.0);
+        assert!(has_quorum(&voters(&[&[1]]), alive(&[1])));
+        assert!(has_quorum(&voters(&[&[1, 2, 3]]), alive(&[1, 3])));
+        assert!(!has_quorum(&voters(&[&[1, 2, 3]]), alive(&[1, 4, 5])));
+        assert!(!has_quorum(&voters(&[&[1, 2]]), alive(&[1])));
+        assert!(!has_quorum(&voters(&[&[1, 2, 3], &[3, 4, 5]]), alive(&[1, 2, 3])));
+        assert!(has_quorum(&voters(&[&[1, 2, 3], &[3, 4, 5]]), alive(&[1, 3, 4])));
         assert!(!has_quorum(&[], |_| true));
     }
 

@@ -62,7 +62,7 @@ impl std::fmt::Debug for RestoredStateMachine {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartMode {
     /// One of this node alone. Only right where no other node may have a replica.
-    Found,
+    Bootstrap,
     /// An empty replica that waits for the group's leader.
     Join,
 }
@@ -193,8 +193,8 @@ impl Group {
     }
 
     /// Lets the core tell the others that it leads, or not.
-    pub(crate) fn set_heartbeats(&self, heard: bool) {
-        self.raft.runtime_config().heartbeat(heard);
+    pub(crate) fn set_heartbeats(&self, enabled: bool) {
+        self.raft.runtime_config().heartbeat(enabled);
     }
 
     /// Lets the core stand for election by itself, or not.

@@ -34,7 +34,7 @@ pub(crate) struct GroupMonitor {
     pub tick: Duration,
     pub clock: Arc<dyn Clock>,
     /// Tells whether the log can be written.
-    pub room: Arc<LogSpace>,
+    pub space: Arc<LogSpace>,
     pub statuses: watch::Sender<GroupStatuses>,
     pub metrics: RaftMetrics,
 }
@@ -93,7 +93,7 @@ impl GroupMonitor {
         let groups = self.groups.all();
         gates.retain(|id, _| groups.iter().any(|group| group.id() == *id));
         // A leader that cannot write takes no command, and while it is heard no other is elected.
-        let writes = self.room.check().is_ok();
+        let writes = self.space.check().is_ok();
         let mut shut = 0;
         for group in groups {
             let status = group.status();

@@ -63,7 +63,7 @@ pub(crate) struct LeaderRouter {
     pub own: NodeId,
     pub groups: Arc<Groups>,
     pub metrics: RaftMetrics,
-    ways: Routes,
+    routes: Routes,
     /// Who led when another node was asked last.
     hints: Mutex<BTreeMap<GroupId, NodeId>>,
     forwarding: Semaphore,
@@ -123,9 +123,9 @@ impl std::fmt::Debug for LeaderRouter {
 }
 
 impl LeaderRouter {
-    pub(crate) fn new(own: NodeId, groups: Arc<Groups>, ways: Routes, metrics: RaftMetrics) -> Self {
+    pub(crate) fn new(own: NodeId, groups: Arc<Groups>, routes: Routes, metrics: RaftMetrics) -> Self {
         let forwarding = Semaphore::new(FORWARD_BYTES_MAX);
-        Self { own, groups, metrics, ways, hints: Mutex::default(), forwarding }
+        Self { own, groups, metrics, routes, hints: Mutex::default(), forwarding }
     }
 
     /// Whom to ask, the likeliest leader first.
@@ -135,7 +135,7 @@ impl LeaderRouter {
         let leads = local.as_ref().filter(|status| status.is_leader).map(|_| self.own);
         let known = local.as_ref().and_then(|status| status.leader);
         let voters = local.iter().flat_map(|status| status.all_voters());
-        let all = leads.into_iter().chain(known).chain(hint).chain((self.ways.replicas)(group)).chain(voters);
+        let all = leads.into_iter().chain(known).chain(hint).chain((self.routes.replicas)(group)).chain(voters);
         let mut candidates = Vec::new();
         for node in all {
             if !candidates.contains(&node) {
@@ -161,18 +161,19 @@ impl LeaderRouter {
         body: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let silent = || self.ways.peers.since_last_message(to).is_some_and(|silence| silence > self.ways.silence_max);
-        let reason = || format!("no contact for {:?}", self.ways.silence_max);
+        let silent =
+            || self.routes.peers.since_last_message(to).is_some_and(|silence| silence > self.routes.silence_max);
+        let reason = || format!("no contact for {:?}", self.routes.silence_max);
         if silent() {
             return Err(CallError::Unreachable { node: to, reason: reason() });
         }
         let falls_silent = async {
             while !silent() {
-                sleep(self.ways.silence_max / 4).await;
+                sleep(self.routes.silence_max / 4).await;
             }
         };
         tokio::select! {
-            answer = self.ways.peers.call(to, method, body, timeout) => answer,
+            answer = self.routes.peers.call(to, method, body, timeout) => answer,
             () = falls_silent => Err(CallError::NoAnswer { node: to, reason: reason() }),
         }
     }
@@ -254,7 +255,7 @@ impl LeaderRouter {
         let bytes = command.len();
         let permit = self.forwarding.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
         let _permit = permit.map_err(|_| {
-            self.metrics.proposals_refused.inc();
+            self.metrics.proposals_rejected.inc();
             ProposeError::ForwardLimit { max: FORWARD_BYTES_MAX }
         })?;
         self.metrics.proposals_forwarded.inc();

@@ -46,19 +46,19 @@ impl Liveness {
     pub fn filter_alive(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeSet<NodeId> {
         let neighbours = group_peers(&self.topology.borrow(), self.own);
         let called = |node: NodeId| self.peers.is_reachable(node, self.silence_max);
-        let told = |node: NodeId| self.gossip.as_ref().is_some_and(|gossip| gossip.is_alive(node));
-        nodes.into_iter().filter(|node| is_heard(*node, &neighbours, called, told)).collect()
+        let is_alive_in_gossip = |node: NodeId| self.gossip.as_ref().is_some_and(|gossip| gossip.is_alive(node));
+        nodes.into_iter().filter(|node| is_alive(*node, &neighbours, called, is_alive_in_gossip)).collect()
     }
 }
 
 /// By what came over connections, and by what gossip tells.
-fn is_heard(
+fn is_alive(
     node: NodeId,
     neighbours: &BTreeSet<NodeId>,
     called: impl Fn(NodeId) -> bool,
-    told: impl Fn(NodeId) -> bool,
+    is_alive_in_gossip: impl Fn(NodeId) -> bool,
 ) -> bool {
-    called(node) || !neighbours.contains(&node) && told(node)
+    called(node) || !neighbours.contains(&node) && is_alive_in_gossip(node)
 }
 
 /// Nodes that share a partition with this one.
@@ -84,10 +84,10 @@ mod tests {
             vec![placed(&[1, 2, 3].map(NodeId)), placed(&[3, 4, 5].map(NodeId)), placed(&[4, 1].map(NodeId))];
         let neighbours = group_peers(&Topology { placement, ..Topology::default() }, NodeId(1));
         assert_eq!(neighbours, BTreeSet::from([2, 3, 4].map(NodeId)));
-        let heard =
-            |node| is_heard(node, &neighbours, |node| [2, 6].contains(&node.0), |node| [3, 5].contains(&node.0));
-        assert!(heard(NodeId(2)) && heard(NodeId(6)), "by a connection, whoever it is");
-        assert!(!heard(NodeId(3)), "a neighbour that is silent is gone, whatever others still tell");
-        assert!(heard(NodeId(5)) && !heard(NodeId(7)));
+        let alive =
+            |node| is_alive(node, &neighbours, |node| [2, 6].contains(&node.0), |node| [3, 5].contains(&node.0));
+        assert!(alive(NodeId(2)) && alive(NodeId(6)), "by a connection, whoever it is");
+        assert!(!alive(NodeId(3)), "a neighbour that is silent is gone, whatever others still tell");
+        assert!(alive(NodeId(5)) && !alive(NodeId(7)));
     }
 }

@@ -303,8 +303,8 @@ impl Member {
         let placed = partition_of(group.id()).and_then(|at| topology.placement.get(usize::from(at.0)));
         let preferred = placed.into_iter().flat_map(|placed| placed.replicas.iter().copied());
         let own = self.node.node_id();
-        let heard = |node| self.network.is_reachable(node, self.limits.alive_silence_max);
+        let is_reachable = |node| self.network.is_reachable(node, self.limits.alive_silence_max);
         let mut candidates = preferred.chain(status.all_voters());
-        candidates.find(|&node| node != own && status.is_voter(node) && heard(node))
+        candidates.find(|&node| node != own && status.is_voter(node) && is_reachable(node))
     }
 }

@@ -28,7 +28,7 @@ impl Metrics {
 pub struct RaftMetrics {
     pub groups: IntGauge,
     pub proposals: IntCounter,
-    pub proposals_refused: IntCounter,
+    pub proposals_rejected: IntCounter,
     pub proposals_unknown: IntCounter,
     pub entries: IntCounter,
     pub queued_proposals: IntGauge,
@@ -56,7 +56,7 @@ impl RaftMetrics {
         Ok(Self {
             groups: gauge(registry, "pharos_raft_groups", "Groups that this node is a member of.")?,
             proposals: counter(registry, "pharos_raft_proposals_total", "Commands accepted for proposal.")?,
-            proposals_refused: counter(
+            proposals_rejected: counter(
                 registry,
                 "pharos_raft_proposals_refused_total",
                 "Commands that were certainly not written: overload, full disk, timeout in the queue.",
@@ -165,7 +165,7 @@ pub struct MetaMetrics {
     pub silences: IntGauge,
     pub silence_bytes: IntGauge,
     pub commands: IntCounter,
-    pub commands_refused: IntCounter,
+    pub commands_rejected: IntCounter,
 }
 
 impl MetaMetrics {
@@ -184,7 +184,7 @@ impl MetaMetrics {
             silences: gauge(registry, "pharos_meta_silences", "Silences in the metadata, those that have ended too.")?,
             silence_bytes: gauge(registry, "pharos_meta_silence_bytes", "Bytes of all silences in the metadata.")?,
             commands: counter(registry, "pharos_meta_commands_total", "Commands applied to the metadata.")?,
-            commands_refused: counter(
+            commands_rejected: counter(
                 registry,
                 "pharos_meta_commands_refused_total",
                 "Commands that changed nothing: not allowed, over a limit, or at another version.",

@@ -115,7 +115,7 @@ impl ClusterOptions {
         Self {
             peers: Arc::new(NoPeers),
             service: Arc::default(),
-            start: StartMode::Found,
+            start: StartMode::Bootstrap,
             replicas: Arc::new(|_| Vec::new()),
             remove: Arc::new(|_| Ok(())),
             times: RaftTimes::default(),
@@ -315,10 +315,10 @@ impl RaftNode {
     /// no other, when others may lead already.
     pub fn led_partitions(&self) -> BTreeSet<PartitionId> {
         let silence_max = ElectionGateTimes::of(self.context.times).silence_max;
-        let is_heard = |voter: NodeId| voter == self.node_id || self.context.peers.is_reachable(voter, silence_max);
+        let is_alive = |voter: NodeId| voter == self.node_id || self.context.peers.is_reachable(voter, silence_max);
         let leads = |group: &Arc<Group>| {
             let status = group.status();
-            status.is_leader && has_quorum(&status.voters, is_heard)
+            status.is_leader && has_quorum(&status.voters, is_alive)
         };
         self.groups.all().into_iter().filter(leads).filter_map(|group| partition_of(group.id())).collect()
     }

@@ -134,7 +134,7 @@ pub(crate) struct RaftHandle {
 #[derive(Clone, Debug)]
 pub struct Proposer {
     queue: Arc<Queue>,
-    room: Arc<LogSpace>,
+    space: Arc<LogSpace>,
     options: ProposerOptions,
     metrics: RaftMetrics,
 }
@@ -143,13 +143,13 @@ impl Proposer {
     /// A proposer, and the work of it: a future that ends after [`Proposer::close`].
     pub(crate) fn new(
         core: RaftHandle,
-        room: Arc<LogSpace>,
+        space: Arc<LogSpace>,
         options: ProposerOptions,
         metrics: RaftMetrics,
         clock: Arc<dyn Clock>,
     ) -> (Self, impl Future<Output = ()>) {
         let queue = Arc::new(Queue::new(options, metrics.clone(), Arc::clone(&clock)));
-        let proposer = Self { queue, room, options, metrics };
+        let proposer = Self { queue, space, options, metrics };
         let worker = Worker { proposer: proposer.clone(), core, clock };
         (proposer, worker.run())
     }
@@ -176,13 +176,13 @@ impl Proposer {
         match &outcome {
             Ok(_) => {}
             Err(ProposeError::OutcomeUnknown { .. }) => self.metrics.proposals_unknown.inc(),
-            Err(_) => self.metrics.proposals_refused.inc(),
+            Err(_) => self.metrics.proposals_rejected.inc(),
         }
         outcome
     }
 
     async fn wait_for(&self, command: Bytes, linger: Duration, max: Duration) -> Result<Bytes, ProposeError> {
-        self.room.check()?;
+        self.space.check()?;
         let (ticket, answer) = self.queue.push(command, linger)?;
         match timeout(max, answer).await {
             Ok(Ok(outcome)) => outcome,
@@ -287,7 +287,7 @@ impl Worker {
     async fn write(&self, commands: Vec<Bytes>) -> Result<Responses, ProposeError> {
         let bytes = commands_record_len(commands.iter().map(Bytes::len));
         let installs = self.core.machine.install_count();
-        let _room = self.proposer.room.reserve(bytes as u64).await?;
+        let _reservation = self.proposer.space.reserve(bytes as u64).await?;
         let sent = self.core.raft.client_write_ff(Commands(commands)).await;
         self.proposer.metrics.entries.inc();
         let outcome = sent.map_err(|fatal| ProposeError::Stopped { reason: fatal.to_string() })?;

@@ -53,17 +53,17 @@ impl GroupService {
     }
 
     fn serving(&self) -> Result<&Serving, CallError> {
-        self.node.get().ok_or_else(|| refused("the node is not open yet"))
+        self.node.get().ok_or_else(|| rejected("the node is not open yet"))
     }
 }
 
-fn refused(reason: impl Into<String>) -> CallError {
+fn rejected(reason: impl Into<String>) -> CallError {
     CallError::Rejected { reason: reason.into() }
 }
 
 /// What was received, unless it cannot be read.
 fn readable<T>(decoded: Result<T, Malformed>) -> Result<T, CallError> {
-    decoded.map_err(|_| refused("the request cannot be read"))
+    decoded.map_err(|_| rejected("the request cannot be read"))
 }
 
 #[async_trait]
@@ -77,7 +77,7 @@ impl Service for GroupService {
             method::READ_INDEXES => serving.read_indexes(&body).await,
             method::PROPOSE => serving.propose(&body).await,
             method::ELECT => serving.elect(from, &body).await,
-            _ => Err(refused("groups know no such call")),
+            _ => Err(rejected("groups know no such call")),
         }
     }
 
@@ -91,18 +91,18 @@ impl Service for GroupService {
         let serving = self.serving()?;
         match method {
             method::SNAPSHOT => serving.snapshot(from, &header, pieces).await,
-            _ => Err(refused("groups know no such upload")),
+            _ => Err(rejected("groups know no such upload")),
         }
     }
 
     async fn download(&self, _: NodeId, _: Method, _: Bytes) -> Result<ByteStream, CallError> {
-        Err(refused("groups have no downloads"))
+        Err(rejected("groups have no downloads"))
     }
 }
 
 impl Serving {
     fn group(&self, id: GroupId) -> Result<Arc<Group>, CallError> {
-        self.router.groups.get(id).ok_or_else(|| refused(format!("this node has no replica of {id}")))
+        self.router.groups.get(id).ok_or_else(|| rejected(format!("this node has no replica of {id}")))
     }
 
     async fn append(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
@@ -111,7 +111,7 @@ impl Serving {
         let group = self.group(group)?;
         group.record_leader_contact();
         let answer = group.raft().append_entries(request).await;
-        answer.map(|answer| encode_append_answer(&answer)).map_err(|error| refused(error.to_string()))
+        answer.map(|answer| encode_append_answer(&answer)).map_err(|error| rejected(error.to_string()))
     }
 
     async fn vote(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
@@ -119,13 +119,13 @@ impl Serving {
         check_sender(from, request.vote.leader_id.node_id)?;
         let group = self.group(group)?;
         if group.is_vote_suspended() {
-            return Err(refused(format!(
+            return Err(rejected(format!(
                 "the replica of {} on this node is still being copied and cannot vote",
                 group.id()
             )));
         }
         let answer = group.raft().vote(request).await;
-        answer.map(|answer| encode_vote_answer(&answer)).map_err(|error| refused(error.to_string()))
+        answer.map(|answer| encode_vote_answer(&answer)).map_err(|error| rejected(error.to_string()))
     }
 
     fn confirm(&self, from: NodeId, body: &Bytes) -> Result<Bytes, CallError> {
@@ -157,12 +157,12 @@ impl Serving {
         let header = readable(SnapshotHeader::decode(header))?;
         check_sender(from, header.vote.leader_id.node_id)?;
         let group = self.group(header.group)?;
-        let _permit = self.receiving.acquire().await.map_err(|error| refused(error.to_string()))?;
+        let _permit = self.receiving.acquire().await.map_err(|error| rejected(error.to_string()))?;
         let vote = header.vote;
         let arrival = receive(&group, header, pieces).await?;
         let _installing = group.begin_install();
         let answer = group.raft().install_full_snapshot(vote, received_snapshot(arrival)).await;
-        let answer = answer.map_err(|error| refused(error.to_string()))?;
+        let answer = answer.map_err(|error| rejected(error.to_string()))?;
         self.metrics.snapshots_received.inc();
         Ok(encode_snapshot_response(&answer.vote))
     }
@@ -170,7 +170,7 @@ impl Serving {
 
 /// Nobody speaks for another.
 fn check_sender(from: NodeId, local_node: NodeId) -> Result<(), CallError> {
-    if from == local_node { Ok(()) } else { Err(refused(format!("node {from} speaks for node {local_node}"))) }
+    if from == local_node { Ok(()) } else { Err(rejected(format!("node {from} speaks for node {local_node}"))) }
 }
 
 /// Writes a copy down beside the store, piece by piece. Given up, it leaves nothing.
@@ -178,22 +178,22 @@ async fn receive(group: &Group, header: SnapshotHeader, mut pieces: ByteStream) 
     let failed = |error: CheckpointError| {
         let error = &error as &dyn std::error::Error;
         warn!(group = %group.id(), error, "cannot store the copy of a replica that another node sends, it is sent again");
-        refused(format!("cannot store the copy: {error}"))
+        rejected(format!("cannot store the copy: {error}"))
     };
     let mut arrival = group.begin_arrival(header.state).await.map_err(failed)?;
     let (mut left, mut crc) = (header.bytes, crc32fast::Hasher::new());
     loop {
         let piece = tokio::time::timeout(PIECE_WAIT_MAX, pieces.next()).await;
-        let Some(piece) = piece.map_err(|_| refused("the copy of the replica stopped midway"))? else { break };
+        let Some(piece) = piece.map_err(|_| rejected("the copy of the replica stopped midway"))? else { break };
         let piece = piece?;
         left = left
             .checked_sub(piece.len() as u64)
-            .ok_or_else(|| refused("the copy of the replica is longer than announced"))?;
+            .ok_or_else(|| rejected("the copy of the replica is longer than announced"))?;
         crc.update(&piece);
         arrival = arrival.then(move |import| import.write(&piece)).await.map_err(failed)?;
     }
     if left > 0 || crc.finalize() != header.crc {
-        return Err(refused("the copy of the replica was damaged on the way"));
+        return Err(rejected("the copy of the replica was damaged on the way"));
     }
     arrival.then(|import| import.finish()).await.map_err(failed)
 }

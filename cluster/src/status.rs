@@ -250,7 +250,7 @@ impl View<'_> {
             zone: member.spec.zone.clone(),
             peer: member.spec.peer.clone(),
             http: member.spec.http.clone(),
-            alive: self.observed.is_heard(id, self.limits),
+            alive: self.observed.is_alive(id, self.limits),
             silence_ms: silence.map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
             leaders: self.leads(id),
             replicas: self.count(|placed| placed.replicas.contains(&id)),
@@ -291,12 +291,12 @@ impl View<'_> {
 
     /// A leader that was cut off from the others does not know it.
     fn leads_on(self, report: &GroupReport) -> bool {
-        let heard = report.voters.iter().filter(|node| self.observed.is_heard(**node, self.limits)).count();
-        heard > report.voters.len() / 2
+        let alive_voters = report.voters.iter().filter(|node| self.observed.is_alive(**node, self.limits)).count();
+        alive_voters > report.voters.len() / 2
     }
 
     fn works(self, report: &GroupReport, node: NodeId) -> bool {
-        self.observed.is_heard(node, self.limits) && report.has_caught_up(node, self.limits.lag_entries_max)
+        self.observed.is_alive(node, self.limits) && report.has_caught_up(node, self.limits.lag_entries_max)
     }
 
     fn drain(self, member: &Member) -> DrainStatus {

@@ -58,7 +58,7 @@ fn decide_fresh(flags: &BootstrapFlags, answers: &[(&str, Option<ProbeAnswer>)])
 
 fn refused(decision: Decision, says: &str) {
     match decision {
-        Decision::Refuse { reason } => assert!(reason.contains(says), "{reason}"),
+        Decision::Reject { reason } => assert!(reason.contains(says), "{reason}"),
         other => panic!("expected a refusal about {says}, not {other:?}"),
     }
 }
@@ -85,9 +85,9 @@ fn the_first_of_the_list_founds_when_all_others_are_fresh() {
     }
 }
 
-fn joins(ways: &[(&str, Option<NodeId>)]) -> Decision {
-    let ways = ways.iter().map(|(through, replaces)| JoinRoute { via: (*through).to_owned(), replaces: *replaces });
-    Decision::Join { ways: ways.collect() }
+fn joins(routes: &[(&str, Option<NodeId>)]) -> Decision {
+    let routes = routes.iter().map(|(through, replaces)| JoinRoute { via: (*through).to_owned(), replaces: *replaces });
+    Decision::Join { routes: routes.collect() }
 }
 
 #[test]
@@ -113,8 +113,8 @@ fn a_fresh_node_joins_through_any_that_is_in_the_cluster() {
 #[test]
 fn a_wiped_first_node_takes_its_own_place_while_others_are_there() {
     let answers = [("a:1", Some(fresh("a:1"))), ("b:1", Some(member("b:1"))), ("c:1", None)];
-    let way_in = joins(&[("b:1", Some(NodeId(1)))]);
-    assert_eq!(decide_fresh(&flags("a:1"), &answers), way_in);
+    let join_route = joins(&[("b:1", Some(NodeId(1)))]);
+    assert_eq!(decide_fresh(&flags("a:1"), &answers), join_route);
     let answers = [("a:1", Some(fresh("a:1"))), ("b:1", None), ("c:1", None)];
     assert_eq!(decide_fresh(&flags("a:1"), &answers), waits(&["b:1", "c:1"], WaitReason::ForAnswers));
 }
@@ -124,8 +124,8 @@ fn who_only_joins_never_founds() {
     let flags = joining("d:1", &["a:1", "d:1"]);
     assert_eq!(decide_fresh(&flags, &[("a:1", None)]), waits(&["a:1"], WaitReason::ForMember));
     assert_eq!(decide_fresh(&flags, &[("a:1", Some(fresh("a:1")))]), waits(&["a:1"], WaitReason::ForMember));
-    let way_in = joins(&[("a:1", None)]);
-    assert_eq!(decide_fresh(&flags, &[("a:1", Some(member("a:1")))]), way_in);
+    let join_route = joins(&[("a:1", None)]);
+    assert_eq!(decide_fresh(&flags, &[("a:1", Some(member("a:1")))]), join_route);
 }
 
 #[test]
@@ -146,8 +146,8 @@ fn a_node_alone_goes_on_as_the_cluster_of_one_that_others_join() {
     let unnamed =
         ProbedMember { name: String::new(), members: vec![(NodeId(1), String::new())], ..cluster_member("a:1") };
     let answers = [("a:1", Some(ProbeAnswer::InCluster(unnamed)))];
-    let way_in = joins(&[("a:1", None)]);
-    assert_eq!(decide_fresh(&flags("b:1"), &answers), way_in);
+    let join_route = joins(&[("a:1", None)]);
+    assert_eq!(decide_fresh(&flags("b:1"), &answers), join_route);
 }
 
 #[test]
@@ -252,8 +252,8 @@ fn whatever_others_answer_only_the_first_founds_and_only_if_all_are_fresh() {
                 let in_cluster = |answer: &Option<ProbeAnswer>| matches!(answer, Some(ProbeAnswer::InCluster(_)));
                 match decide_fresh(&flags(own), &answers) {
                     Decision::Bootstrap => assert!(own == "a:1" && all_fresh, "{own} {answers:?}"),
-                    Decision::Join { ways } => {
-                        for JoinRoute { via, replaces } in ways {
+                    Decision::Join { routes } => {
+                        for JoinRoute { via, replaces } in routes {
                             let (_, answer) = answers.iter().find(|(other, _)| *other == via).unwrap();
                             let Some(ProbeAnswer::InCluster(member)) = answer else { panic!("{via} is in no cluster") };
                             assert!(member.name == "one" || member.name.is_empty());
@@ -264,12 +264,12 @@ fn whatever_others_answer_only_the_first_founds_and_only_if_all_are_fresh() {
                         assert!(!nodes.is_empty() && !nodes.contains(&own.to_owned()));
                         assert!(!answers.iter().any(|(_, answer)| in_cluster(answer)), "{answers:?}");
                     }
-                    Decision::Refuse { reason } => assert!(!all_fresh && reason.len() > 40, "{reason}"),
+                    Decision::Reject { reason } => assert!(!all_fresh && reason.len() > 40, "{reason}"),
                     Decision::Resume => panic!("a fresh node has nothing to go on with"),
                 }
                 // A member never bootstraps again, joins or waits.
                 let again = decide(&was_member(NodeId(1)), &flags(own), &probes(&answers));
-                assert!(matches!(again, Decision::Resume | Decision::Refuse { .. }), "{again:?}");
+                assert!(matches!(again, Decision::Resume | Decision::Reject { .. }), "{again:?}");
             }
         }
     }

@@ -39,13 +39,13 @@ pub(super) fn next(view: View<'_>, at_rest: &BTreeSet<PartitionId>) -> Vec<Step>
     }
     moves.sort_by_key(|(reason, partition, _)| (*reason, *partition));
 
-    let mut room = MoveBudget::left(view);
+    let mut budget = MoveBudget::left(view);
     let mut steps = Vec::new();
     for (reason, partition, replica_move) in moves {
         let placed = &view.topology.placement[usize::from(partition.0)];
         let report = &view.observed.partitions[&partition];
         if may_begin(view, (partition, placed), report, (reason, replica_move))
-            && room.take(replica_move, report.leader)
+            && budget.take(replica_move, report.leader)
         {
             steps.push(Step::BeginMove { partition, epoch: placed.epoch, replica_move });
         }
@@ -103,12 +103,12 @@ fn first_move(
 ) -> Option<(Reason, ReplicaMove)> {
     let add = wanted.iter().copied().find(|node| !now.contains(node));
     let goes = now.iter().copied().filter(|node| !wanted.contains(node));
-    let remove = goes.min_by_key(|node| why_goes(view, given_up, *node));
+    let remove = goes.min_by_key(|node| removal_reason(view, given_up, *node));
     let moving = ReplicaMove { add, remove };
     (add.is_some() || remove.is_some()).then(|| (reason(view, given_up, moving), moving))
 }
 
-fn why_goes(view: View<'_>, given_up: &BTreeSet<NodeId>, node: NodeId) -> Reason {
+fn removal_reason(view: View<'_>, given_up: &BTreeSet<NodeId>, node: NodeId) -> Reason {
     match view.topology.state(node) {
         None | Some(MemberState::Removed) => Reason::Lost,
         Some(_) if given_up.contains(&node) => Reason::Lost,
@@ -118,7 +118,7 @@ fn why_goes(view: View<'_>, given_up: &BTreeSet<NodeId>, node: NodeId) -> Reason
 }
 
 fn reason(view: View<'_>, given_up: &BTreeSet<NodeId>, moving: ReplicaMove) -> Reason {
-    moving.remove.map_or(Reason::Missing, |node| why_goes(view, given_up, node))
+    moving.remove.map_or(Reason::Missing, |node| removal_reason(view, given_up, node))
 }
 
 /// Whether the move would come to its end as things are now, and leave the partition able to lose what it can lose before.
@@ -130,8 +130,10 @@ fn may_begin(
 ) -> bool {
     // A replica from before has to be dropped first: what the node says must be of the time since this placement.
     let is_empty = |node: NodeId| {
-        let said = view.observed.nodes.get(&node);
-        said.is_some_and(|said| said.revision >= placed.revision && !said.replicas.contains(&partition))
+        let node_report = view.observed.nodes.get(&node);
+        node_report.is_some_and(|node_report| {
+            node_report.revision >= placed.revision && !node_report.replicas.contains(&partition)
+        })
     };
     let votes = |node: NodeId| reason == Reason::Damaged && report.voters.contains(&node);
     let can_come = moving.add.is_none_or(|node| view.is_alive(node) && (is_empty(node) || votes(node)));
@@ -161,14 +163,14 @@ struct MoveBudget {
 impl MoveBudget {
     fn left(view: View<'_>) -> Self {
         let ControllerLimits { moves_max, moves_per_node_max, .. } = view.limits;
-        let mut room = Self { in_cluster: *moves_max, per_node_max: *moves_per_node_max, by_node: BTreeMap::new() };
+        let mut budget = Self { in_cluster: *moves_max, per_node_max: *moves_per_node_max, by_node: BTreeMap::new() };
         let moves = view.placement().filter_map(|(partition, placed)| Some((partition, placed.replica_move?)));
         for (partition, moving) in moves.chain(starting_moves(view)) {
-            room.in_cluster = room.in_cluster.saturating_sub(1);
+            budget.in_cluster = budget.in_cluster.saturating_sub(1);
             let leader = view.observed.partitions.get(&partition).map(|report| report.leader);
-            room.count(moving, leader);
+            budget.count(moving, leader);
         }
-        room
+        budget
     }
 
     fn take(&mut self, moving: ReplicaMove, leader: NodeId) -> bool {

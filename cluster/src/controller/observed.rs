@@ -53,7 +53,7 @@ impl Observed {
     }
 
     /// Whether something came from the node lately.
-    pub fn is_heard(&self, node: NodeId, limits: &ControllerLimits) -> bool {
+    pub fn is_alive(&self, node: NodeId, limits: &ControllerLimits) -> bool {
         self.nodes.get(&node).is_some_and(|report| report.silence <= limits.alive_silence_max)
     }
 }

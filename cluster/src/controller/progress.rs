@@ -83,9 +83,9 @@ pub(super) fn stale_replicas(view: View<'_>, partition: PartitionId, placed: &Pa
     let report = view.observed.partitions.get(&partition).filter(|report| report.is_stable);
     let Some(report) = report else { return Vec::new() };
     let superfluous = |node: &NodeId| {
-        let said = &view.observed.nodes[node];
-        let knows = said.revision >= placed.revision && view.is_alive(*node);
-        knows && said.replicas.contains(&partition) && !placed.includes(*node) && !report.has_member(*node)
+        let node_report = &view.observed.nodes[node];
+        let knows = node_report.revision >= placed.revision && view.is_alive(*node);
+        knows && node_report.replicas.contains(&partition) && !placed.includes(*node) && !report.has_member(*node)
     };
     let drop = |node| Step::DropReplica { partition, node, epoch: placed.epoch, config: report.config_index };
     view.observed.nodes.keys().copied().filter(superfluous).map(drop).collect()

@@ -26,7 +26,7 @@ impl Scene {
             http: String::new(),
             zone: zone(id).to_owned(),
         };
-        topology.found(spec(NodeId(1)), 0);
+        topology.bootstrap(spec(NodeId(1)), 0);
         for id in 2..=nodes {
             topology.put_member(spec(NodeId(id)), None, false, 0).unwrap();
         }
@@ -472,10 +472,10 @@ fn what_is_left_is_told_until_nothing_is() {
 fn a_group_with_a_step_under_way_has_no_other_and_its_nodes_no_transfer() {
     let mut scene = four();
     let moves = scene.next();
-    let under_way: Vec<Step> = moves.iter().take(1).cloned().collect();
-    let others = plan_steps(&scene.topology, &scene.observed, &scene.limits, &under_way);
+    let in_flight: Vec<Step> = moves.iter().take(1).cloned().collect();
+    let others = plan_steps(&scene.topology, &scene.observed, &scene.limits, &in_flight);
     assert_eq!(begun(&others).len(), 1, "the node that comes takes two at a time: {others:?}");
-    assert!(others.iter().all(|step| step.group() != under_way[0].group()));
+    assert!(others.iter().all(|step| step.group() != in_flight[0].group()));
 
     scene = three();
     (scene.report(0).leader, scene.report(1).leader) = (NodeId(3), NodeId(1));

@@ -128,7 +128,7 @@ async fn repair_vote(
     if lossy && !has_no_other_member(context, start, store, machine).await.map_err(core_error)? {
         return Err(GroupError::DataLost { group });
     }
-    if start == StartMode::Found
+    if start == StartMode::Bootstrap
         && log.last().is_none()
         && machine.applied().is_none()
         && log.hard_state().vote.is_some()
@@ -155,7 +155,7 @@ async fn has_no_other_member(
     let members = StorageHelper::new(&mut store, &mut machine).get_membership().await;
     let members = members.map_err(|error| error.to_string())?;
     let mut nodes = members.effective().membership().nodes().map(|(&node, _)| node).peekable();
-    Ok(if nodes.peek().is_none() { start == StartMode::Found } else { nodes.all(|node| node == context.node_id) })
+    Ok(if nodes.peek().is_none() { start == StartMode::Bootstrap } else { nodes.all(|node| node == context.node_id) })
 }
 
 /// A group whose core runs.
@@ -176,7 +176,7 @@ impl RunningCore<'_> {
         let Self { node_id, id, start, raft, machine, log, resumed } = self;
         let core_error = |reason: String| GroupError::Core { group: id, reason };
         let initialized = raft.is_initialized().await.map_err(|error| core_error(error.to_string()))?;
-        if !initialized && start == StartMode::Found {
+        if !initialized && start == StartMode::Bootstrap {
             let members = BTreeMap::from([(node_id, BasicNode::default())]);
             raft.initialize(members).await.map_err(|error| core_error(error.to_string()))?;
         } else if !GroupStatus::of(&raft.server_metrics().borrow()).is_sole_voter(node_id)

@@ -17,7 +17,7 @@ use crate::meta::{Member, Topology, TopologyView};
 #[derive(Debug, Default)]
 pub(super) struct AddressBook {
     pub(super) view: TopologyView,
-    heard: watch::Sender<KnownMembers>,
+    learned: watch::Sender<KnownMembers>,
 }
 
 /// Members and removed nodes as somebody else told them.
@@ -30,11 +30,11 @@ pub(super) struct KnownMembers {
 
 impl AddressBook {
     /// Takes note of what a node of this cluster says.
-    pub(super) fn learn(&self, heard: KnownMembers) {
-        self.heard.send_if_modified(|newest| {
-            let is_newer = heard.revision >= newest.revision;
+    pub(super) fn learn(&self, learned: KnownMembers) {
+        self.learned.send_if_modified(|newest| {
+            let is_newer = learned.revision >= newest.revision;
             if is_newer {
-                *newest = heard;
+                *newest = learned;
             }
             is_newer
         });
@@ -42,32 +42,32 @@ impl AddressBook {
 
     /// What this node knows best.
     pub(super) fn known(&self) -> KnownMembers {
-        let heard = self.heard.borrow().clone();
+        let learned = self.learned.borrow().clone();
         match self.view.get() {
-            Some(topology) if topology.revision >= heard.revision => of(&topology),
-            _ => heard,
+            Some(topology) if topology.revision >= learned.revision => of(&topology),
+            _ => learned,
         }
     }
 
     fn status(&self, node: NodeId) -> PeerMembership {
         let own = self.view.get();
-        let heard = self.heard.borrow();
+        let learned = self.learned.borrow();
         let by_own = own.as_ref().map_or(PeerMembership::Unknown, |topology| in_topology(topology, node));
-        let by_heard = heard.status(node);
+        let by_learned = learned.status(node);
         // A tombstone is for ever, whoever has it.
-        if by_own == PeerMembership::Removed || by_heard == PeerMembership::Removed {
+        if by_own == PeerMembership::Removed || by_learned == PeerMembership::Removed {
             return PeerMembership::Removed;
         }
-        let own_is_newer = own.is_some_and(|topology| topology.revision >= heard.revision);
-        let (first, second) = if own_is_newer { (by_own, by_heard) } else { (by_heard, by_own) };
+        let own_is_newer = own.is_some_and(|topology| topology.revision >= learned.revision);
+        let (first, second) = if own_is_newer { (by_own, by_learned) } else { (by_learned, by_own) };
         if first == PeerMembership::Unknown { second } else { first }
     }
 
     /// Returns when somebody has told that the node was removed: one that was not there then may never have it in its own metadata.
     pub(super) async fn removed(&self, node: NodeId) {
-        let mut heard = self.heard.subscribe();
+        let mut learned = self.learned.subscribe();
         // The book has the sender.
-        drop(heard.wait_for(|heard| heard.removed.contains(&node)).await);
+        drop(learned.wait_for(|learned| learned.removed.contains(&node)).await);
     }
 
     pub(super) fn members(self: &Arc<Self>) -> Members {

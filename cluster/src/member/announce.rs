@@ -10,7 +10,7 @@ use pharos_rpc::Network;
 use tracing::{info, warn};
 
 use super::address_book::AddressBook;
-use super::peer_service::{heard, introduction_of};
+use super::peer_service::{introduction_of, known_members};
 use super::start::jittered;
 use crate::bootstrap::{BootstrapFlags, addresses};
 use crate::meta::MemberChange;
@@ -95,7 +95,7 @@ impl AddressRefresher {
         let answers = asked.into_iter().map(|address| async move { self.network.probe(&address, me).await });
         let answers: Vec<_> = stream::iter(answers).buffer_unordered(ASKED_AT_ONCE).collect().await;
         for answer in answers.into_iter().flatten().filter(|answer| answer.cluster.as_ref() == Some(&cluster.id)) {
-            self.book.learn(heard(answer));
+            self.book.learn(known_members(answer));
         }
     }
 }

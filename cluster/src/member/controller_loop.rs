@@ -95,17 +95,17 @@ impl<'a> InFlightSteps<'a> {
 }
 
 /// Those steps that begin now, so that no more than allowed are under way.
-fn admitted(steps: Vec<Step>, under_way: impl Iterator<Item = Step>) -> Vec<Step> {
+fn admitted(steps: Vec<Step>, in_flight: impl Iterator<Item = Step>) -> Vec<Step> {
     let node = |step: &Step| StepRequest::of(step).map(|(node, _)| node);
     let mut by_node: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut all = 0;
-    for step in under_way {
+    for step in in_flight {
         all += 1;
         if let Some(node) = node(&step) {
             *by_node.entry(node).or_default() += 1;
         }
     }
-    let mut has_room = |step: &Step| {
+    let mut is_within_limits = |step: &Step| {
         let of_node = node(step).map(|node| by_node.entry(node).or_default());
         if all >= STEPS_AT_ONCE || of_node.as_ref().is_some_and(|count| **count >= STEPS_OF_A_NODE) {
             return false;
@@ -116,37 +116,37 @@ fn admitted(steps: Vec<Step>, under_way: impl Iterator<Item = Step>) -> Vec<Step
         }
         true
     };
-    steps.into_iter().filter(|step| has_room(step)).collect()
+    steps.into_iter().filter(|step| is_within_limits(step)).collect()
 }
 
 impl ControllerLoop {
     pub(super) async fn run(self: Arc<Self>, pause: Duration) {
-        let mut under_way = InFlightSteps::default();
+        let mut in_flight = InFlightSteps::default();
         let mut stepped = false;
         loop {
-            under_way.pause(pause, stepped).await;
+            in_flight.pause(pause, stepped).await;
             stepped = false;
             if self.gatherer.node().meta_group().status().is_leader {
-                let (steps, done) = self.round(&mut under_way).await;
+                let (steps, done) = self.round(&mut in_flight).await;
                 stepped = done;
                 for step in steps {
                     let carry_out = self.carry_out(step.clone());
-                    under_way.begin(step, carry_out);
+                    in_flight.begin(step, carry_out);
                 }
             }
         }
     }
 
     /// The steps to begin, and whether one of those under way was done meanwhile.
-    async fn round(&self, under_way: &mut InFlightSteps<'_>) -> (Vec<Step>, bool) {
+    async fn round(&self, in_flight: &mut InFlightSteps<'_>) -> (Vec<Step>, bool) {
         let observe = async {
             let topology = self.gatherer.node().meta().read_topology().await?;
             let observed = self.gatherer.collect(&topology).await;
             Ok::<_, crate::meta::MetaError>((topology, observed))
         };
         // Those that end while others report count as under way: what was reported may be from before.
-        let before: Vec<Step> = under_way.steps.values().cloned().collect();
-        let (observed, stepped) = under_way.during(observe).await;
+        let before: Vec<Step> = in_flight.steps.values().cloned().collect();
+        let (observed, stepped) = in_flight.during(observe).await;
         let (topology, observed) = match observed {
             Ok(observed) => observed,
             // Somebody else leads by now, or nobody can.
@@ -158,7 +158,7 @@ impl ControllerLoop {
         let steps = controller::plan_steps(&topology, &observed, &self.limits, &before);
         self.metrics.rounds.inc();
         let decided = steps.len();
-        let steps = admitted(steps, under_way.steps.values().cloned());
+        let steps = admitted(steps, in_flight.steps.values().cloned());
         self.metrics.steps_deferred.inc_by((decided - steps.len()) as u64);
         (steps, stepped)
     }
@@ -238,12 +238,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_step_that_hangs_holds_up_no_round() {
-        let mut under_way = InFlightSteps::default();
-        under_way.begin(drop_at(NodeId(1), 0), std::future::pending());
-        under_way.begin(drop_at(NodeId(2), 1), async { true });
+        let mut in_flight = InFlightSteps::default();
+        in_flight.begin(drop_at(NodeId(1), 0), std::future::pending());
+        in_flight.begin(drop_at(NodeId(2), 1), async { true });
         let began = Instant::now();
-        under_way.pause(Duration::from_secs(1), false).await;
+        in_flight.pause(Duration::from_secs(1), false).await;
         assert_eq!(began.elapsed(), Duration::from_millis(100), "soon after the step that was done");
-        assert_eq!(under_way.steps.into_values().collect::<Vec<_>>(), [drop_at(NodeId(1), 0)]);
+        assert_eq!(in_flight.steps.into_values().collect::<Vec<_>>(), [drop_at(NodeId(1), 0)]);
     }
 }

@@ -111,9 +111,9 @@ pub(super) fn encode(message: &impl Serialize) -> Bytes {
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> {
-    serde_json::from_slice(bytes).map_err(|error| refused(format!("a message cannot be read: {error}")))
+    serde_json::from_slice(bytes).map_err(|error| rejected(format!("a message cannot be read: {error}")))
 }
 
-pub(super) fn refused(reason: impl Into<String>) -> CallError {
+pub(super) fn rejected(reason: impl Into<String>) -> CallError {
     CallError::Rejected { reason: reason.into() }
 }

@@ -13,7 +13,7 @@ use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
 
 use super::address_book::{AddressBook, KnownMembers};
 use super::clocks::Time;
-use super::messages::{self, JoinRequest, JoinResponse, refused};
+use super::messages::{self, JoinRequest, JoinResponse, rejected};
 use super::{report_collector, step_executor};
 use crate::agreed_clock::AgreedClock;
 use crate::bootstrap::BootstrapFlags;
@@ -40,7 +40,7 @@ pub(super) struct PeerService {
 impl PeerService {
     fn node(&self) -> Result<Arc<RaftNode>, CallError> {
         let node = self.node.get().and_then(Weak::upgrade);
-        node.ok_or_else(|| refused("this node is not open, it starts or it stops"))
+        node.ok_or_else(|| rejected("this node is not open, it starts or it stops"))
     }
 }
 
@@ -63,9 +63,9 @@ impl JoinHandler for PeerService {
         let node = self.node()?;
         let spec = NodeSpec { id: applicant.node, peer: applicant.address, http, zone };
         let change = MemberChange::Put { node: spec, replaces, force: false };
-        node.meta().change_members(change, self.clock.now_ms()).await.map_err(|error| refused(with_causes(&error)))?;
-        let topology = node.meta().read_topology().await.map_err(|error| refused(with_causes(&error)))?;
-        let cluster = topology.cluster.clone().ok_or_else(|| refused("the cluster is not created yet"))?;
+        node.meta().change_members(change, self.clock.now_ms()).await.map_err(|error| rejected(with_causes(&error)))?;
+        let topology = node.meta().read_topology().await.map_err(|error| rejected(with_causes(&error)))?;
+        let cluster = topology.cluster.clone().ok_or_else(|| rejected("the cluster is not created yet"))?;
         let KnownMembers { revision, members, .. } = self.book.known();
         Ok(messages::encode(&JoinResponse { cluster, revision, members: members.into_iter().collect() }))
     }
@@ -79,7 +79,7 @@ impl Service for PeerService {
             method::TIME => Ok(messages::encode(&Time::of(&self.clock))),
             method::STEP => {
                 let done = step_executor::carry_out(&*self.node()?, messages::decode(&body)?, self.lead_silence).await;
-                done.map(|()| Bytes::new()).map_err(refused)
+                done.map(|()| Bytes::new()).map_err(rejected)
             }
             _ if method < Method::APPLICATION => self.groups.call(from, method, body).await,
             _ => self.application.call(from, method, body).await,
@@ -119,11 +119,11 @@ pub(super) fn introduction_of(flags: &BootstrapFlags, node: NodeId, cluster: Opt
 }
 
 /// What a node of this cluster said about who is where.
-pub(super) fn heard(introduction: Introduction) -> KnownMembers {
+pub(super) fn known_members(introduction: Introduction) -> KnownMembers {
     let Introduction { node, address, revision, members, removed, .. } = introduction;
-    let mut heard =
+    let mut known_members =
         KnownMembers { revision, members: members.into_iter().collect(), removed: BTreeSet::from_iter(removed) };
     // Of itself it knows best.
-    heard.members.insert(node, address);
-    heard
+    known_members.members.insert(node, address);
+    known_members
 }

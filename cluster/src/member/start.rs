@@ -18,7 +18,7 @@ use tracing::{error, info};
 
 use super::address_book::{AddressBook, KnownMembers};
 use super::messages::{self, JoinRequest, JoinResponse};
-use super::peer_service::{PeerService, heard, introduction_of};
+use super::peer_service::{PeerService, introduction_of, known_members};
 use super::{MemberError, MemberOptions, Phase};
 use crate::bootstrap::{BootstrapFlags, Decision, JoinRoute, OwnState, Probe, addresses, decide};
 use crate::group::StartMode;
@@ -38,7 +38,7 @@ pub(super) struct Started {
 
 /// How the node takes part.
 enum StartOutcome {
-    Found,
+    Bootstrap,
     Joined(JoinResponse),
     GoOn { cluster: String },
 }
@@ -146,7 +146,7 @@ async fn start_once(
         }
         starting.set_phase(Phase::Opening);
         let expected = match &entry {
-            StartOutcome::Found => None,
+            StartOutcome::Bootstrap => None,
             StartOutcome::Joined(admission) => Some(admission.cluster.id.clone()),
             StartOutcome::GoOn { cluster } => Some(cluster.clone()),
         };
@@ -221,8 +221,8 @@ impl MemberStarter<'_> {
         loop {
             let probes = self.probe(state).await?;
             match decide(state, flags, &probes) {
-                Decision::Refuse { reason } => return Err(MemberError::Refused { reason }),
-                Decision::Bootstrap => return Ok(StartOutcome::Found),
+                Decision::Reject { reason } => return Err(MemberError::Refused { reason }),
+                Decision::Bootstrap => return Ok(StartOutcome::Bootstrap),
                 Decision::Resume => {
                     let OwnState::Member { cluster, .. } = state else {
                         unreachable!("only a member goes on as one");
@@ -230,10 +230,10 @@ impl MemberStarter<'_> {
                     return Ok(StartOutcome::GoOn { cluster: cluster.clone() });
                 }
                 Decision::Wait { nodes, reason } => self.set_phase(Phase::Waiting { nodes, reason }),
-                Decision::Join { mut ways } => {
-                    let way = ways.swap_remove(asked % ways.len());
+                Decision::Join { mut routes } => {
+                    let route = routes.swap_remove(asked % routes.len());
                     asked += 1;
-                    if let Some(admission) = self.request_join(way).await {
+                    if let Some(admission) = self.request_join(route).await {
                         return Ok(StartOutcome::Joined(admission));
                     }
                 }
@@ -260,7 +260,7 @@ impl MemberStarter<'_> {
             let answer = match answer {
                 Ok(introduction) => {
                     if cluster.is_some() && introduction.cluster == cluster {
-                        self.book.learn(heard(introduction.clone()));
+                        self.book.learn(known_members(introduction.clone()));
                     }
                     Some(introduction.into())
                 }
@@ -339,7 +339,7 @@ impl MemberStarter<'_> {
         options.cluster = ClusterOptions {
             peers: Arc::clone(self.network) as Arc<dyn Peers>,
             service: Arc::clone(groups),
-            start: if matches!(entry, StartOutcome::Found) { StartMode::Found } else { StartMode::Join },
+            start: if matches!(entry, StartOutcome::Bootstrap) { StartMode::Bootstrap } else { StartMode::Join },
             replicas: self.book.replicas(),
             remove: Arc::clone(&given.cluster.remove),
             times: given.cluster.times,

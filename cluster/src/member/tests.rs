@@ -60,15 +60,15 @@ struct NoApplication;
 #[async_trait::async_trait]
 impl Service for NoApplication {
     async fn call(&self, _: NodeId, _: Method, _: Bytes) -> Result<Bytes, CallError> {
-        Err(messages::refused("no such method"))
+        Err(messages::rejected("no such method"))
     }
 
     async fn upload(&self, _: NodeId, _: Method, _: Bytes, _: ByteStream) -> Result<Bytes, CallError> {
-        Err(messages::refused("no such method"))
+        Err(messages::rejected("no such method"))
     }
 
     async fn download(&self, _: NodeId, _: Method, _: Bytes) -> Result<ByteStream, CallError> {
-        Err(messages::refused("no such method"))
+        Err(messages::rejected("no such method"))
     }
 }
 

@@ -149,8 +149,8 @@ impl MetaClient {
     }
 
     /// Founds the cluster, or tells what it was founded as. A cluster without members gets this one.
-    pub(crate) async fn bootstrap(&self, cluster: Cluster, founder: FirstMember) -> Result<Cluster, MetaError> {
-        match self.change(Command::Found(Bootstrap { cluster, founder: Some(founder) })).await? {
+    pub(crate) async fn bootstrap(&self, cluster: Cluster, first_member: FirstMember) -> Result<Cluster, MetaError> {
+        match self.change(Command::Bootstrap(Bootstrap { cluster, first_member: Some(first_member) })).await? {
             Answer::Cluster(cluster) => Ok(cluster),
             _ => Err(MetaError::UnexpectedAnswer),
         }

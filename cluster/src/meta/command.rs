@@ -43,8 +43,9 @@ pub struct ManifestRow {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Command {
-    /// Founds the cluster; answered with the cluster that there is. One from before clusters had names and members gets both.
-    Found(Bootstrap),
+    /// Bootstraps the cluster; answered with the cluster that there is. One from before clusters had names and members gets both.
+    #[serde(rename = "found")]
+    Bootstrap(Bootstrap),
     /// Points to another manifest if the version is still `expected`; 0 when there is none.
     SwapManifest {
         partition: u16,
@@ -112,8 +113,8 @@ pub(super) enum Command {
 pub(super) struct Bootstrap {
     #[serde(flatten)]
     pub cluster: Cluster,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub founder: Option<FirstMember>,
+    #[serde(rename = "founder", default, skip_serializing_if = "Option::is_none")]
+    pub first_member: Option<FirstMember>,
 }
 
 /// A move of a partition that is at an epoch.
@@ -154,7 +155,7 @@ pub(super) enum Answer {
 
 impl Answer {
     /// Whether nothing was changed.
-    pub(super) fn is_refusal(&self) -> bool {
+    pub(super) fn is_rejection(&self) -> bool {
         match self {
             Self::Conflict(_)
             | Self::PlacedElsewhere(_)

@@ -10,7 +10,7 @@ type RejectReason = String;
 
 impl Topology {
     /// Makes a cluster without members one of this member, which holds everything. No change where there are members.
-    pub(crate) fn found(&mut self, spec: NodeSpec, at_ms: i64) {
+    pub(crate) fn bootstrap(&mut self, spec: NodeSpec, at_ms: i64) {
         let Some(cluster) = self.cluster.as_ref().filter(|_| self.members.is_empty()) else { return };
         let partitions = cluster.partitions.into();
         let revision = self.next_revision();

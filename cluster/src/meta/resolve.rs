@@ -69,7 +69,7 @@ mod tests {
             http: format!("{host}:9090"),
             zone: String::new(),
         };
-        topology.found(spec(NodeId(0xabcd_0000_0000_0001), "a"), 0);
+        topology.bootstrap(spec(NodeId(0xabcd_0000_0000_0001), "a"), 0);
         topology.put_member(spec(NodeId(0xabcd_1000_0000_0002), "b"), None, false, 0).unwrap();
         topology.put_member(spec(NodeId(0x1234_0000_0000_0003), "c"), None, false, 0).unwrap();
         topology

@@ -183,7 +183,7 @@ impl StateMachine for MetaStateMachine {
         let answers: Vec<Answer> = commands.iter().map(answer).collect();
         self.publish(&state);
         self.metrics.commands.inc_by(answers.len() as u64);
-        self.metrics.commands_refused.inc_by(answers.iter().filter(|answer| answer.is_refusal()).count() as u64);
+        self.metrics.commands_rejected.inc_by(answers.iter().filter(|answer| answer.is_rejection()).count() as u64);
         answers.iter().map(to_json).collect()
     }
 
@@ -217,7 +217,7 @@ impl State {
     /// The next state and the answer: a function of both alone.
     pub(super) fn apply_command(&mut self, command: Command) -> Answer {
         match command {
-            Command::Found(bootstrap) => self.found(bootstrap),
+            Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
             Command::SwapManifest { partition, tenant, expected, object } => {
                 if object.len() > OBJECT_NAME_BYTES_MAX {
                     let bytes = object.len();
@@ -261,23 +261,23 @@ impl State {
         }
     }
 
-    fn found(&mut self, bootstrap: Bootstrap) -> Answer {
-        let Bootstrap { cluster, founder } = bootstrap;
+    fn bootstrap(&mut self, bootstrap: Bootstrap) -> Answer {
+        let Bootstrap { cluster, first_member } = bootstrap;
         if cluster.name.len() > CLUSTER_NAME_BYTES_MAX {
             let bytes = cluster.name.len();
             return Answer::Refused(format!("cluster name of {bytes} bytes, allowed are {CLUSTER_NAME_BYTES_MAX}"));
         }
         let topology = Arc::make_mut(&mut self.topology);
         let name = cluster.name.clone();
-        let founded = topology.cluster.get_or_insert(cluster);
-        if founded.name.is_empty() {
-            founded.name = name;
+        let bootstrapped = topology.cluster.get_or_insert(cluster);
+        if bootstrapped.name.is_empty() {
+            bootstrapped.name = name;
         }
-        let founded = founded.clone();
-        if let Some(founder) = founder {
-            topology.found(founder.node, founder.at_ms);
+        let bootstrapped = bootstrapped.clone();
+        if let Some(first_member) = first_member {
+            topology.bootstrap(first_member.node, first_member.at_ms);
         }
-        Answer::Cluster(founded)
+        Answer::Cluster(bootstrapped)
     }
 
     fn member(&mut self, change: impl FnOnce(&mut Topology) -> Result<(), String>) -> Answer {

@@ -31,9 +31,9 @@ fn cluster(partitions: u16) -> Cluster {
     Cluster { id: "ab".repeat(16), name: "one".to_owned(), partitions }
 }
 
-fn found(partitions: u16, founder: Option<NodeId>) -> Command {
-    let founder = founder.map(|id| FirstMember { node: spec(id), at_ms: 1 });
-    Command::Found(Bootstrap { cluster: cluster(partitions), founder })
+fn bootstrap(partitions: u16, first_member: Option<NodeId>) -> Command {
+    let first_member = first_member.map(|id| FirstMember { node: spec(id), at_ms: 1 });
+    Command::Bootstrap(Bootstrap { cluster: cluster(partitions), first_member })
 }
 
 fn put(id: NodeId) -> Command {
@@ -56,7 +56,7 @@ fn placing(epoch: u64, add: impl Into<Option<NodeId>>, remove: impl Into<Option<
 /// A cluster of one partition on as many of the nodes as may hold it, and the rest.
 fn state(replicas: &[NodeId], others: &[NodeId]) -> State {
     let mut state = State::default();
-    state.apply_command(found(1, Some(replicas[0])));
+    state.apply_command(bootstrap(1, Some(replicas[0])));
     for id in replicas[1..].iter().chain(others) {
         assert_eq!(state.apply_command(put(*id)), Answer::Done);
     }
@@ -88,10 +88,10 @@ fn reason(answer: Answer) -> String {
 #[test]
 fn who_founds_is_the_only_member_and_holds_everything() {
     let mut state = State::default();
-    assert_eq!(twice(&mut state, found(3, Some(NodeId(7)))), Answer::Cluster(cluster(3)));
+    assert_eq!(twice(&mut state, bootstrap(3, Some(NodeId(7)))), Answer::Cluster(cluster(3)));
     assert!(state.topology.placement.iter().all(|placed| placed.replicas == [NodeId(7)] && placed.epoch == 1));
     assert_eq!(
-        state.apply_command(found(5, Some(NodeId(8)))),
+        state.apply_command(bootstrap(5, Some(NodeId(8)))),
         Answer::Cluster(cluster(3)),
         "a second one learns what there is"
     );
@@ -109,7 +109,7 @@ fn a_checkpoint_from_before_members_opens_and_founds_with_who_opened_it() {
     checkpoint_file::write(&*fs, Path::new("/meta/checkpoint"), b"position", FIRST_FORMAT).unwrap();
     let (machine, raft_state) = open(&fs);
     assert_eq!(raft_state, Some(Bytes::from("position")));
-    machine.apply(&[Bytes::from(serde_json::to_vec(&found(2, Some(NodeId(7)))).unwrap())]);
+    machine.apply(&[Bytes::from(serde_json::to_vec(&bootstrap(2, Some(NodeId(7)))).unwrap())]);
     machine.begin_checkpoint(Bytes::from("next")).unwrap()().unwrap();
     let (machine, _) = open(&fs);
     let pointers = machine.manifests_of("anonymous", &[PartitionId(0)]);
@@ -122,8 +122,8 @@ fn a_checkpoint_from_before_members_opens_and_founds_with_who_opened_it() {
 fn a_cluster_from_before_members_gets_its_first_and_a_name() {
     let mut state = State::from_json(FIRST_FORMAT).unwrap();
     assert_eq!(state.topology.current_members().count(), 0);
-    let founded = Cluster { id: "ab".to_owned(), name: "one".to_owned(), partitions: 2 };
-    assert_eq!(twice(&mut state, found(9, Some(NodeId(7)))), Answer::Cluster(founded));
+    let bootstrapped = Cluster { id: "ab".to_owned(), name: "one".to_owned(), partitions: 2 };
+    assert_eq!(twice(&mut state, bootstrap(9, Some(NodeId(7)))), Answer::Cluster(bootstrapped));
     assert_eq!(state.topology.placement.len(), 2);
     let reread = State::from_json(&state.to_json()).unwrap();
     assert_eq!(reread, state);
@@ -133,7 +133,7 @@ fn a_cluster_from_before_members_gets_its_first_and_a_name() {
 fn a_command_of_before_members_is_still_understood() {
     let command: Command = serde_json::from_str(r#"{"found":{"id":"ab","partitions":2}}"#).unwrap();
     let cluster = Cluster { id: "ab".to_owned(), name: String::new(), partitions: 2 };
-    assert_eq!(command, Command::Found(Bootstrap { cluster, founder: None }));
+    assert_eq!(command, Command::Bootstrap(Bootstrap { cluster, first_member: None }));
 }
 
 #[test]
@@ -398,11 +398,11 @@ fn readers_see_what_was_applied_and_only_changes() {
     let (machine, _) = open(&fs);
     let apply = |command: &Command| machine.apply(&[Bytes::from(serde_json::to_vec(command).unwrap())]);
     let (mut topology, mut documents) = (machine.topology(), machine.documents());
-    apply(&found(1, Some(NodeId(1))));
+    apply(&bootstrap(1, Some(NodeId(1))));
     assert!(topology.has_changed().unwrap() && !documents.has_changed().unwrap());
     assert!(topology.borrow_and_update().is_active(NodeId(1)));
     apply(&put_document(0, "a"));
-    apply(&found(1, Some(NodeId(1))));
+    apply(&bootstrap(1, Some(NodeId(1))));
     assert!(!topology.has_changed().unwrap() && documents.has_changed().unwrap());
     assert_eq!(documents.borrow_and_update().get("scrape").unwrap().current().content, "a");
 }
@@ -413,7 +413,7 @@ fn what_is_kept_and_what_is_refused_is_counted() {
     let (machine, _) = open(&fs);
     let apply = |command: &Command| machine.apply(&[Bytes::from(serde_json::to_vec(command).unwrap())]);
     for command in [
-        found(1, Some(NodeId(1))),
+        bootstrap(1, Some(NodeId(1))),
         put(NodeId(2)),
         remove(NodeId(2), false),
         put(NodeId(2)),
@@ -426,7 +426,7 @@ fn what_is_kept_and_what_is_refused_is_counted() {
     let metrics = machine.metrics();
     assert_eq!((metrics.members.get(), metrics.tombstones.get()), (1, 1));
     assert_eq!((metrics.documents.get(), metrics.document_bytes.get()), (1, 2));
-    assert_eq!((metrics.commands.get(), metrics.commands_refused.get()), (7, 3));
+    assert_eq!((metrics.commands.get(), metrics.commands_rejected.get()), (7, 3));
     machine.begin_checkpoint(Bytes::new()).unwrap()().unwrap();
     assert_eq!(open(&fs).0.metrics().tombstones.get(), 1, "also of what was opened");
 }
@@ -458,7 +458,7 @@ fn any_command() -> impl Strategy<Value = Command> {
         )
     };
     prop_oneof![
-        node().prop_map(|id| found(2, Some(id))),
+        node().prop_map(|id| bootstrap(2, Some(id))),
         (node(), proptest::option::of(node()), any::<bool>()).prop_map(|(id, replaces, force)| Command::PutNode {
             node: spec(id),
             replaces,
@@ -534,7 +534,7 @@ fn the_first_mark_of_a_store_stays() {
     let mark = |mark: &str| Command::MarkStore { mark: mark.to_owned() };
     assert_eq!(state.apply_command(mark("a")), Answer::Store("a".to_owned()));
     assert_eq!(state.apply_command(mark("b")), Answer::Store("a".to_owned()));
-    assert!(state.apply_command(mark(&"x".repeat(65))).is_refusal());
+    assert!(state.apply_command(mark(&"x".repeat(65))).is_rejection());
     let mut back = State::from_json(&state.to_json()).unwrap();
     assert_eq!(back.apply_command(mark("c")), Answer::Store("a".to_owned()));
 }

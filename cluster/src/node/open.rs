@@ -41,12 +41,12 @@ impl RaftNode {
         }
         let context = context(node_id, Arc::new(log), dir.had_other_members(), &options);
         let groups = Arc::new(Groups::default());
-        let ways = Routes {
+        let routes = Routes {
             peers: Arc::clone(&options.cluster.peers),
             replicas: Arc::clone(&options.cluster.replicas),
             silence_max: ElectionGateTimes::of(options.cluster.times).silence_max,
         };
-        let router = Arc::new(LeaderRouter::new(node_id, Arc::clone(&groups), ways, options.metrics.raft.clone()));
+        let router = Arc::new(LeaderRouter::new(node_id, Arc::clone(&groups), routes, options.metrics.raft.clone()));
         let reads = Arc::new(ReadIndexer::new(Arc::clone(&router)));
         options.cluster.service.serve(Arc::clone(&router), Arc::clone(&reads));
         let stopping = watch::Sender::new(false);
@@ -161,7 +161,7 @@ fn monitor(
         times: ElectionGateTimes::of(context.times),
         tick: context.times.heartbeat,
         clock: Arc::clone(&context.clock),
-        room: Arc::clone(context.log.space()),
+        space: Arc::clone(context.log.space()),
         statuses,
         metrics: context.metrics.clone(),
     });
@@ -206,9 +206,9 @@ impl NodeOpener<'_> {
             self.wait_for_metadata(&group, &machine).await?
         };
         // A first start that was interrupted left partitions that nobody else can have.
-        let is_bootstrap = self.options.cluster.start == StartMode::Found && !self.dir.is_initialized();
+        let is_bootstrap = self.options.cluster.start == StartMode::Bootstrap && !self.dir.is_initialized();
         let damaged = if alone || is_bootstrap {
-            self.open_partitions((0..cluster.partitions).map(PartitionId), StartMode::Found).await?
+            self.open_partitions((0..cluster.partitions).map(PartitionId), StartMode::Bootstrap).await?
         } else {
             let had = self.context.log.groups().into_iter().filter_map(partition_of);
             self.open_partitions(had, StartMode::Join).await?

@@ -124,7 +124,7 @@ impl Assignment {
     fn best_move(&self, from: usize, to: usize) -> Option<usize> {
         let fits = |partition: &usize| {
             let same_zone = self.zone_of[from] == self.zone_of[to];
-            !self.holds[to].contains(partition) && (same_zone || self.zone_has_room(*partition, self.zone_of[to]))
+            !self.holds[to].contains(partition) && (same_zone || self.zone_has_capacity(*partition, self.zone_of[to]))
         };
         let cost = |partition: usize| {
             let stays = |node: &usize| self.before[partition].contains(node);
@@ -135,10 +135,10 @@ impl Assignment {
     }
 
     fn may_take(&self, partition: usize, node: usize) -> bool {
-        !self.holds[node].contains(&partition) && self.zone_has_room(partition, self.zone_of[node])
+        !self.holds[node].contains(&partition) && self.zone_has_capacity(partition, self.zone_of[node])
     }
 
-    fn zone_has_room(&self, partition: usize, zone: usize) -> bool {
+    fn zone_has_capacity(&self, partition: usize, zone: usize) -> bool {
         let there = self.held[partition].iter().filter(|node| self.zone_of[**node] == zone).count();
         there < self.zone_max[zone]
     }

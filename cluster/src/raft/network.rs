@@ -61,7 +61,7 @@ pub(crate) struct GroupNetwork {
     to: NodeId,
     holdback: SnapshotDelay,
     /// Why the last snapshot was not sent.
-    told: String,
+    last_logged: String,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -86,7 +86,12 @@ impl RaftNetworkFactory<TypeConfig> for GroupNetworkFactory {
     type Network = GroupNetwork;
 
     async fn new_client(&mut self, target: NodeId, _: &BasicNode) -> GroupNetwork {
-        GroupNetwork { network: self.clone(), to: target, holdback: SnapshotDelay::default(), told: String::new() }
+        GroupNetwork {
+            network: self.clone(),
+            to: target,
+            holdback: SnapshotDelay::default(),
+            last_logged: String::new(),
+        }
     }
 }
 
@@ -110,9 +115,9 @@ impl GroupNetwork {
     /// Says why a snapshot was not sent, once for each reason.
     fn log_error(&mut self, error: &LinkError) {
         let reason = error.to_string();
-        if self.told != reason {
+        if self.last_logged != reason {
             info!(group = %self.network.group, reason, "cannot send a copy of a replica to another node, retrying");
-            self.told = reason;
+            self.last_logged = reason;
         }
     }
 

@@ -111,8 +111,8 @@ impl Run {
 
     fn rest(&mut self) {
         if !self.run_until(REST_MAX, |run| unrest(&run.cluster.present()).is_none()) && !self.failed() {
-            let why = unrest(&self.cluster.present()).unwrap_or_default();
-            self.cluster.history().violated(format!("it does not come to rest within {REST_MAX:?}: {why}"));
+            let reason = unrest(&self.cluster.present()).unwrap_or_default();
+            self.cluster.history().violated(format!("it does not come to rest within {REST_MAX:?}: {reason}"));
         }
         self.cluster.is_hurt = false;
         self.cluster.log_event("at rest".to_owned());
@@ -222,8 +222,9 @@ impl Run {
     fn check_removed(&mut self) {
         for host in self.cluster.gone.clone() {
             let sim_host = self.cluster.houses[host].clone();
-            let told = |_: &mut Self| matches!(sim_host.0.state.lock().ended, Some(Ended::Refused(_) | Ended::Removed));
-            if !self.run_until(CHANGE_MAX, told) && !self.failed() {
+            let reported =
+                |_: &mut Self| matches!(sim_host.0.state.lock().ended, Some(Ended::Refused(_) | Ended::Removed));
+            if !self.run_until(CHANGE_MAX, reported) && !self.failed() {
                 self.cluster.history().violated(format!("{} left, and does not know", sim_host.0.name));
             }
         }

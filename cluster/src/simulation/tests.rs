@@ -13,7 +13,7 @@ use super::run::{Outcome, Planted, run};
 /// Seeds of a test that is not told how many: `make simulate` runs more, in a faster build.
 const SEEDS: u64 = 10;
 /// Failures that are told in full.
-const TOLD_MAX: usize = 3;
+const REPORTED_MAX: usize = 3;
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap_or_else(|_| panic!("{name} is no number: {value}")))
@@ -47,7 +47,7 @@ fn log_if_asked() {
     }
 }
 
-fn told(seed: u64, outcome: &Outcome) -> String {
+fn reported(seed: u64, outcome: &Outcome) -> String {
     let Outcome { violations, events, answered, reads, terms, lasted, digest } = outcome;
     format!(
         "seed {seed}:\n{}\n{answered} answered, {reads} reads, {terms} terms, {lasted:?} simulated, digest {digest:08x}\n\
@@ -62,7 +62,7 @@ fn clusters_keep_their_promises() {
     if let Some(seed) = variable("PHAROS_SIM_SEED") {
         log_if_asked();
         let outcome = run(seed, &Plan::of(seed), Planted::Nothing);
-        println!("{}", told(seed, &outcome));
+        println!("{}", reported(seed, &outcome));
         assert_eq!(outcome.violations, [""; 0]);
         return;
     }
@@ -92,7 +92,7 @@ fn clusters_keep_their_promises() {
     let failures = failures.into_inner();
     println!("{} of {count} seeds are good", count - failures.len() as u64);
     let seeds: Vec<u64> = failures.iter().map(|(seed, _)| *seed).collect();
-    let words: Vec<&str> = failures.iter().take(TOLD_MAX).map(|(_, words)| words.as_str()).collect();
+    let words: Vec<&str> = failures.iter().take(REPORTED_MAX).map(|(_, words)| words.as_str()).collect();
     assert!(failures.is_empty(), "seeds {seeds:?} failed\n{}", words.join("\n\n"));
 }
 

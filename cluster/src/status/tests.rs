@@ -13,7 +13,7 @@ fn spec(id: NodeId) -> NodeSpec {
 fn topology() -> Topology {
     let cluster = Cluster { id: "1f".to_owned(), name: "one".to_owned(), partitions: 2 };
     let mut topology = Topology { cluster: Some(cluster), ..Topology::default() };
-    topology.found(spec(NodeId(1)), 5);
+    topology.bootstrap(spec(NodeId(1)), 5);
     for id in [2, 3] {
         topology.put_member(spec(NodeId(id)), None, false, 6).unwrap();
     }

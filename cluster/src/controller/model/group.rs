@@ -29,7 +29,7 @@ pub(super) struct Group {
     /// Replicas on disk, with their last entry; nodes that left have theirs until they drop it.
     pub replicas: BTreeMap<NodeId, u64>,
     /// Nodes that the leader sent something in the last round.
-    heard: BTreeSet<NodeId>,
+    contacted: BTreeSet<NodeId>,
     /// The configuration at which a node dropped its replica.
     dropped: BTreeMap<NodeId, u64>,
     /// Nodes whose replicas lost something, and take no part.
@@ -65,7 +65,7 @@ impl Group {
             committed: 1,
             configs: vec![initial],
             replicas: BTreeMap::from([(first, 1)]),
-            heard: BTreeSet::new(),
+            contacted: BTreeSet::new(),
             dropped: BTreeMap::new(),
             damaged: BTreeSet::new(),
             copies: 0,
@@ -89,7 +89,7 @@ impl Group {
     /// Whether a node did, that was not in the group as of a configuration. It refuses when it knows a newer one, or hears from
     /// a leader.
     pub(super) fn drop_replica(&mut self, node: NodeId, config: u64) -> bool {
-        if self.known_config(node) > config || self.heard.contains(&node) || !self.replicas.contains_key(&node) {
+        if self.known_config(node) > config || self.contacted.contains(&node) || !self.replicas.contains_key(&node) {
             return false;
         }
         self.replicas.remove(&node);
@@ -145,12 +145,12 @@ impl Group {
         if self.leader.is_none() {
             self.elect(alive, random);
         }
-        self.heard.clear();
+        self.contacted.clear();
         let Some(leader) = self.leader else { return };
         self.append(random.below(4));
         for node in self.config().all_voters().union(&self.config().learners.clone()).copied() {
             if node != leader && has(self, node) {
-                self.heard.insert(node);
+                self.contacted.insert(node);
                 // By log, and once in a while by snapshot.
                 let speed = 1 + random.below(12);
                 let snapshot = if random.below(10) == 0 { self.committed } else { 0 };

@@ -54,7 +54,7 @@ impl World {
         };
         let cluster = Cluster { id: "aa".to_owned(), name: "model".to_owned(), partitions };
         let mut topology = Topology { cluster: Some(cluster), ..Topology::default() };
-        topology.found(spec(NodeId(1), 0), 0);
+        topology.bootstrap(spec(NodeId(1), 0), 0);
         let mut groups: BTreeMap<GroupKey, Group> =
             (0..partitions).map(|at| (GroupKey::Partition(PartitionId(at)), Group::new(NodeId(1)))).collect();
         groups.insert(GroupKey::Meta, Group::new(NodeId(1)));

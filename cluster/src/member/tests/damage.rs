@@ -117,13 +117,13 @@ async fn a_node_that_gives_its_name_up_is_not_held_up_by_a_crash() {
         let sim = sim.kill();
         let mut locked = dir(&sim);
         sim.lose_power_after(operations, operations);
-        let told = locked.reset_identity(NodeId(9), through.clone());
-        let done = told.is_ok() && locked.join(&cluster).is_ok();
+        let reset = locked.reset_identity(NodeId(9), through.clone());
+        let done = reset.is_ok() && locked.join(&cluster).is_ok();
         let sim = sim.reboot(operations);
         let mut found = dir(&sim);
         let is_new = found.node_id(NodeId(5)).unwrap() == NodeId(9);
         assert_eq!(found.rejoin_addresses(), if is_new { &through[..] } else { &[] });
-        assert!(told.is_err() || is_new);
+        assert!(reset.is_err() || is_new);
         // What it had is there until the cluster has taken it in, and then not any more.
         let has_joined = found.cluster().is_some();
         assert!(!done || has_joined);

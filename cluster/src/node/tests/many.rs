@@ -43,7 +43,7 @@ impl TestCluster {
     /// A cluster of these nodes, which are voters of all groups; the first leads.
     async fn of(nodes: &[NodeId], partitions: u16) -> Self {
         let mut town = Self { partitions, ..Self::default() };
-        town.start(nodes[0], StartMode::Found).await;
+        town.start(nodes[0], StartMode::Bootstrap).await;
         for &node in &nodes[1..] {
             town.join(node).await;
             for partition in 0..partitions {

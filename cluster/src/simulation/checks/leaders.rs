@@ -84,9 +84,9 @@ mod tests {
         let mut seen = Seen::default();
         assert_eq!(note(&mut seen, 5, 1, NodeId(2)), None);
         assert_eq!(note(&mut seen, 5, 1, NodeId(2)), None);
-        let told = note(&mut seen, 5, 1, NodeId(3));
+        let reported = note(&mut seen, 5, 1, NodeId(3));
         assert_eq!(
-            told.as_deref(),
+            reported.as_deref(),
             Some(
                 "entry 5 of partition 0 is (1, 0000000000000002)'s, for 0000000000000009 it is (1, 0000000000000003)'s"
             )

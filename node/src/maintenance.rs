@@ -37,6 +37,8 @@ const SEAL_LOOK_MIN: Duration = Duration::from_secs(1);
 const SEAL_LOOK_MAX: Duration = Duration::from_secs(60);
 /// Pause between tries to write chunks that wait in memory for room on disk.
 const FLUSH_RETRY: Duration = Duration::from_secs(1);
+/// Pause between two searches for unfinished uploads.
+const UPLOAD_SEARCH_PAUSE: Duration = Duration::from_secs(24 * 3600);
 /// Longest wait for a command of maintenance, a change of leader included.
 const COMMAND_MAX: Duration = Duration::from_secs(30);
 
@@ -94,6 +96,7 @@ impl Tasks {
         let maintenance = Arc::new(maintenance);
         let keeping = (maintenance.clock_file.clone(), stop.clone());
         let compacting = (maintenance.clone(), stop.clone());
+        let aborting = (maintenance.clone(), stop.clone());
         let caching = (maintenance.local.clone(), look_pause(maintenance.slice), stop.clone());
         let (sealing, flushing) = ((maintenance.clone(), stop.clone()), (maintenance, stop.clone()));
         // None is vital: without them the node still takes samples and answers, for as long as there is room.
@@ -107,12 +110,15 @@ impl Tasks {
         let caching = supervisor.run("cache", Need::Optional, move || {
             disk_cache::follow_loop(caching.0.clone(), caching.1, caching.2.clone())
         });
+        let aborting = supervisor
+            .run("uploads", Need::Optional, move || abort_uploads_loop(aborting.0.clone(), aborting.1.clone()));
         let running = vec![
             tokio::spawn(sealing),
             tokio::spawn(flushing),
             tokio::spawn(compacting),
             tokio::spawn(keeping),
             tokio::spawn(caching),
+            tokio::spawn(aborting),
         ];
         Self { stop, running: Mutex::new(running) }
     }
@@ -163,6 +169,22 @@ async fn keep_time(clock_file: ClockFile, stop: CancellationToken) {
         Ok(Ok(())) => {}
         Ok(Err(error)) => warn!(%error, "cannot write what this node knows of the time"),
         Err(error) => warn!(%error, "writing what this node knows of the time failed"),
+    }
+}
+
+/// Every node does it, at its start and once a day: who began an upload may never come back.
+async fn abort_uploads_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
+    // All partitions are in one bucket.
+    let Some(catalog) = maintenance.local.catalogs.first() else { return };
+    let work = async {
+        loop {
+            catalog.bucket().abort_abandoned_uploads(maintenance.clock.now_ms()).await;
+            tokio::time::sleep(UPLOAD_SEARCH_PAUSE).await;
+        }
+    };
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = work => {}
     }
 }
 

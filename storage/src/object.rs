@@ -10,6 +10,7 @@ mod claim;
 mod clients;
 mod gcs;
 mod metrics;
+mod multipart;
 mod profile;
 mod s3;
 mod upload;
@@ -36,6 +37,7 @@ use object_store::{ObjectStore, ObjectStoreExt, PutMode, PutPayload};
 use pharos_fs::FileSystem;
 use pharos_model::causes::with_causes;
 
+use self::multipart::MultipartConfig;
 use crate::read::ReadError;
 use crate::retries::Retries;
 
@@ -101,6 +103,8 @@ pub struct Bucket {
     prefix: Path,
     /// Where the objects of a local store are files.
     local: Option<LocalRoot>,
+    /// Of a bucket of S3.
+    multipart: Option<Arc<MultipartConfig>>,
     pub(crate) metrics: ObjectMetrics,
 }
 
@@ -124,7 +128,7 @@ impl Bucket {
 
     /// Any store, for instance one in memory, under a prefix of keys.
     pub fn new(store: Arc<dyn ObjectStore>, prefix: &str, metrics: ObjectMetrics) -> Self {
-        Self { writes: Arc::clone(&store), store, prefix: Path::from(prefix), local: None, metrics }
+        Self { writes: Arc::clone(&store), store, prefix: Path::from(prefix), local: None, multipart: None, metrics }
     }
 
     /// Whether objects are files of a file system.

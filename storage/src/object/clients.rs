@@ -7,6 +7,7 @@ use std::time::Duration;
 use object_store::limit::LimitStore;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
+use super::multipart::MultipartConfig;
 use super::upload::UPLOAD_PART_BYTES;
 use super::url::UrlError;
 
@@ -25,10 +26,11 @@ const UPLOAD_BYTES_PER_SECOND_MIN: usize = 64 << 10;
 pub(super) type Environment = BTreeMap<String, String>;
 
 /// One bucket, with a client for each direction.
-#[derive(Debug)]
 pub(super) struct Clients {
     pub reads: Arc<dyn ObjectStore>,
     pub writes: Arc<dyn ObjectStore>,
+    /// Where unfinished uploads can be listed.
+    pub multipart: Option<MultipartConfig>,
 }
 
 impl Clients {
@@ -47,6 +49,7 @@ impl Clients {
         Ok(Self {
             reads: client(READ_RETRY_MAX, None)?,
             writes: client(WRITE_RETRY_MAX, Some(WRITE_ANSWER_MAX + part))?,
+            multipart: None,
         })
     }
 }

@@ -2,25 +2,46 @@
 
 use std::sync::Arc;
 
-use object_store::ClientConfigKey;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::{ClientConfigKey, ClientOptions};
 
 use super::clients::{Clients, Environment};
+use super::multipart::MultipartConfig;
 use super::profile::{self, Credentials, ProfileError};
 use super::url::UrlError;
 
+/// That of the store where none is named.
+const DEFAULT_REGION: &str = "us-east-1";
+
 pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result<Clients, UrlError> {
-    let builder =
+    let (builder, options) =
         configured(bucket, environment).map_err(|source| UrlError::Profile { url: url.to_owned(), source })?;
-    Clients::open(url, |retry, timeout| {
+    let clients = Clients::open(url, |retry, timeout| {
         let timeout = timeout.filter(|_| !environment.contains_key("AWS_TIMEOUT"));
         let key = AmazonS3ConfigKey::Client(ClientConfigKey::Timeout);
         timeout.into_iter().fold(builder.clone(), |builder, it| builder.with_config(key, it)).with_retry(retry).build()
-    })
+    })?;
+    Ok(Clients { multipart: multipart_config(builder, options), ..clients })
 }
 
-/// What the variables say, and where they say nothing, the profile.
-fn configured(bucket: &str, environment: &Environment) -> Result<AmazonS3Builder, ProfileError> {
+/// `None` where requests are not signed: a listing would look for credentials that there are not.
+fn multipart_config(builder: AmazonS3Builder, options: ClientOptions) -> Option<MultipartConfig> {
+    // The words that the store takes for yes.
+    let is_on = |key| {
+        let value = builder.get_config_value(&key).unwrap_or_default();
+        ["1", "true", "on", "yes", "y"].iter().any(|word| value.eq_ignore_ascii_case(word))
+    };
+    if is_on(AmazonS3ConfigKey::SkipSignature) {
+        return None;
+    }
+    let is_requester_paying = is_on(AmazonS3ConfigKey::RequestPayer);
+    let region = builder.get_config_value(&AmazonS3ConfigKey::Region).unwrap_or_else(|| DEFAULT_REGION.to_owned());
+    Some(MultipartConfig { builder, options, region, is_requester_paying })
+}
+
+/// What the variables say, and where they say nothing, the profile. The builder has the options too, but does not give them back.
+fn configured(bucket: &str, environment: &Environment) -> Result<(AmazonS3Builder, ClientOptions), ProfileError> {
+    let mut options = ClientOptions::new();
     let mut builder = AmazonS3Builder::new().with_bucket_name(bucket);
     let profile = profile::read(environment)?;
     let has = |names: &[&str]| names.iter().any(|name| environment.contains_key(*name));
@@ -37,17 +58,22 @@ fn configured(bucket: &str, environment: &Environment) -> Result<AmazonS3Builder
         if matches!(key, AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint) {
             endpoints.push(value.clone());
         }
-        builder = builder.with_config(key, value);
+        match key {
+            AmazonS3ConfigKey::Client(key) => options = options.with_config(key, value),
+            key => builder = builder.with_config(key, value),
+        }
     }
     if endpoints.iter().any(|endpoint| endpoint.starts_with("http://")) {
-        builder = builder.with_allow_http(true);
+        options = options.with_allow_http(true);
     }
-    Ok(match profile.credentials {
+    let builder = builder.with_client_options(options.clone());
+    let builder = match profile.credentials {
         Some(Credentials::Keys { id, secret, token }) => {
             let builder = builder.with_access_key_id(id).with_secret_access_key(secret);
             token.into_iter().fold(builder, AmazonS3Builder::with_token)
         }
         Some(Credentials::Command(command)) => builder.with_credentials(Arc::new(command)),
         None => builder,
-    })
+    };
+    Ok((builder, options))
 }

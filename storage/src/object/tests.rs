@@ -1,5 +1,6 @@
 mod clouds;
 mod conflict;
+mod multipart;
 mod seaweed;
 
 use std::sync::Arc;

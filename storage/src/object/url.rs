@@ -57,8 +57,8 @@ impl Bucket {
         };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         let environment = environment.into_iter().filter(|(_, value)| !value.is_empty()).collect();
-        let Clients { reads, writes } = open(url, bucket, &environment)?;
-        Ok(Bucket { writes, ..Bucket::new(reads, prefix, metrics) })
+        let Clients { reads, writes, multipart } = open(url, bucket, &environment)?;
+        Ok(Bucket { writes, multipart: multipart.map(Arc::new), ..Bucket::new(reads, prefix, metrics) })
     }
 }
 

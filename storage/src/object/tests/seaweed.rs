@@ -1,16 +1,22 @@
-//! The conformance test on a real S3 service, by itself and at a bad time.
+//! A real S3 service: the conformance test, by itself and at a bad time, and unfinished uploads.
 
 use std::net::SocketAddr;
 
+use pharos_model::Clock;
+use pharos_model::clock::SystemClock;
 use pharos_test_server::faulty_proxy::FaultyProxy;
 use pharos_test_server::seaweed::{Seaweed, environment};
 
-use super::{conforms, open};
+use super::{Bucket, UPLOAD_PART_BYTES, conforms, open};
 
-async fn conforms_at(address: SocketAddr, prefix: &str) {
+fn open_at(address: SocketAddr, prefix: &str) -> Bucket {
     let environment = environment(address);
     let environment = environment.each_ref().map(|(name, value)| (*name, value.as_str()));
-    conforms(&open(&format!("s3://test/{prefix}"), &environment).unwrap()).await;
+    open(&format!("s3://test/{prefix}"), &environment).unwrap()
+}
+
+async fn conforms_at(address: SocketAddr, prefix: &str) {
+    conforms(&open_at(address, prefix)).await;
 }
 
 #[tokio::test]
@@ -23,4 +29,19 @@ async fn a_real_s3_service_conforms() {
         conforms_at(proxy.address, &format!("faulty/{round}")).await;
     }
     assert!(proxy.faults().iter().map(|(_, count)| count).sum::<u64>() > 10, "{:?}", proxy.faults());
+}
+
+#[tokio::test]
+async fn a_real_s3_service_lists_and_aborts_unfinished_uploads() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(service) = Seaweed::start(folder.path()) else { return };
+    let bucket = open_at(service.address, "some/prefix");
+    let mut upload = bucket.upload("v1/a/00001/data/x.parquet");
+    upload.write(&vec![7; UPLOAD_PART_BYTES + 1]).await.unwrap();
+    let now_ms = SystemClock::default().now_ms();
+    for (hours, aborted) in [(23, 0), (25, 1), (26, 1)] {
+        bucket.abort_abandoned_uploads(now_ms + hours * 3_600_000).await;
+        assert_eq!(bucket.metrics.operations("list_multipart", "error"), 0);
+        assert_eq!(bucket.metrics.operations("abort_multipart", "ok"), aborted, "after {hours} hours");
+    }
 }

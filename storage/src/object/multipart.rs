@@ -1,0 +1,117 @@
+//! Lists the unfinished multipart uploads of an S3 bucket, which `object_store` cannot, and aborts them.
+//!
+//! Which of them are abandoned is decided in [`super::abandoned`].
+
+use std::time::Duration;
+
+use http::{Method, StatusCode};
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer};
+use object_store::client::{HttpClient, HttpConnector, HttpRequestBody, ReqwestConnector};
+use object_store::multipart::MultipartStore;
+use object_store::path::Path;
+use object_store::signer::Signer;
+use object_store::{ClientOptions, Error, Result};
+use pharos_model::TimestampMs;
+use serde::Deserialize;
+
+/// What a client is made of. It is needed once a day, so none is kept.
+#[derive(Clone)]
+pub(super) struct MultipartConfig {
+    pub builder: AmazonS3Builder,
+    /// The same that the builder has, as are the two below.
+    pub options: ClientOptions,
+    pub region: String,
+    pub is_requester_paying: bool,
+}
+
+pub(super) struct MultipartClient<'a> {
+    config: &'a MultipartConfig,
+    store: AmazonS3,
+    http: HttpClient,
+}
+
+/// One answer to `ListMultipartUploads`.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct UploadPage {
+    #[serde(default, rename = "Upload")]
+    pub uploads: Vec<UnfinishedUpload>,
+    #[serde(default)]
+    is_truncated: bool,
+    #[serde(default)]
+    next_key_marker: String,
+    #[serde(default)]
+    next_upload_id_marker: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct UnfinishedUpload {
+    /// With the prefix of the store.
+    pub key: String,
+    upload_id: String,
+    initiated: Option<String>,
+}
+
+/// After which upload a page begins.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct PageMarker {
+    key: String,
+    upload_id: String,
+}
+
+impl MultipartConfig {
+    pub(super) fn connect(&self) -> Result<MultipartClient<'_>> {
+        let http = ReqwestConnector::default().connect(&self.options)?;
+        Ok(MultipartClient { config: self, store: self.builder.clone().build()?, http })
+    }
+}
+
+impl MultipartClient<'_> {
+    /// One page of the uploads whose keys begin with `prefix`. It is asked for once.
+    pub(super) async fn list(&self, prefix: &str, after: Option<&PageMarker>) -> Result<UploadPage> {
+        // The only way to learn where the store takes the bucket to be. The signature in the query is of no use.
+        let mut url = self.store.signed_url(Method::GET, &Path::default(), Duration::ZERO).await?;
+        url.query_pairs_mut().clear().append_key_only("uploads").append_pair("prefix", prefix);
+        if let Some(PageMarker { key, upload_id }) = after {
+            url.query_pairs_mut().append_pair("key-marker", key).append_pair("upload-id-marker", upload_id);
+        }
+        let mut request = http::Request::get(url.as_str()).body(HttpRequestBody::empty()).map_err(failed)?;
+        let credential = self.store.credentials().get_credential().await?;
+        AwsAuthorizer::new(&credential, "s3", &self.config.region)
+            .with_request_payer(self.config.is_requester_paying)
+            .authorize(&mut request, None);
+        let response = self.http.execute(request).await.map_err(failed)?;
+        let status = format!("the service answers {}", response.status());
+        match response.status() {
+            StatusCode::OK => {
+                let body = response.into_body().bytes().await.map_err(failed)?;
+                quick_xml::de::from_reader(&body[..]).map_err(failed)
+            }
+            StatusCode::FORBIDDEN => Err(Error::PermissionDenied { path: prefix.to_owned(), source: status.into() }),
+            _ => Err(failed(status)),
+        }
+    }
+
+    pub(super) async fn abort(&self, upload: &UnfinishedUpload) -> Result<()> {
+        self.store.abort_multipart(&Path::parse(&upload.key)?, &upload.upload_id).await
+    }
+}
+
+impl UploadPage {
+    /// `None` for the last page.
+    pub(super) fn next_marker(self) -> Option<PageMarker> {
+        self.is_truncated.then_some(PageMarker { key: self.next_key_marker, upload_id: self.next_upload_id_marker })
+    }
+}
+
+impl UnfinishedUpload {
+    /// `None` where the service does not say it.
+    pub(super) fn initiated_ms(&self) -> Option<TimestampMs> {
+        Some(chrono::DateTime::parse_from_rfc3339(self.initiated.as_ref()?).ok()?.timestamp_millis())
+    }
+}
+
+fn failed(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    Error::Generic { store: "S3", source: source.into() }
+}

@@ -33,6 +33,7 @@ mod retries;
 pub mod select;
 
 mod start_timestamps;
+mod tenant_labels;
 
 #[cfg(test)]
 mod test_histograms;

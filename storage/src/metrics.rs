@@ -9,6 +9,7 @@ use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, IntGaugeVec, Opts, Registry};
 
 use crate::manifest::Manifest;
+use crate::tenant_labels::TenantLabels;
 
 /// Registered once for a node; clones share the counters.
 #[derive(Clone, Debug)]
@@ -17,6 +18,8 @@ pub struct StorageMetrics {
     pub blocks_loaded: IntGauge,
     /// Bytes of those files and their indexes.
     pub blocks_bytes: IntGauge,
+    /// The same by tenant.
+    pub tenant_bytes: IntGaugeVec,
     /// Looks at a manifest, for data files to be sealed or dropped.
     pub reloads: IntCounter,
     pub reloads_failed: IntCounter,
@@ -24,6 +27,8 @@ pub struct StorageMetrics {
     pub compactions: IntCounter,
     pub compactions_failed: IntCounter,
     pub compaction_paused: IntGauge,
+    /// Data files that are in a merge which is due.
+    pub compaction_pending_files: IntGauge,
     /// Of merges.
     pub compaction_seconds: Histogram,
     /// Of data files that were compacted.
@@ -54,6 +59,9 @@ pub struct StorageMetrics {
     pub downsampled_unreadable: IntCounter,
     /// What the gauges of files sum up, for each manifest.
     manifests: Arc<Mutex<HashMap<(PartitionId, TenantId), Totals>>>,
+    /// What `compaction_pending_files` sums up.
+    pending_files: Arc<Mutex<HashMap<(PartitionId, TenantId), i64>>>,
+    tenants: TenantLabels,
 }
 
 /// Data files of one manifest.
@@ -110,6 +118,16 @@ impl StorageMetrics {
                 "prometheus_tsdb_storage_blocks_bytes",
                 "Bytes of all data files and their indexes in the current manifests.",
             )?,
+            tenant_bytes: keep(
+                registry,
+                IntGaugeVec::new(
+                    Opts::new(
+                        "pharos_storage_tenant_bytes",
+                        "Bytes of data files, their downsampled copies and their indexes in the manifests that this node leads, by tenant.",
+                    ),
+                    &["tenant"],
+                )?,
+            )?,
             reloads: counter("prometheus_tsdb_reloads_total", "Looks at a manifest for its data files.")?,
             reloads_failed: counter(
                 "prometheus_tsdb_reloads_failures_total",
@@ -126,6 +144,10 @@ impl StorageMetrics {
             compaction_paused: gauge(
                 "pharos_storage_compaction_paused",
                 "1 while data files are not compacted because their disk is nearly full.",
+            )?,
+            compaction_pending_files: gauge(
+                "pharos_storage_compaction_pending_files",
+                "Data files that wait to be compacted in the partitions that this node leads.",
             )?,
             compaction_seconds: keep(registry, Histogram::with_opts(compaction_seconds())?)?,
             compaction_read_bytes: counter(
@@ -192,6 +214,8 @@ impl StorageMetrics {
                 "Data files with fewer samples that could not be read: the ones with all samples are read in their place.",
             )?,
             manifests: Arc::default(),
+            pending_files: Arc::default(),
+            tenants: TenantLabels::default(),
         })
     }
 }
@@ -212,22 +236,29 @@ impl StorageMetrics {
     pub fn observe(&self, tenant: &TenantId, partition: PartitionId, manifest: &Manifest) {
         let now = Totals::of(manifest);
         let before = self.manifests.lock().insert((partition, tenant.clone()), now.clone());
-        self.add(&now.since(&before.unwrap_or_default()));
+        self.add(tenant, &now.since(&before.unwrap_or_default()));
+    }
+
+    /// Says how many of one tenant's files in one partition wait for a merge.
+    pub(crate) fn set_pending_files(&self, tenant: &TenantId, partition: PartitionId, files: usize) {
+        let before = self.pending_files.lock().insert((partition, tenant.clone()), files as i64);
+        self.compaction_pending_files.add(files as i64 - before.unwrap_or_default());
     }
 
     /// Leaves a partition out of the totals, because another node leads it now.
     pub fn forget(&self, partition: PartitionId) {
-        self.manifests.lock().retain(|(of, _), totals| {
-            if *of == partition {
-                self.add(&Totals::default().since(totals));
-            }
-            *of != partition
-        });
+        for ((_, tenant), totals) in self.manifests.lock().extract_if(|(of, _), _| *of == partition) {
+            self.add(&tenant, &Totals::default().since(&totals));
+        }
+        for (_, files) in self.pending_files.lock().extract_if(|(of, _), _| *of == partition) {
+            self.compaction_pending_files.sub(files);
+        }
     }
 
-    fn add(&self, more: &Totals) {
+    fn add(&self, tenant: &TenantId, more: &Totals) {
         self.blocks_loaded.add(more.files);
         self.blocks_bytes.add(more.bytes);
+        self.tenant_bytes.with_label_values(&[self.tenants.of(tenant.as_str())]).add(more.bytes);
         self.files_with_deleted.add(more.with_deleted);
         for (level, files) in &more.by_level {
             self.files.with_label_values(&[&level.to_string()]).add(*files);

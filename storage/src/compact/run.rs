@@ -1,5 +1,6 @@
 //! Compacts what [`merges`] names, and rewrites files that have samples which are deleted or out of retention.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use pharos_model::{Clock, TenantId, TimestampMs};
@@ -86,6 +87,10 @@ impl Compactor {
         closed_until_ms: TimestampMs,
     ) -> Result<Option<Compacted>, CompactError> {
         let known = self.catalog.current(tenant).await?;
+        // A file may be in merges of several levels.
+        let due = merges(&known.files, closed_until_ms, &self.rule);
+        let pending: HashSet<usize> = due.into_iter().flat_map(|merge| merge.files).collect();
+        self.metrics.set_pending_files(tenant, self.catalog.partition(), pending.len());
         let mut with_deleted = None;
         if self.plan(&known, closed_until_ms, None).is_none() {
             with_deleted = self.next_with_deleted(tenant, &known, owner).await?;

@@ -103,6 +103,35 @@ async fn slices_become_one_file_that_reads_the_same() {
 }
 
 #[tokio::test]
+async fn files_that_wait_for_a_merge_are_counted_until_it_is_done_or_the_partition_is_forgotten() {
+    let node = TestNode::new();
+    sealed(&node, 2).await;
+    let pending = || node.metrics.compaction_pending_files.get();
+    let run = async || node.compactor().run(&tenant(), owner(1), 2 * DAY * SLICE_MS).await.unwrap();
+    run().await;
+    assert_eq!(pending(), 2 * DAY);
+    node.metrics.forget(PARTITION);
+    assert_eq!(pending(), 0);
+    run().await;
+    assert_eq!(pending(), DAY);
+    assert_eq!((run().await, pending()), (None, 0));
+}
+
+#[tokio::test]
+async fn bytes_of_a_tenant_follow_its_manifest_until_the_partition_is_forgotten() {
+    let node = TestNode::new();
+    let bytes = || node.metrics.tenant_bytes.with_label_values(&[tenant().as_str()]).get() as u64;
+    sealed_few(&node).await;
+    assert_eq!(bytes(), node.manifest().await.bytes());
+    let compactor = Compactor { resolutions_ms: vec![SLICE_MS], ..node.compactor() };
+    compactor.run(&tenant(), owner(1), DAY * SLICE_MS).await.unwrap();
+    let manifest = node.manifest().await;
+    assert_eq!((bytes(), manifest.downsampled.len()), (manifest.bytes(), 1));
+    node.metrics.forget(PARTITION);
+    assert_eq!(bytes(), 0);
+}
+
+#[tokio::test]
 async fn queries_under_way_end_and_then_the_joined_files_go() {
     let node = TestNode::new();
     let expected = sealed(&node, 1).await;

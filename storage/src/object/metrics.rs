@@ -1,16 +1,10 @@
 //! Counts what is asked of the store, and for whom: what a tenant's data costs where requests and traffic are paid for.
 
-use std::collections::HashSet;
-use std::sync::Arc;
-
-use parking_lot::Mutex;
 use prometheus::{IntCounterVec, IntGauge, Opts, Registry};
 
 use crate::keys::ROOT;
+use crate::tenant_labels::TenantLabels;
 
-/// Tenants with counters of their own. Those that come later are counted together.
-const TENANTS_MAX: usize = 1_000;
-const OTHERS: &str = "(others)";
 /// Of what belongs to no tenant.
 const NOBODY: &str = "";
 
@@ -21,7 +15,7 @@ pub struct ObjectMetrics {
     bytes: IntCounterVec,
     tenant_operations: IntCounterVec,
     tenant_bytes: IntCounterVec,
-    tenants: Arc<Mutex<HashSet<String>>>,
+    tenants: TenantLabels,
     /// What failed beside the traffic and is tried again.
     pub(crate) retries: IntGauge,
 }
@@ -41,7 +35,7 @@ impl ObjectMetrics {
         registry.register(Box::new(retries.clone()))?;
         Ok(Self {
             retries,
-            tenants: Arc::default(),
+            tenants: TenantLabels::default(),
             operations: counters(
                 "pharos_object_store_operations_total",
                 "Operations on the object store by kind and outcome.",
@@ -67,7 +61,7 @@ impl ObjectMetrics {
 
     pub(super) fn count(&self, operation: &str, key: &str, outcome: &str) {
         self.operations.with_label_values(&[operation, outcome]).inc();
-        self.with_tenant(key, |tenant| self.tenant_operations.with_label_values(&[tenant, operation]).inc());
+        self.tenant_operations.with_label_values(&[self.tenant_of(key), operation]).inc();
     }
 
     pub(super) fn read(&self, operation: &str, key: &str, bytes: usize) {
@@ -80,25 +74,16 @@ impl ObjectMetrics {
 
     fn transfer(&self, (direction, operation): (&str, &str), key: &str, bytes: usize) {
         self.bytes.with_label_values(&[direction]).inc_by(bytes as u64);
-        let counters = &self.tenant_bytes;
-        self.with_tenant(key, |tenant| counters.with_label_values(&[tenant, operation]).inc_by(bytes as u64));
+        self.tenant_bytes.with_label_values(&[self.tenant_of(key), operation]).inc_by(bytes as u64);
     }
 
-    fn with_tenant(&self, key: &str, count: impl FnOnce(&str)) {
+    fn tenant_of<'a>(&self, key: &'a str) -> &'a str {
         let mut parts = key.split('/');
         let tenant = match (parts.next(), parts.next(), parts.next()) {
             (Some(ROOT), Some(tenant), Some(_)) => tenant,
             _ => NOBODY,
         };
-        let mut tenants = self.tenants.lock();
-        if !tenants.contains(tenant) {
-            if tenants.len() >= TENANTS_MAX {
-                return count(OTHERS);
-            }
-            tenants.insert(tenant.to_owned());
-        }
-        drop(tenants);
-        count(tenant);
+        self.tenants.of(tenant)
     }
 
     #[cfg(test)]
@@ -110,6 +95,7 @@ impl ObjectMetrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::tenant_labels::{OTHERS, TENANTS_MAX};
 
     #[test]
     fn each_tenant_is_counted_up_to_a_limit() {

@@ -1,5 +1,7 @@
 //! Which data files are read: those with all samples, or their [downsampled](crate::downsample) copies.
 
+use std::collections::HashMap;
+
 use pharos_model::TimeRange;
 
 use crate::keys::stem;
@@ -80,9 +82,13 @@ fn past_raw<'a>(
     let mut left: Vec<&FileEntry> = copies.iter().filter(is_left).copied().collect();
     // Copies of one file end at other times once samples were deleted from them, and a list that is made anew goes by those.
     let rank = |copy: &FileEntry| (!is_usable(copy), copy.resolution_ms);
-    let all = left.clone();
-    left.retain(|copy| !all.iter().any(|other| stem(&other.key) == stem(&copy.key) && rank(other) < rank(copy)));
-    left.sort_by_key(|copy| (copy.start_ms, copy.end_ms, !is_usable(copy), copy.resolution_ms));
+    left.sort_by_key(|copy| (copy.start_ms, copy.end_ms, rank(copy)));
+    let mut best_of_file = HashMap::new();
+    for copy in &left {
+        let best = best_of_file.entry(stem(&copy.key)).or_insert_with(|| rank(copy));
+        *best = rank(copy).min(*best);
+    }
+    left.retain(|copy| best_of_file[stem(&copy.key)] == rank(copy));
     left.dedup_by_key(|copy| (copy.start_ms, copy.end_ms));
     left
 }

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use super::CompactError;
-use crate::datafile::{FileColumns, FileSummary, LabelFrequency, UploadWriter, Writer};
+use crate::datafile::{FileColumns, FileSummary, Index, LabelFrequency, UploadWriter, Writer};
 use crate::downsample::Downsampled;
 use crate::read::CancelCheck;
 use crate::select::SeriesInOrder;
@@ -23,13 +23,7 @@ pub(super) fn encode(
     resolutions_ms: &[i64],
     caller: &CancelCheck,
 ) -> Result<Vec<FileSummary>, CompactError> {
-    let mut census = LabelFrequency::default();
-    series.indexes().for_each(|index| index.count_labels(&mut census));
-    let columns = FileColumns {
-        labels_with_column: census.labels_with_column(),
-        starts: series.indexes().any(|index| index.has_starts()),
-        aggregates: false,
-    };
+    let columns = columns_of(series.indexes());
     let mut sinks = sinks.into_iter();
     let mut writer = Writer::new(sinks.next().expect("there is a sink for the file"), columns.clone())?;
     let copies = resolutions_ms.iter().zip(sinks).map(|(resolution_ms, sink)| {
@@ -51,6 +45,16 @@ pub(super) fn encode(
         }
     }
     std::iter::once(writer).chain(copies.into_iter().map(|copy| copy.writer)).map(finish).collect()
+}
+
+/// The columns that a file needs for the series of these, without those of a copy.
+pub(super) fn columns_of<'a>(indexes: impl IntoIterator<Item = &'a Index>) -> FileColumns {
+    let (mut census, mut starts) = (LabelFrequency::default(), false);
+    for index in indexes {
+        index.count_labels(&mut census);
+        starts |= index.has_starts();
+    }
+    FileColumns { labels_with_column: census.labels_with_column(), starts, aggregates: false }
 }
 
 pub(super) fn finish(writer: Writer<UploadWriter>) -> Result<FileSummary, CompactError> {

@@ -6,8 +6,8 @@ use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use tokio::runtime::Handle;
 
 use super::CompactError;
-use super::encode::finish;
-use crate::datafile::{Aggregates, FileColumns, FileSummary, LabelFrequency, RowReader, UploadWriter, Writer};
+use super::encode::{columns_of, finish};
+use crate::datafile::{Aggregates, FileColumns, FileSummary, RowReader, UploadWriter, Writer};
 use crate::object::Bucket;
 use crate::read::{CancelCheck, SampleColumns, histograms};
 use crate::select::SelectedFile;
@@ -24,11 +24,7 @@ pub(super) fn rewrite(
     caller: &CancelCheck,
 ) -> Result<FileSummary, CompactError> {
     let index = copy.file.index();
-    let mut census = LabelFrequency::default();
-    index.count_labels(&mut census);
-    let columns =
-        FileColumns { labels_with_column: census.labels_with_column(), starts: index.has_starts(), aggregates: true };
-    let mut writer = Writer::new(sink, columns)?;
+    let mut writer = Writer::new(sink, FileColumns { aggregates: true, ..columns_of([index]) })?;
     let mut reader = RowReader::of_whole_copy(Arc::clone(&copy.file));
     let (rows, mut label_bytes) = ((0..index.len() as u32).collect::<Vec<_>>(), Vec::new());
     for (at, &row) in rows.iter().enumerate() {

@@ -63,6 +63,7 @@ const VARIABLES: &[&str] = &[
     "OS_TENANT_NAME",
     "OS_USERID",
     "OS_USERNAME",
+    "PATH",
 ];
 
 /// Longest answer of a service that gives out keys or tokens.

@@ -9,6 +9,7 @@ use pharos_config::Secret;
 use pharos_config::fs::read_text;
 use reqwest::Url;
 use serde::Deserialize;
+use tokio::process::Command;
 
 use super::super::{CloudError, TokenRequest, is_own_machine, secret_header};
 use super::profile::Profile;
@@ -140,9 +141,15 @@ impl Signer {
                 _ => return Err(failed("has an unknown credential_source")),
             }
         } else if !profile.get("credential_process").is_empty() {
-            run(profile.get("credential_process").to_owned()).await.map_err(|problem| failed(&problem))?
+            let mut shell = Command::new("sh");
+            shell.args(["-c", profile.get("credential_process")]);
+            printed_keys(shell).await.map_err(|problem| failed(&format!("has a credential_process that {problem}")))?
         } else if !profile.get("sso_start_url").is_empty() || !profile.get("sso_session").is_empty() {
-            return Err(failed("logs in by a browser (SSO), which a server cannot"));
+            // The program assumes the profile's role too.
+            let keys = printed_keys(self.export_command(name)).await;
+            let failed =
+                |problem| failed(&format!("has single sign-on, and `aws configure export-credentials` {problem}"));
+            return keys.map(Some).map_err(failed);
         } else {
             return Ok(None);
         };
@@ -151,6 +158,16 @@ impl Signer {
         }
         let (external_id, session_name) = (profile.get("external_id"), profile.get("role_session_name"));
         self.assume(&found, Role { arn: role, external_id, session_name, tags: Vec::new() }).await.map(Some)
+    }
+
+    /// AWS' own program has the tokens of whoever signed in.
+    fn export_command(&self, profile: &str) -> Command {
+        let mut aws = Command::new("aws");
+        aws.args(["configure", "export-credentials", "--format", "process", "--profile", profile]);
+        let variables = ["PATH", "HOME", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"];
+        let variables = variables.map(|name| (name, self.clouds.variable(name)));
+        aws.envs(variables.into_iter().filter(|(_, value)| !value.is_empty()));
+        aws
     }
 
     /// Those of the container, else of the machine.
@@ -282,12 +299,8 @@ fn given(who: &'static str, text: &str) -> Result<Keys, CloudError> {
     Ok(Keys { id: given.access_key_id, secret: given.secret_access_key, token, expires_at })
 }
 
-/// Runs the program that a profile has for keys.
-async fn run(command: String) -> Result<Keys, String> {
-    let mut shell = tokio::process::Command::new("sh");
-    shell.args(["-c", &command]);
-    let output = crate::credential_program::output_of(shell).await;
-    let output = output.map_err(|problem| format!("has a credential_process that {problem}"))?;
-    let text = String::from_utf8_lossy(&output);
-    given("credential_process", &text).map_err(|_| "has a credential_process that gives no keys".into())
+/// Runs a program that prints keys. An error goes on from its name.
+async fn printed_keys(program: Command) -> Result<Keys, String> {
+    let output = crate::credential_program::output_of(program).await?;
+    given("a program", &String::from_utf8_lossy(&output)).map_err(|_| "gives no keys".into())
 }

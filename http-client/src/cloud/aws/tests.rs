@@ -24,7 +24,8 @@ const FILES: [(&str, &str); 5] = [
          [profile token]\nrole_arn = arn:t\nweb_identity_token_file = /token\n\
          [profile program]\ncredential_process = echo '{\"Version\": 1, \"AccessKeyId\": \"PROGRAM\", \"SecretAccessKey\": \"s\"}'\n\
          [profile broken]\ncredential_process = exit 3\n\
-         [profile browser]\nsso_session = s\n\
+         [profile browser]\nsso_session = s\n[profile expired]\nsso_start_url = u\n\
+         [profile beyond]\nrole_arn = arn:r\nsource_profile = browser\n\
          [profile a]\nrole_arn = r\nsource_profile = b\n[profile b]\nrole_arn = r\nsource_profile = a\n",
     ),
     ("/token", "web-token\n"),
@@ -161,10 +162,6 @@ async fn roles_and_profiles_lead_to_keys() {
         ("{profile: incomplete}", "no profile \"incomplete\" of AWS".to_owned()),
         ("{profile: a}", "profile \"a\" of AWS leads to too many others".to_owned()),
         (
-            "{profile: browser}",
-            "profile \"browser\" of AWS logs in by a browser (SSO), which a server cannot".to_owned(),
-        ),
-        (
             "{profile: broken}",
             "profile \"broken\" of AWS has a credential_process that fails: exit status: 3".to_owned(),
         ),
@@ -178,6 +175,26 @@ async fn roles_and_profiles_lead_to_keys() {
     assert_eq!(region("{profile: role}", &PROFILES).await, "eu-north-1");
     assert_eq!(region("{profile: plain}", &[("AWS_DEFAULT_REGION", "sa-east-1")]).await, "sa-east-1");
     assert_eq!(region("{profile: plain}", &[]).await, "eu-west-9");
+}
+
+#[tokio::test]
+async fn keys_of_single_sign_on_come_from_the_program_of_aws() {
+    let case = Case::new().await;
+    let stand_in = concat!(env!("CARGO_MANIFEST_DIR"), "/src/testdata/bin");
+    let failed = "of AWS has single sign-on, and `aws configure export-credentials`";
+    for (profile, path, expected) in [
+        ("browser", stand_in, "SIGNED-IN".to_owned()),
+        ("beyond", stand_in, format!("{ASSUMED}arn%3Ar&RoleSessionName=pharos as SIGNED-IN")),
+        ("expired", stand_in, format!("profile \"expired\" {failed} fails: exit status: 255: Token has expired")),
+        (
+            "browser",
+            "/nowhere",
+            format!("profile \"browser\" {failed} does not start: No such file or directory (os error 2)"),
+        ),
+    ] {
+        let variables = [PROFILES[0], PROFILES[1], ("PATH", path)];
+        assert_eq!(case.id(&format!("{{profile: {profile}, region: r}}"), &variables).await, expected);
+    }
 }
 
 #[tokio::test]

@@ -54,6 +54,10 @@ test("a node that has done nothing says so, and warns of nothing", () => {
   assert.deepEqual(warnings([]), []);
 });
 
+test("compaction says how many files it has yet to do", () => {
+  assert.equal(compactionFields([sample("pharos_storage_compaction_pending_files", 24)])["Waiting to be compacted"], "24 files");
+});
+
 test("caches have their share of hits, and what is about to be deleted is told", () => {
   const samples = [
     sample("pharos_storage_disk_cache_bytes", 1024),

@@ -11,6 +11,7 @@ export function compactionFields(samples: Sample[]): Record<string, string> {
   return {
     "Written to files": many(of("pharos_storage_samples_sealed_total"), "sample"),
     Compacted: merges ? `${many(merges, "time")} in ${took}, ${bytes(read)} into ${bytes(written)}` : "nothing yet",
+    "Waiting to be compacted": many(of("pharos_storage_compaction_pending_files"), "file"),
     "Failed attempts": count(of("prometheus_tsdb_compactions_failed_total")),
     "Still with deleted samples": many(of("pharos_storage_files_with_deleted_samples"), "file"),
     "Dropped by retention": many(of("pharos_storage_files_expired_total"), "file"),

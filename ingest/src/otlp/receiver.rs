@@ -178,7 +178,8 @@ impl Admission {
         body: Bytes,
     ) -> Result<WriteSummary, ExportError> {
         let (format, encoding, limits) = (self.format, self.encoding, receiver.body_limits());
-        let is_long = body.len() > INLINE_BODY_BYTES_MAX;
+        let is_packed = (format, encoding) != (Format::Protobuf, Encoding::Identity);
+        let is_long = is_packed && body.len() > INLINE_BODY_BYTES_MAX;
         let unpack = move || unpack(body, format, encoding, limits);
         let message = if is_long { defer(unpack).await? } else { unpack() }?;
         let is_long = message.len() > INLINE_BODY_BYTES_MAX;

@@ -34,7 +34,7 @@ fn main() {
 fn steady_state(group: &mut BenchmarkGroup<'_, WallTime>, series: usize) {
     let (tenant, hasher) = (TenantId::anonymous(), SeriesHasher::new(1));
     let cache = Arc::new(SeriesCache::new(CACHE_BYTES_MAX));
-    learn(&cache, &hasher, &tenant, series);
+    fill_cache(&cache, &hasher, &tenant, series);
     let decoder = Decoder::new(cache, hasher, RequestLimits::default());
     let requests: Vec<Bytes> = Fleet::new(series).round(0, START_MS).collect();
     let mut scratch = Scratch::default();
@@ -54,7 +54,7 @@ fn steady_state(group: &mut BenchmarkGroup<'_, WallTime>, series: usize) {
 }
 
 /// Fills the cache as the answers to a first round of requests would.
-fn learn(cache: &SeriesCache, hasher: &SeriesHasher, tenant: &TenantId, series: usize) {
+fn fill_cache(cache: &SeriesCache, hasher: &SeriesHasher, tenant: &TenantId, series: usize) {
     let tenant_key = hasher.hash(tenant.as_str().as_bytes());
     let key = |i: usize| {
         let labels = labels(i / SERIES_PER_HOST, i % SERIES_PER_HOST);

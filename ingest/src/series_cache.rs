@@ -188,7 +188,7 @@ impl Shard {
             }
             self.rebuild(grown, |_| true);
         }
-        self.used += usize::from(self.place(slot));
+        self.used += usize::from(self.insert_slot(slot));
     }
 
     /// Four fifths full: then a lookup takes three probes on average.
@@ -197,7 +197,7 @@ impl Shard {
     }
 
     /// Puts a slot where its key belongs; true if the key is new.
-    fn place(&mut self, slot: Slot) -> bool {
+    fn insert_slot(&mut self, slot: Slot) -> bool {
         let tag = slot.tag_and_generation.load(Ordering::Relaxed) & !GENERATION_MASK;
         let mut at = first_slot(slot.low, self.slots.len());
         loop {
@@ -219,7 +219,7 @@ impl Shard {
         for slot in old {
             let generation = (slot.tag_and_generation.load(Ordering::Relaxed) & GENERATION_MASK) as u8;
             if generation != 0 && keep(generation) {
-                self.used += usize::from(self.place(slot));
+                self.used += usize::from(self.insert_slot(slot));
             }
         }
     }

@@ -15,7 +15,7 @@ use crate::family::{
 use crate::stored_family::{StoredFamily, series};
 
 /// Problems that are told; of more only their number.
-const TOLD_MAX: usize = 20;
+const PROBLEMS_SHOWN_MAX: usize = 20;
 
 /// Gives each metric the labels of its group, and an empty `instance` if it has none: a scraper would add its own.
 pub(crate) fn sanitize(family: &mut MetricFamily, group: &Labels) {
@@ -53,7 +53,7 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
             [] => Ok(()),
             [only] => Err(only.clone()),
             all => {
-                let told = all.iter().take(TOLD_MAX).map(|problem| format!("\n* {problem}"));
+                let told = all.iter().take(PROBLEMS_SHOWN_MAX).map(|problem| format!("\n* {problem}"));
                 Err(format!("{} error(s) occurred:{}", all.len(), told.collect::<String>()))
             }
         }

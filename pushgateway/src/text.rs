@@ -276,7 +276,7 @@ impl Parser<'_> {
         let Some(value) = float(&text) else {
             return error(format!("expected float as value, got {}", quote(&text)));
         };
-        let (family, at) = (sample.family.clone(), self.place(&sample));
+        let (family, at) = (sample.family.clone(), self.metric_position(&sample));
         let known = self.families.get_mut(&family).expect("it was made");
         let metric = &mut known.metric[at];
         set_value(metric, known.r#type.unwrap_or(COUNTER), &sample, value)?;
@@ -296,7 +296,7 @@ impl Parser<'_> {
     }
 
     /// Where in its family the metric is that a sample is of.
-    fn place(&mut self, sample: &Sample) -> usize {
+    fn metric_position(&mut self, sample: &Sample) -> usize {
         let family = self.families.get_mut(&sample.family).expect("it was made");
         let next = family.metric.len();
         if matches!(family.r#type, Some(SUMMARY | HISTOGRAM | GAUGE_HISTOGRAM)) {

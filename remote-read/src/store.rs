@@ -32,7 +32,7 @@ const STREAMED: &str = "application/x-streamed-protobuf; proto=prometheus.Chunke
 /// A message may become so many times as long when it is decompressed.
 const EXPANSION_MAX: usize = 22;
 /// Bytes of a refusal that are told.
-const REFUSAL_BYTES_MAX: usize = 4096;
+const ERROR_BODY_BYTES_MAX: usize = 4096;
 
 /// Whoever pays for what is read.
 pub trait Memory: Send + Sync {
@@ -160,7 +160,7 @@ impl Store {
         let response = response.map_err(|error| ReadError::NoAnswer(self.not_sent(&error.problem)))?;
         let status = response.status();
         if !status.is_success() {
-            let (url, text) = (&self.shown_url, refusal(response).await);
+            let (url, text) = (&self.shown_url, error_body(response).await);
             let text = format!("remote server {url} returned http status {status}: {}", text.trim_matches('\n'));
             return Err(ReadError::NoAnswer(text));
         }
@@ -196,12 +196,12 @@ impl Store {
 }
 
 /// The beginning of what a store says in place of an answer.
-async fn refusal(mut response: Response) -> String {
+async fn error_body(mut response: Response) -> String {
     let mut text = Vec::new();
     while let Ok(Some(piece)) = response.chunk().await {
         text.extend_from_slice(&piece);
-        if text.len() > REFUSAL_BYTES_MAX {
-            text.truncate(REFUSAL_BYTES_MAX);
+        if text.len() > ERROR_BODY_BYTES_MAX {
+            text.truncate(ERROR_BODY_BYTES_MAX);
             break;
         }
     }

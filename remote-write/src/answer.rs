@@ -32,14 +32,14 @@ pub(crate) enum Verdict {
 
 /// What the verdict goes by besides the answer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sent {
+pub(crate) struct RequestSummary {
     pub message: WriteMessage,
     pub counts: Counts,
     pub retry_on_429: bool,
     pub now_ms: TimestampMs,
 }
 
-pub(crate) fn judge(status: StatusCode, headers: &HeaderMap, sent: Sent) -> Verdict {
+pub(crate) fn judge(status: StatusCode, headers: &HeaderMap, sent: RequestSummary) -> Verdict {
     match status {
         status if status.is_success() => match written(headers, sent) {
             Some(Written { any: true, refused }) => Verdict::Taken { refused },
@@ -71,7 +71,7 @@ struct Written {
 }
 
 /// What an answer says of that. Those of version 1.0 need not say anything.
-fn written(headers: &HeaderMap, sent: Sent) -> Option<Written> {
+fn written(headers: &HeaderMap, sent: RequestSummary) -> Option<Written> {
     if sent.message == WriteMessage::V1 {
         return Some(Written { any: true, refused: Counts::default() });
     }
@@ -108,7 +108,7 @@ mod tests {
     fn verdict(message: WriteMessage, retry_on_429: bool, status: u16, headers: &[(&'static str, &str)]) -> Verdict {
         let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
         // 2024-01-01 00:00:00 UTC
-        let sent = Sent { message, counts: COUNTS, retry_on_429, now_ms: 1_704_067_200_000 };
+        let sent = RequestSummary { message, counts: COUNTS, retry_on_429, now_ms: 1_704_067_200_000 };
         judge(StatusCode::from_u16(status).unwrap(), &headers, sent)
     }
 

@@ -228,7 +228,7 @@ impl Runner {
     }
 
     /// Reads the rounds and brings them to the destination. Returns those that it has, or has refused, as a whole.
-    async fn send(&self, rounds: Vec<Round>, mut filler: Box<Filler>) -> SentRounds {
+    async fn send(&self, rounds: Vec<Round>, mut filler: Box<Filler>) -> RoundOutcomes {
         let is_repeated = rounds.iter().any(|round| round.is_repeated);
         let mut shards = Shards::start(&self.sender, self.pace.shards, is_repeated);
         let mut sent = BTreeMap::new();
@@ -260,7 +260,7 @@ impl Runner {
         self.sender.metrics.count_dropped(DropReason::CustomBuckets, left.custom_buckets);
         let series = filler.series;
         // One that was not listened to has wrong exemplars down as sent.
-        SentRounds { rounds: sent, series, filler: all_arrived.then_some(filler) }
+        RoundOutcomes { rounds: sent, series, filler: all_arrived.then_some(filler) }
     }
 
     async fn read(
@@ -329,7 +329,7 @@ impl Runner {
 }
 
 /// What became of the rounds of a cycle.
-struct SentRounds {
+struct RoundOutcomes {
     rounds: BTreeMap<PartitionId, u64>,
     /// Of which something was sent.
     series: usize,

@@ -14,7 +14,7 @@ use pharos_model::causes::with_causes;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, warn};
 
-use crate::answer::{Sent, Verdict, judge};
+use crate::answer::{RequestSummary, Verdict, judge};
 use crate::batch::{Batch, Counts};
 use crate::destination::Destination;
 use crate::encode::encode;
@@ -137,7 +137,7 @@ impl Sender {
             self.metrics.count_sent(counts);
             let answer = self.request(message, body, attempt).await;
             self.metrics.duration.observe(begun.elapsed().as_secs_f64());
-            let sent = Sent {
+            let sent = RequestSummary {
                 message,
                 counts,
                 retry_on_429: self.destination.config.queue_config.retry_on_http_429,

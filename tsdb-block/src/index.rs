@@ -32,7 +32,7 @@ pub struct ChunkMeta {
     pub min_ts: TimestampMs,
     pub max_ts: TimestampMs,
     /// The number of the file in the upper half, the place in it in the lower.
-    pub place: u64,
+    pub reference: u64,
 }
 
 /// One series of the index.
@@ -125,14 +125,14 @@ fn chunks(cursor: &mut Cursor<'_>) -> Result<Vec<ChunkMeta>, Reason> {
             Some(before) => before.max_ts.wrapping_add(cursor.uvarint()? as i64),
         };
         let max_ts = min_ts.wrapping_add(cursor.uvarint()? as i64);
-        let place = match before {
+        let reference = match before {
             None => cursor.uvarint()?,
-            Some(before) => before.place.wrapping_add_signed(cursor.varint()?),
+            Some(before) => before.reference.wrapping_add_signed(cursor.varint()?),
         };
         if max_ts < min_ts || (i > 0 && before.is_some_and(|before| min_ts < before.min_ts)) {
             return Err(Reason::Malformed("chunks of a series are not in the order of time"));
         }
-        chunks.push(ChunkMeta { min_ts, max_ts, place });
+        chunks.push(ChunkMeta { min_ts, max_ts, reference });
     }
     Ok(chunks)
 }

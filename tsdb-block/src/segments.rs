@@ -44,10 +44,10 @@ impl<R: ReadAt> Segments<R> {
     }
 
     pub fn read(&mut self, chunk: &ChunkMeta) -> Result<RawChunk<'_>, BlockError> {
-        let (file, at) = ((chunk.place >> 32) as usize, chunk.place & u64::from(u32::MAX));
+        let (file, at) = ((chunk.reference >> 32) as usize, chunk.reference & u64::from(u32::MAX));
         let Some(path) = self.files.get(file).map(|(path, ..)| path.clone()) else {
             let folder = self.files.first().and_then(|(path, ..)| path.parent()).unwrap_or(Path::new("chunks"));
-            return Err(Reason::Malformed("the index names a chunk file that is not there").at(folder, chunk.place));
+            return Err(Reason::Malformed("the index names a chunk file that is not there").at(folder, chunk.reference));
         };
         self.read_at(file, at).map_err(|reason| reason.at(&path, at))
     }

@@ -21,16 +21,16 @@ const WHAT: &str = "the table of symbols";
 #[derive(Debug)]
 pub(crate) struct Symbols {
     /// In version 1 of an index, series name texts by their place.
-    by_place: bool,
+    by_position: bool,
     len: usize,
     /// The place of each [`STRIDE`]th text, and of the end.
-    places: Vec<u64>,
+    positions: Vec<u64>,
     cached: Mutex<HashMap<u32, Arc<str>>>,
 }
 
 impl Symbols {
     /// Reads the table once, from its start to its end, and checks it.
-    pub(crate) fn open(index: &impl ReadAt, table: u64, by_place: bool) -> Result<Self, (Reason, u64)> {
+    pub(crate) fn open(index: &impl ReadAt, table: u64, by_position: bool) -> Result<Self, (Reason, u64)> {
         let mut reader = Scanner { index, at: table, buffer: Vec::new(), used: 0, left: 8, crc: Crc32c::new() };
         let head = reader.ensure(8)?;
         let mut head = Cursor::new(head, WHAT);
@@ -40,21 +40,21 @@ impl Symbols {
         // The number of texts is a part of the table, its length is not.
         reader.crc.update(&len.to_be_bytes());
         reader.left = u64::from(bytes).checked_sub(4).ok_or((Reason::Truncated(WHAT), table))?;
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         for i in 0..len as usize {
             if i % STRIDE == 0 {
-                places.push(reader.at);
+                positions.push(reader.at);
             }
             reader.skip_text()?;
         }
-        places.push(reader.at);
+        positions.push(reader.at);
         let (found, end) = (reader.finish()?, table + 4 + u64::from(bytes));
         let mut expected = [0; 4];
         index.read_exact_at(&mut expected, end).map_err(|error| (error.into(), end))?;
         if found != u32::from_be_bytes(expected) {
             return Err((Reason::Checksum(WHAT), table));
         }
-        Ok(Self { by_place, len: len as usize, places, cached: Mutex::default() })
+        Ok(Self { by_position, len: len as usize, positions, cached: Mutex::default() })
     }
 
     pub(crate) fn get(&self, index: &impl ReadAt, symbol: u32) -> Result<Arc<str>, Reason> {
@@ -62,7 +62,7 @@ impl Symbols {
         if let Some(text) = cached().get(&symbol) {
             return Ok(Arc::clone(text));
         }
-        let text = if self.by_place { self.at_place(index, symbol)? } else { self.by_number(index, symbol)? };
+        let text = if self.by_position { self.at_position(index, symbol)? } else { self.by_number(index, symbol)? };
         let mut cached = cached();
         if cached.len() >= CACHED_MAX {
             cached.clear();
@@ -76,7 +76,7 @@ impl Symbols {
         if number >= self.len {
             return Err(Reason::Malformed("a series names a text that is not there"));
         }
-        let (start, end) = (self.places[number / STRIDE], self.places[number / STRIDE + 1]);
+        let (start, end) = (self.positions[number / STRIDE], self.positions[number / STRIDE + 1]);
         let mut bytes = vec![0; (end - start) as usize];
         index.read_exact_at(&mut bytes, start)?;
         let mut cursor = Cursor::new(&bytes, WHAT);
@@ -86,16 +86,16 @@ impl Symbols {
         text(cursor.prefixed()?)
     }
 
-    fn at_place(&self, index: &impl ReadAt, place: u32) -> Result<Arc<str>, Reason> {
-        let (start, end) = (self.places[0], *self.places.last().expect("a table has an end"));
-        if !(start..end).contains(&u64::from(place)) {
+    fn at_position(&self, index: &impl ReadAt, position: u32) -> Result<Arc<str>, Reason> {
+        let (start, end) = (self.positions[0], *self.positions.last().expect("a table has an end"));
+        if !(start..end).contains(&u64::from(position)) {
             return Err(Reason::Malformed("a series names a text that is not there"));
         }
-        let mut bytes = vec![0; (end - u64::from(place)).min(10) as usize];
-        index.read_exact_at(&mut bytes, place.into())?;
+        let mut bytes = vec![0; (end - u64::from(position)).min(10) as usize];
+        index.read_exact_at(&mut bytes, position.into())?;
         let mut cursor = Cursor::new(&bytes, WHAT);
         let (length, behind) = (cursor.uvarint()?, bytes.len() - cursor.rest.len());
-        let from = u64::from(place) + behind as u64;
+        let from = u64::from(position) + behind as u64;
         if length > end.saturating_sub(from) {
             return Err(Reason::Truncated(WHAT));
         }

@@ -176,14 +176,14 @@ fn an_index_of_the_first_version_is_read() {
     };
     let texts = ["__name__", "job", "up", "x"];
     let mut table = 4u32.to_be_bytes().to_vec();
-    let places = texts.map(|text| {
+    let references = texts.map(|text| {
         table.push(text.len() as u8);
         table.extend(text.as_bytes());
         // Behind the header and the length.
         (5 + 4 + table.len() - text.len() - 1) as u8
     });
     let symbols = put_part(&table, true);
-    let [name, job, up, x] = places;
+    let [name, job, up, x] = references;
     let series = put_part(&[1, name, up, 1, 4, 3, 8], false);
     put_part(&[2, name, up, job, x, 0], false);
     let end = index.len();
@@ -197,6 +197,6 @@ fn an_index_of_the_first_version_is_read() {
     let all: Vec<_> = index.series().map(|series| series.unwrap()).collect();
     let labels: Vec<_> = all.iter().map(|(_, series)| series.labels.to_string()).collect();
     assert_eq!(labels, [r#"{__name__="up"}"#, r#"{__name__="up", job="x"}"#]);
-    assert_eq!(all[0].1.chunks, [ChunkMeta { min_ts: 2, max_ts: 5, place: 8 }]);
+    assert_eq!(all[0].1.chunks, [ChunkMeta { min_ts: 2, max_ts: 5, reference: 8 }]);
     assert_eq!(index.series().get(all[1].0).unwrap(), all[1].1);
 }

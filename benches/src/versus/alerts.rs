@@ -24,7 +24,7 @@ const BATCH: usize = 256;
 /// Between two rounds; a real source waits a minute, which costs the same.
 const PAUSE: Duration = Duration::from_secs(5);
 /// Longest wait for the receiver to hear of everything.
-const TOLD_MAX: Duration = Duration::from_secs(120);
+const NOTIFICATION_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// So many alerts in so many groups.
 #[derive(Clone, Copy, Debug)]
@@ -46,8 +46,8 @@ pub async fn run(root: &Path, plan: Plan) -> Result<Vec<Figure>> {
         }
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
-        let told = Arc::new(AtomicUsize::new(0));
-        let receiver = tokio::spawn(listen(listener, told.clone()));
+        let notified = Arc::new(AtomicUsize::new(0));
+        let receiver = tokio::spawn(listen(listener, notified.clone()));
         let config = format!(
             "route: {{receiver: hook, group_by: [group], group_wait: 15s, group_interval: 5m, repeat_interval: 4h}}\n\
              receivers: [{{name: hook, webhook_configs: [{{url: 'http://{address}/'}}]}}]\n"
@@ -64,10 +64,10 @@ pub async fn run(root: &Path, plan: Plan) -> Result<Vec<Figure>> {
         let since = Utc::now();
         let before = server.cpu_seconds()?;
         post_alerts(&server, plan, since).await?;
-        let deadline = Instant::now() + TOLD_MAX;
-        while told.load(Ordering::Relaxed) < plan.alerts {
+        let deadline = Instant::now() + NOTIFICATION_WAIT_MAX;
+        while notified.load(Ordering::Relaxed) < plan.alerts {
             if Instant::now() > deadline {
-                bail!("{} has told of {} alerts only", kind.name(), told.load(Ordering::Relaxed));
+                bail!("{} has told of {} alerts only", kind.name(), notified.load(Ordering::Relaxed));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -81,7 +81,7 @@ pub async fn run(root: &Path, plan: Plan) -> Result<Vec<Figure>> {
         let cpu = (server.cpu_seconds()? - settled) * 1e6 / (plan.rounds * plan.alerts) as f64;
         again.values.insert(kind, cpu);
         memory.values.insert(kind, server.anonymous_bytes()? as f64 / plan.alerts as f64);
-        if told.load(Ordering::Relaxed) != plan.alerts {
+        if notified.load(Ordering::Relaxed) != plan.alerts {
             bail!("{} has told of alerts twice", kind.name());
         }
         receiver.abort();
@@ -111,16 +111,16 @@ async fn post_alerts(server: &Server, plan: Plan, since: DateTime<Utc>) -> Resul
 }
 
 /// Counts the alerts of notifications.
-async fn listen(listener: TcpListener, told: Arc<AtomicUsize>) {
+async fn listen(listener: TcpListener, notified: Arc<AtomicUsize>) {
     while let Ok((stream, _)) = listener.accept().await {
-        let told = told.clone();
+        let notified = notified.clone();
         tokio::spawn(async move {
             let service = service_fn(|request: http::Request<hyper::body::Incoming>| {
-                let told = told.clone();
+                let notified = notified.clone();
                 async move {
                     let body = request.into_body().collect().await.map(|body| body.to_bytes()).unwrap_or_default();
                     let notification: Value = serde_json::from_slice(&body).unwrap_or_default();
-                    told.fetch_add(notification["alerts"].as_array().map_or(0, Vec::len), Ordering::Relaxed);
+                    notified.fetch_add(notification["alerts"].as_array().map_or(0, Vec::len), Ordering::Relaxed);
                     Ok::<_, Infallible>(http::Response::new(Full::<Bytes>::default()))
                 }
             });

@@ -78,10 +78,10 @@ pub async fn run(root: &Path, seed: u64, length: Duration, now_ms: i64) -> Resul
                 let which = mix(seed ^ client as u64, at) as usize % QUESTIONS;
                 let answer = server.ask("/api/v1/query_range", &questions[which]).await?;
                 asked.fetch_add(1, Ordering::Relaxed);
-                match refusal(&answer) {
+                match rejection(&answer) {
                     Some(reason) if names_a_limit(reason) => drop(refused.fetch_add(1, Ordering::Relaxed)),
                     // Refused when it was alone, it may not be answered by luck, but one that was answered stays so.
-                    _ if names_a_limit(refusal(&quiet[which]).unwrap_or_default()) => {}
+                    _ if names_a_limit(rejection(&quiet[which]).unwrap_or_default()) => {}
                     _ => ensure!(
                         same(&answer, &quiet[which]),
                         "another answer under load to {:?}: {answer} instead of {}",
@@ -179,7 +179,7 @@ impl Rng {
 }
 
 /// The text of a refusal; `None` for an answer.
-fn refusal(answer: &Value) -> Option<&str> {
+fn rejection(answer: &Value) -> Option<&str> {
     (answer["status"] != "success").then(|| answer["error"].as_str().unwrap_or_default())
 }
 
@@ -189,7 +189,7 @@ fn names_a_limit(reason: &str) -> bool {
 
 /// Equal but for the order of series and of sums.
 fn same(a: &Value, b: &Value) -> bool {
-    match (refusal(a), refusal(b)) {
+    match (rejection(a), rejection(b)) {
         (None, None) => answers_agree(&by_series(&a["data"]["result"]), &by_series(&b["data"]["result"])),
         (a, b) => a == b,
     }

@@ -25,19 +25,19 @@ pub(super) struct NhcbConverter {
     /// What the last series has ended.
     done: Option<Done>,
     /// What was told last: its event borrows from here.
-    told: Option<EmittedSeries>,
+    emitted: Option<EmittedSeries>,
 }
 
 /// A histogram whose series are still coming.
 #[derive(Debug)]
 struct Open {
-    told: EmittedSeries,
+    emitted: EmittedSeries,
     histogram: ClassicHistogram,
 }
 
 #[derive(Debug)]
 struct Done {
-    told: EmittedSeries,
+    emitted: EmittedSeries,
     histogram: FloatHistogram,
 }
 
@@ -69,7 +69,7 @@ struct SeriesRole {
 
 impl NhcbConverter {
     pub(super) fn new(keep_parts: bool) -> Self {
-        Self { keep_parts, family: None, open: None, done: None, told: None }
+        Self { keep_parts, family: None, open: None, done: None, emitted: None }
     }
 
     /// Whether [`Self::histogram`] has one to tell.
@@ -79,21 +79,21 @@ impl NhcbConverter {
 
     /// # Panics Without one.
     pub(super) fn histogram(&mut self) -> Event<'_> {
-        let Done { told, histogram } = self.done.take().expect("a histogram is there to be told");
-        let told = &*self.told.insert(told);
-        let exemplars = told.exemplars.iter().map(|exemplar| Exemplar {
+        let Done { emitted, histogram } = self.done.take().expect("a histogram is there to be told");
+        let emitted = &*self.emitted.insert(emitted);
+        let exemplars = emitted.exemplars.iter().map(|exemplar| Exemplar {
             value: exemplar.value,
             ts: exemplar.ts,
             labels: ExemplarSource::Gathered(&exemplar.labels),
         });
         let sample = Sample {
-            series: &told.key,
-            ts: told.ts,
+            series: &emitted.key,
+            ts: emitted.ts,
             value: 0.0,
-            start: told.start,
+            start: emitted.start,
             exemplars: exemplars.collect(),
             beside_native: false,
-            labels: LabelSource::Gathered(&told.labels),
+            labels: LabelSource::Gathered(&emitted.labels),
         };
         Event::Histogram(Box::new(Histogram { sample, histogram }))
     }
@@ -124,12 +124,12 @@ impl NhcbConverter {
         let Some(family) = self.family.as_deref().filter(|_| !sample.beside_native) else { return Ok(false) };
         let Some(part) = part_of(sample, family)? else { return Ok(false) };
         let set = part.labels.build();
-        if self.open.as_ref().is_none_or(|open| open.told.key[1..] != *set.as_bytes()) {
+        if self.open.as_ref().is_none_or(|open| open.emitted.key[1..] != *set.as_bytes()) {
             self.close();
             let key = [&[KEY_PREFIX], set.as_bytes()].concat();
-            let told =
+            let emitted =
                 EmittedSeries { key, labels: part.labels, ts: sample.ts, start: sample.start, exemplars: Vec::new() };
-            self.open = Some(Open { told, histogram: ClassicHistogram::default() });
+            self.open = Some(Open { emitted, histogram: ClassicHistogram::default() });
         }
         let open = self.open.as_mut().expect("it was opened");
         // The first error stays with the histogram and shows when it ends.
@@ -141,7 +141,7 @@ impl NhcbConverter {
         for exemplar in &sample.exemplars {
             match exemplar.labels() {
                 Ok(labels) => {
-                    open.told.exemplars.push(OwnExemplar { labels, value: exemplar.value, ts: exemplar.ts });
+                    open.emitted.exemplars.push(OwnExemplar { labels, value: exemplar.value, ts: exemplar.ts });
                 }
                 // Left out, as where its series is told by itself.
                 Err(error) if error.kind.is_about_labels() => {}
@@ -153,10 +153,10 @@ impl NhcbConverter {
 
     /// Ends the histogram that is open.
     fn close(&mut self) {
-        if let Some(Open { told, histogram }) = self.open.take()
+        if let Some(Open { emitted, histogram }) = self.open.take()
             && let Ok(histogram) = histogram.to_native()
         {
-            self.done = Some(Done { told, histogram });
+            self.done = Some(Done { emitted, histogram });
         }
     }
 }

@@ -114,7 +114,7 @@ pub struct Decoded {
     pub histograms: usize,
     /// Series whose labels had to be parsed because their bytes were not known.
     pub fresh_series: usize,
-    pub(super) refusals: Rejections,
+    pub(super) rejections: Rejections,
     pub(super) sent: SampleOrigins,
 }
 
@@ -178,15 +178,15 @@ impl Decoder {
         let mut buffer = std::mem::take(&mut scratch.body);
         let decoded = match (snappy_block(compressed, &self.limits.body, &mut buffer), version) {
             (Ok(body), Version::One) => {
-                let refusals = Rejections { tolerates_invalid_labels: true, ..Rejections::default() };
-                self.decode_body(tenant, (body, refusals), ts_max, scratch)
+                let rejections = Rejections { tolerates_invalid_labels: true, ..Rejections::default() };
+                self.decode_body(tenant, (body, rejections), ts_max, scratch)
             }
             (Ok(body), Version::Two) => {
-                let (mut rewritten, mut refusals) = (Vec::with_capacity(2 * body.len()), Rejections::default());
+                let (mut rewritten, mut rejections) = (Vec::with_capacity(2 * body.len()), Rejections::default());
                 let decoded = self
                     .rewriting
-                    .to_v1(body, &mut rewritten, &mut refusals)
-                    .and_then(|()| self.decode_body(tenant, (&rewritten, refusals), ts_max, scratch));
+                    .to_v1(body, &mut rewritten, &mut rejections)
+                    .and_then(|()| self.decode_body(tenant, (&rewritten, rejections), ts_max, scratch));
                 buffer = rewritten;
                 decoded
             }
@@ -218,18 +218,18 @@ impl Decoder {
     fn decode_body(
         &self,
         tenant: &TenantId,
-        (body, mut refusals): (&[u8], Rejections),
+        (body, mut rejections): (&[u8], Rejections),
         ts_max: TimestampMs,
         scratch: &mut Scratch,
     ) -> Result<Decoded, WriteError> {
-        let metadata = self.scan_request(tenant, body, scratch, &mut refusals)?;
+        let metadata = self.scan_request(tenant, body, scratch, &mut rejections)?;
         self.cache.resolve(&scratch.keys, &mut scratch.handles);
         let kept = scratch.samples.len();
-        let samples = kept + refusals.samples;
+        let samples = kept + rejections.samples;
         let batch = SampleBatch { tenant: tenant.clone(), known: Vec::with_capacity(kept), ..SampleBatch::default() };
         let sent = SampleOrigins { tenant: tenant.clone(), known: Vec::with_capacity(kept), fresh: Vec::new() };
         let histograms = scratch.histograms.len();
-        let decoded = Decoded { batch, metadata, samples, histograms, sent, refusals, ..Decoded::default() };
+        let decoded = Decoded { batch, metadata, samples, histograms, sent, rejections, ..Decoded::default() };
         BatchBuilder { body, limits: &self.limits.labels, ts_max, scratch, decoded }.build()
     }
 
@@ -239,7 +239,7 @@ impl Decoder {
         tenant: &TenantId,
         body: &[u8],
         scratch: &mut Scratch,
-        refusals: &mut Rejections,
+        rejections: &mut Rejections,
     ) -> Result<Vec<(String, Metadata)>, WriteError> {
         let tenant_key = self.hasher.hash(tenant.as_str().as_bytes());
         let RequestLimits { series_max, samples_max, exemplars_max, .. } = self.limits;
@@ -267,7 +267,7 @@ impl Decoder {
                     scratch.starts.extend(starts.map(|(at, start)| (place(at), *start)));
                     scratch.samples.extend_from_slice(series.samples);
                     if series.histograms > 0 {
-                        self.take_histograms(&series, scratch, refusals)?;
+                        self.take_histograms(&series, scratch, rejections)?;
                     }
                     scratch.keys.push(self.hasher.hash(series.labels) ^ tenant_key);
                     scratch.series.push(SeriesPosition {
@@ -288,7 +288,7 @@ impl Decoder {
         &self,
         series: &Series<'_>,
         scratch: &mut Scratch,
-        refusals: &mut Rejections,
+        rejections: &mut Rejections,
     ) -> Result<(), WriteError> {
         for histogram in series.histograms()? {
             let start = histogram.start;
@@ -296,7 +296,7 @@ impl Decoder {
                 Ok(stored) => stored,
                 Err(reason) => {
                     let name = || labels::series_name(series.labels);
-                    refusals.add(HISTOGRAM, 1, || format!("{reason}: series {}", name()));
+                    rejections.add(HISTOGRAM, 1, || format!("{reason}: series {}", name()));
                     continue;
                 }
             };
@@ -321,19 +321,19 @@ impl Decoder {
         &self,
         sent: &SampleOrigins,
         outcome: &AppendOutcome,
-        refusals: &mut Rejections,
+        rejections: &mut Rejections,
         scratch: &Scratch,
     ) -> Result<(SampleBatch, SampleOrigins), WriteError> {
         let learnt = sent.fresh.iter().zip(&outcome.handles);
         let learnt = learnt.filter_map(|(origin, handle)| Some((scratch.keys[origin.series as usize], (*handle)?)));
         let learnt: Vec<_> = learnt.collect();
         self.cache.insert(&learnt);
-        for (place, refusal) in &outcome.rejected {
+        for (place, rejection) in &outcome.rejected {
             let origin = sent.origin(*place);
-            refusals.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());
-            refusals.add_one(*refusal, scratch.samples[origin.sample as usize], || scratch.label_fields(origin))?;
+            rejections.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());
+            rejections.add_one(*rejection, scratch.samples[origin.sample as usize], || scratch.label_fields(origin))?;
         }
-        self.send_again(sent, outcome, refusals, scratch)
+        self.send_again(sent, outcome, rejections, scratch)
     }
 
     /// The samples whose handles are stale, with labels. Those of one series stand together, so its labels are parsed once.
@@ -341,7 +341,7 @@ impl Decoder {
         &self,
         sent: &SampleOrigins,
         outcome: &AppendOutcome,
-        refusals: &mut Rejections,
+        rejections: &mut Rejections,
         scratch: &Scratch,
     ) -> Result<(SampleBatch, SampleOrigins), WriteError> {
         let mut batch = SampleBatch { tenant: sent.tenant.clone(), ..SampleBatch::default() };
@@ -369,8 +369,8 @@ impl Decoder {
                     again.fresh.push(origin);
                 }
                 Err(error) => {
-                    refusals.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());
-                    refusals.add_series(error, 1);
+                    rejections.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());
+                    rejections.add_series(error, 1);
                 }
             }
             last = Some((origin.series, labels));

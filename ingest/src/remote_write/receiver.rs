@@ -217,15 +217,15 @@ impl Receiver {
         decoded: Decoded,
         scratch: Scratch,
     ) -> Result<WriteSummary, WriteError> {
-        let Decoded { mut batch, metadata, samples, histograms, fresh_series, refusals, sent } = decoded;
+        let Decoded { mut batch, metadata, samples, histograms, fresh_series, rejections, sent } = decoded;
         let is_delta = batch.is_delta;
         self.metadata.put(tenant, metadata);
         self.metrics.fresh.inc_by(fresh_series as u64);
         let mut summary = WriteSummary { samples, histograms, duplicates: 0, exemplars: batch.exemplars.len() };
         let ahead = RejectReason::TooFarAhead.reason();
-        let brought = SampleTimes { current: self.is_current(&batch), ahead: refusals.count(ahead) > 0 };
+        let brought = SampleTimes { current: self.is_current(&batch), ahead: rejections.count(ahead) > 0 };
         let must_wait = self.senders.must_wait(brought, &*self.clock);
-        let mut waiting = PendingAppend { sent, refusals, scratch };
+        let mut waiting = PendingAppend { sent, rejections, scratch };
         // A second time only for what comes back as stale; what is sent with labels never does.
         while !(batch.known.is_empty() && batch.fresh.is_empty() && batch.exemplars.is_empty()) {
             let outcome = self.sink.append(Arc::new(batch)).await?;
@@ -236,9 +236,9 @@ impl Receiver {
         }
         self.reuse_scratch(waiting.scratch);
         if must_wait {
-            return Err(WriteError::Ahead { ahead: waiting.refusals.count(ahead), samples });
+            return Err(WriteError::Ahead { ahead: waiting.rejections.count(ahead), samples });
         }
-        self.answer(summary, waiting.refusals)
+        self.answer(summary, waiting.rejections)
     }
 
     /// Whether a request brings samples of now, by its last one.
@@ -257,32 +257,32 @@ impl Receiver {
         let is_long =
             outcome.handles.len() + outcome.unknown_handles.len() + outcome.rejected.len() > INLINE_SAMPLES_MAX;
         let settle = move || {
-            let PendingAppend { sent, refusals, scratch } = &mut waiting;
-            let (batch, again) = receiver.decoder.map_results(sent, &outcome, refusals, scratch)?;
+            let PendingAppend { sent, rejections, scratch } = &mut waiting;
+            let (batch, again) = receiver.decoder.map_results(sent, &outcome, rejections, scratch)?;
             *sent = again;
             Ok((batch, waiting))
         };
         if is_long { defer(settle).await? } else { settle() }
     }
 
-    fn answer(&self, mut summary: WriteSummary, refusals: Rejections) -> Result<WriteSummary, WriteError> {
+    fn answer(&self, mut summary: WriteSummary, rejections: Rejections) -> Result<WriteSummary, WriteError> {
         let samples = summary.samples;
-        summary.samples -= refusals.samples;
-        summary.histograms -= refusals.histograms;
+        summary.samples -= rejections.samples;
+        summary.histograms -= rejections.histograms;
         self.metrics.samples.inc_by(summary.samples as u64);
         self.metrics.duplicates.inc_by(summary.duplicates as u64);
-        let invalid_labels = refusals.count(INVALID_LABELS);
+        let invalid_labels = rejections.count(INVALID_LABELS);
         self.metrics.invalid_labels.inc_by(invalid_labels as u64);
-        for (reason, refused) in &refusals.by_reason {
+        for (reason, refused) in &rejections.by_reason {
             self.metrics.refused.with_label_values(&[reason]).inc_by(*refused as u64);
         }
-        if let Some(first) = &refusals.left_out {
+        if let Some(first) = &rejections.left_out {
             tracing::warn!(samples = invalid_labels, %first, "rejected series of a remote write request: invalid labels");
         }
-        match refusals.first {
+        match rejections.first {
             None => Ok(summary),
             Some(first) => {
-                Err(WriteError::PartlyRejected { first, refused: refusals.samples, samples, stored: summary })
+                Err(WriteError::PartlyRejected { first, refused: rejections.samples, samples, stored: summary })
             }
         }
     }
@@ -315,7 +315,7 @@ impl Receiver {
 /// What the outcome of an append is taken in with.
 struct PendingAppend {
     sent: SampleOrigins,
-    refusals: Rejections,
+    rejections: Rejections,
     scratch: Scratch,
 }
 

@@ -51,12 +51,12 @@ impl Rejections {
     /// Adds one sample. Its series is looked up for the first text alone: that reads the series, which may be the whole request.
     pub(super) fn add_one(
         &mut self,
-        refusal: RejectReason,
+        rejection: RejectReason,
         sample: Sample,
         label_fields: impl FnOnce() -> Result<Vec<u8>, WireError>,
     ) -> Result<(), WireError> {
         let fields = if self.first.is_none() { label_fields()? } else { Vec::new() };
-        self.add(refusal.reason(), 1, || describe(refusal, &fields, sample));
+        self.add(rejection.reason(), 1, || describe(rejection, &fields, sample));
         Ok(())
     }
 
@@ -66,6 +66,6 @@ impl Rejections {
     }
 }
 
-fn describe(refusal: RejectReason, fields: &[u8], sample: Sample) -> String {
-    format!("{refusal}: series {}, timestamp {}", labels::series_name(fields), sample.ts)
+fn describe(rejection: RejectReason, fields: &[u8], sample: Sample) -> String {
+    format!("{rejection}: series {}, timestamp {}", labels::series_name(fields), sample.ts)
 }

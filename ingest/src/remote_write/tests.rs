@@ -62,14 +62,14 @@ impl Sink for Store {
             let histogram = text_at(&batch.histograms.known, at) + &start_at(&batch.start_timestamps.known, at);
             let series = format!("{} {}{histogram}", batch.tenant, state.series[sample.series.0 as usize]);
             let refused = state.keep(series, sample.ts, sample.value, &mut outcome);
-            outcome.rejected.extend(refused.map(|refusal| (SamplePlace::Known(at), refusal)));
+            outcome.rejected.extend(refused.map(|rejection| (SamplePlace::Known(at), rejection)));
         }
         for (at, fresh) in batch.fresh.iter().enumerate() {
             let (ts, value) = (fresh.sample.ts, fresh.sample.value);
             let histogram = text_at(&batch.histograms.fresh, at) + &start_at(&batch.start_timestamps.fresh, at);
             let series = format!("{} {}{histogram}", batch.tenant, fresh.labels);
             let refused = state.keep(series, ts, value, &mut outcome);
-            outcome.rejected.extend(refused.map(|refusal| (SamplePlace::Fresh(at), refusal)));
+            outcome.rejected.extend(refused.map(|rejection| (SamplePlace::Fresh(at), rejection)));
             state.series.push(fresh.labels.clone());
             outcome.handles.push(refused.is_none().then(|| SeriesHandle(state.series.len() as u64 - 1)));
         }
@@ -96,8 +96,8 @@ fn start_at(starts: &[(usize, i64)], at: usize) -> String {
 
 impl StoreState {
     fn keep(&mut self, series: String, ts: i64, value: f64, outcome: &mut AppendOutcome) -> Option<RejectReason> {
-        if let Some((_, refusal)) = self.refuse.filter(|(refused, _)| *refused == value) {
-            return Some(refusal);
+        if let Some((_, rejection)) = self.refuse.filter(|(refused, _)| *refused == value) {
+            return Some(rejection);
         }
         let before = self.samples.insert((series, ts), value);
         outcome.duplicates += usize::from(before.is_some());

@@ -73,11 +73,11 @@ enum RefError {
 
 impl V2Options {
     /// Appends the request as version 1.0 has it to `out`, but for what is refused.
-    pub(super) fn to_v1(self, body: &[u8], out: &mut Vec<u8>, refusals: &mut Rejections) -> Result<(), WriteError> {
+    pub(super) fn to_v1(self, body: &[u8], out: &mut Vec<u8>, rejections: &mut Rejections) -> Result<(), WriteError> {
         let symbols = Symbols::read(body)?;
         let mut fields = Reader::new(body);
         let (mut parts, mut labels, mut series) = (Parts::default(), Vec::new(), Vec::new());
-        let mut told = (Vec::new(), RawMetadata::default());
+        let mut last_family = (Vec::new(), RawMetadata::default());
         while let Some(tag) = fields.tag()? {
             if tag.field != TIMESERIES {
                 fields.skip(tag)?;
@@ -87,19 +87,19 @@ impl V2Options {
             parts.read(fields.message(TIMESERIES)?)?;
             if let Err((what, reason)) = parts.resolve(&symbols, &mut labels) {
                 let text = || format!("parsing {what} for series {:?}: {reason}", Refs(&parts.labels));
-                refusals.add(INVALID_LABELS, parts.sample_count(), text);
+                rejections.add(INVALID_LABELS, parts.sample_count(), text);
                 continue;
             }
             series.clear();
             self.put_labels(&parts, &labels, &symbols, &mut series)?;
             if parts.sample_count() == 0 {
                 let text = "TimeSeries must contain at least one sample or histogram for series";
-                refusals.add(NO_SAMPLES, 0, || format!("{text} {}", labels::series_name(&series)));
+                rejections.add(NO_SAMPLES, 0, || format!("{text} {}", labels::series_name(&series)));
                 continue;
             }
-            self.put_samples(&parts, &symbols, &mut series, refusals)?;
+            self.put_samples(&parts, &symbols, &mut series, rejections)?;
             put_bytes(out, 1, &series);
-            put_metadata(&parts, &labels, &symbols, &mut told, out);
+            put_metadata(&parts, &labels, &symbols, &mut last_family, out);
             self.check_size(out)?;
         }
         Ok(())
@@ -141,7 +141,7 @@ impl V2Options {
         parts: &Parts<'_>,
         symbols: &Symbols<'_>,
         out: &mut Vec<u8>,
-        refusals: &mut Rejections,
+        rejections: &mut Rejections,
     ) -> Result<(), WriteError> {
         let labels_end = out.len();
         parts.samples.iter().for_each(|sample| put_bytes(out, 2, sample));
@@ -151,7 +151,7 @@ impl V2Options {
                 Ok(exemplar) => put_bytes(out, 3, &exemplar),
                 Err(reason) => {
                     let series = || labels::series_name(&out[..labels_end]);
-                    refusals.add(INVALID_LABELS, 0, || format!("parsing exemplar for series {}: {reason}", series()));
+                    rejections.add(INVALID_LABELS, 0, || format!("parsing exemplar for series {}: {reason}", series()));
                 }
             }
             self.check_size(out)?;
@@ -336,7 +336,7 @@ fn put_metadata(
     parts: &Parts<'_>,
     labels: &[Label<'_>],
     symbols: &Symbols<'_>,
-    told: &mut (Vec<u8>, RawMetadata),
+    last_family: &mut (Vec<u8>, RawMetadata),
     out: &mut Vec<u8>,
 ) {
     let metadata = parts.metadata;
@@ -346,10 +346,10 @@ fn put_metadata(
     let name = labels.iter().find(|(name, _)| *name == METRIC_NAME.as_bytes());
     let Some(Ok(name)) = name.map(|(_, value)| std::str::from_utf8(value)) else { return };
     let family = family_of(name, metric_type(metadata.number));
-    if told.0 == family.as_bytes() && told.1 == metadata {
+    if last_family.0 == family.as_bytes() && last_family.1 == metadata {
         return;
     }
-    *told = (family.as_bytes().to_vec(), metadata);
+    *last_family = (family.as_bytes().to_vec(), metadata);
     let mut entry = Vec::new();
     put_varint(&mut entry, 1, metadata.number);
     put_bytes(&mut entry, 2, family.as_bytes());

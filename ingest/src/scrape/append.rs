@@ -85,14 +85,14 @@ impl Appender {
         };
         let placed = self.report.push(&mut batch, at, &report, with_extra);
         let outcome = self.send(batch, deadline).await?;
-        self.learn(&reading.fresh_slots, &outcome);
+        self.take_handles(&reading.fresh_slots, &outcome);
         refusals.add(&outcome, |place| match place {
             SamplePlace::Known(at) => at < lines,
             SamplePlace::Fresh(at) => at < reading.fresh_slots.len(),
         });
         let stale_lines = outcome.unknown_handles.iter().filter(|place| **place < lines);
         stale_lines.clone().for_each(|place| self.cache.forget(reading.slots[*place]));
-        let report_is_stale = self.report.learn(placed, &outcome.handles, &outcome.unknown_handles);
+        let report_is_stale = self.report.take_handles(placed, &outcome.handles, &outcome.unknown_handles);
         let again = RetryBatch {
             body: if stale_lines.count() > 0 { body } else { None },
             report: report_is_stale.then_some((report, with_extra)),
@@ -103,7 +103,7 @@ impl Appender {
         sent
     }
 
-    fn learn(&mut self, slots: &[Slot], outcome: &AppendOutcome) {
+    fn take_handles(&mut self, slots: &[Slot], outcome: &AppendOutcome) {
         for (slot, handle) in slots.iter().zip(&outcome.handles) {
             if let Some(handle) = handle {
                 self.cache.insert(*slot, *handle);
@@ -133,9 +133,9 @@ impl Appender {
         };
         let placed = report.map(|(values, with_extra)| self.report.push(&mut batch, at, &values, with_extra));
         let outcome = self.send(batch, deadline).await?;
-        self.learn(&reading.fresh_slots, &outcome);
+        self.take_handles(&reading.fresh_slots, &outcome);
         if let Some(placed) = placed {
-            self.report.learn(placed, &outcome.handles, &outcome.unknown_handles);
+            self.report.take_handles(placed, &outcome.handles, &outcome.unknown_handles);
         }
         refusals.add(&outcome, |place| matches!(place, SamplePlace::Fresh(at) if at < reading.fresh_slots.len()));
         Ok(())

@@ -30,10 +30,10 @@ impl BodyBudget {
     }
 
     /// An empty body with room for `bytes_expected`, that refuses to reach `bytes_max`.
-    pub(super) async fn body(&self, bytes_expected: usize, bytes_max: usize) -> HeldBody {
+    pub(super) async fn body(&self, bytes_expected: usize, bytes_max: usize) -> BudgetedBody {
         let expected = bytes_expected.min(bytes_max);
         let share = self.take(expected).await;
-        HeldBody { bytes: Vec::with_capacity(expected), bytes_max, share, budget: self.clone() }
+        BudgetedBody { bytes: Vec::with_capacity(expected), bytes_max, share, budget: self.clone() }
     }
 
     /// Waits for a share. One body may be larger than the whole: it then waits for all of it.
@@ -47,14 +47,14 @@ impl BodyBudget {
 
 /// A body and its share of the budget.
 #[derive(Debug)]
-pub(super) struct HeldBody {
+pub(super) struct BudgetedBody {
     bytes: Vec<u8>,
     bytes_max: usize,
     share: OwnedSemaphorePermit,
     budget: BodyBudget,
 }
 
-impl HeldBody {
+impl BudgetedBody {
     /// Takes the share of what has been written. Call it after each small piece.
     pub(super) async fn shrink_to_fit(&mut self) {
         let due = self.bytes.len().min(self.budget.bytes_max).saturating_sub(self.share.num_permits());
@@ -65,13 +65,13 @@ impl HeldBody {
     }
 }
 
-impl Drop for HeldBody {
+impl Drop for BudgetedBody {
     fn drop(&mut self) {
         self.budget.taken.sub(self.share.num_permits() as i64);
     }
 }
 
-impl Deref for HeldBody {
+impl Deref for BudgetedBody {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -80,7 +80,7 @@ impl Deref for HeldBody {
 }
 
 /// Refuses to reach the limit, as Prometheus does: a body of exactly the limit is too long.
-impl Write for HeldBody {
+impl Write for BudgetedBody {
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
         if self.bytes.len() + piece.len() >= self.bytes_max {
             return Err(io::ErrorKind::FileTooLarge.into());

@@ -13,7 +13,7 @@ use pharos_http_client::{HttpClient, RequestError, body_problem};
 use reqwest::{Response, Url};
 use tokio::time::{Instant, timeout_at};
 
-use super::body_budget::{BodyBudget, HeldBody};
+use super::body_budget::{BodyBudget, BudgetedBody};
 use super::{BODY_BYTES_MAX_DEFAULT, ScrapeError};
 use crate::exposition::negotiation::accept_header;
 
@@ -27,7 +27,7 @@ const BODY_SPARE_PART: usize = 16;
 /// A body and what the target says it is.
 #[derive(Debug)]
 pub(super) struct Fetched {
-    pub(super) body: HeldBody,
+    pub(super) body: BudgetedBody,
     pub(super) content_type: Option<String>,
 }
 
@@ -84,7 +84,7 @@ impl Request {
     }
 }
 
-async fn read_plain(mut response: Response, mut body: HeldBody) -> Result<HeldBody, ScrapeError> {
+async fn read_plain(mut response: Response, mut body: BudgetedBody) -> Result<BudgetedBody, ScrapeError> {
     while let Some(chunk) = response.chunk().await.map_err(|e| ScrapeError::Body(body_problem(&e)))? {
         body.write_all(&chunk).map_err(|_| ScrapeError::BodySizeLimit)?;
         body.shrink_to_fit().await;
@@ -92,7 +92,7 @@ async fn read_plain(mut response: Response, mut body: HeldBody) -> Result<HeldBo
     Ok(body)
 }
 
-async fn read_gzip(mut response: Response, body: HeldBody) -> Result<HeldBody, ScrapeError> {
+async fn read_gzip(mut response: Response, body: BudgetedBody) -> Result<BudgetedBody, ScrapeError> {
     let mut decoder = MultiGzDecoder::new(body);
     let problem = |error: io::Error| match error.kind() {
         io::ErrorKind::FileTooLarge => ScrapeError::BodySizeLimit,

@@ -61,7 +61,12 @@ impl TargetSeries {
     }
 
     /// Takes handles of series that were fresh, and forgets those that went stale. Answers whether any went stale.
-    pub(super) fn learn(&mut self, placed: ReportPositions, handles: &[Option<SeriesHandle>], stale: &[usize]) -> bool {
+    pub(super) fn take_handles(
+        &mut self,
+        placed: ReportPositions,
+        handles: &[Option<SeriesHandle>],
+        stale: &[usize],
+    ) -> bool {
         let (mut known, mut fresh) = (placed.known_from, placed.fresh_from);
         let mut went_stale = false;
         for handle in self.handles.iter_mut().take(placed.count) {

@@ -19,7 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 use tracing::{debug, warn};
 
 use super::append::{Appender, DuplicateScraper, Scrape};
-use super::body_budget::HeldBody;
+use super::body_budget::BudgetedBody;
 use super::fetch::{Fetched, Request};
 use super::metadata::MetadataCache;
 use super::parse_body::{Body, ParsedBody, SampleRules};
@@ -143,8 +143,8 @@ impl ScrapeLoop {
         let now = self.options.context.clock.now_ms();
         let offset = self.offset(now);
         let first = Instant::now() + offset;
-        if let Some(told) = self.wait(first).await {
-            return told;
+        if let Some(next) = self.wait(first).await {
+            return next;
         }
         let mut ticker = interval_at(first, every);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -152,7 +152,7 @@ impl ScrapeLoop {
         loop {
             tokio::select! {
                 biased;
-                told = self.instructed() => if let Some(told) = told { return told },
+                next = self.instructed() => if let Some(next) = next { return next },
                 tick = ticker.tick() => {
                     self.next_tick = tick + every;
                     let at = align(&mut aligned, self.options.context.clock.now_ms(), every);
@@ -177,7 +177,7 @@ impl ScrapeLoop {
         loop {
             tokio::select! {
                 biased;
-                told = self.instructed() => if told.is_some() { return told },
+                next = self.instructed() => if next.is_some() { return next },
                 () = sleep_until(until) => return None,
             }
         }
@@ -251,7 +251,7 @@ impl ScrapeLoop {
         loop {
             tokio::select! {
                 biased;
-                told = self.instructed() => match told {
+                next = self.instructed() => match next {
                     Some(LoopEvent::End) => {}
                     Some(LoopEvent::Leave) => return Some(true),
                     Some(LoopEvent::HandOver) => return Some(self.leave()),
@@ -329,7 +329,7 @@ impl ScrapeLoop {
         &mut self,
         fetched: Fetched,
         at: TimestampMs,
-    ) -> (ParsedBody, Result<(HeldBody, Format), ScrapeError>) {
+    ) -> (ParsedBody, Result<(BudgetedBody, Format), ScrapeError>) {
         let config = &self.spec.config;
         let negotiated = Format::from_content_type(
             fetched.content_type.as_deref(),
@@ -368,10 +368,10 @@ impl ScrapeLoop {
     /// Reads a long body off the async threads; the cache travels with it.
     async fn parse_blocking(
         &mut self,
-        bytes: HeldBody,
+        bytes: BudgetedBody,
         format: Format,
         (scraped_at, now): (TimestampMs, TimestampMs),
-    ) -> (ParsedBody, Result<HeldBody, ScrapeError>) {
+    ) -> (ParsedBody, Result<BudgetedBody, ScrapeError>) {
         let empty = LineCache::new(self.options.hasher.clone());
         let mut cache = std::mem::replace(&mut self.appender.cache, empty);
         let (spec, live) = (self.spec.clone(), self.live.clone());

@@ -116,7 +116,7 @@ fn make_target(found: &LabelSet, is_local: bool, config: &ScrapeConfig) -> Resul
 }
 
 /// An address that relabelling keeps.
-pub(super) struct Kept {
+pub(super) struct RelabelledTarget {
     /// All labels but those that only relabelling sees.
     pub(super) all: LabelSet,
     interval_text: String,
@@ -128,7 +128,7 @@ pub(super) struct Kept {
 }
 
 /// Relabels what [`discovered_labels`] gave; `None` if that drops it.
-pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Result<Option<Kept>, Invalid> {
+pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Result<Option<RelabelledTarget>, Invalid> {
     let mut labels = discovered.to_builder();
     if !relabel::process(&mut labels, &config.relabel_configs, config.validation()) {
         return Ok(None);
@@ -151,7 +151,7 @@ pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Result<Optio
         labels.set(INSTANCE_LABEL, &address);
     }
     let all = labels.build();
-    Ok(Some(Kept { all, interval_text, timeout_text, interval, timeout, histograms, socket }))
+    Ok(Some(RelabelledTarget { all, interval_text, timeout_text, interval, timeout, histograms, socket }))
 }
 
 /// What the job says of histograms, by the labels that may say otherwise.

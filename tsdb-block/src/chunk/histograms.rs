@@ -5,7 +5,7 @@ use pharos_model::sample::is_stale;
 use pharos_model::{CounterResetHint, FloatHistogram};
 
 use super::bits::{BitReader, Damaged, XorFloat};
-use super::starts::Starts;
+use super::start_timestamps::StartTimestamps;
 use super::{ChunkSample, Value};
 
 /// Of the two bits that say what was before the chunk.
@@ -20,11 +20,11 @@ pub(super) fn decode(
     // Where there are start timestamps, these two bits have moved into the count's.
     let (count, reset, mut starts) = if has_starts {
         let (reset, count) = (bits.bits(2)?, bits.bits(14)?);
-        (count, reset, Starts::new(bits.byte()?))
+        (count, reset, StartTimestamps::new(bits.byte()?))
     } else {
         let (count, reset) = (bits.bits(16)?, bits.bits(2)?);
         bits.bits(6)?;
-        (count, reset, Starts::default())
+        (count, reset, StartTimestamps::default())
     };
     if count == 0 {
         return Ok(());

@@ -6,7 +6,7 @@ pub use encode::{EncodedChunk, Encoding, SeriesSamples, encode};
 mod bits;
 mod floats;
 mod histograms;
-mod starts;
+mod start_timestamps;
 mod xor2;
 
 use pharos_model::{FloatHistogram, TimestampMs};

@@ -3,12 +3,12 @@
 use pharos_model::sample::{is_stale, stale_nan};
 
 use super::bits::{BitReader, Damaged, XorFloat, signed};
-use super::starts::Starts;
+use super::start_timestamps::StartTimestamps;
 use super::{ChunkSample, Value};
 
 pub(super) fn decode(mut bits: BitReader<'_>, mut take: impl FnMut(ChunkSample)) -> Result<(), Damaged> {
     let count = bits.bits(16)?;
-    let mut starts = Starts::new(bits.byte()?);
+    let mut starts = StartTimestamps::new(bits.byte()?);
     // Staleness markers stand apart: the next value is what differs from the last one that is none.
     let (mut ts, mut step, mut known) = (0i64, 0i64, XorFloat::default());
     for i in 0..count {

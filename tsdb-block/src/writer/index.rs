@@ -127,8 +127,8 @@ fn put_chunks(out: &mut Vec<u8>, chunks: &[ChunkMeta]) {
         }
         put_varint(out, chunk.max_ts.wrapping_sub(chunk.min_ts) as u64);
         match before {
-            None => put_varint(out, chunk.place),
-            Some(before) => put_signed(out, chunk.place.wrapping_sub(before.place) as i64),
+            None => put_varint(out, chunk.reference),
+            Some(before) => put_signed(out, chunk.reference.wrapping_sub(before.reference) as i64),
         }
         before = Some(chunk);
     }

@@ -90,8 +90,8 @@ impl BlockWriter {
     pub fn append(&mut self, labels: &LabelSet, samples: SeriesSamples<'_>) -> Result<(), WriteError> {
         self.chunks.clear();
         for chunk in chunk::encode(samples) {
-            let place = self.segments.append(&chunk)?;
-            self.chunks.push(ChunkMeta { min_ts: chunk.min_ts, max_ts: chunk.max_ts, place });
+            let reference = self.segments.append(&chunk)?;
+            self.chunks.push(ChunkMeta { min_ts: chunk.min_ts, max_ts: chunk.max_ts, reference });
         }
         let (Some(first), Some(last)) = (self.chunks.first(), self.chunks.last()) else { return Ok(()) };
         let WrittenBlock { stats, min_ts, max_ts } = &mut self.written;

@@ -49,9 +49,9 @@ impl SegmentWriter {
                 self.open.insert(file)
             }
         };
-        let place = (self.files - 1) << 32 | file.at;
+        let reference = (self.files - 1) << 32 | file.at;
         file.put(&self.buffer)?;
-        Ok(place)
+        Ok(reference)
     }
 
     pub(super) fn finish(self) -> Result<(), WriteError> {

@@ -103,7 +103,7 @@ fn each_label_has_its_series() {
         part
     };
     let block = Block::open(&path).unwrap().files().unwrap();
-    let places: Vec<u64> = block.index.series().map(|series| series.unwrap().0.0).collect();
+    let references: Vec<u64> = block.index.series().map(|series| series.unwrap().0.0).collect();
     // The last of six places, before the checksum.
     let mut table = Cursor::new(part(number(index.len() - 12)), "the table");
     let mut found = Vec::new();
@@ -112,7 +112,8 @@ fn each_label_has_its_series() {
         let [name, value] = [(); 2].map(|()| std::str::from_utf8(table.prefixed().unwrap()).unwrap());
         let mut list = Cursor::new(part(table.uvarint().unwrap() as usize), "a list");
         let series = (0..list.u32().unwrap()).map(|_| u64::from(list.u32().unwrap()));
-        let series: Vec<_> = series.map(|place| places.iter().position(|one| *one == place).unwrap()).collect();
+        let series: Vec<_> =
+            series.map(|reference| references.iter().position(|one| *one == reference).unwrap()).collect();
         found.push(format!("{name}={value} {series:?}"));
     }
     assert_eq!(found, ["= [0, 1, 2]", "a=1 [0, 1]", "a=2 [2]", "b=x [0, 2]", "b=y [1]"]);

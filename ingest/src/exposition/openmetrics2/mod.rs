@@ -48,17 +48,17 @@ pub(super) struct Parser<'a> {
     line: Line,
     ts: Option<TimestampMs>,
     start: Option<TimestampMs>,
-    exemplars: Vec<ExemplarPlace>,
+    exemplars: Vec<ExemplarSpans>,
     /// Places of points that are buckets, each with that of an exemplar that was counted there first.
     in_buckets: BTreeSet<(usize, usize)>,
     /// What of the last line is still to be told: the native histogram, then the points from `next_point` on.
-    told: HistogramSeries,
+    pending: HistogramSeries,
     next_point: usize,
     key: Vec<u8>,
 }
 
 #[derive(Debug)]
-struct ExemplarPlace {
+struct ExemplarSpans {
     labels: LabelSpans,
     value: f64,
     ts: TimestampMs,
@@ -82,7 +82,7 @@ impl<'a> Parser<'a> {
             start: None,
             exemplars: Vec::new(),
             in_buckets: BTreeSet::new(),
-            told: HistogramSeries::default(),
+            pending: HistogramSeries::default(),
             next_point: 0,
             key: Vec::new(),
         }
@@ -93,7 +93,7 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn next(&mut self) -> std::result::Result<Option<Event<'_>>, ParseError> {
-        while !self.is_done && self.told.native.is_none() && self.next_point == self.told.points.len() {
+        while !self.is_done && self.pending.native.is_none() && self.next_point == self.pending.points.len() {
             let mut lexer = Lexer::new(self.body, Dialect::OpenMetrics, self.pos);
             let entry = self.read_entry(&mut lexer);
             self.pos = lexer.pos;
@@ -103,23 +103,23 @@ impl<'a> Parser<'a> {
                 Ok(None) => self.is_done = true,
                 Err(kind) => {
                     self.is_done = true;
-                    self.told = HistogramSeries::default();
+                    self.pending = HistogramSeries::default();
                     self.next_point = 0;
                     return Err(at_line(self.body, lexer.pos, kind));
                 }
             }
         }
-        if let Some(histogram) = self.told.native.take() {
+        if let Some(histogram) = self.pending.native.take() {
             return Ok(Some(self.histogram_event(histogram)));
         }
-        if self.next_point == self.told.points.len() {
+        if self.next_point == self.pending.points.len() {
             return Ok(None);
         }
         self.next_point += 1;
         Ok(Some(Event::Sample(self.sample())))
     }
 
-    /// Reads a line: the keyword of its metadata, or [`Token::Value`] where [`Self::told`] has its samples. `None` at the regular end.
+    /// Reads a line: the keyword of its metadata, or [`Token::Value`] where [`Self::pending`] has its samples. `None` at the regular end.
     fn read_entry(&mut self, lexer: &mut Lexer<'a>) -> Result<Option<Token>> {
         let entry = lexer.pos;
         match lexer.next() {
@@ -187,14 +187,14 @@ impl<'a> Parser<'a> {
         }
         let value = &lexer.token()[1..];
         if value.starts_with(b"{") {
-            self.told = self.composite(value)?;
+            self.pending = self.composite(value)?;
         } else {
             let value = self.line.float(lexer)?;
             if !self.fits(value) {
                 return Err(self.misfit());
             }
-            self.told.points.clear();
-            self.told.points.push(Point { value, ..WHOLE });
+            self.pending.points.clear();
+            self.pending.points.push(Point { value, ..WHOLE });
         }
         self.next_point = 0;
         self.read_rest(lexer, entry)?;
@@ -257,7 +257,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn read_exemplar(&mut self, lexer: &mut Lexer<'a>, entry: usize) -> Result<ExemplarPlace> {
+    fn read_exemplar(&mut self, lexer: &mut Lexer<'a>, entry: usize) -> Result<ExemplarSpans> {
         if self.exemplars.len() == POINTS_MAX {
             return Err(ParseErrorKind::Points { limit: POINTS_MAX });
         }
@@ -276,12 +276,12 @@ impl<'a> Parser<'a> {
         }
         let ts = self.time(&lexer.token()[1..], lexer)?;
         lexer.expect_exemplar();
-        Ok(ExemplarPlace { labels: std::mem::take(&mut self.line.exemplar_labels), value, ts })
+        Ok(ExemplarSpans { labels: std::mem::take(&mut self.line.exemplar_labels), value, ts })
     }
 
     /// An exemplar was counted first in the bucket with the least bound that is not below it; one that is no number, in the last.
     fn find_buckets(&mut self) {
-        let points = &self.told.points;
+        let points = &self.pending.points;
         let place_of = |value: f64| {
             let is_below = |point: &Point| point.bound.is_none_or(|(_, upper)| value.is_nan() || upper < value);
             points.partition_point(is_below).min(points.len().saturating_sub(1))
@@ -310,7 +310,7 @@ impl<'a> Parser<'a> {
     /// What was told last. Before the first of its points that is the native histogram.
     fn point(&self) -> Point {
         let last = self.next_point.checked_sub(1);
-        last.map_or(WHOLE, |last| self.told.points[last])
+        last.map_or(WHOLE, |last| self.pending.points[last])
     }
 
     /// The sample that [`Self::point`] is.

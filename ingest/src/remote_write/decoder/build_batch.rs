@@ -67,8 +67,8 @@ impl BatchBuilder<'_> {
             Ok(labels) => labels,
             Err(LabelsError::Wire(error)) => return Err(error.into()),
             Err(LabelsError::Series(error)) => {
-                self.decoded.refusals.histograms += self.scratch.histograms.count_in(samples.clone());
-                self.decoded.refusals.add_series(&error, samples.len());
+                self.decoded.rejections.histograms += self.scratch.histograms.count_in(samples.clone());
+                self.decoded.rejections.add_series(&error, samples.len());
                 return Ok(());
             }
         };
@@ -116,10 +116,10 @@ impl BatchBuilder<'_> {
     fn refuse_ahead(&mut self, origin: Origin) -> Result<(), WireError> {
         let (body, at) = (self.body, self.scratch.series[origin.series as usize].at);
         let sample = self.scratch.samples[origin.sample as usize];
-        self.decoded.refusals.histograms += usize::from(self.scratch.histograms.at(origin.sample).is_some());
+        self.decoded.rejections.histograms += usize::from(self.scratch.histograms.at(origin.sample).is_some());
         let label_fields = || series_at(body, at, |series| series.labels.to_vec());
         let is_plausible = sample.ts.saturating_sub(self.ts_max) <= CLOCK_BEHIND_MAX_MS;
-        let refusal = if is_plausible { RejectReason::TooFarAhead } else { RejectReason::OutOfBounds };
-        self.decoded.refusals.add_one(refusal, sample, label_fields)
+        let rejection = if is_plausible { RejectReason::TooFarAhead } else { RejectReason::OutOfBounds };
+        self.decoded.rejections.add_one(rejection, sample, label_fields)
     }
 }

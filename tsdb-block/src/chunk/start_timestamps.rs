@@ -4,7 +4,7 @@ use super::bits::{BitReader, Damaged};
 
 /// Reads the start of one sample after another.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Starts {
+pub(super) struct StartTimestamps {
     has_first: bool,
     /// The first sample behind the first one that has a start of its own; 0 for none.
     change_at: u64,
@@ -13,7 +13,7 @@ pub(super) struct Starts {
     start_ms: i64,
 }
 
-impl Starts {
+impl StartTimestamps {
     pub(super) fn new(header: u8) -> Self {
         Self { has_first: header & 0x80 != 0, change_at: u64::from(header & 0x7f), ..Self::default() }
     }

@@ -27,7 +27,7 @@ STRICTER = {
     "le of a histogram": (r'explicit "le"', r'"le": '),
     "a gauge histogram that is none": (r"is not a GAUGE_HISTOGRAM", "GAUGE_HISTOGRAM"),
     "a part of a gauge histogram": ("collides", "GAUGE_HISTOGRAM"),
-    "the time of failures as another type": (r"push_failure_time_seconds.*(is not a|should have) GAUGE", r'push_failure_time_seconds .*"type": "(?!GAUGE")'),
+    "the time of failures as another type": (r"push_failure_time_seconds.*(is not a|should have) GAUGE", "push_failure_time_seconds"),
     "two types for a name": (r"is not a|should have", r'(?s)\} (\S+) \{[^\n]*"type": ("\w+")\}\n.*\} \1 \{[^\n]*"type": (?!\2)'),
 }
 
@@ -92,6 +92,12 @@ def groups_of(outcome: Outcome) -> list[str]:
     return [line for line in outcome.state if re.match(r'\{"[^"]*": ', line)]
 
 
+def has_empty_family_beside_other_type(outcome: Outcome) -> bool:
+    found = (re.search(r'\} (\S+) \{.*"metrics": \[(\]?).*"type": "(\w+)"\}$', line) for line in groups_of(outcome))
+    families = {match.groups() for match in found if match}
+    return any(is_empty and name == other and kind != other_kind for name, is_empty, kind in families for other, _, other_kind in families)
+
+
 def has_name_of_gauge_histogram_twice(outcome: Outcome) -> bool:
     found = (re.search(r'\} (\S+) \{.*"type": "(\w+)"\}$', line) for line in groups_of(outcome))
     families = {(match[1], match[2]) for match in found if match}
@@ -101,7 +107,7 @@ def has_name_of_gauge_histogram_twice(outcome: Outcome) -> bool:
 
 def has_empty_family_of_other_type(ours: Outcome, refusal: str) -> bool:
     """Whether it is the one that the Pushgateway has taken the type of."""
-    blamed = re.findall(r'collected metric "(\w+)" .* is not a (\w+)', refusal)
+    blamed = re.findall(r'collected metric "([\w:]+)" .* is not a (\w+)', refusal)
     empty = {match.groups() for line in groups_of(ours) if (match := re.search(r'\} (\S+) \{.*"metrics": \[\], "type": "(\w+)"', line))}
     return bool(blamed) and set(blamed) <= empty
 
@@ -119,6 +125,8 @@ def documented(theirs: Outcome, ours: Outcome) -> str | None:
         return "a gauge histogram shares a name"
     if (ours.status, theirs.status) == (200, 400) and has_empty_family_of_other_type(ours, theirs.text):
         return "a family without metrics has another type"
+    if ours.status == theirs.status and BROKEN in theirs.state and groups_of(ours) == groups_of(theirs) and has_empty_family_beside_other_type(ours):
+        return "a family without metrics breaks the Pushgateway"
     if ours.status != 400 or BROKEN in ours.state:
         return None
     if "it is not UTF-8" in ours.text:

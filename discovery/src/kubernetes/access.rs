@@ -1,5 +1,7 @@
 //! Where the API server is and who asks it: the pod's own account, `api_server`, or a kubeconfig.
 
+mod kubeconfig;
+
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -11,7 +13,7 @@ use pharos_config::{HttpClientConfig, ParseError};
 use reqwest::Url;
 
 use super::exec::ExecConfig;
-use super::kubeconfig::{self, ClusterClient};
+use kubeconfig::ClusterClient;
 
 /// What a pod knows of its cluster: where the API is, and the folder with the token of its account.
 #[derive(Clone, Debug, Default)]

@@ -7,11 +7,11 @@
 mod access;
 mod api;
 mod backoff;
+mod cache;
 mod exec;
 mod follow;
 mod groups;
 mod kind;
-mod kubeconfig;
 mod labels;
 pub mod monitors;
 mod object;

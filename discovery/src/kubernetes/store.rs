@@ -10,32 +10,11 @@ use pharos_config::TargetGroup;
 use pharos_config::discovery::AttachMetadata;
 use tracing::warn;
 
+use super::cache::{ObjectId, Objects};
 use super::groups::{Reader, endpoints};
 use super::kind::Kind;
-use super::object::{Object, key};
+use super::object::Object;
 use super::plan::Watch;
-
-/// An object among all.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct ObjectId {
-    kind: Kind,
-    /// As [`key`] makes it.
-    key: Arc<str>,
-}
-
-impl ObjectId {
-    pub(super) fn new(kind: Kind, namespace: &str, name: &str) -> Self {
-        Self { kind, key: key(namespace, name).into() }
-    }
-
-    fn of(object: &Object) -> Self {
-        Self { kind: object.kind(), key: object.meta().key().into() }
-    }
-
-    fn is_in(&self, namespace: &str) -> bool {
-        self.key.strip_prefix(namespace).is_some_and(|rest| rest.starts_with('/'))
-    }
-}
 
 /// What a watch tells.
 #[derive(Debug)]
@@ -67,16 +46,6 @@ impl Change {
             Self::Update => "update",
             Self::Delete => "delete",
         }
-    }
-}
-
-/// All objects, each with the watch that told of it.
-#[derive(Debug, Default)]
-pub(super) struct Objects(HashMap<ObjectId, (usize, Object)>);
-
-impl Objects {
-    pub(super) fn get(&self, id: &ObjectId) -> Option<&Object> {
-        self.0.get(id).map(|(_, object)| object)
     }
 }
 
@@ -122,8 +91,8 @@ impl Store {
         match event {
             Event::Listed(objects) => {
                 let listed: HashSet<ObjectId> = objects.iter().map(ObjectId::of).collect();
-                let is_gone = |(id, (of, _)): &(&ObjectId, &(usize, Object))| *of == watch && !listed.contains(*id);
-                let gone: Vec<ObjectId> = self.objects.0.iter().filter(is_gone).map(|(id, _)| id.clone()).collect();
+                let gone: Vec<ObjectId> =
+                    self.objects.of_watch(watch).filter(|id| !listed.contains(*id)).cloned().collect();
                 gone.into_iter().for_each(|id| self.remove(id, &mut count));
                 objects.into_iter().for_each(|object| self.insert(watch, object, &mut count));
                 self.waits_for.remove(&watch);
@@ -142,7 +111,7 @@ impl Store {
 
     fn insert(&mut self, watch: usize, object: Object, count: &mut impl FnMut(Kind, Change)) {
         let id = ObjectId::of(&object);
-        let is_known = self.objects.0.get(&id).map(|(_, known)| *known == object);
+        let is_known = self.objects.get(&id).map(|known| *known == object);
         count(id.kind, if is_known.is_some() { Change::Update } else { Change::Add });
         if is_known == Some(true) {
             return;
@@ -154,11 +123,11 @@ impl Store {
             warn!(endpoints = &*id.key, "{text}");
         }
         self.touch(&id);
-        self.objects.0.insert(id, (watch, object));
+        self.objects.insert(id, watch, object);
     }
 
     fn remove(&mut self, id: ObjectId, count: &mut impl FnMut(Kind, Change)) {
-        if self.objects.0.remove(&id).is_some() {
+        if self.objects.remove(&id).is_some() {
             count(id.kind, Change::Delete);
             self.touch(&id);
         }

@@ -12,10 +12,10 @@ use std::cell::RefCell;
 use pharos_config::TargetGroup;
 use pharos_config::discovery::AttachMetadata;
 
+use super::cache::{ObjectId, Objects};
 use super::kind::Kind;
 use super::labels::MetaLabels;
 use super::object::{Bare, Node, Object, Pod, Service};
-use super::store::{ObjectId, Objects};
 
 /// What groups are made from. Notes which objects were looked for, there or not: when one of them changes, the group does.
 pub(super) struct Reader<'a> {

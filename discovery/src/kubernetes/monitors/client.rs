@@ -2,9 +2,8 @@
 
 use serde_json::{Map, Value, json};
 
-use super::Problem;
-use super::job::copy;
 use super::objects::MonitorObjects;
+use super::{Problem, copy};
 
 /// Where the references of a monitor lead.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::super::labels::sanitized;
 use super::client::{self, Assets};
 use super::objects::MonitorObjects;
-use super::{Problem, selection};
+use super::{Problem, copy, selection};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Monitor {
@@ -40,16 +40,6 @@ pub(super) const OF_MONITOR: [(&str, &str); 14] = [
     ("bodySizeLimit", "body_size_limit"),
     ("nativeHistogramMinBucketFactor", "native_histogram_min_bucket_factor"),
 ];
-
-/// Copies what is there. Empty texts and lists are as good as absent.
-pub(super) fn copy(to: &mut Map<String, Value>, from: &Value, keys: &[(&str, &str)]) {
-    for (theirs, ours) in keys {
-        let value = &from[theirs];
-        if !value.is_null() && value != "" && value != &json!([]) && value != &json!({}) {
-            to.insert((*ours).to_owned(), value.clone());
-        }
-    }
-}
 
 impl Monitor {
     pub(super) fn jobs(self, object: &Value, objects: &MonitorObjects) -> Result<Vec<Value>, Problem> {

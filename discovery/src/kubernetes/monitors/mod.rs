@@ -19,7 +19,7 @@ use std::path::Path;
 
 use pharos_config::fs::InMemory;
 use pharos_config::load::{ConfigText, Defaults, load_text, print};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 pub use cluster::{MonitorCluster, MonitorClusterError};
 use job::Monitor;
@@ -125,4 +125,14 @@ fn rule_groups(groups: &Value) -> Value {
         }
     }
     groups
+}
+
+/// Copies what is there. Empty texts and lists are as good as absent.
+fn copy(to: &mut Map<String, Value>, from: &Value, keys: &[(&str, &str)]) {
+    for (theirs, ours) in keys {
+        let value = &from[theirs];
+        if !value.is_null() && value != "" && value != &json!([]) && value != &json!({}) {
+            to.insert((*ours).to_owned(), value.clone());
+        }
+    }
 }

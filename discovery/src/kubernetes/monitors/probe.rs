@@ -3,9 +3,9 @@
 use serde_json::{Map, Value, json};
 
 use super::client::{self, Assets};
-use super::job::{OF_ENDPOINT, OF_MONITOR, copy, discovery, relabelling, rename};
+use super::job::{OF_ENDPOINT, OF_MONITOR, discovery, relabelling, rename};
 use super::objects::MonitorObjects;
-use super::{Problem, selection};
+use super::{Problem, copy, selection};
 
 pub(super) fn job(object: &Value, objects: &MonitorObjects) -> Result<Value, Problem> {
     let spec = &object["spec"];

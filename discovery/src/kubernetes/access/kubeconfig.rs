@@ -10,8 +10,8 @@ use pharos_config::{HttpClientConfig, RedactedUrl, Secret};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use super::access::AccessError;
-use super::exec::ExecConfig;
+use super::super::exec::ExecConfig;
+use super::AccessError;
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]

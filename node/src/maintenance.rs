@@ -147,7 +147,7 @@ async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(pause) => {}
         }
-        maintenance.local.resign();
+        maintenance.resign();
         let after_ms = maintenance.room_from().await;
         maintenance.local.report_damage();
         for (reader, owner) in maintenance.local.led_partitions() {
@@ -206,6 +206,13 @@ async fn flush_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
 }
 
 impl Maintenance {
+    /// Lets go of the partitions that this node does not lead: their files are in the gauges of who does.
+    fn resign(&self) {
+        self.local.resign();
+        let partitions = self.local.catalogs.iter().map(|catalog| catalog.partition());
+        partitions.filter(|it| self.local.owner(*it).is_none()).for_each(|it| self.metrics.forget(it));
+    }
+
     /// Up to which time data files have to go, because together with heads and log they are larger than is kept. Nothing goes where
     /// that cannot be told.
     async fn room_from(&self) -> Option<TimestampMs> {

@@ -20,8 +20,11 @@ pub use schema::{FileColumns, LabelFrequency, PROMOTED_LABELS_MAX};
 mod index;
 pub use index::{INDEX_BYTES_MAX, Index, IndexError};
 
+mod identity;
+pub(crate) use identity::FileIdentity;
+
 mod reader;
-pub(crate) use reader::{DataFile, FileIdentity, RowReader};
+pub(crate) use reader::{DataFile, RowReader};
 
 mod cache;
 pub use cache::{FILE_CACHE_BYTES_MAX, FileCache};

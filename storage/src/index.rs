@@ -18,9 +18,13 @@ use hashbrown::HashTable;
 use roaring::RoaringBitmap;
 use twox_hash::XxHash3_64;
 
-use pairs::{PairId, Pairs};
+use pairs::Pairs;
 use postings::Postings;
 pub(crate) use verdicts::{Undecided, Verdicts};
+
+/// A label pair by its number. Numbers are given in order and stay until the index is built anew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+struct PairId(u32);
 
 /// Bytes of label text that a head takes. Above it no series is created: places in the text are 32 bits.
 const LABEL_TEXT_BYTES_MAX: usize = 1 << 30;

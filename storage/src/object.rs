@@ -15,12 +15,13 @@ mod profile;
 mod s3;
 mod upload;
 mod url;
+mod url_error;
 
 pub use claim::ClaimError;
 pub use metrics::ObjectMetrics;
 pub use profile::ProfileError;
 pub use upload::{UPLOAD_PART_BYTES, Upload};
-pub use url::UrlError;
+pub use url_error::UrlError;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -12,6 +12,7 @@ mod export;
 mod import;
 mod metrics;
 mod reading;
+mod restore;
 mod sections;
 mod state;
 

@@ -10,8 +10,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tracing::warn;
 
+use super::identity::FileIdentity;
 use super::index::SharedTables;
-use super::reader::{DataFile, FileIdentity, IndexOrigin};
+use super::reader::{DataFile, IndexOrigin};
 use crate::disk_cache::{DiskCache, allocated};
 use crate::metrics::StorageMetrics;
 use crate::object::{Bucket, ObjectError};

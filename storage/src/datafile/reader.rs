@@ -12,7 +12,7 @@ mod open;
 mod starts;
 mod whole_copy;
 
-pub(crate) use open::{DataFile, FileIdentity, IndexOrigin};
+pub(crate) use open::{DataFile, IndexOrigin};
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -7,7 +7,7 @@ use pharos_append::{RejectReason, SamplePlace};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::lookup::SampleLookup;
+use super::lookup::{SampleLookup, SampleValue};
 use super::{CELL_MS, Head, Series, Shared};
 use crate::chunk::chunk_file::ChunkPtr;
 use crate::chunk::codec::OpenChunk;
@@ -54,13 +54,6 @@ struct RecordAppender<'a, 'b> {
     shared: &'a mut Shared<'b>,
 }
 
-/// What is to be stored at a time.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum SampleValue<'a> {
-    Float(u64),
-    Histogram(&'a PackedHistogram),
-}
-
 /// A sample on its way in.
 #[derive(Clone, Copy, Debug)]
 struct NewSample<'a> {
@@ -68,16 +61,6 @@ struct NewSample<'a> {
     value: SampleValue<'a>,
     /// When its counter began, 0 if that is not to be stored.
     start_ts: TimestampMs,
-}
-
-impl SampleValue<'_> {
-    pub(super) fn is_float(self, bits: u64) -> bool {
-        matches!(self, Self::Float(own) if own == bits)
-    }
-
-    pub(super) fn is_histogram(self, other: &PackedHistogram) -> bool {
-        matches!(self, Self::Histogram(own) if own.has_data_of(other))
-    }
 }
 
 /// The values of a record, asked for in the order of its samples.

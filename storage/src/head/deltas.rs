@@ -5,7 +5,7 @@ use pharos_model::sample::is_stale;
 use pharos_model::{CounterResetHint, FloatHistogram};
 
 use super::Head;
-use super::append::SampleValue;
+use super::lookup::SampleValue;
 use crate::index::Slot;
 
 /// Buckets of one side that a sum of exponential histograms may span; beyond it gets coarser ones, as with the processor

@@ -1,9 +1,9 @@
 //! Walking the full chunks of a series, newest first, and finding the sample at one time.
 
 use pharos_model::TimestampMs;
+use pharos_model::histogram::packed::PackedHistogram;
 
 use super::Head;
-use super::append::SampleValue;
 use crate::chunk::chunk_file::{ChunkBytes, ChunkDamage, ChunkHeader, ChunkKind, ChunkPtr};
 use crate::chunk::codec::decode;
 use crate::chunk::files::ChunkFileList;
@@ -119,6 +119,23 @@ impl Head {
         let buffer = self.late_histograms.get(&slot)?;
         let at = buffer.binary_search_by_key(&ts, |(other, _)| *other).ok()?;
         Some(value.is_histogram(&buffer[at].1))
+    }
+}
+
+/// What is to be stored at a time.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SampleValue<'a> {
+    Float(u64),
+    Histogram(&'a PackedHistogram),
+}
+
+impl SampleValue<'_> {
+    pub(super) fn is_float(self, bits: u64) -> bool {
+        matches!(self, Self::Float(own) if own == bits)
+    }
+
+    pub(super) fn is_histogram(self, other: &PackedHistogram) -> bool {
+        matches!(self, Self::Histogram(own) if own.has_data_of(other))
     }
 }
 

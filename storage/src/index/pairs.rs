@@ -9,11 +9,7 @@ use roaring::RoaringBitmap;
 use twox_hash::XxHash3_64;
 
 use super::values::{Named, SortedValues};
-use super::{labels, push_tight};
-
-/// A label pair by its number. Numbers are given in order and stay until the index is built anew.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct PairId(pub(super) u32);
+use super::{PairId, labels, push_tight};
 
 #[derive(Debug)]
 pub(super) struct Pairs {

@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use pharos_model::{MatchOp, Matcher, StringList};
 use roaring::RoaringBitmap;
 
-use super::pairs::PairId;
+use super::PairId;
 use super::{Index, Slot, Undecided, Verdicts};
 
 impl Index {

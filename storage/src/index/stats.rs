@@ -3,8 +3,8 @@
 use pharos_model::labels::METRIC_NAME;
 
 use super::Index;
+use super::PairId;
 pub use super::distinct_values::DistinctValues;
-use super::pairs::PairId;
 
 /// A name and what was counted for it.
 pub type NamedCount = (String, u64);

@@ -8,7 +8,7 @@ use pharos_model::StringList;
 use pharos_model::regex::LabelRegex;
 use roaring::RoaringBitmap;
 
-use super::pairs::PairId;
+use super::PairId;
 
 /// The pairs of one name.
 #[derive(Debug, Default)]

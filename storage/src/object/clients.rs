@@ -9,7 +9,7 @@ use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
 use super::multipart::MultipartConfig;
 use super::upload::UPLOAD_PART_BYTES;
-use super::url::UrlError;
+use super::url_error::UrlError;
 
 /// Requests under way at one time, reads and writes apart.
 const CONCURRENCY_MAX: usize = 64;

@@ -4,7 +4,7 @@ use object_store::ClientConfigKey;
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 
 use super::clients::{Clients, Environment};
-use super::url::UrlError;
+use super::url_error::UrlError;
 
 pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result<Clients, UrlError> {
     Clients::open(url, |retry, timeout| {

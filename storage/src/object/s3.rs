@@ -8,7 +8,7 @@ use object_store::{ClientConfigKey, ClientOptions};
 use super::clients::{Clients, Environment};
 use super::multipart::MultipartConfig;
 use super::profile::{self, Credentials, ProfileError};
-use super::url::UrlError;
+use super::url_error::UrlError;
 
 /// That of the store where none is named.
 const DEFAULT_REGION: &str = "us-east-1";

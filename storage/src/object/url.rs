@@ -1,6 +1,5 @@
 //! Opens the store that a URL names: `file:///DIR`, `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`.
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -8,34 +7,7 @@ use object_store::local::LocalFileSystem;
 use pharos_fs::FileSystem;
 
 use super::clients::Clients;
-use super::{Bucket, LocalRoot, ObjectMetrics, ProfileError, azure, gcs, s3};
-
-/// Why a URL does not open.
-#[derive(Debug, thiserror::Error)]
-pub enum UrlError {
-    #[error(
-        "object store url `{0}` is neither file:///DIR nor s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
-    )]
-    Unknown(String),
-    #[error("object store directory {}", .dir.display())]
-    Directory {
-        dir: PathBuf,
-        #[source]
-        source: io::Error,
-    },
-    #[error("object store url `{url}`")]
-    Store {
-        url: String,
-        #[source]
-        source: object_store::Error,
-    },
-    #[error("object store url `{url}`")]
-    Profile {
-        url: String,
-        #[source]
-        source: ProfileError,
-    },
-}
+use super::{Bucket, LocalRoot, ObjectMetrics, UrlError, azure, gcs, s3};
 
 impl Bucket {
     /// Opens a store. `environment` gives the `AWS_*` variables as the usual tools name them, a profile and an endpoint override

@@ -13,15 +13,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_fs::{FileSystem, replace, write_synced};
-use pharos_model::binary::Malformed;
 use tracing::{error, warn};
 
-use super::checkpoint::{self, DecodedCheckpoint};
+use super::checkpoint::{self};
 use super::import::Import;
+use super::restore::{decode, restore};
 use super::state::State;
 use super::{OpenError, PartitionOptions, Quarantined};
-use crate::chunk::chunk_file::ChunkFile;
-use crate::chunk::files::{ChunkFiles, segment_path};
+use crate::chunk::files::ChunkFiles;
 
 const CHECKPOINT_SUFFIX: &str = ".checkpoint";
 const STAGED_SUFFIX: &str = ".tmp";
@@ -361,27 +360,6 @@ impl CheckpointStore {
     }
 }
 
-/// The state of a checkpoint whose chunk files are in a folder. Neither checks them nor changes them.
-pub(super) fn restore(
-    files: &dyn FileSystem,
-    options: &PartitionOptions,
-    chunks: PathBuf,
-    decoded: DecodedCheckpoint,
-) -> io::Result<(State, Bytes)> {
-    let capacity = options.segment_bytes_max;
-    let segments: Vec<_> = decoded
-        .segments
-        .into_iter()
-        .map(|record| {
-            let path = segment_path(&chunks, record.id);
-            let segment = ChunkFile::reopen(files, record.id, path, capacity, record.len)?;
-            Ok((segment, record.coverage))
-        })
-        .collect::<io::Result<_>>()?;
-    let files = ChunkFiles::restore(chunks, capacity, segments, decoded.next_segment);
-    Ok((State::restore(decoded.heads, decoded.refs, files, options.head()), decoded.raft_state))
-}
-
 pub(super) fn first_segment(state: &State) -> u32 {
     state.files.list().iter().next().map_or(state.files.next_id(), |segment| segment.id())
 }
@@ -402,12 +380,4 @@ fn log_losses(state: &State) {
 fn is_damage(error: &io::Error) -> bool {
     pharos_fs::is_lost(error)
         || matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
-}
-
-pub(super) fn decode(bytes: &[u8], options: &PartitionOptions) -> io::Result<DecodedCheckpoint> {
-    checkpoint::decode(bytes, options.head()).map_err(invalid)
-}
-
-pub(super) fn invalid(malformed: Malformed) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, malformed)
 }

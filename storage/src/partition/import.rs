@@ -12,7 +12,7 @@ use tracing::warn;
 
 use super::PartitionOptions;
 use super::checkpoint::{self, SECTION_CHECKPOINT, SECTION_SEGMENT, SegmentRecord, TRANSFER_MAGIC};
-use super::checkpoint_store::{decode, invalid, restore};
+use super::restore::{decode, invalid, restore};
 use super::sections::{Part, SectionStream};
 use super::state::State;
 use crate::chunk::files::segment_path;

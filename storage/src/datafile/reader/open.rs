@@ -5,10 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tracing::warn;
 
+use super::super::identity::FileIdentity;
 use super::super::index::{Index, SharedTables};
 use super::super::rebuild::rebuild_index;
 use super::super::schema::SampleColumn;
-use crate::disk_cache::{DiskCache, FileId, Piece};
+use crate::disk_cache::{DiskCache, FileId};
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
 
@@ -21,22 +22,6 @@ pub(crate) struct DataFile {
     pub(super) page_firsts: [Vec<u32>; SampleColumn::ALL.len()],
     /// Where its pages may be, and by which name.
     pub(super) disk: Option<(Arc<DiskCache>, FileId)>,
-}
-
-/// What the manifest says that a file is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FileIdentity {
-    pub key: String,
-    pub index_key: String,
-    pub bytes: u64,
-    pub crc: u32,
-    pub rows: u64,
-}
-
-impl FileIdentity {
-    pub(crate) fn index_piece(&self) -> Piece {
-        Piece { file: FileId::new(&self.key, self.crc), offset: None }
-    }
 }
 
 /// Whether the index came from its object or had to be made.

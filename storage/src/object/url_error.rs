@@ -1,0 +1,33 @@
+//! Why a store does not open.
+
+use std::io;
+use std::path::PathBuf;
+
+use super::ProfileError;
+
+/// Why a URL does not open.
+#[derive(Debug, thiserror::Error)]
+pub enum UrlError {
+    #[error(
+        "object store url `{0}` is neither file:///DIR nor s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
+    )]
+    Unknown(String),
+    #[error("object store directory {}", .dir.display())]
+    Directory {
+        dir: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error("object store url `{url}`")]
+    Store {
+        url: String,
+        #[source]
+        source: object_store::Error,
+    },
+    #[error("object store url `{url}`")]
+    Profile {
+        url: String,
+        #[source]
+        source: ProfileError,
+    },
+}

@@ -6,11 +6,11 @@
 mod assemble;
 mod batch;
 mod file_samples;
+mod files;
 mod in_order;
 mod prefetch;
 mod reader;
 mod resolution;
-mod selection;
 mod series_sources;
 
 #[cfg(test)]
@@ -18,9 +18,7 @@ mod tests;
 
 pub use crate::read::{Aggregate, Downsampling, Estimate, ReadError, SampleColumns, SampleSlices, SelectRequest};
 pub use batch::SeriesBatch;
+pub(crate) use files::{SelectedFile, open_files};
 pub(crate) use in_order::SeriesInOrder;
-pub(crate) use reader::open_files;
-pub use reader::{FileStats, PartitionReader, PartitionVersion};
+pub use reader::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, FileStats, PartitionReader, PartitionVersion, Selection};
 pub use resolution::ResolutionRead;
-pub(crate) use selection::SelectedFile;
-pub use selection::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection};

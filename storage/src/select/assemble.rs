@@ -4,7 +4,7 @@ use pharos_model::{LabelSet, TimeRange};
 
 use super::batch::DecodedSeries;
 use super::file_samples::{FileSamples, RowSamples, merge_visible};
-use super::selection::SelectedFile;
+use super::files::SelectedFile;
 use super::series_sources::{HEAD, Source, labels_of};
 use crate::datafile::RowReader;
 use crate::head::HeadSelection;

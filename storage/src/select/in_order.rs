@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 
 use super::batch::DecodedSeries;
 use super::file_samples::merge_visible;
-use super::selection::SelectedFile;
+use super::files::SelectedFile;
 use crate::datafile::{Index, RowReader};
 use crate::object::Bucket;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};

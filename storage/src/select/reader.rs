@@ -1,27 +1,24 @@
 //! What a query asks of one partition: samples, series, label names and values.
 
+mod selection;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::try_join_all;
-use futures::{StreamExt, TryStreamExt, stream};
-use pharos_model::{LabelSet, Matcher, StringList, TenantId, TimeRange, TimestampMs};
 
-use super::Selection;
-use super::resolution::{ResolutionRead, files_of};
-use super::selection::{ROWS_PER_CHECK, SelectedFile};
+use pharos_model::{LabelSet, StringList, TenantId, TimeRange, TimestampMs};
+
+pub use self::selection::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection};
+use super::files::{OpenedFiles, ROWS_PER_CHECK, SelectedFile, open_files};
+use super::resolution::files_of;
 use crate::change_log::Revision;
-use crate::datafile::{FileCache, FileIdentity};
-use crate::downsample::window_end;
+use crate::datafile::FileCache;
 use crate::head::HeadSelection;
-use crate::manifest::{Catalog, FileEntry, LostSamples, Manifest, ManifestError, Tombstone};
-use crate::object::Bucket;
+use crate::manifest::{Catalog, FileEntry, Manifest};
 use crate::partition::Partition;
 use crate::read::{Aggregate, Downsampling, ReadError, SelectRequest};
 use crate::read::{CancelCheck, off_thread_for};
-
-/// Files whose indexes are opened at one time.
-const OPENS_AT_ONCE: usize = 16;
 
 /// Bytes of indexes, in memory, that selections which are made together need: they are held until the last of them is read.
 const INDEX_BYTES_TOGETHER_MAX: u64 = 24 << 20;
@@ -322,39 +319,6 @@ impl PartitionReader {
     }
 }
 
-/// The files of one partition that a request is about.
-#[derive(Debug, Default)]
-pub(super) struct OpenedFiles {
-    pub files: Vec<SelectedFile>,
-    pub resolution: ResolutionRead,
-    pub lost: Vec<LostSamples>,
-}
-
-/// Opens files of a manifest, in their order.
-pub(crate) async fn open_files(
-    bucket: &Bucket,
-    cache: &FileCache,
-    manifest: &Arc<Manifest>,
-    entries: Vec<FileEntry>,
-) -> Result<Vec<SelectedFile>, ReadError> {
-    let opens = entries.into_iter().map(|entry| {
-        let manifest = Arc::clone(manifest);
-        async move {
-            let is_copy = entry.resolution_ms > 0;
-            let opened = cache.open(bucket, &FileIdentity::from(&entry)).await;
-            let file = opened.inspect_err(|error| {
-                if is_copy {
-                    cache.set_unreadable(&entry.key, manifest.version, error);
-                }
-            })?;
-            let hidden = tombstones_in(&manifest, &entry)?;
-            let has_all_samples = !is_copy || manifest.files.iter().any(|file| entry.is_copy_of(file));
-            Ok(SelectedFile { file, _manifest: manifest, hidden, is_copy, has_all_samples })
-        }
-    });
-    stream::iter(opens).buffered(OPENS_AT_ONCE).try_collect().await
-}
-
 /// How many of the first needs fit together, at least one.
 pub(super) fn count_within(needs: impl Iterator<Item = u64>) -> usize {
     let mut sum = 0u64;
@@ -371,19 +335,4 @@ fn with_files(mut heads: Vec<StringList>, files: &BTreeSet<String>) -> Vec<Strin
         heads.push(files.iter().map(String::as_str).collect());
     }
     heads
-}
-
-/// What tombstones hide of a file.
-fn tombstones_in(manifest: &Manifest, entry: &FileEntry) -> Result<Vec<(Vec<Matcher>, TimeRange)>, ReadError> {
-    let of_file = manifest.tombstones.iter().filter(|tombstone| tombstone.applies_to(entry));
-    // A sample that stands for a deleted one goes, too.
-    let range = |tombstone: &Tombstone| match entry.resolution_ms {
-        0 => tombstone.range(),
-        resolution_ms => TimeRange::new(tombstone.start_ms, window_end(tombstone.end_ms, resolution_ms)),
-    };
-    let hidden = of_file.map(|tombstone| Ok((tombstone.matchers()?, range(tombstone))));
-    hidden.collect::<Result<_, ManifestError>>().map_err(|error| ReadError::DataFile {
-        file: entry.key.clone(),
-        reason: format!("a tombstone of the manifest cannot be read: {error}"),
-    })
 }

@@ -3,7 +3,7 @@
 use hashbrown::HashTable;
 use pharos_model::LabelSet;
 
-use super::selection::{ROWS_PER_CHECK, SelectedFile};
+use super::files::{ROWS_PER_CHECK, SelectedFile};
 use crate::head::HeadSelection;
 use crate::read::CancelCheck;
 use crate::read::ReadError;

@@ -7,22 +7,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use pharos_model::matcher::all_match;
-use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
+use pharos_model::{TimeRange, TimestampMs};
 
-use super::assemble::Assembly;
-use super::batch::{DecodedSeries, HeadSeries};
-use super::file_samples::FileSamples;
-use super::reader::OpenedFiles;
-use super::series_sources::{HEAD, SeriesGrouper, SeriesSources, Source, fill_label_bytes};
-use super::{PartitionReader, ResolutionRead, SeriesBatch};
-use crate::datafile::{DataFile, RowReader, SampleColumn};
+use super::PartitionReader;
+use crate::datafile::{RowReader, SampleColumn};
 use crate::head::HeadSelection;
-use crate::manifest::{LostSamples, Manifest};
+use crate::manifest::LostSamples;
 use crate::object::Bucket;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
 use crate::read::{Aggregate, Downsampling, Estimate, ReadError, SelectRequest};
 use crate::read::{CancelCheck, run_blocking};
+use crate::select::assemble::Assembly;
+use crate::select::batch::{DecodedSeries, HeadSeries};
+use crate::select::file_samples::FileSamples;
+use crate::select::files::{OpenedFiles, SelectedFile};
+use crate::select::series_sources::{HEAD, SeriesGrouper, SeriesSources, Source, fill_label_bytes};
+use crate::select::{ResolutionRead, SeriesBatch};
 
 /// Samples of one batch, reckoned before reading: 1 MiB decoded.
 pub const BATCH_SAMPLES_MAX: usize = 65_536;
@@ -42,44 +42,6 @@ const BATCH_FETCH_BYTES_MAX: u64 = 16 << 20;
 const AHEAD_BYTES_MAX: u64 = 8 << 20;
 /// How many series ahead are looked at for that.
 const AHEAD_SERIES_MAX: usize = 2_048;
-/// Rows of an index that are gone through before it is asked whether anybody still waits: a few milliseconds.
-pub(super) const ROWS_PER_CHECK: usize = 4_096;
-
-/// One file that takes part, and what has been deleted from it.
-#[derive(Debug)]
-pub(crate) struct SelectedFile {
-    pub file: Arc<DataFile>,
-    /// The version that names the file: as long as it lives, the file is not deleted.
-    pub _manifest: Arc<Manifest>,
-    pub hidden: Vec<(Vec<Matcher>, TimeRange)>,
-    /// Whether it is a [downsampled](crate::downsample) one.
-    pub is_copy: bool,
-    /// Whether all samples of its time are still there: in it or in the file that it is a copy of.
-    pub has_all_samples: bool,
-}
-
-impl SelectedFile {
-    /// Ranges of a series that are deleted.
-    pub(crate) fn deleted_ranges(&self, labels: &LabelSet) -> Vec<TimeRange> {
-        self.hidden.iter().filter(|(matchers, _)| all_match(matchers, labels)).map(|(_, range)| *range).collect()
-    }
-
-    /// Leaves out the rows of which a deletion hides all that lies within `asked`.
-    pub(super) fn drop_deleted(&self, rows: &mut Vec<u32>, asked: TimeRange) {
-        if self.hidden.is_empty() {
-            return;
-        }
-        let index = self.file.index();
-        let mut bytes = Vec::new();
-        rows.retain(|row| {
-            index.label_bytes(*row, &mut bytes);
-            let hidden = self.deleted_ranges(&LabelSet::from_canonical_trusted(&bytes));
-            let TimeRange { start_ms, end_ms } = index.row_range(*row);
-            let (first, last) = (start_ms.max(asked.start_ms), end_ms.min(asked.end_ms));
-            !hidden.iter().any(|range| range.start_ms <= first && last <= range.end_ms)
-        });
-    }
-}
 
 /// A selection at one moment. It reads what it was made of, whatever becomes of head and manifest; files that were retired
 /// meanwhile stay for the manifest's grace, and on the node that deletes them as long as the selection lives.

@@ -8,14 +8,16 @@
 //! Invariant: a query of all time reads the same before and after, bit for bit.
 
 mod encode;
+mod error;
 mod job;
 mod lone_copy;
 mod plan;
 mod run;
 mod tombstones;
 
+pub use error::CompactError;
 pub use plan::{INPUT_BYTES_MAX, INPUT_ROWS_MAX, INPUTS_MAX, Merge, MergeRule, merges};
-pub use run::{CompactError, Compacted, Compactor, LeftOut};
+pub use run::{Compacted, Compactor, LeftOut};
 
 #[cfg(test)]
 mod tests;

@@ -130,7 +130,7 @@ impl Importer {
             if done.import_place(&block) != Some(to) {
                 return Err(ImportError::Elsewhere { block: block.clone() });
             }
-            self.metrics.observe(tenant, partition, &done);
+            self.metrics.observe(tenant, partition, done.totals());
             Ok(written.map_or(0, |summary| summary.samples))
         };
         match committed.await {

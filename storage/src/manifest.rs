@@ -8,19 +8,13 @@
 //! either named now, or retired with the time since when, or deleted.
 
 mod catalog;
-mod change;
-mod compaction;
-mod garbage;
 mod imports;
 mod lost;
-mod orphan_gc;
 mod pointer;
-mod publish;
-mod remake;
+mod totals;
 
 pub use crate::keys::{WriterTerm, data_key, index_key};
-pub use catalog::{Catalog, CommitError};
-pub use change::{COMMIT_ATTEMPTS_MAX, Change};
+pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError};
 pub use imports::ImportPlace;
 pub(crate) use imports::imported_span;
 pub use lost::LostSamples;

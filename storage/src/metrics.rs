@@ -8,7 +8,6 @@ use pharos_model::{PartitionId, TenantId, duration};
 use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, IntGaugeVec, Opts, Registry};
 
-use crate::manifest::Manifest;
 use crate::tenant_labels::TenantLabels;
 
 /// Registered once for a node; clones share the counters.
@@ -58,7 +57,7 @@ pub struct StorageMetrics {
     pub downsampled_bytes: IntGaugeVec,
     pub downsampled_unreadable: IntCounter,
     /// What the gauges of files sum up, for each manifest.
-    manifests: Arc<Mutex<HashMap<(PartitionId, TenantId), Totals>>>,
+    manifests: Arc<Mutex<HashMap<(PartitionId, TenantId), FileTotals>>>,
     /// What `compaction_pending_files` sums up.
     pending_files: Arc<Mutex<HashMap<(PartitionId, TenantId), i64>>>,
     tenants: TenantLabels,
@@ -66,35 +65,16 @@ pub struct StorageMetrics {
 
 /// Data files of one manifest.
 #[derive(Clone, Debug, Default)]
-struct Totals {
-    files: i64,
-    bytes: i64,
-    with_deleted: i64,
-    by_level: BTreeMap<u8, i64>,
+pub struct FileTotals {
+    pub files: i64,
+    pub bytes: i64,
+    pub with_deleted: i64,
+    pub by_level: BTreeMap<u8, i64>,
     /// Downsampled files and their bytes.
-    by_resolution: BTreeMap<i64, (i64, i64)>,
+    pub by_resolution: BTreeMap<i64, (i64, i64)>,
 }
 
-impl Totals {
-    fn of(manifest: &Manifest) -> Self {
-        let mut by_level = BTreeMap::new();
-        manifest.files.iter().for_each(|file| *by_level.entry(file.level).or_default() += 1);
-        let mut by_resolution = BTreeMap::<_, (i64, i64)>::new();
-        for file in &manifest.downsampled {
-            let (files, bytes) = by_resolution.entry(file.resolution_ms).or_default();
-            *files += 1;
-            *bytes += (file.bytes + file.index_bytes) as i64;
-        }
-        let with_deleted = manifest.files_with_deleted() as i64;
-        Self {
-            files: manifest.files.len() as i64,
-            bytes: manifest.bytes() as i64,
-            with_deleted,
-            by_level,
-            by_resolution,
-        }
-    }
-
+impl FileTotals {
     /// How much more this is than what was before.
     fn since(mut self, before: &Self) -> Self {
         before.by_level.iter().for_each(|(level, files)| *self.by_level.entry(*level).or_default() -= files);
@@ -233,8 +213,7 @@ fn compaction_seconds() -> HistogramOpts {
 
 impl StorageMetrics {
     /// Brings the totals of data files up to date with one tenant's manifest in one partition.
-    pub fn observe(&self, tenant: &TenantId, partition: PartitionId, manifest: &Manifest) {
-        let now = Totals::of(manifest);
+    pub fn observe(&self, tenant: &TenantId, partition: PartitionId, now: FileTotals) {
         let before = self.manifests.lock().insert((partition, tenant.clone()), now.clone());
         self.add(tenant, &now.since(&before.unwrap_or_default()));
     }
@@ -248,14 +227,14 @@ impl StorageMetrics {
     /// Leaves a partition out of the totals, because another node leads it now.
     pub fn forget(&self, partition: PartitionId) {
         for ((_, tenant), totals) in self.manifests.lock().extract_if(|(of, _), _| *of == partition) {
-            self.add(&tenant, &Totals::default().since(&totals));
+            self.add(&tenant, &FileTotals::default().since(&totals));
         }
         for (_, files) in self.pending_files.lock().extract_if(|(of, _), _| *of == partition) {
             self.compaction_pending_files.sub(files);
         }
     }
 
-    fn add(&self, tenant: &TenantId, more: &Totals) {
+    fn add(&self, tenant: &TenantId, more: &FileTotals) {
         self.blocks_loaded.add(more.files);
         self.blocks_bytes.add(more.bytes);
         self.tenant_bytes.with_label_values(&[self.tenants.of(tenant.as_str())]).add(more.bytes);

@@ -6,11 +6,13 @@
 //! [`crate::select`] merges head and files by time.
 
 mod encode;
+mod error;
 mod sealer;
 
 pub use encode::{BlockFile, OnDamage};
+pub use error::{HeadLogError, SealError};
 pub(crate) use sealer::file_entry;
-pub use sealer::{HeadLog, HeadLogError, SealError, SealReport, Sealer};
+pub use sealer::{HeadLog, SealReport, Sealer};
 
 use pharos_model::{BlockSpan, TimestampMs};
 

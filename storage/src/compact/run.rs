@@ -10,11 +10,10 @@ use tracing::{info, warn};
 
 use super::encode::encode;
 use super::job::Job;
-use super::{MergeRule, lone_copy, merges};
-use crate::datafile::{FileCache, FileSummary, UploadWriter, WriteError, write_together};
-use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTerm};
+use super::{CompactError, MergeRule, lone_copy, merges};
+use crate::datafile::{FileCache, FileSummary, UploadWriter, write_together};
+use crate::manifest::{Catalog, Edit, FileEntry, Manifest, WriterTerm};
 use crate::metrics::StorageMetrics;
-use crate::object::ObjectError;
 use crate::read::{CancelCheck, ReadError, run_blocking};
 use crate::retention::SeriesCutoff;
 use crate::seal::file_entry;
@@ -22,25 +21,6 @@ use crate::select::{SelectedFile, SeriesInOrder, open_files};
 
 /// Imported files wait until no part has come for this share of a slice, or each few days of an import would make a file for good.
 const IMPORT_QUIET_PARTS: i64 = 24;
-
-/// Why files were not compacted. They are there as before, and it can be tried again.
-#[derive(Debug, thiserror::Error)]
-pub enum CompactError {
-    #[error("cannot read the data files to compact")]
-    Read(#[from] ReadError),
-    #[error("cannot write the compacted data file")]
-    Write(#[from] WriteError),
-    #[error("cannot write the compacted data file")]
-    Sink(#[from] std::io::Error),
-    #[error(transparent)]
-    Object(#[from] ObjectError),
-    #[error(transparent)]
-    Commit(#[from] CommitError),
-    #[error("the data files were deleted or replaced meanwhile")]
-    Overtaken,
-    #[error("the compacted data file has {found} samples, those that it was made of have {expected}")]
-    Samples { found: u64, expected: u64 },
-}
 
 /// Compacts data files of one partition. Only the partition's leader runs one, one run at a time.
 #[derive(Debug)]
@@ -175,7 +155,7 @@ impl Compactor {
         let bytes = written.iter().map(|summary| summary.bytes).sum();
         self.metrics.compaction_read_bytes.inc_by(read);
         self.metrics.compaction_written_bytes.inc_by(bytes);
-        self.metrics.observe(tenant, self.catalog.partition(), &done);
+        self.metrics.observe(tenant, self.catalog.partition(), done.totals());
         let (partition, start_ms, files) = (self.catalog.partition(), files[0].min_ts, files.len());
         info!(%tenant, %partition, start_ms, to_level = level, files, samples, bytes, "compacted data files");
         Ok(Compacted { files, level: *level, samples })

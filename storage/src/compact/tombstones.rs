@@ -37,7 +37,7 @@ impl Compactor {
         if !keys.is_empty() {
             let edit = Edit::NothingDeleted { keys, version: manifest.version };
             let done = self.catalog.begin_change(tenant).await.commit(&edit, owner, now_ms).await?;
-            self.metrics.observe(tenant, self.catalog.partition(), &done);
+            self.metrics.observe(tenant, self.catalog.partition(), done.totals());
         }
         Ok(found)
     }

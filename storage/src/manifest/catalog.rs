@@ -1,5 +1,12 @@
 //! Reads the manifests of one partition, and hands out the right to change them.
 
+mod change;
+mod compaction;
+mod garbage;
+mod orphan_gc;
+mod publish;
+mod remake;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -7,11 +14,12 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use pharos_model::{PartitionId, TenantId, TimestampMs};
 
-use super::compaction::CompactionState;
-use super::garbage::Garbage;
-use super::orphan_gc::Leadership;
-use super::publish::Published;
-use super::{Change, Manifest, ManifestError, ManifestPointer, PointerError, PointerStore};
+pub use self::change::{COMMIT_ATTEMPTS_MAX, Change};
+use self::compaction::CompactionState;
+use self::garbage::Garbage;
+use self::orphan_gc::Leadership;
+use self::publish::Published;
+use super::{Manifest, ManifestError, ManifestPointer, PointerError, PointerStore};
 use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::object::{Bucket, ObjectError};
 use crate::read::ReadError;
@@ -61,15 +69,15 @@ impl From<CommitError> for ReadError {
 /// The manifests of one partition. Many read; only the partition's leader changes them.
 #[derive(Debug)]
 pub struct Catalog {
-    pub(super) partition: PartitionId,
-    pub(super) bucket: Bucket,
-    pub(super) pointers: Arc<dyn PointerStore>,
+    partition: PartitionId,
+    bucket: Bucket,
+    pointers: Arc<dyn PointerStore>,
     /// Retired objects are deleted after this long: the longest time a query may take, and more.
-    pub(super) retired_grace_ms: i64,
-    pub(super) garbage: Garbage,
-    pub(super) published: Published,
-    pub(super) leadership: Leadership,
-    pub(super) compaction: CompactionState,
+    retired_grace_ms: i64,
+    garbage: Garbage,
+    published: Published,
+    leadership: Leadership,
+    compaction: CompactionState,
     /// One lock for each tenant.
     changes: Mutex<HashMap<TenantId, Arc<tokio::sync::Mutex<()>>>>,
     cached: Mutex<HashMap<TenantId, Arc<Manifest>>>,
@@ -131,7 +139,7 @@ impl Catalog {
     }
 
     /// The current manifest and the pointer to it; `None` before the first.
-    pub(super) async fn current_with_pointer(
+    async fn current_with_pointer(
         &self,
         tenant: &TenantId,
     ) -> Result<(Arc<Manifest>, Option<ManifestPointer>), CommitError> {
@@ -168,7 +176,7 @@ impl Catalog {
         Ok(manifest)
     }
 
-    pub(super) fn cache_manifest(&self, tenant: &TenantId, manifest: &Arc<Manifest>) {
+    fn cache_manifest(&self, tenant: &TenantId, manifest: &Arc<Manifest>) {
         let before = self.cached.lock().insert(tenant.clone(), Arc::clone(manifest));
         if let Some(before) = &before {
             self.garbage.note_replaced(tenant, before);

@@ -6,7 +6,7 @@
 
 use pharos_model::{BlockSpan, TimestampMs};
 
-use super::{Catalog, FileEntry, Manifest, Retired};
+use super::{FileEntry, Manifest, Retired};
 use crate::keys::{ROOT, is_imported};
 
 /// Up to where the series of a partition in a block are imported: their samples before a time, and those of the first few series in the part that
@@ -35,17 +35,6 @@ impl Manifest {
 
     fn note_prefix(&self, block: &str) -> String {
         format!("{ROOT}/{}/{:05}/imports/{block}_", self.tenant, self.partition)
-    }
-}
-
-impl Catalog {
-    /// Objects that are kept for whoever may read them yet, earlier versions of the list among them.
-    pub(crate) fn retired_lately(&self, manifest: &Manifest, now_ms: TimestampMs) -> usize {
-        let is_kept = |retired: &&Retired| {
-            retired.since_ms != Retired::NEVER_DELETED
-                && now_ms.saturating_sub(retired.since_ms) < self.retired_grace_ms
-        };
-        manifest.retired.iter().filter(is_kept).count()
     }
 }
 

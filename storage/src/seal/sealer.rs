@@ -7,43 +7,18 @@ use bytes::Bytes;
 use pharos_model::{BlockSpan, PartitionId, TenantId, TimeRange, TimestampMs};
 use tracing::info;
 
-use super::{BlockFile, OnDamage, SealStep, next_step};
-use crate::datafile::{FileCache, FileSummary, WriteError};
+use super::{BlockFile, HeadLogError, OnDamage, SealError, SealStep, next_step};
+use crate::datafile::{FileCache, FileSummary};
 use crate::head::sealing::{HeadExtent, SealRule};
 use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTerm, data_key};
 use crate::metrics::StorageMetrics;
-use crate::object::ObjectError;
 use crate::partition::Partition;
-use crate::read::{ReadError, run_blocking};
+use crate::read::run_blocking;
 use crate::record;
 use crate::retention::{Keep, Newest, expired};
 
 /// Most steps of one run. What remains is left to the next.
 const STEPS_MAX: usize = 256;
-
-/// Why sealing stopped. It can be repeated from where it is.
-#[derive(Debug, thiserror::Error)]
-pub enum SealError {
-    #[error("cannot read the samples for a data file")]
-    Read(#[from] ReadError),
-    #[error("cannot write the data file")]
-    Write(#[from] WriteError),
-    #[error("cannot write the data file")]
-    Sink(#[from] std::io::Error),
-    #[error(transparent)]
-    Object(#[from] ObjectError),
-    #[error(transparent)]
-    Commit(#[from] CommitError),
-    #[error(transparent)]
-    Log(#[from] HeadLogError),
-    #[error("samples of tenant `{tenant}` in memory are spread over more than {max} data files")]
-    TooManySlices { tenant: TenantId, max: usize },
-}
-
-/// A command did not get through the partition's log, or is not known to have.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("partition log: {0}")]
-pub struct HeadLogError(pub String);
 
 /// How the sealer changes the head: through the partition's log, on every replica. Implementations: the node's, over
 /// the partition's proposer; a head applied to directly, in tests and tools.
@@ -126,7 +101,7 @@ impl Sealer {
             }
         }
         let manifest = self.catalog.current(tenant).await?;
-        self.metrics.observe(tenant, self.catalog.partition(), &manifest);
+        self.metrics.observe(tenant, self.catalog.partition(), manifest.totals());
         Ok(report)
     }
 

@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 use pharos_model::{TenantId, TimestampMs};
 use tracing::{info, warn};
 
-use super::{Change, CommitError, Edit, WriterTerm};
+use super::{Change, CommitError};
 use crate::keys::{copy_key, folder, owner_of};
+use crate::manifest::{Edit, WriterTerm};
 use crate::object::within;
 use crate::retries::Retries;
 

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use pharos_model::{TenantId, TimestampMs};
 use tokio::sync::OwnedMutexGuard;
 
-use super::{Catalog, CommitError, Edit, Manifest, ManifestPointer, Retired, SwapOutcome, WriterTerm};
+use super::{Catalog, CommitError};
 use crate::keys::{copy_key, manifest_key, pointer_key};
+use crate::manifest::{Edit, Manifest, ManifestPointer, Retired, SwapOutcome, WriterTerm};
 
 /// A commit that meets other versions this often gives up: somebody else leads the partition.
 pub const COMMIT_ATTEMPTS_MAX: usize = 5;

@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 use pharos_model::{TenantId, TimestampMs};
 use tracing::{info, warn};
 
-use super::{Catalog, CommitError, Manifest, WriterTerm};
+use super::{Catalog, CommitError};
 use crate::keys::index_key;
+use crate::manifest::{Manifest, Retired, WriterTerm};
 use crate::object::within;
 use crate::retries::Retries;
 
@@ -126,6 +127,15 @@ impl Garbage {
 }
 
 impl Catalog {
+    /// Objects that are kept for whoever may read them yet, earlier versions of the list among them.
+    pub(crate) fn retired_lately(&self, manifest: &Manifest, now_ms: TimestampMs) -> usize {
+        let is_kept = |retired: &&Retired| {
+            retired.since_ms != Retired::NEVER_DELETED
+                && now_ms.saturating_sub(retired.since_ms) < self.retired_grace_ms
+        };
+        manifest.retired.iter().filter(is_kept).count()
+    }
+
     /// Deletes what nobody names or reads any more. The manifest forgets it with the next commit, so that room is made even where there
     /// is none left for a manifest. Fails only where the manifest cannot be read.
     pub async fn collect_garbage(&self, tenant: &TenantId, now_ms: TimestampMs) -> Result<(), CommitError> {

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use pharos_model::{TenantId, TimestampMs};
 
-use super::{Catalog, CommitError, Edit, Manifest, WriterTerm, index_key};
+use super::{Catalog, CommitError};
+use crate::manifest::{Edit, Manifest, WriterTerm, index_key};
 use crate::retries::Retries;
 
 #[derive(Debug)]

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use pharos_model::{BlockSpan, TimestampMs};
 use tracing::error;
 
-use super::imports::imported_span;
-use super::{Catalog, Change, CommitError, FileEntry, Manifest, Retired, WriterTerm, index_key};
+use super::{Catalog, Change, CommitError};
 use crate::datafile::{Index, index_of};
 use crate::keys::{folder, is_imported, owner_of};
+use crate::manifest::imported_span;
+use crate::manifest::{FileEntry, Manifest, Retired, WriterTerm, index_key};
 use crate::object::ObjectError;
 use crate::read::{ReadError, run_blocking};
 

@@ -10,8 +10,9 @@ use parking_lot::Mutex;
 use pharos_model::{TenantId, TimestampMs};
 use tracing::{error, warn};
 
-use super::{Catalog, CommitError, Manifest, ManifestError, ManifestPointer};
+use super::{Catalog, CommitError};
 use crate::keys::{copy_key, folder, pointer_key};
+use crate::manifest::{Manifest, ManifestError, ManifestPointer};
 use crate::object::{ObjectError, PutOutcome};
 use crate::retries::Retries;
 

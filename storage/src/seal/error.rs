@@ -1,0 +1,32 @@
+//! Why sealing failed.
+
+use pharos_model::TenantId;
+
+use crate::datafile::WriteError;
+use crate::manifest::CommitError;
+use crate::object::ObjectError;
+use crate::read::ReadError;
+
+/// Why sealing stopped. It can be repeated from where it is.
+#[derive(Debug, thiserror::Error)]
+pub enum SealError {
+    #[error("cannot read the samples for a data file")]
+    Read(#[from] ReadError),
+    #[error("cannot write the data file")]
+    Write(#[from] WriteError),
+    #[error("cannot write the data file")]
+    Sink(#[from] std::io::Error),
+    #[error(transparent)]
+    Object(#[from] ObjectError),
+    #[error(transparent)]
+    Commit(#[from] CommitError),
+    #[error(transparent)]
+    Log(#[from] HeadLogError),
+    #[error("samples of tenant `{tenant}` in memory are spread over more than {max} data files")]
+    TooManySlices { tenant: TenantId, max: usize },
+}
+
+/// A command did not get through the partition's log, or is not known to have.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("partition log: {0}")]
+pub struct HeadLogError(pub String);

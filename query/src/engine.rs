@@ -317,8 +317,7 @@ impl Engine {
         times: Times,
         options: QueryOptions,
     ) -> Result<QueryOutcome, QueryError> {
-        let options = QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options };
-        let begun = self.begin((tenant, expression.text), times, &options);
+        let (begun, options) = self.begin((tenant, expression.text), times, options);
         let waits = MemoryWaits::new(&self.options.memory, MemoryKind::Query, self.options.memory_wait, begun.ends);
         let run =
             |memory| QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
@@ -350,12 +349,15 @@ impl Engine {
         Ok(outcome)
     }
 
-    fn begin(&self, query: (&TenantId, &str), times: Times, options: &QueryOptions) -> RegisteredQuery {
+    /// Gives back the options as they apply at its times.
+    fn begin(&self, query: (&TenantId, &str), times: Times, options: QueryOptions) -> (RegisteredQuery, QueryOptions) {
         let timeout = options.timeout.map_or(self.options.timeout, |own| own.min(self.options.timeout));
         let started = self.clock.monotonic();
         let ends = tokio::time::Instant::now() + timeout;
         let listed = self.active.add(query, times, &self.clock, options.origin.clone());
-        RegisteredQuery { started, ends, deadline: started + timeout, listed, _counted: self.metrics.begin() }
+        let begun =
+            RegisteredQuery { started, ends, deadline: started + timeout, listed, _counted: self.metrics.begin() };
+        (begun, QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options })
     }
 
     /// Waits for the query's turn.

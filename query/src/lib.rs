@@ -18,6 +18,7 @@ pub mod lower;
 pub mod memory;
 pub mod placement;
 pub mod plan;
+mod point;
 pub mod resolution;
 pub mod results_cache;
 mod session;

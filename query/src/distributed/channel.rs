@@ -1,6 +1,5 @@
 //! How the coordinator of a query reaches its workers, and what becomes of an error on the way.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -12,115 +11,24 @@ use datafusion::physical_plan::metrics::ExecutionPlanMetricsSet;
 pub use datafusion_distributed::WorkerChannel;
 use datafusion_distributed::{
     ChannelResolver, CoordinatorToWorkerMsg, ExecuteTaskRequest, GetWorkerInfoRequest, GetWorkerInfoResponse,
-    MaybeEncoded, SetPlanRequest, WorkerToCoordinatorMsg,
+    SetPlanRequest, WorkerToCoordinatorMsg,
 };
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use http::HeaderMap;
 use url::Url;
 
-use super::worker::Worker;
 use crate::error::QueryError;
 use crate::error::fail;
 use crate::placement::WorkerId;
 
-/// Where channels to workers come from: [`InProcess`] for those here, a transport for those elsewhere.
+/// Where channels to workers come from: [`super::InProcess`] for those here, a transport for those elsewhere.
 #[async_trait]
 pub trait Channels: fmt::Debug + Send + Sync {
     /// A channel to a worker. Asked for once for each request: connections are kept by whoever makes them.
     async fn channel(&self, worker: &WorkerId) -> Result<Box<dyn WorkerChannel>>;
-    /// Asks a worker something beside the parts of plans: brings the bytes to its [`Worker::answer`], and back what that returns.
+    /// Asks a worker something beside the parts of plans: brings the bytes to its [`super::Worker::answer`], and back what that returns.
     async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>>;
-}
-
-/// Workers of this process: the node's own, and those of tests.
-#[derive(Clone, Debug, Default)]
-pub struct InProcess {
-    workers: BTreeMap<WorkerId, Worker>,
-}
-
-impl InProcess {
-    pub fn new(workers: impl IntoIterator<Item = (WorkerId, Worker)>) -> Self {
-        Self { workers: workers.into_iter().collect() }
-    }
-}
-
-impl InProcess {
-    fn worker(&self, worker: &WorkerId) -> Result<Worker> {
-        let unknown = || fail(QueryError::Internal("it is not a worker of this process".into()));
-        self.workers.get(worker).cloned().ok_or_else(unknown)
-    }
-}
-
-#[async_trait]
-impl Channels for InProcess {
-    async fn channel(&self, worker: &WorkerId) -> Result<Box<dyn WorkerChannel>> {
-        Ok(Box::new(InProcessChannel { worker: self.worker(worker)? }))
-    }
-
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>> {
-        Ok(self.worker(worker)?.answer(&question).await)
-    }
-}
-
-/// Workers of this process, and all others by another way.
-#[derive(Clone, Debug)]
-pub struct LocalAndRemote {
-    pub near: InProcess,
-    pub far: Arc<dyn Channels>,
-}
-
-impl LocalAndRemote {
-    fn to(&self, worker: &WorkerId) -> &dyn Channels {
-        if self.near.workers.contains_key(worker) { &self.near } else { &*self.far }
-    }
-}
-
-#[async_trait]
-impl Channels for LocalAndRemote {
-    async fn channel(&self, worker: &WorkerId) -> Result<Box<dyn WorkerChannel>> {
-        self.to(worker).channel(worker).await
-    }
-
-    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>> {
-        self.to(worker).ask(worker, question).await
-    }
-}
-
-/// The plan goes through its bytes as if it were sent, so that it means the same here as elsewhere; rows are handed over.
-struct InProcessChannel {
-    worker: Worker,
-}
-
-#[async_trait]
-impl WorkerChannel for InProcessChannel {
-    async fn coordinator_channel(
-        &mut self,
-        headers: HeaderMap,
-        request: SetPlanRequest,
-        messages: BoxStream<'static, CoordinatorToWorkerMsg>,
-        _metrics: ExecutionPlanMetricsSet,
-        task: &Arc<TaskContext>,
-    ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
-        let plan = MaybeEncoded::Encoded(request.plan.encode(task)?);
-        let request = SetPlanRequest { plan, ..request };
-        self.worker.inner.coordinator_channel(headers, request, messages.map(Ok).boxed()).await
-    }
-
-    async fn execute_task(
-        &mut self,
-        _headers: HeaderMap,
-        request: ExecuteTaskRequest,
-        _metrics: ExecutionPlanMetricsSet,
-        _task: &Arc<TaskContext>,
-    ) -> Result<Vec<BoxStream<'static, Result<RecordBatch>>>> {
-        let (streams, _) = self.worker.inner.execute_task(request).await?;
-        Ok(streams.into_iter().map(StreamExt::boxed).collect())
-    }
-
-    async fn get_worker_info(&mut self, _request: GetWorkerInfoRequest) -> Result<GetWorkerInfoResponse> {
-        Ok(GetWorkerInfoResponse { version: self.worker.inner.version().to_owned() })
-    }
 }
 
 /// Puts the worker's name on whatever goes wrong between here and there: a query's own errors come in the trailers of its

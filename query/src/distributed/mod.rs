@@ -16,6 +16,7 @@ mod codec;
 mod data_version;
 pub(crate) mod decode;
 mod fragment;
+mod in_process;
 mod inline_shared;
 mod receive;
 mod remote;
@@ -27,11 +28,12 @@ pub use crate::placement::{
     FixedPlacement, NoReplica, Placement, PlacementSnapshot, WorkerId, WorkerIdError, WorkerPartitions,
 };
 pub(crate) use channel::WithWorkerName;
-pub use channel::{Channels, InProcess, LocalAndRemote, WorkerChannel};
+pub use channel::{Channels, WorkerChannel};
 pub(crate) use codec::PlanCodec;
 pub use data_version::{DataVersion, WorkerVersion};
 pub(crate) use data_version::{TrackedVersion, track_changes_on_workers};
 pub use fragment::WorkerContext;
+pub use in_process::{InProcess, LocalAndRemote};
 pub(crate) use inline_shared::inline_shared;
 pub(crate) use receive::ReceiveExec;
 pub use remote::{ByteStream, Remote, Transport};

@@ -3,8 +3,10 @@
 use datafusion::common::Result;
 use futures::TryStreamExt;
 
-use super::input::{RowStream, once};
-use super::operator_exec::{OperatorContext, Stage};
+use super::RowStream;
+use super::input::once;
+use super::operator_context::OperatorContext;
+use super::stage::Stage;
 use crate::batch::BatchBuilder;
 use crate::functions::StepWriter;
 use crate::functions::grid::is_set;

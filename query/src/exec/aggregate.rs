@@ -15,11 +15,13 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 
 use self::histograms::{Histograms, Rule};
+use super::RowStream;
 use super::accumulate::{Accumulator, Avg, Count, Group, Max, Min, Spread, Sum};
 use super::context::QueryContext;
-use super::input::{BatchWriter, RowStream, once};
-use super::operator_exec::{OperatorContext, Stage};
+use super::input::{BatchWriter, once};
+use super::operator_context::OperatorContext;
 use super::range::metric_name;
+use super::stage::Stage;
 use crate::batch::{Row, RowBatch};
 use crate::functions::{FunctionAnnotations, PointsOut};
 use crate::plan::{AggregateKind, Grouping, Op};

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use pharos_model::{Clock, Matcher, TenantId};
 
 use super::report::QueryReport;
-use super::scan::SharedScans;
+use super::shared_scans::SharedScans;
 use crate::annotation::Annotations;
 use crate::error::{QueryError, fail};
 use crate::functions::Grid;
@@ -225,7 +225,7 @@ impl QueryContext {
         let selector: Vec<String> = matchers.iter().map(ToString::to_string).collect();
         Err(fail(QueryError::Execution(format!(
             "the query reads more than {limit} bytes from the object store (--query.max-store-bytes), the last for {{{}}}: ask for a shorter \
-             time, or for fewer series with more labels in the selector",
+             time, or for fewer series with more labels in the selector, or for a longer step with resolution=step",
             selector.join(",")
         ))))
     }

@@ -7,9 +7,10 @@ use pharos_model::LabelSetBuilder;
 use pharos_model::number::format_f;
 use pharos_model::sample::NORMAL_NAN_BITS;
 
+use super::RowStream;
 use super::context::QueryContext;
-use super::input::{BatchWriter, RowStream, once};
-use super::operator_exec::OperatorContext;
+use super::input::{BatchWriter, once};
+use super::operator_context::OperatorContext;
 use crate::batch::Row;
 use crate::plan::{Grouping, Op};
 

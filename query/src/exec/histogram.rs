@@ -7,10 +7,12 @@ use pharos_model::labels::METRIC_NAME;
 use pharos_model::number::format_openmetrics;
 use pharos_model::{FloatHistogram, LabelSet, TimestampMs};
 
+use super::RowStream;
+use super::collected_rows::CollectedRows;
 use super::context::QueryContext;
-use super::input::{CollectedRows, RowStream, once, scalar_values};
+use super::input::{once, scalar_values};
 use super::merge::RowMerger;
-use super::operator_exec::OperatorContext;
+use super::operator_context::OperatorContext;
 use crate::batch::{Row, RowBuffer, RowId};
 use crate::functions::buckets::{self, Bucket};
 use crate::functions::function_annotation::Monotonicity;

@@ -8,10 +8,12 @@ use hashbrown::HashMap;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, LabelSetBuilder, Matcher};
 
+use super::RowStream;
+use super::collected_rows::CollectedRows;
 use super::context::QueryContext;
-use super::input::{CollectedRows, RowStream, once};
+use super::input::once;
 use super::merge::RowMerger;
-use super::operator_exec::OperatorContext;
+use super::operator_context::OperatorContext;
 use crate::batch::{Row, RowId};
 use crate::error::QueryError;
 use crate::error::fail;

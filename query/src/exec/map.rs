@@ -7,8 +7,9 @@ use futures::{StreamExt, TryStreamExt};
 use pharos_model::FloatHistogram;
 use pharos_promql::ast::BinaryOp;
 
-use super::input::{BatchWriter, RowStream, batches};
-use super::operator_exec::OperatorContext;
+use super::RowStream;
+use super::input::{BatchWriter, batches};
+use super::operator_context::OperatorContext;
 use crate::functions::date::Civil;
 use crate::functions::grid::set_steps;
 use crate::functions::histogram::{Outcome, binary};

@@ -8,9 +8,10 @@ use futures::{StreamExt, TryStreamExt};
 use pharos_model::sample::is_stale;
 use pharos_model::{LabelSet, Sample, TenantId, TimestampMs};
 
+use super::RowStream;
 use super::context::QueryContext;
-use super::input::{BatchWriter, RowStream, batches};
-use super::operator_exec::OperatorContext;
+use super::input::{BatchWriter, batches};
+use super::operator_context::OperatorContext;
 use super::select::{Selected, selections};
 use crate::batch::{RowBatch, RowBuffer};
 use crate::error::QueryError;

@@ -7,9 +7,10 @@ use futures::TryStreamExt;
 use hashbrown::hash_table::Entry;
 use hashbrown::{HashMap, HashTable};
 
+use super::RowStream;
 use super::context::QueryContext;
-use super::input::{BatchWriter, RowStream, once};
-use super::operator_exec::OperatorContext;
+use super::input::{BatchWriter, once};
+use super::operator_context::OperatorContext;
 use crate::batch::{Row, RowBatch};
 use crate::error::QueryError;
 use crate::error::fail;

@@ -1,5 +1,5 @@
 //! Runs a plan on DataFusion: thin logical nodes ([`logical`]), and one
-//! `ExecutionPlan` ([`operator_exec`]) whose behaviour for each operator is a file here.
+//! `ExecutionPlan` ([`operator_exec`]) whose behaviour for each operator is a file here, chosen by [`dispatch`].
 //!
 //! Operators see rows ([`crate::batch`]) and the query's [`context::QueryContext`]; DataFusion supplies the tree, parallel
 //! partitions, the memory pool, cancellation by dropping the stream, and `EXPLAIN`. Its optimizer rules are left out: all
@@ -9,11 +9,16 @@ pub mod context;
 pub mod logical;
 pub mod operator_exec;
 
+mod collected_rows;
+mod dispatch;
 pub(crate) mod input;
+pub(crate) mod operator_context;
 mod operator_metrics;
 mod order;
 mod report;
 mod share;
+mod shared_scans;
+mod stage;
 mod task;
 
 mod absent;
@@ -43,6 +48,15 @@ pub use merge::SAME_LABELSET;
 pub use operator_metrics::{OperatorStats, OperatorTotals, measured};
 pub use order::sort_by;
 pub use report::QueryReport;
-pub use scan::{SharedScans, request_of};
+pub use scan::request_of;
 pub use select::unknown_partition;
+pub use shared_scans::SharedScans;
 pub use task::query_task;
+
+use datafusion::common::Result;
+use futures::stream::BoxStream;
+
+use crate::batch::RowBatch;
+
+/// What flows from one operator to the next.
+pub(crate) type RowStream = BoxStream<'static, Result<RowBatch>>;

@@ -12,35 +12,18 @@ use datafusion::physical_plan::metrics::{ExecutionPlanMetricsSet, MetricsSet};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, ExecutionPlanProperties, PlanProperties};
 use futures::{StreamExt, TryStreamExt};
-use pharos_model::duration;
 use pharos_promql::Span;
 
 use super::context::{QueryContext, evaluations_of};
-use super::input::{RowStream, SharedScalars};
 use super::logical::QueryNode;
+use super::operator_context::{OperatorContext, SharedScalars};
 use super::operator_metrics::{Counters, Timed};
-use super::{
-    absent, aggregate, count_values, histogram, info, join, map, matrix_selector, merge, quantile, range, relabel,
-    scalar, scan, set, share, sort, topk,
-};
-use crate::annotation::Annotation;
+pub use super::stage::Stage;
+use super::{aggregate, dispatch, share};
 use crate::batch::batch_schema;
-use crate::functions::{FunctionAnnotations, Grid};
+use crate::functions::Grid;
 use crate::placement::WorkerPartitions;
 use crate::plan::Op;
-use crate::source::ResolutionRead;
-
-/// Which part of an operator a node is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    Whole,
-    /// In each partition: emits states rather than answers.
-    Partial,
-    /// Merges the states of some partitions, and emits states.
-    Combine,
-    /// Merges the states of all partitions.
-    Final,
-}
 
 /// What an operator is, without its inputs: all of it that travels.
 #[derive(Clone, Debug, PartialEq)]
@@ -64,29 +47,6 @@ pub struct OperatorExec {
     shared: Option<Arc<share::SharedRows>>,
     properties: Arc<PlanProperties>,
     metrics: ExecutionPlanMetricsSet,
-}
-
-/// What an operator's code gets to see of its node.
-#[derive(Clone, Debug)]
-pub(super) struct OperatorContext {
-    pub op: Arc<Op>,
-    pub stage: Stage,
-    pub grid: Grid,
-    pub span: Span,
-    pub share: Option<WorkerPartitions>,
-    pub partition: usize,
-    pub partitions: usize,
-    pub query: Arc<QueryContext>,
-    pub task: Arc<TaskContext>,
-    pub scalars: Arc<SharedScalars>,
-    /// What a leaf counts of what it reads.
-    pub read: Option<Counters>,
-    /// What is counted of what the node gives.
-    pub given: Counters,
-    pub shared: Option<Arc<share::SharedRows>>,
-    /// As how many evaluations this one counts in statistics.
-    pub evaluations: u32,
-    inputs: Vec<Arc<dyn ExecutionPlan>>,
 }
 
 impl Operator {
@@ -202,11 +162,10 @@ impl ExecutionPlan for OperatorExec {
             scalars: Arc::clone(&self.scalars),
             read: is_leaf.then(|| Counters::read(&self.metrics, partition)),
             given: given.clone(),
-            shared: self.shared.clone(),
             inputs: self.inputs.clone(),
         };
         let query = Arc::clone(&call.query);
-        let rows = Timed::new(run(call)?, given.clone(), Arc::clone(query.clock()));
+        let rows = Timed::new(dispatch::run(call, self.shared.clone())?, given.clone(), Arc::clone(query.clock()));
         let records = rows.and_then(move |batch| {
             let samples = batch.points();
             given.add_rows(&batch, samples);
@@ -219,93 +178,6 @@ impl ExecutionPlan for OperatorExec {
 
     fn metrics(&self) -> Option<MetricsSet> {
         Some(self.metrics.clone_inner())
-    }
-}
-
-/// Starts an operator.
-fn run(call: OperatorContext) -> Result<RowStream> {
-    match &*call.op.clone() {
-        Op::Constant(value) => scalar::constant(&call, value.0),
-        Op::Time => scalar::time(&call),
-        Op::Values(values) => scalar::values(&call, values),
-        Op::Empty => Ok(futures::stream::empty().boxed()),
-        Op::Scan(_) => scan::run(call),
-        Op::Raw { .. } => matrix_selector::run(call),
-        Op::RangeOverSubquery { .. } => range::over_subquery(call),
-        Op::Map { .. } => map::run(call),
-        Op::Relabel(_) => relabel::run(call),
-        Op::Merge { .. } => merge::run(call),
-        Op::ScalarBinary(function) => scalar::binary(call, *function),
-        Op::ScalarOf => scalar::scalar_of(call),
-        Op::VectorOf => call.rows(0),
-        Op::Aggregate { .. } => aggregate::run(call),
-        Op::AggregateK { .. } => topk::run(call),
-        Op::Quantile { .. } => quantile::run(call),
-        Op::CountValues { .. } => count_values::run(call),
-        Op::Match { .. } => join::run(call),
-        Op::Set { .. } => set::run(call),
-        Op::Histogram { .. } => histogram::run(call),
-        Op::Absent { .. } => absent::run(call),
-        Op::Info(_) => info::run(call),
-        Op::Sort(_) => sort::run(call),
-        Op::Repeat => scalar::repeat(call),
-        Op::Share(_) => share::run(call),
-    }
-}
-
-impl OperatorContext {
-    /// Takes note of how fine what is read is, and says so where that is not what was asked for.
-    pub(super) fn note_resolution(&self, read: ResolutionRead, may_downsample: bool) {
-        self.query.note_resolution(read.coarsest_ms);
-        if read.is_past_raw {
-            let text = match may_downsample {
-                true => format!(
-                    "PromQL warning: some samples are out of retention, and read at a resolution of {}",
-                    duration::format_ms(read.coarsest_ms)
-                ),
-                false => "PromQL warning: some samples are out of retention, and their downsampled copies do not have what is asked for".into(),
-            };
-            self.query.annotations.warn(text, self.span);
-        }
-    }
-
-    /// Rows of an input: those of the same partition for the first, all for the others.
-    pub(super) fn rows(&self, input: usize) -> Result<RowStream> {
-        let plan = &self.inputs[input];
-        let partition = if input == 0 { self.partition } else { 0 };
-        super::input::rows(plan, partition, &self.task, &self.query)
-    }
-
-    /// Says what an operator has to say about itself.
-    pub(super) fn add_notes(&self, notes: FunctionAnnotations) {
-        self.add_notes_at(notes, self.span);
-    }
-
-    pub(super) fn add_notes_at(&self, notes: FunctionAnnotations, span: Span) {
-        notes.into_vec().into_iter().for_each(|note| self.query.annotations.add(Annotation { note, span }));
-    }
-
-    /// Counts samples that a selector read.
-    pub(super) fn count_read(&self, samples: u64) {
-        self.query.count_read(samples * u64::from(self.evaluations));
-    }
-
-    /// Counts samples that a selector read at steps.
-    pub(super) fn count_read_at(&self, reads: impl Iterator<Item = (usize, u64)>) {
-        let evaluations = u64::from(self.evaluations);
-        self.query.count_read_at(&self.grid, reads.map(|(step, samples)| (step, samples * evaluations)));
-    }
-
-    /// Does the node's work where it is not polled for it, and counts the time.
-    pub(super) fn timed<T>(&self, work: impl FnOnce() -> T) -> T {
-        let begun = self.query.clock().monotonic();
-        let done = work();
-        self.given.add_time(self.query.clock().monotonic().saturating_sub(begun));
-        done
-    }
-
-    pub(super) fn input_plan(&self, input: usize) -> &Arc<dyn ExecutionPlan> {
-        &self.inputs[input]
     }
 }
 

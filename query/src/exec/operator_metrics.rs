@@ -11,7 +11,7 @@ use datafusion::physical_plan::metrics::{Count, ExecutionPlanMetricsSet, MetricB
 use futures::Stream;
 use pharos_model::Clock;
 
-use super::input::RowStream;
+use super::RowStream;
 use crate::batch::RowBatch;
 use crate::plan::PlanEstimate;
 

@@ -3,9 +3,11 @@
 use datafusion::common::{DataFusionError, Result};
 use hashbrown::HashMap;
 
+use super::RowStream;
+use super::collected_rows::CollectedRows;
 use super::context::QueryContext;
-use super::input::{BatchWriter, CollectedRows, RowStream, once, scalar_values};
-use super::operator_exec::OperatorContext;
+use super::input::{BatchWriter, once, scalar_values};
+use super::operator_context::OperatorContext;
 use super::topk::bounds;
 use crate::annotation::Annotation;
 use crate::batch::{Row, RowId};

@@ -9,9 +9,10 @@ use pharos_model::labels::{METRIC_NAME, TYPE_LABEL, iter_canonical};
 use pharos_model::{CounterResetHint, FloatHistogram, LabelSet, TimestampMs};
 use pharos_promql::Span;
 
+use super::RowStream;
 use super::context::QueryContext;
-use super::input::{BatchWriter, RowStream, batches};
-use super::operator_exec::OperatorContext;
+use super::input::{BatchWriter, batches};
+use super::operator_context::OperatorContext;
 use crate::annotation::Annotation;
 use crate::batch::{Row, RowBatch};
 use crate::error::QueryError;

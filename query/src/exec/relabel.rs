@@ -7,8 +7,9 @@ use futures::{StreamExt, TryStreamExt};
 use pharos_model::LabelSet;
 use pharos_model::labels::METRIC_NAME;
 
-use super::input::{BatchWriter, RowStream, batches};
-use super::operator_exec::OperatorContext;
+use super::RowStream;
+use super::input::{BatchWriter, batches};
+use super::operator_context::OperatorContext;
 use crate::batch::{Row, RowBatch};
 use crate::error::fail;
 use crate::functions::LabelKernel;

@@ -5,8 +5,9 @@ use std::convert::Infallible;
 use datafusion::common::Result;
 use futures::{StreamExt, TryStreamExt};
 
-use super::input::{RowStream, batches, once};
-use super::operator_exec::OperatorContext;
+use super::RowStream;
+use super::input::{batches, once};
+use super::operator_context::OperatorContext;
 use crate::batch::{BatchBuilder, RowBatch};
 use crate::functions::{Grid, PointsOut, StepWriter};
 use crate::plan::passes::apply_scalar;

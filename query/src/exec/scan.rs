@@ -7,7 +7,6 @@
 mod evaluate;
 mod parallel;
 mod request;
-mod shared;
 
 use datafusion::common::{DataFusionError, Result};
 use futures::stream::BoxStream;
@@ -15,19 +14,33 @@ use futures::{StreamExt, TryStreamExt};
 
 use self::evaluate::Evaluator;
 pub use self::request::request_of;
-pub use self::shared::SharedScans;
-use super::input::RowStream;
-use super::operator_exec::OperatorContext;
+use super::RowStream;
+use super::operator_context::OperatorContext;
 use super::select::{Selected, selections, threads};
+use super::shared_scans::ScanKey;
 use crate::batch::RowBatch;
-use crate::plan::Op;
+use crate::plan::{Op, Param, Read};
 use crate::resolution::downsampling;
 use crate::source::SeriesBatch;
 
 pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
-    match call.query.shared_scans.clone() {
-        Some(shared) => shared.rows(call),
-        None => read(call),
+    let Some(shared) = call.query.shared_scans.clone().filter(|_| is_complete(&call.op)) else { return read(call) };
+    let key = ScanKey {
+        tenant: call.query.tenant.clone(),
+        op: call.op.without_places(),
+        grid: call.grid,
+        partition: call.partition,
+        partitions: call.partitions,
+    };
+    shared.rows(key, || read(call))
+}
+
+/// Whether an operator says all that its rows follow from: none of its parameters is another part of the query.
+fn is_complete(op: &Op) -> bool {
+    let Op::Scan(scan) = op else { unreachable!("planned as a scan") };
+    match &scan.read {
+        Read::Range { call, .. } => call.params.iter().all(|param| matches!(param, Param::Constant(_))),
+        _ => true,
     }
 }
 

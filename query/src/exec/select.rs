@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt};
 use pharos_model::{Clock, Matcher};
 
 use super::context::QueryContext;
-use super::operator_exec::OperatorContext;
+use super::operator_context::OperatorContext;
 use super::operator_metrics::Counters;
 use crate::error::QueryError;
 use crate::error::fail;

@@ -7,10 +7,12 @@ use datafusion::execution::memory_pool::MemoryReservation;
 use futures::{StreamExt, TryStreamExt};
 use hashbrown::HashMap;
 
+use super::RowStream;
+use super::collected_rows::CollectedRows;
 use super::context::QueryContext;
-use super::input::{BatchWriter, CollectedRows, RowStream, batches, once};
+use super::input::{BatchWriter, batches, once};
 use super::merge::RowMerger;
-use super::operator_exec::OperatorContext;
+use super::operator_context::OperatorContext;
 use crate::batch::{Row, RowBatch};
 use crate::plan::{Grouping, Op, SetOp};
 

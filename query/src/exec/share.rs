@@ -20,9 +20,10 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 
 use self::shared_buffer::{BufferLimit, SharedBuffer};
+use super::RowStream;
 use super::context::counting;
-use super::input::{RowStream, rows};
-use super::operator_exec::OperatorContext;
+use super::input::rows;
+use super::operator_context::OperatorContext;
 use crate::batch::RowBatch;
 use crate::plan::{Op, SharedPlan};
 
@@ -68,12 +69,11 @@ impl fmt::Debug for SharedRows {
     }
 }
 
-pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
+pub(super) fn run(call: OperatorContext, shared: Option<Arc<SharedRows>>) -> Result<RowStream> {
     let read = async move {
         let Op::Share(share) = *call.op else { unreachable!("planned as a share") };
         // A plan that came from elsewhere has none; parts that are sent elsewhere have no such places.
-        let shared =
-            call.shared.clone().ok_or_else(|| internal_datafusion_err!("a place of nothing that is shared"))?;
+        let shared = shared.ok_or_else(|| internal_datafusion_err!("a place of nothing that is shared"))?;
         let partition = shared.partition(&call);
         if !partition.backlog.lock().begin(share.place as usize) {
             // Counted by the evaluation that this place has no part in.

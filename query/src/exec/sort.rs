@@ -5,8 +5,10 @@ use std::cmp::Ordering;
 use datafusion::common::Result;
 use pharos_model::LabelSet;
 
-use super::input::{BatchWriter, CollectedRows, RowStream, once};
-use super::operator_exec::OperatorContext;
+use super::RowStream;
+use super::collected_rows::CollectedRows;
+use super::input::{BatchWriter, once};
+use super::operator_context::OperatorContext;
 use super::order::sort_by;
 use crate::batch::RowId;
 use crate::plan::{Op, SortBy};

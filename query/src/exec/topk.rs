@@ -13,9 +13,11 @@ use futures::TryStreamExt;
 use hashbrown::HashMap;
 use pharos_model::number::format_g;
 
+use super::RowStream;
+use super::collected_rows::CollectedRows;
 use super::context::QueryContext;
-use super::input::{BatchWriter, CollectedRows, RowStream, once, scalar_values};
-use super::operator_exec::OperatorContext;
+use super::input::{BatchWriter, once, scalar_values};
+use super::operator_context::OperatorContext;
 use crate::annotation::Annotation;
 use crate::batch::{Row, RowBatch, RowBuffer, RowId};
 use crate::error::QueryError;

@@ -27,6 +27,9 @@ pub mod grid;
 pub mod histogram;
 pub mod range;
 
+mod extrapolation;
+mod start_resets;
+
 pub mod date;
 pub mod labels;
 pub mod math;

@@ -13,8 +13,8 @@ use datafusion_distributed::DistributedLeafExec;
 
 use crate::distributed::boundary::{InputScope, collect_at_coordinator, has_room, is_spread, shares_of, together};
 use crate::exec::context::QueryContext;
-use crate::exec::input::SharedScalars;
 use crate::exec::logical::QueryNode;
+use crate::exec::operator_context::SharedScalars;
 use crate::exec::operator_exec::{Operator, OperatorExec, Stage};
 use crate::placement::WorkerPartitions;
 use crate::plan::Op;

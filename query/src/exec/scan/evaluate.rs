@@ -10,7 +10,7 @@ use super::request::SampleWindow;
 use crate::batch::{BatchBuilder, RowBatch};
 use crate::error::fail;
 use crate::exec::instant::{self, InstantRead, InstantSeries, ReferenceTimes};
-use crate::exec::operator_exec::OperatorContext;
+use crate::exec::operator_context::OperatorContext;
 use crate::exec::operator_metrics::Counters;
 use crate::exec::range::{RangeEval, metric_name};
 use crate::functions::histogram::stats::reduce_to_totals;

@@ -16,9 +16,10 @@ use parking_lot::Mutex;
 
 use super::evaluate::Evaluator;
 use crate::batch::{BATCH_BYTES, RowBatch};
+use crate::exec::RowStream;
 use crate::exec::context::QueryContext;
-use crate::exec::input::{RowStream, batches};
-use crate::exec::operator_exec::OperatorContext;
+use crate::exec::input::batches;
+use crate::exec::operator_context::OperatorContext;
 use crate::exec::select::Selected;
 use crate::plan::PlanEstimate;
 use crate::source::SeriesBatch;

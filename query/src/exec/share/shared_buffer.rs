@@ -6,7 +6,7 @@ use datafusion::common::{DataFusionError, Result};
 
 use crate::batch::{RowBatch, RowBuffer};
 use crate::exec::context::QueryContext;
-use crate::exec::operator_exec::OperatorContext;
+use crate::exec::operator_context::OperatorContext;
 
 pub(super) struct SharedBuffer {
     rows: RowBuffer,

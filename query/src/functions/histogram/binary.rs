@@ -6,7 +6,7 @@ use pharos_promql::ast::BinaryOp;
 
 use crate::functions::annotations::{self, Operation};
 use crate::functions::function_annotation::FunctionAnnotations;
-use crate::value::Point;
+use crate::point::Point;
 
 /// What comes of two elements.
 #[derive(Clone, Debug, PartialEq)]

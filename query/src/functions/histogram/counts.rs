@@ -4,7 +4,7 @@ use pharos_model::{FloatHistogram, TimestampMs};
 
 use super::SeriesSamples;
 use super::samples::start_of;
-use crate::functions::range::start_timestamps::is_start_reset;
+use crate::functions::start_resets::is_start_reset;
 
 #[derive(Clone, Copy)]
 enum Value<'a> {

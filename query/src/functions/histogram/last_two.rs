@@ -4,8 +4,8 @@ use pharos_model::{CounterResetHint, FloatHistogram};
 
 use super::samples::start_of;
 use super::{Operation, Report, SeriesSamples, annotations};
-use crate::functions::range::start_timestamps::is_start_reset;
-use crate::value::Point;
+use crate::functions::start_resets::is_start_reset;
+use crate::point::Point;
 
 #[derive(Clone)]
 struct Timed<'a> {

@@ -5,8 +5,8 @@ use pharos_model::{CounterResetHint, FloatHistogram, TimestampMs};
 
 use super::samples::{HistogramSamples, start_of};
 use super::{Operation, Report, annotations};
-use crate::functions::range::Extrapolation;
-use crate::functions::range::start_timestamps::{is_start_overlap, is_start_reset};
+use crate::functions::extrapolation::Extrapolation;
+use crate::functions::start_resets::{is_start_overlap, is_start_reset};
 
 /// What is asked for.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use pharos_model::FloatHistogram;
 
 use crate::functions::grid::{StepWriter, is_set, set_steps};
-use crate::value::Point;
+use crate::point::Point;
 
 /// A histogram for some of the steps of a row. What a row's bitmap leaves out counts for nothing, so filtering a row does
 /// not touch this.

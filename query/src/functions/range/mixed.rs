@@ -14,7 +14,7 @@ use crate::functions::error::FunctionError;
 use crate::functions::function_annotation::FunctionAnnotations;
 use crate::functions::histogram::rate::{Bounds, Rate};
 use crate::functions::histogram::{self, HistogramSamples, PointsOut, Report, SeriesSamples};
-use crate::value::Point;
+use crate::point::Point;
 
 /// What surrounds the evaluation of one series.
 pub struct SeriesContext<'a, E> {

@@ -6,7 +6,6 @@
 mod begun;
 mod counts;
 mod extended;
-mod extrapolation;
 mod extremes;
 mod integral;
 mod last_two;
@@ -15,7 +14,7 @@ mod mixed;
 mod rate;
 mod regression;
 mod smoothing;
-pub(super) mod start_timestamps;
+mod start_timestamps;
 mod table;
 mod windows;
 
@@ -24,7 +23,6 @@ use std::collections::VecDeque;
 use pharos_model::{TimeRange, TimestampMs};
 
 use self::extended::Ends;
-pub(super) use self::extrapolation::Extrapolation;
 use self::extremes::Extreme;
 use self::integral::{Rule, integral};
 pub use self::mixed::SeriesContext;

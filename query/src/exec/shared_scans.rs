@@ -16,31 +16,29 @@ use parking_lot::Mutex;
 use pharos_model::TenantId;
 use prometheus::IntCounterVec;
 
-use super::read;
+use super::RowStream;
 use crate::batch::RowBuffer;
-use crate::exec::input::RowStream;
-use crate::exec::operator_exec::OperatorContext;
 use crate::functions::Grid;
 use crate::memory::{Account, QueryPool};
-use crate::plan::{Op, Param, Read};
+use crate::plan::Op;
 
 /// What queries that may share have read so far.
 #[derive(Debug)]
 pub struct SharedScans {
-    kept: Mutex<HashMap<Key, Arc<RowBuffer>>>,
+    kept: Mutex<HashMap<ScanKey, Arc<RowBuffer>>>,
     pool: Arc<dyn MemoryPool>,
     outcomes: IntCounterVec,
 }
 
 /// What rows follow from.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct Key {
-    tenant: TenantId,
+pub(super) struct ScanKey {
+    pub tenant: TenantId,
     /// As if all text were at one place.
-    op: Op,
-    grid: Grid,
-    partition: usize,
-    partitions: usize,
+    pub op: Op,
+    pub grid: Grid,
+    pub partition: usize,
+    pub partitions: usize,
 }
 
 impl SharedScans {
@@ -55,19 +53,9 @@ impl SharedScans {
     }
 
     /// The rows of a scan, which reads series if no query has read them yet.
-    pub(super) fn rows(self: Arc<Self>, call: OperatorContext) -> Result<RowStream> {
-        if !is_complete(&call.op) {
-            return read(call);
-        }
-        let key = Key {
-            tenant: call.query.tenant.clone(),
-            op: call.op.without_places(),
-            grid: call.grid,
-            partition: call.partition,
-            partitions: call.partitions,
-        };
+    pub(super) fn rows(self: Arc<Self>, key: ScanKey, read: impl FnOnce() -> Result<RowStream>) -> Result<RowStream> {
         let known = self.kept.lock().get(&key).cloned();
-        if call.partition == 0 {
+        if key.partition == 0 {
             self.outcomes.with_label_values(&[if known.is_some() { "hit" } else { "miss" }]).inc();
         }
         match known {
@@ -75,14 +63,14 @@ impl SharedScans {
                 let batches = (0..rows.len()).map(move |at| Ok(rows.batch(at).expect("it keeps all of them").clone()));
                 Ok(futures::stream::iter(batches).boxed())
             }
-            None => Ok(self.keeping(key, read(call)?)),
+            None => Ok(self.keeping(key, read()?)),
         }
     }
 
     /// Passes rows on, and keeps them once there are no more. More than may be kept are read again by the next query.
-    fn keeping(self: Arc<Self>, key: Key, rows: RowStream) -> RowStream {
+    fn keeping(self: Arc<Self>, key: ScanKey, rows: RowStream) -> RowStream {
         let kept = RowBuffer::new(MemoryConsumer::new("shared scan").register(&self.pool));
-        let pass = |(mut rows, kept): (RowStream, Option<(Arc<Self>, Key, RowBuffer)>)| async move {
+        let pass = |(mut rows, kept): (RowStream, Option<(Arc<Self>, ScanKey, RowBuffer)>)| async move {
             let batch = rows.try_next().await?;
             let kept = match (&batch, kept) {
                 (Some(batch), Some((scans, key, mut kept))) => {
@@ -97,14 +85,5 @@ impl SharedScans {
             Ok(batch.map(|batch| (batch, (rows, kept))))
         };
         futures::stream::try_unfold((rows, Some((self, key, kept))), pass).boxed()
-    }
-}
-
-/// Whether an operator says all that its rows follow from: none of its parameters is another part of the query.
-fn is_complete(op: &Op) -> bool {
-    let Op::Scan(scan) = op else { unreachable!("planned as a scan") };
-    match &scan.read {
-        Read::Range { call, .. } => call.params.iter().all(|param| matches!(param, Param::Constant(_))),
-        _ => true,
     }
 }

@@ -1,0 +1,150 @@
+//! What the code of an operator is given: its node, its query, and the rows and scalars of its inputs.
+
+use std::sync::Arc;
+
+use datafusion::common::{DataFusionError, Result};
+use datafusion::execution::TaskContext;
+use datafusion::physical_plan::ExecutionPlan;
+use futures::TryStreamExt;
+use pharos_model::duration;
+use pharos_promql::Span;
+use tokio::sync::OnceCell;
+
+use super::RowStream;
+use super::context::QueryContext;
+use super::input::rows;
+use super::operator_metrics::Counters;
+use super::stage::Stage;
+use crate::annotation::Annotation;
+use crate::functions::{FunctionAnnotations, Grid, ScalarArg};
+use crate::placement::WorkerPartitions;
+use crate::plan::{Op, Param};
+use crate::source::ResolutionRead;
+
+/// What an operator's code gets to see of its node.
+#[derive(Clone, Debug)]
+pub(super) struct OperatorContext {
+    pub op: Arc<Op>,
+    pub stage: Stage,
+    pub grid: Grid,
+    pub span: Span,
+    pub share: Option<WorkerPartitions>,
+    pub partition: usize,
+    pub partitions: usize,
+    pub query: Arc<QueryContext>,
+    pub task: Arc<TaskContext>,
+    pub scalars: Arc<SharedScalars>,
+    /// What a leaf counts of what it reads.
+    pub read: Option<Counters>,
+    /// What is counted of what the node gives.
+    pub given: Counters,
+    /// As how many evaluations this one counts in statistics.
+    pub evaluations: u32,
+    pub inputs: Vec<Arc<dyn ExecutionPlan>>,
+}
+
+impl OperatorContext {
+    /// Takes note of how fine what is read is, and says so where that is not what was asked for.
+    pub(super) fn note_resolution(&self, read: ResolutionRead, may_downsample: bool) {
+        self.query.note_resolution(read.coarsest_ms);
+        if read.is_past_raw {
+            let text = match may_downsample {
+                true => format!(
+                    "PromQL warning: some samples are out of retention, and read at a resolution of {}",
+                    duration::format_ms(read.coarsest_ms)
+                ),
+                false => "PromQL warning: some samples are out of retention, and their downsampled copies do not have what is asked for".into(),
+            };
+            self.query.annotations.warn(text, self.span);
+        }
+    }
+
+    /// Rows of an input: those of the same partition for the first, all for the others.
+    pub(super) fn rows(&self, input: usize) -> Result<RowStream> {
+        let plan = &self.inputs[input];
+        let partition = if input == 0 { self.partition } else { 0 };
+        rows(plan, partition, &self.task, &self.query)
+    }
+
+    /// Says what an operator has to say about itself.
+    pub(super) fn add_notes(&self, notes: FunctionAnnotations) {
+        self.add_notes_at(notes, self.span);
+    }
+
+    pub(super) fn add_notes_at(&self, notes: FunctionAnnotations, span: Span) {
+        notes.into_vec().into_iter().for_each(|note| self.query.annotations.add(Annotation { note, span }));
+    }
+
+    /// Counts samples that a selector read.
+    pub(super) fn count_read(&self, samples: u64) {
+        self.query.count_read(samples * u64::from(self.evaluations));
+    }
+
+    /// Counts samples that a selector read at steps.
+    pub(super) fn count_read_at(&self, reads: impl Iterator<Item = (usize, u64)>) {
+        let evaluations = u64::from(self.evaluations);
+        self.query.count_read_at(&self.grid, reads.map(|(step, samples)| (step, samples * evaluations)));
+    }
+
+    /// Does the node's work where it is not polled for it, and counts the time.
+    pub(super) fn timed<T>(&self, work: impl FnOnce() -> T) -> T {
+        let begun = self.query.clock().monotonic();
+        let done = work();
+        self.given.add_time(self.query.clock().monotonic().saturating_sub(begun));
+        done
+    }
+
+    pub(super) fn input_plan(&self, input: usize) -> &Arc<dyn ExecutionPlan> {
+        &self.inputs[input]
+    }
+
+    pub(super) async fn params(&self, params: &[Param]) -> Result<Vec<ScalarArg>> {
+        let mut values = Vec::with_capacity(params.len());
+        for param in params {
+            values.push(self.param(*param).await?);
+        }
+        Ok(values)
+    }
+
+    pub(super) async fn param(&self, param: Param) -> Result<ScalarArg> {
+        match param {
+            Param::Constant(value) => Ok(ScalarArg::Constant(value.0)),
+            Param::Input(input) => {
+                let cell = &self.scalars.cells[input];
+                let values = cell.get_or_init(|| async { self.scalar_row(input).await.map_err(Arc::new) }).await;
+                match values {
+                    Ok(values) => Ok(ScalarArg::PerStep(Arc::clone(values))),
+                    Err(error) => Err(DataFusionError::Shared(Arc::clone(error))),
+                }
+            }
+        }
+    }
+
+    /// The single row of a scalar input.
+    async fn scalar_row(&self, input: usize) -> Result<Arc<[f64]>> {
+        let mut stream = rows(self.input_plan(input), 0, &self.task, &self.query)?;
+        let mut values: Option<Arc<[f64]>> = None;
+        while let Some(batch) = stream.try_next().await? {
+            if let Some(row) = batch.rows().next() {
+                values = Some(Arc::from(row.values));
+            }
+        }
+        Ok(values.expect("a scalar has one row with a value at each step"))
+    }
+}
+
+/// A scalar's value at each step, or why there is none.
+type ScalarRow = Result<Arc<[f64]>, Arc<DataFusionError>>;
+
+/// Scalar inputs of a node. The first partition that needs one evaluates it for all.
+#[derive(Debug)]
+pub(crate) struct SharedScalars {
+    /// One for each input; a failure is kept too.
+    cells: Vec<OnceCell<ScalarRow>>,
+}
+
+impl SharedScalars {
+    pub(crate) fn new(inputs: usize) -> Self {
+        Self { cells: (0..inputs).map(|_| OnceCell::new()).collect() }
+    }
+}

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use pharos_fs::Disk;
 use pharos_model::clock::{ManualClock, SystemClock};
+use pharos_model::histogram::Span;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::sample::STALE_NAN_BITS;
 use pharos_model::{FloatHistogram, LabelSet, PartitionId, TenantId, TimestampMs};
@@ -26,9 +27,10 @@ use tempfile::TempDir;
 
 use super::accuracy::{Accuracy, table};
 use super::*;
-use crate::engine::{Engine, EngineOptions, QueryOptions, QueryRange};
+use crate::engine::{Engine, EngineOptions, ExplainRequest, ExplainTimes, Explained, QueryOptions, QueryRange};
+use crate::error::QueryError;
 use crate::source::Local;
-use crate::value::{QueryOutcome, Value};
+use crate::value::{QueryOutcome, Series, Value};
 
 const HOUR_MS: i64 = 3_600_000;
 const SLICE_MS: i64 = 2 * HOUR_MS;
@@ -52,6 +54,45 @@ struct Store {
     engine: Engine,
     catalog: Arc<Catalog>,
     _dir: TempDir,
+}
+
+/// What the buckets up to 1, 2, 4 and 8 gain in a minute at least, and how much more they may.
+const GAINS_MIN: [u32; 4] = [20, 20, 10, 10];
+const GAIN_SPREAD: u32 = 4;
+
+/// Series that change by bounded amounts, so that it is known what a window can have: the same observations as a classic and as a native
+/// histogram, which are reset, and a gauge.
+fn push_bounded(record: &mut AppendRecordBuilder) {
+    let labels = |name: &str| LabelSet::from_pairs([("__name__", name), ("job", "y")]);
+    let mut random = fastrand::Rng::with_seed(8);
+    let (mut buckets, mut length) = ([0.0; 4], 0.0);
+    for minute in 0..30 * 60 {
+        let ts = BEGAN_MS + minute * 60_000 + 7_000;
+        if minute % 397 == 0 {
+            buckets = [0.0; 4];
+        }
+        let mut count = 0.0;
+        for ((bucket, gain), le) in buckets.iter_mut().zip(GAINS_MIN).zip(["1", "2", "4", "8"]) {
+            *bucket += f64::from(gain + random.u32(..=GAIN_SPREAD));
+            count += *bucket;
+            record.push_fresh(&classic_bucket(le), ts, count);
+        }
+        record.push_fresh(&classic_bucket("+Inf"), ts, count);
+        let histogram = FloatHistogram {
+            count,
+            sum: count,
+            positive_spans: vec![Span { offset: 0, length: 4 }],
+            positive_buckets: buckets.to_vec(),
+            ..FloatHistogram::default()
+        };
+        record.push_fresh_histogram(&labels("native_seconds"), ts, &PackedHistogram::try_from(&histogram).unwrap());
+        length += f64::from(random.u32(..=GAIN_SPREAD)) - 1.0;
+        record.push_fresh(&labels("queue_length"), ts, length);
+    }
+}
+
+fn classic_bucket(le: &str) -> LabelSet {
+    LabelSet::from_pairs([("__name__", "classic_seconds_bucket"), ("job", "y"), ("le", le)])
 }
 
 /// A minute apart: a counter that is reset and has gaps, a gauge with NaN and staleness markers, a native histogram that is reset.
@@ -79,12 +120,17 @@ fn fill(partition: &Partition) {
             FloatHistogram { count: observed, zero_count: observed, sum: observed / 2.0, ..FloatHistogram::default() };
         record.push_fresh_histogram(&native, ts, &PackedHistogram::try_from(&histogram).unwrap());
     }
+    push_bounded(&mut record);
     let answer = AppendResponse::decode(&partition.apply(&record.finish())).unwrap();
     assert_eq!(answer.refused, []);
 }
 
 impl Store {
     async fn new() -> Self {
+        Self::with_fetched_bytes_max(u64::MAX).await
+    }
+
+    async fn with_fetched_bytes_max(bytes_max: u64) -> Self {
         let (registry, tenant) = (Registry::new(), TenantId::anonymous());
         let dir = tempfile::tempdir().unwrap();
         let metrics = Metrics::register(&registry).unwrap();
@@ -120,13 +166,23 @@ impl Store {
         compactor.run(&tenant, OWNER, BEGAN_MS + 24 * HOUR_MS).await.unwrap().unwrap();
         assert_eq!(catalog.current(&tenant).await.unwrap().downsampled.len(), 2);
         let source = Local::new(Arc::new(vec![PartitionReader::new(partition, catalog.clone(), cache)]));
+        let source = source.with_fetched_bytes_max(bytes_max);
         let options = EngineOptions { parser: ParserOptions::ALL, ..EngineOptions::default() };
         let engine = Engine::new(Arc::new(source), options, Arc::new(SystemClock::default())).unwrap();
         Self { engine, catalog, _dir: dir }
     }
 
+    async fn ask(&self, query: &str, steps: (i64, i64), resolution: Resolution) -> QueryOutcome {
+        self.try_ask(query, steps, resolution).await.unwrap_or_else(|error| panic!("{query}: {error}"))
+    }
+
     /// From the third hour on; `off_ms` later than whole steps.
-    async fn ask(&self, query: &str, (step_ms, off_ms): (i64, i64), resolution: Resolution) -> QueryOutcome {
+    async fn try_ask(
+        &self,
+        query: &str,
+        (step_ms, off_ms): (i64, i64),
+        resolution: Resolution,
+    ) -> Result<QueryOutcome, QueryError> {
         let start_ms = BEGAN_MS + 3 * HOUR_MS + off_ms;
         let range = QueryRange {
             start_ms,
@@ -134,20 +190,49 @@ impl Store {
             step: std::time::Duration::from_millis(step_ms as u64),
         };
         let options = QueryOptions { resolution, ..QueryOptions::default() };
-        let asked = self.engine.range(&TenantId::anonymous(), query, range, options).await;
-        asked.unwrap_or_else(|error| panic!("{query}: {error}"))
+        self.engine.range(&TenantId::anonymous(), query, range, options).await
+    }
+
+    /// Copies of each resolution answer as all samples do, but for one window at each end of the range. `per_minute` says for a time of
+    /// evaluation by how much a minute there can move each of the [`numbers`].
+    async fn assert_near(&self, query: &str, per_minute: impl Fn(TimestampMs) -> Vec<f64>) {
+        for steps in [(HOUR_MS, 0), (HOUR_MS, 17 * 60_000)] {
+            let all = numbers(&self.ask(query, steps, Resolution::Raw).await.value);
+            assert_eq!(all.len(), 27, "{query}");
+            for resolution_ms in RESOLUTIONS_MS {
+                let found = self.ask(query, steps, Resolution::UpTo(resolution_ms)).await;
+                assert_eq!(found.stats.resolution_ms, resolution_ms, "{query}");
+                let (found, minutes) = (numbers(&found.value), (2 * resolution_ms / 60_000) as f64);
+                assert_eq!(found.len(), all.len(), "{query}");
+                for ((_, found), (ts, all)) in found.iter().zip(&all) {
+                    let bounds = per_minute(*ts);
+                    assert_eq!((found.len(), all.len()), (bounds.len(), bounds.len()), "{query} at {ts}");
+                    let is_near = (0..all.len()).all(|at| (found[at] - all[at]).abs() <= minutes * bounds[at]);
+                    assert!(is_near, "{query} at {ts}, {resolution_ms} ms: {found:?} and {all:?}");
+                }
+            }
+        }
     }
 }
 
 /// The bits of all floats, and the histograms.
 fn bits(value: &Value) -> Vec<String> {
     let Value::Matrix(series) = value else { panic!("{value:?}") };
-    let of_series = |series: &crate::value::Series| {
+    let of_series = |series: &Series| {
         let floats: Vec<_> = series.samples.iter().map(|sample| (sample.ts, sample.value.to_bits())).collect();
         let histograms = series.histograms.iter().map(|one| (one.ts, one.histogram.count, one.histogram.sum));
         format!("{} {floats:?} {:?}", series.labels, histograms.collect::<Vec<_>>())
     };
     series.iter().map(of_series).collect()
+}
+
+/// Of the only series at each time: its value, or the count, the sum and the buckets of its histogram.
+fn numbers(value: &Value) -> Vec<(TimestampMs, Vec<f64>)> {
+    let Value::Matrix(series) = value else { panic!("{value:?}") };
+    let [Series { samples, histograms, .. }] = &series[..] else { panic!("{series:?}") };
+    let of_histogram = |one: &FloatHistogram| [&[one.count, one.sum], &one.positive_buckets[..]].concat();
+    let floats = samples.iter().map(|sample| (sample.ts, vec![sample.value]));
+    floats.chain(histograms.iter().map(|one| (one.ts, of_histogram(&one.histogram)))).collect()
 }
 
 fn call(function: &str, range: &str) -> String {
@@ -232,6 +317,58 @@ async fn what_is_near_reads_copies_on_request_and_differs_by_the_windows_at_its_
             assert!(is_near, "{query} at {}: {} and {}", all.ts, found.value, all.value);
         }
     }
+}
+
+#[tokio::test]
+async fn quantiles_of_classic_and_native_histograms_differ_by_the_windows_at_the_ends() {
+    // By the bounds of the gains, the quantile of any minute is between 4.8 and 6.2. A minute moves that of a range by its share of
+    // the observations, which is less than 1.4 times its share of the time that has samples.
+    let per_minute = |ts: TimestampMs| vec![(6.2 - 4.8) * 1.4 / ((ts - BEGAN_MS).min(10 * HOUR_MS) / 60_000) as f64];
+    let store = Store::new().await;
+    store.assert_near("histogram_quantile(0.9, rate(classic_seconds_bucket[10h]))", per_minute).await;
+    store.assert_near("histogram_quantile(0.9, rate(native_seconds[10h]))", per_minute).await;
+}
+
+#[tokio::test]
+async fn each_bucket_of_the_rate_of_a_native_histogram_differs_by_the_windows_at_the_ends() {
+    let buckets = GAINS_MIN.map(|gain| f64::from(gain + GAIN_SPREAD) / 36_000.0);
+    let count: f64 = buckets.iter().sum();
+    Store::new().await.assert_near("rate(native_seconds[10h])", |_| [&[count, count], &buckets[..]].concat()).await;
+}
+
+#[tokio::test]
+async fn delta_differs_by_the_windows_at_the_ends() {
+    Store::new().await.assert_near("delta(queue_length[10h])", |_| vec![f64::from(GAIN_SPREAD)]).await;
+}
+
+#[tokio::test]
+async fn a_query_that_fetches_too_much_ends_and_says_what_to_ask_for() {
+    let store = Store::with_fetched_bytes_max(1).await;
+    let error = store.try_ask("requests_total", (HOUR_MS, 0), Resolution::Raw).await.unwrap_err();
+    let QueryError::Execution(text) = error else { panic!("{error}") };
+    assert!(text.starts_with("the query reads more than 1 bytes from the object store"), "{text}");
+    assert!(text.contains("requests_total") && text.ends_with("a longer step with resolution=step"), "{text}");
+}
+
+#[tokio::test]
+async fn by_step_an_explanation_of_short_steps_reads_all_samples_as_the_query_does() {
+    fn samples(node: &Explained) -> Vec<String> {
+        let own = format!("{} {:?}", node.operator, node.measured.map(|measured| measured.figures.samples));
+        std::iter::once(own).chain(node.children.iter().flat_map(samples)).collect()
+    }
+    let store = Store::new().await;
+    let start_ms = BEGAN_MS + 20 * HOUR_MS;
+    let range = QueryRange { start_ms, end_ms: start_ms + HOUR_MS, step: std::time::Duration::from_secs(60) };
+    // The steps of the subquery alone would be long enough for copies.
+    let text = "max_over_time(rate(requests_total[5h])[6h:2h])";
+    let request = ExplainRequest { text, times: ExplainTimes::Range(range), analyze: true };
+    let explain = async |resolution| {
+        let options = QueryOptions { resolution, ..QueryOptions::default() };
+        samples(&store.engine.explain(&TenantId::anonymous(), request, options).await.unwrap().plan)
+    };
+    let all = explain(Resolution::Raw).await;
+    assert_eq!(explain(Resolution::Step).await, all);
+    assert_ne!(explain(Resolution::UpTo(HOUR_MS)).await, all);
 }
 
 #[tokio::test]

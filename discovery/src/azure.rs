@@ -294,7 +294,7 @@ mod tests {
     use pharos_config::load::parse;
     use pharos_test_server::TestServer;
 
-    use super::super::tests::answers::kept;
+    use super::super::tests::answers::{Service, kept};
     use super::super::tests::options;
     use super::super::tests::promtool::assert_kept_labels;
     use super::*;
@@ -331,5 +331,10 @@ mod tests {
     fn environments_are_known_in_any_case() {
         assert_eq!(Cloud::named("azurechinacloud").unwrap().management, "https://management.chinacloudapi.cn");
         assert!(Cloud::named("AzureStack").is_none());
+    }
+
+    #[tokio::test]
+    async fn failures_keep_the_targets() {
+        Service::start("azure").await.assert_lasting(&format!("azure_sd_configs: [{{{ACCOUNT}}}]")).await;
     }
 }

@@ -123,7 +123,7 @@ fn target(instance: &Instance, config: &GceSdConfig) -> Option<(String, LabelSet
 mod tests {
     use pharos_test_server::TestServer;
 
-    use super::super::tests::answers::kept;
+    use super::super::tests::answers::{Service, kept};
     use super::super::tests::options;
     use super::super::tests::promtool::assert_kept_labels;
     use super::*;
@@ -140,5 +140,10 @@ mod tests {
         let queries = server.requests().into_iter().filter(|request| request.uri.path().ends_with("/instances"));
         let queries: Vec<_> = queries.map(|request| request.uri.query().unwrap_or_default().to_owned()).collect();
         assert_eq!(queries, ["filter=status+%3D+RUNNING", "filter=status+%3D+RUNNING&pageToken=n2"]);
+    }
+
+    #[tokio::test]
+    async fn failures_keep_the_targets() {
+        Service::start("gce").await.assert_lasting("gce_sd_configs: [{project: p, zone: z}]").await;
     }
 }

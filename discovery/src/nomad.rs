@@ -101,17 +101,17 @@ fn target(instance: &Instance, separator: &str) -> (String, LabelSet) {
 
 #[cfg(test)]
 mod tests {
-    use pharos_test_server::TestServer;
-
-    use super::super::tests::answers::kept;
+    use super::super::tests::answers::Service;
     use super::super::tests::promtool::assert_labels;
 
     #[tokio::test]
-    async fn labels_are_those_of_prometheus() {
-        let server = TestServer::start(kept(include_str!("../testdata/nomad/answers.json"))).await;
+    async fn labels_are_those_of_prometheus_and_failures_keep_the_targets() {
+        let service = Service::start("nomad").await;
+        let server = &service.server;
         let config = format!("nomad_sd_configs: [{{server: 'http://{}', namespace: '*'}}]", server.address);
         assert_labels("nomad/services", &config).await;
         let asked = server.requests().into_iter().rfind(|request| request.uri.path().ends_with("/db")).unwrap();
         assert_eq!(asked.uri.query(), Some("namespace=other&region=global&stale="));
+        service.assert_lasting(&config).await;
     }
 }

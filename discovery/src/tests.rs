@@ -1,6 +1,7 @@
 //! Discovery against real files, servers on loopback and a DNS server of its own; every wait is for a new state.
 
 pub(crate) mod answers;
+mod credentials;
 pub(crate) mod promtool;
 mod services;
 
@@ -73,13 +74,23 @@ pub(crate) fn sample(registry: &Registry, line: &str) -> bool {
 
 /// Waits until two more refreshes have failed: the second began after the call.
 pub(crate) async fn await_failures(registry: &Registry, mechanism: &str, job: &str) {
-    let start = format!("prometheus_sd_refresh_failures_total{{config=\"{job}\",mechanism=\"{mechanism}\"}} ");
-    let failures = || {
+    let series = format!("prometheus_sd_refresh_failures_total{{config=\"{job}\",mechanism=\"{mechanism}\"}} ");
+    await_increase(registry, &series, 2).await;
+}
+
+/// Waits for three more refreshes: the second began after the call, and has reported before the third.
+pub(crate) async fn await_refreshes(registry: &Registry, mechanism: &str, job: &str) {
+    let series = format!("prometheus_sd_refresh_duration_seconds_count{{mechanism=\"{mechanism}\",config=\"{job}\"}} ");
+    await_increase(registry, &series, 3).await;
+}
+
+async fn await_increase(registry: &Registry, series: &str, by: u64) {
+    let count = || {
         let text = prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap();
-        text.lines().find_map(|line| line.strip_prefix(&start)?.parse::<u64>().ok()).unwrap_or(0)
+        text.lines().find_map(|line| line.strip_prefix(series)?.parse::<u64>().ok()).unwrap_or(0)
     };
-    let before = failures();
-    while failures() < before + 2 {
+    let before = count();
+    while count() < before + by {
         tokio::task::yield_now().await;
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use pharos_test_server::{TestServer, respond};
 
 use super::super::Discovery;
+use super::super::tests::answers::Service;
 use super::super::tests::promtool::assert_labels;
 use super::super::tests::{await_failures, await_targets, job, options};
 
@@ -67,6 +68,18 @@ async fn a_page_that_is_missing_changes_nothing() {
         await_failures(&registry, "ec2", "e").await;
         assert_eq!(count(&targets.borrow_and_update()), 3);
     }
+}
+
+#[tokio::test]
+async fn failures_keep_the_targets() {
+    let service = Service::answering(serde_json::json!({"/": {
+        "DescribeAvailabilityZones": ZONES,
+        "DescribeInstances": PAGES[0],
+        "DescribeInstances & NextToken=more": PAGES[1],
+        "empty DescribeInstances": "<DescribeInstancesResponse><reservationSet/></DescribeInstancesResponse>",
+    }}))
+    .await;
+    service.assert_lasting(&config(&service.server, KEYS)).await;
 }
 
 #[tokio::test]

@@ -1,8 +1,10 @@
 //! A Docker daemon on loopback, by TCP and by socket.
 
 use pharos_test_server::{Body, TestServer, respond};
+use serde_json::{Value, json};
 
 use super::super::Discovery;
+use super::super::tests::answers::Service;
 use super::super::tests::promtool::assert_labels;
 use super::super::tests::{job, options};
 
@@ -44,6 +46,20 @@ async fn labels_are_those_of_prometheus() {
         ("tasks", format!("dockerswarm_sd_configs: [{{host: 'http://{at}', role: tasks, port: 9100}}]")),
     ] {
         assert_labels(&format!("docker/{name}"), &config).await;
+    }
+}
+
+#[tokio::test]
+async fn failures_keep_the_targets() {
+    let mut answers = json!({"/_ping": {"": "OK"}});
+    for (path, text) in ANSWERS {
+        answers[format!("/v1.47{path}")] = json!({"": serde_json::from_str::<Value>(text).unwrap()});
+    }
+    let service = Service::answering(answers).await;
+    let host = format!("host: 'http://{}'", service.server.address);
+    service.assert_lasting(&format!("docker_sd_configs: [{{{host}}}]")).await;
+    for role in ["nodes", "services", "tasks"] {
+        service.assert_lasting(&format!("dockerswarm_sd_configs: [{{{host}, role: {role}}}]")).await;
     }
 }
 

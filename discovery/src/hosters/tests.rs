@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use pharos_http_client::cloud::Clouds;
 use pharos_test_server::{TestServer, respond};
 
-use super::super::tests::answers::kept;
+use super::super::tests::answers::{Service, kept};
 use super::super::tests::promtool::{assert_kept_labels, assert_labels};
 use super::super::tests::{await_failures, job, options};
 use super::super::{Discovery, TargetSets};
@@ -15,8 +15,8 @@ use super::super::{Discovery, TargetSets};
 const ANSWERS: &str = include_str!("../../testdata/hosters/answers.json");
 
 #[tokio::test]
-async fn labels_are_those_of_prometheus() {
-    let server = TestServer::start(kept(ANSWERS)).await;
+async fn labels_are_those_of_prometheus_and_failures_keep_the_targets() {
+    let service = Service::start("hosters").await;
     for (name, config) in [
         ("vultr", "vultr_sd_configs: [{bearer_token: t}]"),
         ("hetzner-hcloud", "hetzner_sd_configs: [{role: hcloud, port: 9100, bearer_token: t}]"),
@@ -26,16 +26,16 @@ async fn labels_are_those_of_prometheus() {
         ("linode", "linode_sd_configs: [{bearer_token: t, tag_separator: ';'}]"),
         ("ionos", "ionos_sd_configs: [{datacenter_id: dc, bearer_token: t}]"),
     ] {
-        let mut options = options().0;
-        options.clouds = Clouds::at(server.url("/"), |_| None);
-        assert_kept_labels(options, &format!("hosters/{name}"), config).await;
+        assert_kept_labels(service.options().0, &format!("hosters/{name}"), config).await;
+        service.assert_lasting(config).await;
     }
-    assert!(server.requests().iter().all(|request| request.headers.contains_key("authorization")));
+    assert!(service.server.requests().iter().all(|request| request.headers.contains_key("authorization")));
 }
 
 #[tokio::test]
 async fn some_are_asked_at_a_configured_address() {
-    let server = TestServer::start(kept(ANSWERS)).await;
+    let service = Service::start("hosters").await;
+    let server = &service.server;
     let url = server.url("");
     let url = url.as_str().trim_end_matches('/');
     let scaleway = format!(
@@ -48,6 +48,7 @@ async fn some_are_asked_at_a_configured_address() {
         ("stackit", format!("stackit_sd_configs: [{{endpoint: '{url}/stackit', project: p1, bearer_token: t}}]")),
     ] {
         assert_labels(&format!("hosters/{name}"), &config).await;
+        service.assert_lasting(&config).await;
     }
     let header = |path: &str, name: &str| {
         let requests = server.requests();
@@ -78,14 +79,13 @@ async fn a_service_account_of_stackit_gets_a_token() {
 
 #[tokio::test]
 async fn oracle_is_asked_by_the_key_of_a_user() {
-    let server = TestServer::start(kept(ANSWERS)).await;
-    let mut options = options().0;
-    options.clouds = Clouds::at(server.url("/"), |_| None);
+    let service = Service::start("hosters").await;
     let key = concat!(env!("CARGO_MANIFEST_DIR"), "/../http-client/src/testdata/rsa.pem");
     let user = format!("tenancy: t, user: u, fingerprint: f, key_file: '{key}'");
     let config = format!("oci_sd_configs: [{{region: us-phoenix-1, {user}}}]");
-    assert_kept_labels(options, "hosters/oci", &config).await;
-    assert!(server.last_header("authorization").starts_with("Signature version=\"1\",keyId=\"t/u/f\","));
+    assert_kept_labels(service.options().0, "hosters/oci", &config).await;
+    service.assert_lasting(&config).await;
+    assert!(service.server.last_header("authorization").starts_with("Signature version=\"1\",keyId=\"t/u/f\","));
 }
 
 #[tokio::test]

@@ -2,6 +2,8 @@
 //! between. The one with the longest counts. Those for a service without targets have `empty ` in front, if they are no JSON. What is not
 //! to fail has `always`.
 
+use std::collections::BTreeSet;
+
 use ::http::Response;
 use ::http::request::Parts;
 use bytes::Bytes;
@@ -12,7 +14,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use super::super::{Discovery, DiscoveryOptions, TargetSets};
-use super::{await_failures, job, options};
+use super::{await_failures, await_refreshes, job, options};
 
 /// Answers with what is kept for a path, and 404 elsewhere.
 pub(crate) fn kept(answers: &str) -> impl Fn(&Parts) -> Response<Body> + Send + Sync + 'static {
@@ -36,18 +38,31 @@ pub(crate) enum State {
 /// A service on loopback.
 pub(crate) struct Service {
     pub(crate) server: TestServer,
-    state: watch::Sender<State>,
+    /// With the one request that it holds for, if not for all.
+    state: watch::Sender<(State, Option<String>)>,
+    /// All that differ.
+    requests: watch::Sender<BTreeSet<String>>,
 }
 
 impl Service {
     /// With the answers of a folder in `testdata`.
     pub(crate) async fn start(name: &str) -> Self {
         let path = format!("{}/testdata/{name}/answers.json", env!("CARGO_MANIFEST_DIR"));
-        let answers: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
-        let (state, now) = watch::channel(State::Whole);
-        let server =
-            TestServer::start_reading(move |request, body| answer(&answers, *now.borrow(), request, body)).await;
-        Self { server, state }
+        Self::answering(serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()).await
+    }
+
+    pub(crate) async fn answering(answers: Value) -> Self {
+        let (state, now) = watch::channel((State::Whole, None));
+        let requests = watch::Sender::new(BTreeSet::new());
+        let seen = requests.clone();
+        let server = TestServer::start_reading(move |request, body| {
+            let asked = format!("{} {:?} {body:?}", request.uri, request.headers.get("x-amz-target"));
+            let (state, only) = now.borrow().clone();
+            let state = if only.is_none_or(|only: String| only == asked) { state } else { State::Whole };
+            seen.send_modify(|seen| _ = seen.insert(asked));
+            answer(&answers, state, request, body)
+        });
+        Self { server: server.await, state, requests }
     }
 
     /// For a mechanism that would ask a cloud.
@@ -57,22 +72,32 @@ impl Service {
         (options, registry)
     }
 
-    /// Shows that failures keep the targets of a mechanism, and that only an empty list removes them.
-    pub(crate) async fn assert_lasting(&self, mechanism: &str, config: &str) {
+    /// Shows that failures, of all requests or of any one, keep the targets of a mechanism, and that only an empty list removes them.
+    pub(crate) async fn assert_lasting(&self, config: &str) {
+        let (mechanism, _) = config.split_once("_sd_configs").unwrap();
+        self.requests.send_modify(BTreeSet::clear);
         let (options, registry) = self.options();
         let discovery = Discovery::start(options);
-        let config = config.replacen("[{", "[{refresh_interval: 20ms, ", 1);
+        let config = config.replacen("[{", "[{refresh_interval: 5ms, ", 1);
         discovery.apply(&[job(&format!("{{job_name: k, {config}}}"))]).await;
         let mut targets = discovery.targets();
         let count = |sets: &TargetSets| sets["k"].iter().map(|group| group.targets.len()).sum::<usize>();
         let all = count(&targets.wait_for(|sets| count(sets) > 0).await.unwrap());
+        let requests = self.requests.borrow().clone();
         for state in [State::Fails, State::Half, State::Silent] {
-            self.state.send_replace(state);
+            self.state.send_replace((state, None));
             await_failures(&registry, mechanism, "k").await;
             assert_eq!(count(&targets.borrow_and_update()), all, "{mechanism}: {state:?}");
+            for request in &requests {
+                self.state.send_replace((state, Some(request.clone())));
+                // It need not fail: some answers are cached, and some only add labels.
+                await_refreshes(&registry, mechanism, "k").await;
+                assert_eq!(count(&targets.borrow_and_update()), all, "{mechanism}: {state:?} of {request}");
+            }
         }
-        self.state.send_replace(State::Empty);
+        self.state.send_replace((State::Empty, None));
         targets.wait_for(|sets| count(sets) == 0).await.unwrap();
+        self.state.send_replace((State::Whole, None));
     }
 }
 

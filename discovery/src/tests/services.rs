@@ -45,6 +45,6 @@ async fn labels_are_those_of_prometheus_and_failures_keep_the_targets() {
         } else {
             assert_labels(&name, &config).await;
         }
-        service.assert_lasting(mechanism, &config).await;
+        service.assert_lasting(&config).await;
     }
 }

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::filter::AlertFilter;
 use super::snapshot::{Firing, Snapshot};
+use super::status::{State, Status};
 use crate::alerts::{Alert, Annotations};
 use crate::rfc3339::shown;
 use crate::template::notification::fingerprint;
@@ -31,26 +32,6 @@ pub struct GettableAlert {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct ReceiverName {
     pub name: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Status {
-    /// Fingerprints of the alerts because of which nobody is notified.
-    pub inhibited_by: Vec<String>,
-    /// Names of time intervals. Known of an alert in a group alone: it may be in others, too.
-    pub muted_by: Vec<String>,
-    /// Ids of silences.
-    pub silenced_by: Vec<String>,
-    pub state: State,
-}
-
-/// Every alert is looked at when it is asked for, so none is `unprocessed`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum State {
-    Active,
-    Suppressed,
 }
 
 impl Snapshot {

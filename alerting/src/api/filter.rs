@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pharos_model::matcher::Matcher;
 
-use super::alert::{State, Status};
+use super::status::{State, Status};
 use crate::config::Config;
 
 /// By default all.

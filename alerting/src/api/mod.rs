@@ -7,14 +7,16 @@ mod group;
 mod receiver;
 mod silence;
 mod snapshot;
+mod status;
 
 #[cfg(test)]
 mod tests;
 
 pub use crate::rfc3339::shown;
-pub use alert::{GettableAlert, ReceiverName, State, Status};
+pub use alert::{GettableAlert, ReceiverName};
 pub use filter::AlertFilter;
 pub use group::GettableGroup;
 pub use receiver::{GettableReceiver, receivers};
 pub use silence::{GettableSilence, SilenceFilter, silence, silences};
 pub use snapshot::{Snapshot, Sources};
+pub use status::{State, Status};

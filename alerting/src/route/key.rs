@@ -3,11 +3,9 @@
 
 use pharos_model::LabelSet;
 use pharos_model::labels::quote;
-use pharos_model::matcher::Matcher;
 
 use super::tree::Node;
 use crate::config::GroupBy;
-use crate::matcher::display_all;
 
 /// What the alerts of a group have in common. A label that an alert lacks is not among them.
 pub fn group_labels(group_by: &GroupBy, alert: &LabelSet) -> LabelSet {
@@ -21,10 +19,4 @@ pub fn group_labels(group_by: &GroupBy, alert: &LabelSet) -> LabelSet {
 pub fn group_key(route: &Node, group: &LabelSet) -> String {
     let labels: Vec<String> = group.iter().map(|label| format!("{}={}", label.name, quote(label.value))).collect();
     format!("{}:{{{}}}", route.key, labels.join(", "))
-}
-
-/// The part of the key that a route has from its matchers and those above it.
-pub(super) fn route_key(above: Option<&str>, matchers: &[Matcher]) -> String {
-    let own = display_all(matchers);
-    above.map_or_else(|| format!("{{{own}}}"), |above| format!("{above}/{{{own}}}"))
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use pharos_model::LabelSet;
 use pharos_model::matcher::{Matcher, all_match};
 
-use super::key::route_key;
 use crate::config::{GroupBy, Route};
+use crate::matcher::display_all;
 
 const GROUP_WAIT: Duration = Duration::from_secs(30);
 const GROUP_INTERVAL: Duration = Duration::from_secs(5 * 60);
@@ -120,4 +120,10 @@ impl Node {
         }
         true
     }
+}
+
+/// The part of a group's key that a route has from its matchers and those above it.
+fn route_key(above: Option<&str>, matchers: &[Matcher]) -> String {
+    let own = display_all(matchers);
+    above.map_or_else(|| format!("{{{own}}}"), |above| format!("{above}/{{{own}}}"))
 }

@@ -1,25 +1,13 @@
 //! All kinds of integrations.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::attempt::MeteredSender;
 use super::context::SenderContext;
-use super::metrics::Metrics;
 use super::service::Service;
-use super::{Sender, email, http, sns, wechat};
+use super::{Sender, SenderOptions, email, http, sns, wechat};
 use crate::config::{GoDuration, Integration};
 use crate::template::notification::Templates;
-
-/// What all senders have in common.
-#[derive(Clone, Debug)]
-pub struct SenderOptions {
-    /// Its `User-Agent` is replaced by the Alertmanager's.
-    pub http: pharos_http_client::ClientContext,
-    pub metrics: Metrics,
-    /// The process' variables, among which AWS' tools look for credentials.
-    pub environment: BTreeMap<String, String>,
-}
 
 /// Who notifies the receiver of an integration. Fails for certificates that cannot be read and proxies that cannot be used; files with secrets
 /// are read at each attempt.

@@ -41,7 +41,17 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 pub use crate::message::Message;
-pub use kinds::{SenderOptions, sender};
+pub use kinds::sender;
+
+/// What all senders have in common.
+#[derive(Clone, Debug)]
+pub struct SenderOptions {
+    /// Its `User-Agent` is replaced by the Alertmanager's.
+    pub http: pharos_http_client::ClientContext,
+    pub metrics: metrics::Metrics,
+    /// The process' variables, among which AWS' tools look for credentials.
+    pub environment: BTreeMap<String, String>,
+}
 
 /// What became of an attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,9 +4,9 @@ use std::cmp::Ordering;
 
 use pharos_model::labels::quote;
 
-use super::collection::{Extent, List};
 use super::print;
 use super::value::Value;
+use super::value::collection::{Extent, List};
 use super::{Environment, Stop};
 
 type Outcome = Result<Value, Stop>;

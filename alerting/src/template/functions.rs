@@ -1,10 +1,10 @@
 //! The functions that templates may call: what they take, and where they are.
 
 use super::builtin_functions as go;
-use super::collection::ListKind;
 use super::notification_functions as notifications;
 use super::rule_functions as rules;
 use super::value::Value;
+use super::value::collection::ListKind;
 use super::{Environment, Stop};
 
 #[derive(Debug)]

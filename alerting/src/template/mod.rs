@@ -14,7 +14,6 @@ mod tree;
 mod library;
 mod run;
 
-mod collection;
 mod time;
 mod value;
 
@@ -40,7 +39,6 @@ use pharos_model::{LabelSet, TimestampMs};
 
 use crate::sample::{Element, Point};
 use library::{Definition, Library, Source};
-pub use notification_functions::check as check_notification;
 use run::{Job, Limits};
 pub use time::format_time;
 pub use time_layout::duration as go_duration;
@@ -216,6 +214,12 @@ impl From<&Point> for Value {
             Point::Histogram(histogram) => Self::Histogram(Arc::clone(histogram)),
         }
     }
+}
+
+/// Why a text is no template of notifications, with its name and the line.
+pub fn check_notification(name: &str, text: &str) -> Result<(), String> {
+    let source = Source { name: name.to_owned(), text: text.to_owned() };
+    Library::default().read(source, functions::of_notifications).map(|_| ())
 }
 
 /// The address of a query's table, below that of the node.

@@ -5,19 +5,12 @@ use std::collections::BTreeMap;
 use base64::engine::general_purpose::URL_SAFE;
 use base64::{DecodeError, Engine as _};
 
-use super::collection::{List, ListKind, Map, check_bytes};
-use super::library::{Library, Source};
 use super::time::{Time, Zone};
+use super::value::collection::{List, ListKind, Map, check_bytes};
 use super::value::{Safe, Value};
-use super::{Environment, Stop, functions, json, rule_functions as rules, time_parse};
+use super::{Environment, Stop, json, rule_functions as rules, time_parse};
 
 type Outcome = Result<Value, Stop>;
-
-/// Why a text is no template of notifications, with its name and the line.
-pub fn check(name: &str, text: &str) -> Result<(), String> {
-    let source = Source { name: name.to_owned(), text: text.to_owned() };
-    Library::default().read(source, functions::of_notifications).map(|_| ())
-}
 
 fn text(value: &Value) -> &str {
     let Value::Text(text) = value else { unreachable!("types are checked before the call") };
@@ -155,19 +148,4 @@ pub(super) fn dict(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
         entries.insert(key.to_string(), pair[1].clone());
     }
     Map::checked(entries)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn functions_are_the_alertmanagers() {
-        let text =
-            r#"{{ define "a" }}{{ .Labels.SortedPairs.Values | join " " | toUpper }}{{ end }}{{ template "a" . }}"#;
-        assert_eq!(check("a.tmpl", text), Ok(()));
-        let error = |text| check("a.tmpl", text).unwrap_err();
-        assert_eq!(error("\n{{ query `up` }}"), r#"template: a.tmpl:2: function "query" not defined"#);
-        assert_eq!(error("{{ $labels.a }}"), r#"template: a.tmpl:1: undefined variable "$labels""#);
-    }
 }

@@ -8,9 +8,9 @@ use pharos_model::labels::quote;
 use pharos_model::number::{format_e_to, format_f, format_g};
 
 use super::Stop;
-use super::collection::{Extent, ListKind, check_bytes, sorted_pairs};
 use super::time_layout::{self, MONTHS, WEEKDAYS};
 use super::value::Value;
+use super::value::collection::{Extent, ListKind, check_bytes, sorted_pairs};
 
 /// Widest field and most digits that `printf` pads to.
 const WIDTH_MAX: usize = 1000;

@@ -9,9 +9,9 @@ use pharos_model::number::{format_g, parse_float_checked};
 use pharos_model::regex::SearchRegex;
 
 use super::builtin_functions::query_escape;
-use super::collection::{Map, check_bytes};
 use super::print::general;
 use super::time::Time;
+use super::value::collection::{Map, check_bytes};
 use super::value::{Sample, Value};
 use super::{Environment, Stop, time_layout};
 

@@ -239,3 +239,12 @@ fn a_histogram_prints_with_its_buckets() {
     };
     assert_eq!(Value::Histogram(Arc::new(histogram)).to_string(), "{count:3, sum:4.5, (0.5,1]:1, (1,2]:2}");
 }
+
+#[test]
+fn functions_of_notifications_are_the_alertmanagers() {
+    let text = r#"{{ define "a" }}{{ .Labels.SortedPairs.Values | join " " | toUpper }}{{ end }}{{ template "a" . }}"#;
+    assert_eq!(check_notification("a.tmpl", text), Ok(()));
+    let error = |text| check_notification("a.tmpl", text).unwrap_err();
+    assert_eq!(error("\n{{ query `up` }}"), r#"template: a.tmpl:2: function "query" not defined"#);
+    assert_eq!(error("{{ $labels.a }}"), r#"template: a.tmpl:1: undefined variable "$labels""#);
+}

@@ -2,9 +2,17 @@
 
 use std::fmt::Write as _;
 
-use chrono::{Datelike, Timelike};
+use chrono::{Datelike, NaiveDateTime, Timelike};
 
-use super::time::{SECOND_NS, WallTime};
+pub(super) const SECOND_NS: i64 = 1_000_000_000;
+
+/// What a clock on the wall shows, and how far it is ahead of UTC.
+#[derive(Clone, Debug)]
+pub(super) struct WallTime {
+    pub(super) clock: NaiveDateTime,
+    pub(super) ahead_seconds: i32,
+    pub(super) zone_name: Option<String>,
+}
 
 /// How a time prints by itself.
 pub(super) const DEFAULT: &str = "2006-01-02 15:04:05.999999999 -0700 MST";

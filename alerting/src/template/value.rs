@@ -1,11 +1,14 @@
 //! What templates work with: Go's values as far as rules and notifications meet them, and the fields and methods that these have.
 
+pub(super) mod collection;
+mod time_methods;
+
 use std::sync::Arc;
 
 use pharos_model::{FloatHistogram, LabelSet};
 
-use super::collection::{self, Extent, List, ListKind, Map, Set, Struct};
 use super::time::Time;
+use collection::{Extent, List, ListKind, Map, Set, Struct};
 
 /// Copied in the time of one step.
 const BYTES_A_STEP: usize = 256;

@@ -1,6 +1,6 @@
 //! Styles: where their quoted texts, addresses and comments are, and what they escape.
 
-use super::context::{SPACES, State, UrlPart};
+use super::state::{SPACES, State, UrlPart};
 
 /// What follows on the first piece of a style, and how long that is.
 pub(super) fn moved(state: State, url: UrlPart, text: &str) -> (State, UrlPart, usize) {

@@ -1,9 +1,10 @@
 //! What is done to a value for each place.
 
-use super::context::{End, HtmlContext, State, UrlPart};
+use super::context::{End, HtmlContext};
 use super::css;
+use super::state::{State, UrlPart};
 use super::{attribute, without_tags};
-use crate::template::collection::ListKind;
+use crate::template::value::collection::ListKind;
 use crate::template::value::{Safe, Value};
 use crate::template::{builtin_functions as go, json};
 

@@ -9,12 +9,14 @@ mod css;
 mod entities;
 mod escape;
 mod script;
+mod state;
 mod tag;
 
 use super::value::Value;
-use context::{HtmlContext, State};
+use context::HtmlContext;
 use escape::Escaper;
 pub(super) use escape::Predefined;
+use state::State;
 
 /// A page that is being printed.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! Scripts: where their quoted texts and comments are.
 
-use super::context::State;
 use super::css::end_of_quoted;
+use super::state::State;
 
 /// What follows on the first piece of a script, and how long that is.
 pub(super) fn moved(state: State, text: &str) -> (State, usize) {

@@ -1,6 +1,6 @@
 //! Where tags begin and end.
 
-use super::context::{Element, SPACES};
+use super::state::{Element, SPACES};
 
 /// The first tag or comment of a text, and what has been read behind its name: `None` for a comment.
 pub(super) fn open(text: &str) -> Option<(Option<Element>, usize)> {

@@ -8,9 +8,9 @@ use pharos_model::{LabelSet, TimestampMs};
 use crate::alerts::Alert;
 use crate::message::Message;
 use crate::message::Reason;
-use crate::template::collection::{List, ListKind, Set, Shape, Struct};
 use crate::template::time::Time;
 use crate::template::value::Value;
+use crate::template::value::collection::{List, ListKind, Set, Shape, Struct};
 
 static DATA: Shape = Shape { type_name: "*template.Data", fields: DATA_FIELDS, hidden: " true" };
 /// As it is read from JSON: labels of the route are still templates.

@@ -6,9 +6,9 @@ use chrono::DateTime;
 use serde_json::Value as Json;
 
 use super::data::{ALERT, READ_DATA};
-use crate::template::collection::{List, ListKind, Set, Shape, Struct};
 use crate::template::time::Time;
 use crate::template::value::Value;
+use crate::template::value::collection::{List, ListKind, Set, Shape, Struct};
 
 /// Data that was written as JSON, and the labels of its route. Names count in any case, and what is missing is empty.
 pub(super) fn data(json: &Json) -> Result<(Value, Set), String> {

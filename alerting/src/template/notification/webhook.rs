@@ -6,8 +6,8 @@ use serde::{Serialize, Serializer};
 use super::data::{TemplateAlert, common_annotations, common_labels, fingerprint, reason, status, without_meaning};
 use crate::alerts::{Annotations, wire};
 use crate::message::Message;
-use crate::template::collection::Set;
 use crate::template::time::Time;
+use crate::template::value::collection::Set;
 
 const VERSION: &str = "4";
 

@@ -1,12 +1,12 @@
 //! What pipelines and their parts are worth.
 
 use super::{Runner, Stop};
-use crate::template::collection::check_bytes;
 use crate::template::functions::{Function, Run, Type};
 use crate::template::html::Predefined;
 use crate::template::number::Number;
 use crate::template::tree::{Command, Operand, Pipeline, Position, Term};
 use crate::template::value::Value;
+use crate::template::value::collection::check_bytes;
 
 /// A function with what is written behind it.
 struct Call<'a> {

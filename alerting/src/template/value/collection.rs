@@ -3,34 +3,34 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Stop;
-use super::value::Value;
+use super::Value;
+use crate::template::Stop;
 
 /// Most collections within each other that a template may make.
 const DEPTH_MAX: usize = 50;
 /// Longest text that a template may make, or the texts of a collection together.
-pub(super) const TEXT_BYTES_MAX: usize = 16 << 20;
+pub(in crate::template) const TEXT_BYTES_MAX: usize = 16 << 20;
 /// What a value counts for besides its text.
 const ITEM_BYTES: usize = 16;
 
 /// How deep collections are within each other and how much they print. Both are known without looking, or values that hold themselves
 /// many times would take for ever.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Extent {
+pub(in crate::template) struct Extent {
     depth: usize,
     bytes: usize,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct List {
-    pub(super) kind: ListKind,
-    pub(super) items: Arc<[Value]>,
+pub(in crate::template) struct List {
+    pub(in crate::template) kind: ListKind,
+    pub(in crate::template) items: Arc<[Value]>,
     extent: Extent,
 }
 
 /// Go's type of a list, by which functions take it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ListKind {
+pub(in crate::template) enum ListKind {
     Any,
     Texts,
     /// Texts with the method `Join`.
@@ -44,46 +44,46 @@ pub(super) enum ListKind {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Map {
-    pub(super) entries: Arc<BTreeMap<String, Value>>,
+pub(in crate::template) struct Map {
+    pub(in crate::template) entries: Arc<BTreeMap<String, Value>>,
     extent: Extent,
 }
 
 /// A label set of a message, whose methods its labels cannot hide.
-pub(super) type Set = BTreeMap<String, String>;
+pub(in crate::template) type Set = BTreeMap<String, String>;
 
 #[derive(Debug)]
-pub(super) struct Struct {
-    pub(super) shape: &'static Shape,
+pub(in crate::template) struct Struct {
+    pub(in crate::template) shape: &'static Shape,
     /// As many as the shape has fields.
-    pub(super) values: Vec<Value>,
+    pub(in crate::template) values: Vec<Value>,
 }
 
 #[derive(Debug)]
-pub(super) struct Shape {
-    pub(super) type_name: &'static str,
+pub(in crate::template) struct Shape {
+    pub(in crate::template) type_name: &'static str,
     /// Names in templates and in JSON.
-    pub(super) fields: &'static [(&'static str, &'static str)],
+    pub(in crate::template) fields: &'static [(&'static str, &'static str)],
     /// What Go prints behind them, of a field that no template can name.
-    pub(super) hidden: &'static str,
+    pub(in crate::template) hidden: &'static str,
 }
 
-pub(super) static PAIR: Shape =
+pub(in crate::template) static PAIR: Shape =
     Shape { type_name: "template.Pair", fields: &[("Name", "Name"), ("Value", "Value")], hidden: "" };
 
 impl Extent {
-    pub(super) fn of<'a>(values: impl IntoIterator<Item = &'a Value>) -> Self {
+    pub(in crate::template) fn of<'a>(values: impl IntoIterator<Item = &'a Value>) -> Self {
         values.into_iter().fold(Self::default(), |sum, value| {
             let extent = value.extent();
             Self { depth: sum.depth.max(extent.depth), bytes: sum.bytes.saturating_add(extent.bytes) }
         })
     }
 
-    pub(super) fn of_text(bytes: usize) -> Self {
+    pub(in crate::template) fn of_text(bytes: usize) -> Self {
         Self { depth: 0, bytes: bytes.saturating_add(ITEM_BYTES) }
     }
 
-    pub(super) fn bytes(self) -> usize {
+    pub(in crate::template) fn bytes(self) -> usize {
         self.bytes
     }
 
@@ -93,7 +93,7 @@ impl Extent {
     }
 
     /// Fails where a template makes more than it may.
-    pub(super) fn check(self) -> Result<Self, Stop> {
+    pub(in crate::template) fn check(self) -> Result<Self, Stop> {
         if self.depth > DEPTH_MAX {
             return Err(Stop::failed(format!("exceeded the limit of {DEPTH_MAX} collections within each other")));
         }
@@ -102,7 +102,7 @@ impl Extent {
 }
 
 /// Fails where a text is going to be longer than a template may make it.
-pub(super) fn check_bytes(bytes: usize) -> Result<(), Stop> {
+pub(in crate::template) fn check_bytes(bytes: usize) -> Result<(), Stop> {
     if bytes > TEXT_BYTES_MAX {
         return Err(Stop::failed(format!("exceeded the limit of {TEXT_BYTES_MAX} bytes in a value")));
     }
@@ -110,7 +110,7 @@ pub(super) fn check_bytes(bytes: usize) -> Result<(), Stop> {
 }
 
 impl ListKind {
-    pub(super) fn type_name(self) -> &'static str {
+    pub(in crate::template) fn type_name(self) -> &'static str {
         match self {
             Self::Any => "[]interface {}",
             Self::Texts => "[]string",
@@ -124,20 +124,20 @@ impl ListKind {
 
 impl List {
     /// One of what a message has.
-    pub(super) fn new(kind: ListKind, items: impl IntoIterator<Item = Value>) -> Self {
+    pub(in crate::template) fn new(kind: ListKind, items: impl IntoIterator<Item = Value>) -> Self {
         let items: Arc<[Value]> = items.into_iter().collect();
         let extent = Extent::of(&*items).around();
         Self { kind, items, extent }
     }
 
     /// One that a template makes.
-    pub(super) fn checked(kind: ListKind, items: impl IntoIterator<Item = Value>) -> Result<Value, Stop> {
+    pub(in crate::template) fn checked(kind: ListKind, items: impl IntoIterator<Item = Value>) -> Result<Value, Stop> {
         let list = Self::new(kind, items);
         list.extent.check()?;
         Ok(Value::List(list))
     }
 
-    pub(super) fn extent(&self) -> Extent {
+    pub(in crate::template) fn extent(&self) -> Extent {
         self.extent
     }
 
@@ -169,25 +169,25 @@ impl List {
         }))
     }
 
-    pub(super) fn join(&self, separator: &str) -> String {
+    pub(in crate::template) fn join(&self, separator: &str) -> String {
         let texts: Vec<String> = self.items.iter().map(ToString::to_string).collect();
         texts.join(separator)
     }
 }
 
 impl Map {
-    pub(super) fn checked(entries: BTreeMap<String, Value>) -> Result<Value, Stop> {
+    pub(in crate::template) fn checked(entries: BTreeMap<String, Value>) -> Result<Value, Stop> {
         let extent = Extent::of(entries.values()).around().check()?;
         Ok(Value::Map(Self { entries: Arc::new(entries), extent }))
     }
 
-    pub(super) fn extent(&self) -> Extent {
+    pub(in crate::template) fn extent(&self) -> Extent {
         self.extent
     }
 }
 
 impl Struct {
-    pub(super) fn field(&self, name: &str) -> Option<&Value> {
+    pub(in crate::template) fn field(&self, name: &str) -> Option<&Value> {
         self.shape.fields.iter().position(|(known, _)| *known == name).map(|at| &self.values[at])
     }
 
@@ -198,7 +198,7 @@ impl Struct {
 }
 
 /// The labels with the alert's name first.
-pub(super) fn sorted_pairs(set: &Set) -> Vec<(&str, &str)> {
+pub(in crate::template) fn sorted_pairs(set: &Set) -> Vec<(&str, &str)> {
     let mut pairs: Vec<_> = set.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     pairs.sort_by_key(|(name, _)| *name != "alertname");
     pairs

@@ -10,10 +10,10 @@ use pharos_model::matcher::all_match;
 use pharos_model::sample::is_stale;
 use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
 
-use crate::rules::evaluate::{NewSample, RejectedSample, Store};
 use crate::rules::record::{Command, GroupKey, Record, ReplicatedGroup};
 use crate::rules::snapshot::{ApplyResult, ReplicatedGroups};
 use crate::rules::state_log::{StateLog, WriteError};
+use crate::rules::store::{NewSample, RejectedSample, Store};
 use crate::sample::{Element, Point};
 
 type Series = BTreeMap<LabelSet, BTreeMap<TimestampMs, Point>>;

@@ -52,6 +52,14 @@ pub struct Alert {
 /// By labels.
 pub type Alerts = BTreeMap<LabelSet, Alert>;
 
+/// An alert of before, which goes on if it is found again. One that fires still does so until then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RestoredAlert {
+    pub active_at: TimestampMs,
+    /// It is forgotten if it is not found before.
+    pub until: TimestampMs,
+}
+
 /// What an evaluation says of an alert.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ActiveAlert {

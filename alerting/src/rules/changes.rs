@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::alert::{Alert, Alerts};
+use super::alert::{Alert, Alerts, RestoredAlert};
 use super::record::{Change, Part, Record, RecordId, ReplicatedGroup, ReplicatedRule, RuleIdentity};
-use super::restore::RestoredAlert;
 use super::state::GroupState;
 
 /// Series that the log lists of a group's recording rules, including those that end. A new leader finds the series of other rules in the

@@ -1,5 +1,7 @@
 //! All groups of a configuration at work, each in a task of its own, and what becomes of them when the configuration changes.
 
+mod group_runner;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -16,9 +18,8 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
 use super::configured_group::ConfiguredGroup;
-use super::evaluate::{EvaluationContext, Store};
+use super::evaluate::EvaluationContext;
 use super::group::Group;
-use super::group_runner::GroupRunner;
 use super::metrics::RuleMetrics;
 use super::notify::{self, BatchTime};
 use super::record::RuleIdentity;
@@ -26,7 +27,9 @@ use super::restore::OutageOptions;
 use super::state::GroupState;
 use super::state_log::{GroupLog, StateLog};
 use super::status::GroupStatus;
+use super::store::Store;
 use crate::notifier::Notifier;
+use group_runner::GroupRunner;
 
 /// Longest wait for an evaluation that is under way when its group changes or the node ends. What it has not written is missing.
 const FINISH_MAX: Duration = Duration::from_secs(10);
@@ -67,7 +70,7 @@ pub struct Settings {
 }
 
 impl Ports {
-    pub(super) fn context<'a>(
+    fn context<'a>(
         &'a self,
         settings: &Settings,
         configured: &'a ConfiguredGroup,
@@ -85,13 +88,13 @@ impl Ports {
     }
 
     /// What the log says of a group, once all nodes know that there is one.
-    pub(super) fn log_of<'a>(&'a self, configured: &'a ConfiguredGroup) -> Option<GroupLog<'a>> {
+    fn log_of<'a>(&'a self, configured: &'a ConfiguredGroup) -> Option<GroupLog<'a>> {
         let log = self.log.as_deref().filter(|log| log.is_enabled())?;
         Some(GroupLog { log, file_key: &configured.file_key, group: &configured.group.name })
     }
 
     /// Notifies of a group's alerts, as they are known at a slot.
-    pub(super) fn notify(&self, configured: &ConfiguredGroup, state: &GroupState, at: BatchTime, settings: &Settings) {
+    fn notify(&self, configured: &ConfiguredGroup, state: &GroupState, at: BatchTime, settings: &Settings) {
         if self.notifiers.is_empty() {
             return;
         }

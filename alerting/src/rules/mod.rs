@@ -1,6 +1,6 @@
 //! Rule files, and what becomes of their rules.
 //!
-//! [`manager`] has a task for each group, `work` evaluates it at its slots on the node that leads its partition. What an evaluation
+//! [`manager`] has a task for each group, which evaluates it at its slots on the node that leads its partition. What an evaluation
 //! changes goes to that partition's log first, and only then are samples written and alerts sent: so whoever leads next knows all that was
 //! sent, and of two nodes that evaluate a group at once one alone counts. Only a full disk keeps nobody from notifying; the log has the changes
 //! once there is space. The next leader evaluates recording rules at the slots that were missed.
@@ -12,9 +12,9 @@ mod file;
 
 pub mod alert;
 pub mod evaluate;
-mod expand;
 pub mod recording;
 pub mod state;
+pub mod store;
 
 mod changes;
 pub mod record;
@@ -23,7 +23,6 @@ pub mod snapshot;
 pub mod state_log;
 
 pub mod configured_group;
-mod group_runner;
 pub mod manager;
 pub mod metrics;
 pub mod notify;

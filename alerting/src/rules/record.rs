@@ -11,9 +11,8 @@ use std::sync::Arc;
 
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::alert::Alert;
+use super::alert::{Alert, RestoredAlert};
 use super::group::{Group, Rule};
-use super::restore::RestoredAlert;
 
 pub use bytes::{Command, RECORD_KIND};
 pub use pharos_model::binary::Malformed;

@@ -8,12 +8,14 @@ use pharos_model::labels::METRIC_NAME;
 use pharos_model::matcher::{MatchOp, Matcher};
 use pharos_model::{LabelSet, TimeRange, TimestampMs};
 
-use super::alert::{ALERT_NAME, ALERTS, ALERTS_FOR_STATE, Alert, AlertState, Alerts, identity_of_series};
+use super::alert::{
+    ALERT_NAME, ALERTS, ALERTS_FOR_STATE, Alert, AlertState, Alerts, RestoredAlert, identity_of_series,
+};
 use super::configured_group::ConfiguredGroup;
-use super::evaluate::{NewSample, Store};
 use super::group::{AlertingRule, Group, Rule};
 use super::slot::Slots;
 use super::state::GroupState;
+use super::store::{NewSample, Store};
 use crate::sample::Point;
 
 /// How long a group may have been without evaluations and go on as if nothing had been: queries still see what there was before.
@@ -30,14 +32,6 @@ pub struct OutageOptions {
     pub tolerance_ms: i64,
     /// `--rules.alert.for-grace-period`: an alert that was pending is for at least as long again, and begins anew if its `for` is shorter.
     pub grace_ms: i64,
-}
-
-/// An alert of before, which goes on if it is found again. One that fires still does so until then.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RestoredAlert {
-    pub active_at: TimestampMs,
-    /// It is forgotten if it is not found before.
-    pub until: TimestampMs,
 }
 
 /// The longest pause of a group after which it is as if nothing had been.

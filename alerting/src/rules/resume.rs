@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::alert::{Alert, AlertState, Alerts, series};
+use super::alert::{Alert, AlertState, Alerts, RestoredAlert, series};
 use super::changes::alerts;
 use super::configured_group::ConfiguredGroup;
 use super::group::Rule;
 use super::record::{ReplicatedGroup, ReplicatedRule, RuleIdentity};
-use super::restore::{FIND_AGAIN_INTERVALS, OutageOptions, RestoredAlert, after_outage, pause_max};
+use super::restore::{FIND_AGAIN_INTERVALS, OutageOptions, after_outage, pause_max};
 use super::state::{GroupState, RuleState};
 
 /// A slot so far ahead is from before the clock was set: nobody waits until it is reached.

@@ -121,9 +121,8 @@ mod tests {
 
     use pharos_model::LabelSet;
 
-    use super::super::alert::{Alert, AlertState};
+    use super::super::alert::{Alert, AlertState, RestoredAlert};
     use super::super::record::RuleIdentity;
-    use super::super::restore::RestoredAlert;
     use super::*;
 
     /// Five records of one group and one of another, each with its length (4 bytes, little-endian) before it.

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::alert::{Alert, Alerts};
+use super::alert::{Alert, Alerts, RestoredAlert};
 use super::group::Group;
 use super::record::{RecordId, RuleIdentity};
-use super::restore::RestoredAlert;
 
 /// The memory of one group. Clones share what is large.
 #[derive(Clone, Debug, Default)]

@@ -8,9 +8,10 @@ use pharos_promql::script::LoadedSeries;
 use pharos_promql::series::SequenceValue;
 
 use super::{ExpectedAlerts, Test, alerts, expressions};
-use crate::rules::evaluate::{EvaluationContext, NewSample, Store};
+use crate::rules::evaluate::EvaluationContext;
 use crate::rules::group::{Group, Rule};
 use crate::rules::state::{GroupState, RuleState};
+use crate::rules::store::{NewSample, Store};
 use crate::sample::Point;
 use crate::template::go_duration;
 

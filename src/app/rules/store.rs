@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use pharos_alerting::rules::evaluate::{NewSample, RejectedSample, Store, markers};
 use pharos_alerting::rules::group::{Group, Rule};
+use pharos_alerting::rules::store::{NewSample, RejectedSample, Store, markers};
 use pharos_alerting::sample::{Element, Point};
 use pharos_append::{FreshSample, SampleBatch, SamplePlace, Sink};
 use pharos_model::histogram::packed::PackedHistogram;

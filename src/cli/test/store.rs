@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use pharos_alerting::rules::evaluate::{NewSample, RejectedSample, Store};
+use pharos_alerting::rules::store::{NewSample, RejectedSample, Store};
 use pharos_alerting::sample::{Element, Point};
 use pharos_model::clock::SystemClock;
 use pharos_model::number::format_g;

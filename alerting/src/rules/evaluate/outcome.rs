@@ -11,13 +11,13 @@ use tokio::sync::Semaphore;
 use tracing::warn;
 
 use super::super::RuleError;
-use super::super::alert::{self, ActiveAlert, Alert, AlertState, Alerts};
-use super::super::expand::TemplateExpander;
+use super::super::alert::{self, ActiveAlert, Alert, AlertState, Alerts, RestoredAlert};
 use super::super::group::{Group, Rule};
 use super::super::recording::recorded;
-use super::super::restore::RestoredAlert;
 use super::super::state::{GroupState, RuleState};
-use super::{EvaluationContext, EvaluationSlot, Iteration, Store};
+use super::super::store::Store;
+use super::expand::TemplateExpander;
+use super::{EvaluationContext, EvaluationSlot, Iteration};
 use crate::sample::Element;
 
 /// What a rule says at a slot, before anybody knows of it.

@@ -1,5 +1,6 @@
 use futures::executor::block_on;
 use pharos_model::clock::ManualClock;
+use pharos_model::sample::stale_nan;
 use pharos_promql::ParserOptions;
 
 use super::super::check::{UnknownKeys, read_groups};

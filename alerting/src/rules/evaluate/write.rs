@@ -13,8 +13,9 @@ use tracing::warn;
 use super::super::RuleError;
 use super::super::restore::writers;
 use super::super::state::{GroupState, RuleState};
+use super::super::store::{NewSample, RejectedSample};
 use super::outcome::Series;
-use super::{EvaluationContext, EvaluationSlot, Iteration, NewSample, RejectedSample};
+use super::{EvaluationContext, EvaluationSlot, Iteration};
 use crate::sample::Element;
 
 /// Most samples of several rules that are written together.

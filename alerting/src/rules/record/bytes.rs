@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 
-use super::super::alert::{Alert, AlertState};
-use super::super::restore::RestoredAlert;
+use super::super::alert::{Alert, AlertState, RestoredAlert};
 use super::{Change, GroupKey, Part, Record, RecordId, RuleIdentity};
 
 /// The first byte of a record. Those of samples are far below.

@@ -9,20 +9,20 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::configured_group::ConfiguredGroup;
-use super::evaluate::Iteration;
-use super::group::Rule;
-use super::manager::{EvaluatedGroup, Ports, Settings};
-use super::metrics::GroupMetrics;
-use super::notify::BatchTime;
-use super::order::{Batches, concurrent, sequential};
-use super::record::ReplicatedGroup;
-use super::restore::restore;
-use super::resume::{AHEAD_MAX_MS, resume};
-use super::slot::{Due, Slots};
-use super::state::GroupState;
-use super::state_log::SLOT_WRITTEN_EACH_MS;
-use super::status::GroupStatus;
+use super::super::configured_group::ConfiguredGroup;
+use super::super::evaluate::Iteration;
+use super::super::group::Rule;
+use super::super::metrics::GroupMetrics;
+use super::super::notify::BatchTime;
+use super::super::order::{Batches, concurrent, sequential};
+use super::super::record::ReplicatedGroup;
+use super::super::restore::restore;
+use super::super::resume::{AHEAD_MAX_MS, resume};
+use super::super::slot::{Due, Slots};
+use super::super::state::GroupState;
+use super::super::state_log::SLOT_WRITTEN_EACH_MS;
+use super::super::status::GroupStatus;
+use super::{EvaluatedGroup, Ports, Settings};
 
 /// Slots that a new leader evaluates afterwards.
 const CATCH_UP_MAX: usize = 10;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use pharos_model::{LabelSet, TimestampMs};
 
-use super::RuleError;
-use super::alert::{self, ActiveAlert};
-use super::evaluate::EvaluationContext;
-use super::group::AlertingRule;
+use super::super::RuleError;
+use super::super::alert::{self, ActiveAlert};
+use super::super::group::AlertingRule;
+use super::EvaluationContext;
 use crate::sample::Element;
 use crate::template::{Environment, QueryResults, Stop, Template, TemplateData};
 

@@ -3,20 +3,60 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::Command;
 
 /// One that waits for somebody to log in never ends by itself.
 const RUN_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// What it prints, which is a secret. An error goes on from the program's name: "fails: …".
+/// What it prints, which is a secret. An error goes on from the program's name: "fails: …". At the timeout, and on cancel, the program
+/// is killed with all that it has started.
 pub async fn output_of(mut program: Command) -> Result<Vec<u8>, String> {
-    let output = tokio::time::timeout(RUN_TIME_MAX, program.stdin(Stdio::null()).kill_on_drop(true).output()).await;
+    program.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let child = program.process_group(0).spawn().map_err(|error| format!("does not start: {error}"))?;
+    let mut group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+    let output = tokio::time::timeout(RUN_TIME_MAX, child.wait_with_output()).await;
     let output = output.map_err(|_| format!("does not end within {} s", RUN_TIME_MAX.as_secs()))?;
-    let output = output.map_err(|error| format!("does not start: {error}"))?;
+    let output = output.map_err(|error| format!("cannot be read: {error}"))?;
+    // What a program that has ended leaves running, such as an agent, is meant to stay.
+    group.0 = None;
     let said = String::from_utf8_lossy(&output.stderr);
     match said.trim().lines().last() {
         _ if output.status.success() => Ok(output.stdout),
         Some(reason) => Err(format!("fails: {}: {reason}", output.status)),
         None => Err(format!("fails: {}", output.status)),
+    }
+}
+
+/// A program with all that it has started. Killed when dropped.
+struct ProcessGroup(Option<Pid>);
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        if let Some(group) = self.0 {
+            // Fails where all have ended.
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn what_a_program_has_started_ends_at_its_timeout() {
+        let folder = tempfile::tempdir().unwrap();
+        let pipe = folder.path().join("pipe");
+        assert!(Command::new("mkfifo").arg(&pipe).status().await.unwrap().success());
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"(sleep 50; echo survived) > "$0" & wait"#]).arg(&pipe);
+        let running = tokio::spawn(output_of(shell));
+        // The pipe opens once the program's child runs, and ends with it.
+        let pipe = tokio::task::spawn_blocking(|| std::fs::File::open(pipe)).await.unwrap().unwrap();
+        tokio::time::pause();
+        tokio::time::advance(RUN_TIME_MAX).await;
+        assert_eq!(running.await.unwrap().unwrap_err(), "does not end within 60 s");
+        assert_eq!(std::io::read_to_string(pipe).unwrap(), "");
     }
 }

@@ -59,7 +59,12 @@ export function watchGestures(over: HTMLElement, focused: HTMLElement, { span, p
     from = now = undefined;
   };
   over.addEventListener("pointerup", lift, { signal });
-  over.addEventListener("pointercancel", lift, { signal });
+  // The browser takes a finger that scrolls the page, which also strays to the side.
+  over.addEventListener("pointercancel", () => {
+    if (from && now) preview(from.span);
+    fingers.clear();
+    from = now = undefined;
+  }, { signal });
 
   // The chart's own selection begins with this event.
   over.addEventListener("mousedown", (event) => {

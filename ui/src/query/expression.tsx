@@ -41,7 +41,6 @@ export function Expression({ given, onChange, onRun, figures }: Properties) {
     let isGone = false;
     loadEditor().then(({ createEditor, names }) => {
       if (isGone || !place.current) return;
-      const isFirst = !editor.current;
       editor.current = createEditor(place.current, {
         names, preferences, before: recent, onProblem: setProblem, value: typed.current,
         onChange: (text) => {
@@ -50,7 +49,6 @@ export function Expression({ given, onChange, onRun, figures }: Properties) {
         },
         onRun: () => latest.current.onRun(),
       });
-      if (isFirst && !typed.current) editor.current.focus();
       setState("ready");
     }, () => setState("failed"));
     return () => {
@@ -62,6 +60,10 @@ export function Expression({ given, onChange, onRun, figures }: Properties) {
     typed.current = given.text;
     editor.current?.setValue(given.text);
   }, [given]);
+  // Not before it is shown: what is hidden takes no focus.
+  useEffect(() => {
+    if (state === "ready" && !typed.current) editor.current?.focus();
+  }, [state]);
 
   return <div class="expression-field">
     <div ref={place} class="editor" hidden={state !== "ready"} />

@@ -31,7 +31,7 @@ export function Graph({ result, grid, panel, onChange }: Properties) {
   const withValues = useMemo(() => result.filter((series) => series.values?.length), [result]);
   const { display } = panel;
   const onSpan = ({ start, end }: Span) => onChange({ range: Math.max(1, Math.round(end - start)), end: Math.round(end) });
-  if (display !== "heatmap" && withValues.length) return <Lines series={withValues} left={result.length - withValues.length} {...{ grid, panel, onChange, onSpan }} />;
+  if (!result.length || (display !== "heatmap" && withValues.length)) return <Lines series={withValues} left={result.length - withValues.length} {...{ grid, panel, onChange, onSpan }} />;
   if (hasBuckets(result)) return <Heatmap {...{ result, grid, onSpan }} />;
   return <Empty title="No buckets for a heatmap">
     It takes a native histogram, or the buckets of a classic one: <code>sum by (le) (rate(…_bucket[5m]))</code>
@@ -114,7 +114,7 @@ function Lines({ series, left, grid, panel, onChange, onSpan }: Drawing & Omit<P
         </button>
       </li>)}
       {found.length > LEGEND_MAX && <li class="soft">{many(found.length - LEGEND_MAX, "more series", "more series")}</li>}
-      {!found.length && <li class="soft">No series has this in its name or labels.</li>}
+      {!found.length && <li class="soft">{lines.length ? "No series has this in its name or labels." : "No series match at this time."}</li>}
     </ul>
   </>;
 }

@@ -6,7 +6,8 @@ import { QueryPanel } from "./query_panel";
 export function QueryPage() {
   const [panels, setPanels] = useState(() => panelsOf(location.search));
   useEffect(() => {
-    const back = () => setPanels(panelsOf(location.search));
+    // The same panels as before, so that they keep the focus and what is being typed.
+    const back = () => setPanels((before) => panelsOf(location.search).map((panel, index) => ({ ...panel, id: before[index]?.id ?? panel.id })));
     window.addEventListener("popstate", back);
     return () => window.removeEventListener("popstate", back);
   }, []);

@@ -97,12 +97,14 @@ function Shown({ panel, asked, onChange, onAdd }: { asked: Asked } & Pick<Proper
   if (error) return <><Note kind="error">{error}</Note>{parts}</>;
   // What is there belongs to another tab until the new answer comes.
   if (!result || result.tab !== panel.tab) return <p class="soft">Asking…</p>;
+  // Who has moved to a time without samples needs the graph to move back.
+  const isMoved = result.tab === "graph" && panel.end !== undefined;
   return <>
     <Warnings warnings={warns ? result.answer.warnings : []} infos={notes ? result.answer.infos : []} />
     {result.tab === "graph" && result.instead && <Note kind="info">A graph has one value for each step, so this is <code>{result.instead}</code>. The table has all samples of the range.</Note>}
-    {isEmpty(result) && <NoSeries onExplain={() => onChange({ tab: "plan" })} />}
+    {isEmpty(result) && !isMoved && <NoSeries onExplain={() => onChange({ tab: "plan" })} />}
     {result.tab === "table" && !isEmpty(result) && <InstantTable data={result.answer.data} />}
-    {result.tab === "graph" && !isEmpty(result) && <Graph result={result.answer.data.result} grid={result.grid} panel={panel} onChange={onChange} />}
+    {result.tab === "graph" && (isMoved || !isEmpty(result)) && <Graph result={result.answer.data.result} grid={result.grid} panel={panel} onChange={onChange} />}
     {parts}
     {result.tab === "plan" && <Plan plan={result.answer.data} />}
   </>;

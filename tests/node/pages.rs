@@ -91,6 +91,25 @@ fn the_page_of_the_store_has_files_and_their_tenant() {
 }
 
 #[test]
+fn the_pages_obey_keyboard_mouse_and_touch() {
+    if !can_look() {
+        return;
+    }
+    // The newest samples count however long the browser takes.
+    let node = Node::start(NO_SCRAPES, &["--query.lookback-delta=1h"]);
+    let now = now_ms();
+    let samples: Vec<(i64, f64)> = (0..50).map(|i| (now - i * 60_000, i as f64)).rev().collect();
+    let jobs = ["api", "db"].map(|job| [("__name__", "drawn"), ("job", job)]);
+    let buckets = ["0.1", "1", "+Inf"].map(|bound| [("__name__", "waits_bucket"), ("le", bound)]);
+    let series: Vec<_> = jobs.iter().chain(&buckets).map(|labels| (&labels[..], &samples[..])).collect();
+    assert_eq!(node.write(&series).0, 204);
+
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/test/interaction.mjs");
+    let output = Command::new("node").arg(script).arg(node.url("/")).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
 fn pages_are_served_without_a_browser_too() {
     let node = Node::start(NO_SCRAPES, &["--web.page-title=<My> page"]);
     let (status, page) = node.get("/query");

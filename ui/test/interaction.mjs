@@ -1,0 +1,177 @@
+// Types, clicks and touches in the pages of a running node, in Chromium.
+//   node test/interaction.mjs http://localhost:9090 [words of a claim]
+// The node has `drawn{job="api"}`, `drawn{job="db"}` and `waits_bucket` with samples in the last hour.
+import assert from "node:assert/strict";
+import { chromium } from "playwright-core";
+
+/** @typedef {import("playwright-core").Page} Page */
+
+const [node, only = ""] = process.argv.slice(2);
+// Machines are slow and shared.
+const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 60_000);
+/** Would take an hour: each of 10,800 steps sorts 600,000 samples. */
+const ENDLESS = "quantile_over_time(0.5, sin(vector(time()))[7d:1s])";
+
+const open = (page, path) => page.goto(new URL(path, node).href);
+const editor = (page) => page.getByRole("textbox", { name: "Expression" });
+const button = (page, name) => page.getByRole("button", { name, exact: true });
+const shows = (place, selector, hasText) => place.locator(selector, { hasText }).first().waitFor();
+const address = (page, name) => page.evaluate((wanted) => new URLSearchParams(location.search).get(wanted), name);
+
+/** Types, and clicks what is offered. The keyboard cannot take an offer in its first moments. */
+async function complete(page, typed, offered, result) {
+  await page.keyboard.type(typed);
+  await page.getByRole("option").filter({ has: page.getByText(offered, { exact: true }) }).click();
+  await shows(page, ".cm-content", result);
+}
+
+/** The time that the graph asks for after `act`, once it is drawn. */
+async function spanAfter(page, act) {
+  const [response] = await Promise.all([page.waitForResponse(/query_range/), act()]);
+  await page.locator(".answer[aria-busy=false] .u-over").waitFor();
+  const asked = new URLSearchParams(response.request().postData());
+  return { end: Number(asked.get("end")), range: Math.round(asked.get("end") - asked.get("start")) };
+}
+
+/** After `act` the graph is `factor` times as long and ends `shift` of its length later; so it is after a reload. */
+async function moves(page, act, factor, shift) {
+  const before = await spanAfter(page, () => open(page, "query?g0.expr=drawn&g0.tab=graph"));
+  const { x, y, width, height } = await page.locator(".u-over").boundingBox();
+  const after = await spanAfter(page, () => act((share) => ({ x: x + share * width, y: y + height / 2 })));
+  const errors = [after.range / before.range - factor, (after.end - before.end) / before.range - shift];
+  assert.ok(errors.every((error) => Math.abs(error) < 0.02), JSON.stringify({ before, after }));
+  assert.deepEqual(await spanAfter(page, () => page.reload()), after);
+}
+
+async function drag({ mouse }, from, to) {
+  await mouse.move(from.x, from.y);
+  await mouse.down();
+  await mouse.move(to.x, to.y, { steps: 4 });
+  await mouse.up();
+}
+
+/** Puts fingers down at the first places, moves them through the others, and lifts them. */
+async function touch(page, ...path) {
+  const session = await page.context().newCDPSession(page);
+  for (const [index, touchPoints] of path.entries()) await session.send("Input.dispatchTouchEvent", { type: index ? "touchMove" : "touchStart", touchPoints });
+  await session.send("Input.dispatchTouchEvent", { type: "touchEnd", touchPoints: [] });
+}
+
+/** @type {Record<string, (page: Page) => Promise<void>>} */
+const WIDE = {
+  async "a function, a metric, a label and a value are completed"(page) {
+    await open(page, "query");
+    await editor(page).click();
+    await complete(page, "cei", "ceil", /^ceil$/);
+    await complete(page, "(dra", "drawn", "ceil(drawn)");
+    await complete(page, "{j", "job", "ceil(drawn{job})");
+    await complete(page, '="a', "api", 'ceil(drawn{job="api"})');
+  },
+  async "a function has help where the pointer rests"(page) {
+    await open(page, "query?g0.expr=ceil(drawn)");
+    await editor(page).getByText("ceil").hover();
+    await shows(page, ".cm-help", /round up/i);
+  },
+  async "an error is under the text until it is mended"(page) {
+    await open(page, "query");
+    await editor(page).pressSequentially("rate(drawn");
+    await shows(page, ".problem", "expected type matrix");
+    await page.keyboard.type("[5m");
+    await page.locator(".problem:empty").waitFor({ state: "attached" });
+  },
+  async "the keyboard alone runs a query, and moves through its graph"(page) {
+    await open(page, "query");
+    await page.locator(".cm-content:focus").waitFor();
+    await page.keyboard.type("count(drawn)");
+    await page.getByRole("listbox").waitFor({ state: "hidden" });
+    await page.keyboard.press("Enter");
+    await shows(page, ".result td.value", /^2$/);
+    for (const key of ["Escape", "Tab", "Tab", "Tab"]) await page.keyboard.press(key);
+    await spanAfter(page, () => page.keyboard.press("Enter"));
+    while (!await page.locator(".chart:focus").count()) await page.keyboard.press("Tab");
+    assert.equal((await spanAfter(page, () => page.keyboard.press("+"))).range, 1800);
+    assert.equal((await spanAfter(page, () => page.keyboard.press("+"))).range, 900);
+  },
+  async "a second query is added, kept in the address, and removed"(page) {
+    await open(page, "query?g0.expr=count(drawn)");
+    await button(page, "Add a query").click();
+    await page.locator(".query:nth-of-type(2) .cm-content:focus").waitFor();
+    await page.keyboard.type("6 * 7");
+    await button(page, "Execute").last().click();
+    await shows(page, "td.value", "42");
+    await page.reload();
+    await shows(page, "td.value", "42");
+    await button(page, "Remove").first().click();
+    assert.equal(await address(page, "g0.expr"), "6 * 7");
+  },
+  "a drag zooms in": (page) => moves(page, (at) => drag(page, at(0.25), at(0.75)), 0.5, -0.25),
+  "a double click zooms out": (page) => moves(page, (at) => page.mouse.dblclick(at(0.5).x, at(0.5).y), 2, 0.5),
+  "a drag with Shift pans": (page) => moves(page, async (at) => {
+    await page.keyboard.down("Shift");
+    await drag(page, at(0.25), at(0.5));
+    await page.keyboard.up("Shift");
+  }, 1, -0.25),
+  async "a graph without samples can be moved on"(page) {
+    await spanAfter(page, () => open(page, "query?g0.expr=drawn&g0.tab=graph&g0.end_input=2020-01-01"));
+    await shows(page, ".legend", "No series match at this time");
+    assert.equal((await spanAfter(page, () => page.locator(".chart").press("-"))).range, 7200);
+  },
+  async "Back undoes a zoom, and leaves what is being typed"(page) {
+    await spanAfter(page, () => open(page, "query?g0.expr=drawn&g0.tab=graph"));
+    await spanAfter(page, () => page.locator(".chart").press("+"));
+    await editor(page).fill("drawn > 1");
+    assert.equal((await spanAfter(page, () => page.goBack())).range, 3600);
+    assert.equal(await editor(page).innerText(), "drawn > 1");
+  },
+  async "an answer is shown in each way, also after a reload"(page) {
+    await open(page, "query?g0.expr=sum by (le) (waits_bucket)");
+    const graph = '.chart[aria-label="Graph of 3 series"] canvas';
+    const ways = { Graph: graph, Stacked: graph, Heatmap: ".chart[aria-label^=Heatmap] canvas", Explain: ".parts", Table: ".result" };
+    for (const [name, drawn] of Object.entries(ways)) {
+      await button(page, name).click();
+      await shows(page, drawn);
+      await page.reload();
+      await shows(page, drawn);
+      await shows(page, "[aria-pressed=true]", name);
+    }
+  },
+  async "a running query is ended, and who asked is told"(page) {
+    const asking = await page.context().newPage();
+    await open(asking, `query?g0.expr=${ENDLESS}&g0.tab=graph&g0.range_input=3h&g0.res_step=1`);
+    await open(page, "active-queries");
+    await button(page, "End").click();
+    await shows(page, ".empty", "No query is running");
+    await shows(asking, "[role=alert]", "canceled");
+  },
+};
+
+/** @type {typeof WIDE} */
+const TOUCHED = {
+  "a finger pans": (page) => moves(page, (at) => touch(page, [at(0.25)], [at(0.5)], [at(0.75)]), 1, -0.5),
+  "two fingers zoom": (page) => moves(page, (at) => touch(page, [at(0.4), at(0.6)], [at(0.3), at(0.7)], [at(0.1), at(0.9)]), 0.25, -0.375),
+  async "a finger that scrolls the page leaves the time alone"(page) {
+    await spanAfter(page, () => open(page, "query?g0.expr=drawn&g0.tab=graph"));
+    const { x, y } = await page.locator(".u-over").boundingBox();
+    await touch(page, ...[0, 5, 40, 80].map((up) => [{ x: x + 100 + up / 5, y: y + 100 - up }]));
+    await page.waitForFunction(() => scrollY > 0);
+    assert.equal(await address(page, "g0.end_input"), null);
+  },
+};
+
+const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox"] });
+const SCREENS = [[WIDE, { viewport: { width: 1400, height: 900 } }], [TOUCHED, { viewport: { width: 360, height: 640 }, hasTouch: true, isMobile: true }]];
+for (const [claims, screen] of SCREENS) {
+  for (const [claim, check] of Object.entries(claims).filter(([name]) => name.includes(only))) {
+    const context = await browser.newContext(screen);
+    context.setDefaultTimeout(TIMEOUT_MS);
+    const page = await context.newPage();
+    const fail = (error) => {
+      console.error(`not so: ${claim}\n${page.url()}\n${error.stack}\n`);
+      process.exitCode = 1;
+    };
+    page.on("pageerror", fail);
+    await check(page).then(() => console.log(claim), fail);
+    await context.close();
+  }
+}
+await browser.close();

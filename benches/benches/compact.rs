@@ -48,7 +48,7 @@ async fn join_all(resolutions_ms: Vec<i64>) {
     report("slices", began, samples, &catalog, &tenant).await;
     let metrics = StorageMetrics::register(&registry).expect("new metrics");
     let cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()));
-    let rule = |slices: i64| MergeRule { slice_ms: SLICE_MS, span_ms_max: slices * SLICE_MS, bytes_max: u64::MAX };
+    let rule = |slices: i64| MergeRule { block_ms: SLICE_MS, span_ms_max: slices * SLICE_MS, bytes_max: u64::MAX };
     let all = cpu_seconds();
     for (name, slices) in [("days", 12), ("weeks", 84)] {
         let (catalog, cache, metrics, clock) =
@@ -83,8 +83,9 @@ async fn report(name: &str, began: f64, samples: u64, catalog: &Catalog, tenant:
 async fn seal(catalog: &Catalog, tenant: &TenantId, start_ms: TimestampMs) -> u64 {
     let span = BlockSpan { start_ms, end_ms: start_ms + SLICE_MS };
     let labels_with_column = ["instance", "job"].map(str::to_owned).into();
-    let mut writer = Writer::new(Vec::new(), FileColumns { labels_with_column, starts: false, aggregates: false })
-        .expect("a schema");
+    let mut writer =
+        Writer::new(Vec::new(), FileColumns { labels_with_column, start_timestamps: false, aggregates: false })
+            .expect("a schema");
     for series in 0..SERIES {
         let ts: Vec<i64> = (span.start_ms..span.end_ms).step_by(INTERVAL_MS as usize).collect();
         let values = ts.iter().map(|ts| value(series, ts / INTERVAL_MS)).collect();

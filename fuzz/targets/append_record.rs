@@ -64,9 +64,9 @@ fn encode(command: &Command) -> Bytes {
 fn encode_append(record: &AppendRecord) -> Bytes {
     let mut builder = AppendRecordBuilder::new(record.tenant.clone(), record.limits);
     let mut histograms = record.histograms.iter().peekable();
-    builder.use_start_timestamps(record.starts.rule);
+    builder.use_start_timestamps(record.start_timestamps.rule);
     builder.set_delta(record.is_delta);
-    let start_at = |at: usize| record.starts.all.get(at).copied();
+    let start_at = |at: usize| record.start_timestamps.all.get(at).copied();
     let mut histogram_at = |at: usize| histograms.next_if(|(position, _)| *position as usize == at);
     for (at, (series, ts)) in record.known_refs.iter().zip(&record.known_ts).enumerate() {
         match histogram_at(at) {

@@ -13,10 +13,10 @@ use arbitrary::Arbitrary;
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use object_store::memory::InMemory;
+use pharos_fs::Disk;
 use pharos_model::histogram::Span;
 use pharos_model::{FloatHistogram, LabelSet, PartitionId, TenantId, TimeRange, TimestampMs};
 use pharos_storage::datafile::{FileCache, FileColumns, FileSummary, LabelFrequency, Writer};
-use pharos_fs::Disk;
 use pharos_storage::manifest::{Catalog, Edit, FileEntry, MemoryPointers, WriterTerm};
 use pharos_storage::metrics::StorageMetrics;
 use pharos_storage::object::{Bucket, ObjectMetrics};
@@ -115,7 +115,8 @@ impl Fixture {
         let rows: Rows = samples.iter().map(|(labels, samples)| (labels.clone(), Row::new(samples.slices()))).collect();
         let mut census = LabelFrequency::default();
         rows.keys().for_each(|labels| census.count(labels));
-        let columns = FileColumns { labels_with_column: census.labels_with_column(), starts: true, aggregates: false };
+        let columns =
+            FileColumns { labels_with_column: census.labels_with_column(), start_timestamps: true, aggregates: false };
         let mut writer = Writer::new(Vec::new(), columns).expect("a schema of a few labels");
         for (labels, samples) in &samples {
             writer.append(labels, samples).expect("sorted rows");
@@ -236,7 +237,7 @@ async fn read(file: Vec<u8>, has_index: bool, entry: FileEntry) -> Result<Rows, 
         range: TimeRange::ALL,
         newest_only: false,
         totals_only: false,
-        starts: true,
+        start_timestamps: true,
         downsampling: None,
     };
     let mut selection = reader.select(&request).await?;

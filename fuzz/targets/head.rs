@@ -228,7 +228,7 @@ impl World {
         }
         let answer = AppendResponse::decode(&self.partition.apply(&builder.finish())).expect("an answer to an append");
         self.learn(&answer, &fresh);
-        let refused = |place| answer.refused.iter().any(|refused| refused.place == place);
+        let refused = |place| answer.rejected.iter().any(|refused| refused.place == place);
         for (at, sent) in (0..).zip(&known) {
             if !answer.unknown_refs.contains(&at) && !refused(SamplePlace::Known(at as usize)) {
                 self.take(sent);
@@ -266,7 +266,7 @@ impl World {
             range: TimeRange::ALL,
             newest_only: false,
             totals_only: false,
-            starts: true,
+            start_timestamps: true,
             downsampling: None,
         };
         let selection = self.partition.select(&request);

@@ -81,7 +81,7 @@ impl IndexRequest {
             range: self.range,
             newest_only,
             totals_only: false,
-            starts: false,
+            start_timestamps: false,
             downsampling: None,
         };
         if self.matcher_sets.is_empty() {

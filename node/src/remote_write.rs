@@ -91,7 +91,7 @@ impl Source for LedPartitions {
             range,
             newest_only: false,
             totals_only: false,
-            starts: true,
+            start_timestamps: true,
             downsampling: None,
         };
         Ok(Box::new(Selected(reader.select(&request).await.map_err(failed)?)))

@@ -209,12 +209,12 @@ fn merge(
         outcome.handles[place] = series.map(|series| handle(PartitionId(partition as u16), series));
     }
     outcome.unknown_handles.extend(answer.unknown_refs.iter().map(|&position| known[position as usize]));
-    outcome.rejected.extend(answer.refused.iter().map(|refused| {
+    outcome.rejected.extend(answer.rejected.iter().map(|refused| {
         let place = match refused.place {
             SamplePlace::Known(position) => SamplePlace::Known(known[position]),
             SamplePlace::Fresh(position) => SamplePlace::Fresh(fresh[position]),
         };
-        (place, refused.refusal)
+        (place, refused.reason)
     }));
     outcome.duplicates += answer.duplicates as usize;
     Ok(())

@@ -157,17 +157,17 @@ impl MemoryBudget {
 
     /// Takes `more` bytes for an account that then has `total`.
     fn take(&self, kind: MemoryKind, total: usize, more: usize) -> Result<(), MemoryError> {
-        let refused = |error| {
-            self.0.metrics.refused(kind);
+        let rejected = |error| {
+            self.0.metrics.rejected(kind);
             Err(error)
         };
         if total > self.account_limit() {
-            return refused(MemoryError::TooMuch { limit_bytes: self.account_limit() });
+            return rejected(MemoryError::TooMuch { limit_bytes: self.account_limit() });
         }
         // What the cache gives back may be taken by somebody else meanwhile; it ends when the cache has nothing left.
         while !self.take_free(kind, total, more) {
             if kind.is_spare() || self.take_from_cache(more) == 0 {
-                return refused(MemoryError::Busy { limit_bytes: self.0.limit });
+                return rejected(MemoryError::Busy { limit_bytes: self.0.limit });
             }
         }
         Ok(())

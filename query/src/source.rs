@@ -1,7 +1,7 @@
 //! Where a query gets its series: the port under every plan leaf.
 
 mod gathered;
-mod held;
+mod in_memory;
 mod local;
 mod remote_stores;
 
@@ -16,7 +16,7 @@ use pharos_storage::select::PartitionVersion;
 pub use pharos_storage::select::{Estimate, ReadError, ResolutionRead, SampleColumns, SelectRequest};
 
 pub(crate) use self::gathered::{GatheredSource, merged};
-pub(crate) use self::held::{HeldSelection, HeldSeries};
+pub(crate) use self::in_memory::{InMemorySelection, InMemorySeries};
 pub use self::local::{Local, Readers};
 pub use self::remote_stores::{RemoteMemory, RemoteSelector, RemoteSeries, RemoteStores};
 pub use crate::functions::{HistogramSamples, Samples, SeriesSamples};
@@ -78,7 +78,7 @@ pub trait SeriesSource: fmt::Debug + Send + Sync {
     -> Result<Vec<Box<dyn Selection>>, ReadError>;
     /// Has changes to samples that are relied on noted from now on. What is selected after this has all changes that are not noted.
     /// `since` is what an earlier call returned.
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError>;
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError>;
 }
 
 /// Samples that somebody relies on: those of a tenant in some partitions, up to a time.
@@ -113,7 +113,7 @@ impl Revision {
 pub struct ChangesSince {
     pub revision: Revision,
     /// Where samples have changed since the earlier revision; all of them if that is of another source, or of other partitions.
-    pub amended: Vec<TimeRange>,
+    pub changed: Vec<TimeRange>,
 }
 
 /// The partitions of a source that can have what is asked for.

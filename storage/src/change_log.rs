@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
 /// Changes that are told apart for each tenant; of more, the oldest become one that covers them.
-const NOTES_MAX: usize = 32;
+const CHANGES_MAX: usize = 32;
 
 /// Counts the changes that were noted. Those of a store that was opened later in the same process are larger, so that one of a store
 /// that is gone never passes for one of its successor.
@@ -27,15 +27,15 @@ const STORE_REVISIONS: Revision = 1 << 40;
 pub struct ChangesSince {
     pub revision: Revision,
     /// Samples outside of these ranges are as they were.
-    pub amended: Vec<TimeRange>,
+    pub changed_ranges: Vec<TimeRange>,
 }
 
 /// The changes of one store.
 #[derive(Debug)]
 pub struct ChangeLog {
     /// Nobody relies on what is later.
-    relied_until_ms: AtomicI64,
-    notes: Mutex<TrackedChanges>,
+    tracked_until_ms: AtomicI64,
+    tracked: Mutex<TrackedChanges>,
 }
 
 #[derive(Debug)]
@@ -44,12 +44,12 @@ struct TrackedChanges {
     /// When everything may have changed; at first, when the store was opened.
     everything: Revision,
     /// Of tenants that somebody relies on samples of.
-    by_tenant: HashMap<TenantId, TenantNotes>,
+    by_tenant: HashMap<TenantId, TenantChanges>,
 }
 
 #[derive(Debug)]
-struct TenantNotes {
-    relied_until_ms: TimestampMs,
+struct TenantChanges {
+    tracked_until_ms: TimestampMs,
     /// Oldest first.
     changes: VecDeque<(Revision, TimeRange)>,
 }
@@ -57,68 +57,68 @@ struct TenantNotes {
 impl Default for ChangeLog {
     fn default() -> Self {
         let first = STORES.fetch_add(1, Ordering::Relaxed) * STORE_REVISIONS;
-        let notes = TrackedChanges { revision: first, everything: first, by_tenant: HashMap::new() };
-        Self { relied_until_ms: AtomicI64::new(TimestampMs::MIN), notes: Mutex::new(notes) }
+        let tracked = TrackedChanges { revision: first, everything: first, by_tenant: HashMap::new() };
+        Self { tracked_until_ms: AtomicI64::new(TimestampMs::MIN), tracked: Mutex::new(tracked) }
     }
 }
 
 impl ChangeLog {
     /// Has changes noted from now on. The caller sees to it that what is read after this has all changes that are not noted.
     pub fn track(&self, tenant: &TenantId, until_ms: TimestampMs, since: Option<Revision>) -> ChangesSince {
-        self.relied_until_ms.fetch_max(until_ms, Ordering::SeqCst);
-        self.notes.lock().track(tenant, until_ms, since)
+        self.tracked_until_ms.fetch_max(until_ms, Ordering::SeqCst);
+        self.tracked.lock().track(tenant, until_ms, since)
     }
 
     /// Notes that samples in a range may have changed, if anybody relies on them.
     pub fn note(&self, tenant: &TenantId, range: TimeRange) {
-        if range.start_ms <= self.relied_until_ms.load(Ordering::SeqCst) && !range.is_empty() {
-            self.notes.lock().add(tenant, range);
+        if range.start_ms <= self.tracked_until_ms.load(Ordering::SeqCst) && !range.is_empty() {
+            self.tracked.lock().add(tenant, range);
         }
     }
 
     /// Notes new samples.
     pub fn note_samples(&self, tenant: &TenantId, times: impl Iterator<Item = TimestampMs>) {
-        let relied_until_ms = self.relied_until_ms.load(Ordering::SeqCst);
-        if relied_until_ms == TimestampMs::MIN {
+        let tracked_until_ms = self.tracked_until_ms.load(Ordering::SeqCst);
+        if tracked_until_ms == TimestampMs::MIN {
             return;
         }
         let none = TimeRange::new(TimestampMs::MAX, TimestampMs::MIN);
-        let old = times.filter(|ts| *ts <= relied_until_ms);
+        let old = times.filter(|ts| *ts <= tracked_until_ms);
         self.note(tenant, old.fold(none, |all, ts| all.union(TimeRange::new(ts, ts))));
     }
 
     /// Notes that any sample of any tenant may have changed.
     pub fn mark_all_changed(&self) {
-        let mut notes = self.notes.lock();
-        notes.revision += 1;
-        notes.everything = notes.revision;
-        notes.by_tenant.values_mut().for_each(|notes| notes.changes.clear());
+        let mut tracked = self.tracked.lock();
+        tracked.revision += 1;
+        tracked.everything = tracked.revision;
+        tracked.by_tenant.values_mut().for_each(|tracked| tracked.changes.clear());
     }
 }
 
 impl TrackedChanges {
     fn track(&mut self, tenant: &TenantId, until_ms: TimestampMs, since: Option<Revision>) -> ChangesSince {
-        let new = TenantNotes { relied_until_ms: until_ms, changes: VecDeque::new() };
-        let notes = self.by_tenant.entry(tenant.clone()).or_insert(new);
-        notes.relied_until_ms = notes.relied_until_ms.max(until_ms);
-        let amended = match since {
+        let new = TenantChanges { tracked_until_ms: until_ms, changes: VecDeque::new() };
+        let tracked = self.by_tenant.entry(tenant.clone()).or_insert(new);
+        tracked.tracked_until_ms = tracked.tracked_until_ms.max(until_ms);
+        let changed_ranges = match since {
             None => Vec::new(),
             Some(since) if self.everything > since => vec![TimeRange::ALL],
-            Some(since) => notes.since(since),
+            Some(since) => tracked.since(since),
         };
-        ChangesSince { revision: self.revision, amended }
+        ChangesSince { revision: self.revision, changed_ranges }
     }
 
     fn add(&mut self, tenant: &TenantId, range: TimeRange) {
-        let notes = self.by_tenant.get_mut(tenant).filter(|notes| range.start_ms <= notes.relied_until_ms);
-        if let Some(notes) = notes {
+        let tracked = self.by_tenant.get_mut(tenant).filter(|tracked| range.start_ms <= tracked.tracked_until_ms);
+        if let Some(tracked) = tracked {
             self.revision += 1;
-            notes.add(self.revision, range);
+            tracked.add(self.revision, range);
         }
     }
 }
 
-impl TenantNotes {
+impl TenantChanges {
     fn add(&mut self, revision: Revision, range: TimeRange) {
         if let Some((newest, known)) = self.changes.back_mut()
             && known.union(range) == *known
@@ -127,7 +127,7 @@ impl TenantNotes {
             return;
         }
         self.changes.push_back((revision, range));
-        if self.changes.len() > NOTES_MAX
+        if self.changes.len() > CHANGES_MAX
             && let (Some((_, oldest)), Some((_, next))) = (self.changes.pop_front(), self.changes.front_mut())
         {
             *next = next.union(oldest);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     fn since(change_log: &ChangeLog, revision: Revision) -> Vec<TimeRange> {
-        change_log.track(&TenantId::anonymous(), TimestampMs::MIN, Some(revision)).amended
+        change_log.track(&TenantId::anonymous(), TimestampMs::MIN, Some(revision)).changed_ranges
     }
 
     #[test]
@@ -177,7 +177,7 @@ mod tests {
         change_log.note(&other, range(1, 2));
         change_log.track(&other, 100, None);
         change_log.note(&other, range(1, 2));
-        assert_eq!((since(&change_log, before), change_log.notes.lock().revision), (vec![], before + 1));
+        assert_eq!((since(&change_log, before), change_log.tracked.lock().revision), (vec![], before + 1));
         change_log.mark_all_changed();
         assert_eq!(since(&change_log, before), [TimeRange::ALL]);
         let after = change_log.track(&tenant, 100, None).revision;
@@ -210,11 +210,11 @@ mod tests {
                 revision
             })
             .collect();
-        assert_eq!(change_log.notes.lock().by_tenant[&tenant].changes.len(), NOTES_MAX);
+        assert_eq!(change_log.tracked.lock().by_tenant[&tenant].changes.len(), CHANGES_MAX);
         for (i, revision) in revisions.into_iter().enumerate() {
-            let amended = since(&change_log, revision);
+            let changed_ranges = since(&change_log, revision);
             for later in i as i64..200 {
-                assert!(amended.iter().any(|range| range.contains(later * 10)), "{later} after {revision}");
+                assert!(changed_ranges.iter().any(|range| range.contains(later * 10)), "{later} after {revision}");
             }
         }
     }

@@ -1,7 +1,7 @@
 //! One tenant's newest samples in one partition.
 //!
 //! [`append`] judges and stores samples, `deltas` adds up those that are differences, `histograms` has what is special about those that are one,
-//! `starts` their start timestamps,
+//! `start_timestamps` their start timestamps,
 //! [`expiry`] seals, drops and deletes, [`selection`] reads, [`checkpoint`] turns a head into bytes and back. The files that full chunks go
 //! to and the numbers of series belong to the partition, because its tenants share them.
 //! Invariant: a head changes only by commands, and as a function of itself and the command, so that all replicas stay equal. Which chunk a
@@ -77,11 +77,11 @@ pub(crate) struct Head {
     series: Vec<Series>,
     pool: ChunkArena,
     /// Late samples that are in no chunk yet.
-    late: HashMap<Slot, OutOfOrderBuffer>,
+    out_of_order: HashMap<Slot, OutOfOrderBuffer>,
     /// The open chunks of series whose newest sample is a histogram.
     histograms: HashMap<Slot, Box<OpenHistogramChunk>>,
-    late_histograms: HashMap<Slot, OutOfOrderHistograms>,
-    starts: HeadStartTimestamps,
+    out_of_order_histograms: HashMap<Slot, OutOfOrderHistograms>,
+    start_timestamps: HeadStartTimestamps,
     /// Deleted ranges, apart and ascending.
     tombstones: HashMap<SeriesRef, Vec<TimeRange>>,
     exemplars: ExemplarRing,
@@ -108,10 +108,10 @@ impl Head {
             index: Index::new(options.hash_seed),
             series: Vec::new(),
             pool: ChunkArena::default(),
-            late: HashMap::new(),
+            out_of_order: HashMap::new(),
             histograms: HashMap::new(),
-            late_histograms: HashMap::new(),
-            starts: HeadStartTimestamps::default(),
+            out_of_order_histograms: HashMap::new(),
+            start_timestamps: HeadStartTimestamps::default(),
             tombstones: HashMap::new(),
             exemplars: ExemplarRing::new(options.exemplars_max),
             min_ts: None,
@@ -171,11 +171,11 @@ impl Head {
             prev: series.last_chunk,
             max_ts: series.chunk.newest_ts(),
             count: series.chunk.count(),
-            late: false,
+            out_of_order: false,
             kind: ChunkKind::Float,
         };
-        let starts = self.starts.cut(slot, header.count);
-        series.last_chunk = files.append(self.place, &header, &stream, &starts);
+        let start_timestamps = self.start_timestamps.cut(slot, header.count);
+        series.last_chunk = files.append(self.place, &header, &stream, &start_timestamps);
         series.chunk.clear(&mut self.pool);
         self.open_chunks -= 1;
     }

@@ -67,7 +67,7 @@ pub struct ImportPart {
     /// Ascending.
     pub labels: Vec<LabelSet>,
     /// Whether a sample may have a start timestamp.
-    pub has_starts: bool,
+    pub has_start_timestamps: bool,
     pub read: ReadSeries,
 }
 
@@ -103,7 +103,7 @@ impl Importer {
         self.catalog.begin_compaction(tenant, owner, now_ms).await?;
         let change = self.catalog.begin_change(tenant).await;
         let manifest = self.catalog.current(tenant).await?;
-        self.catalog.note_importing(now_ms);
+        self.catalog.record_importing(now_ms);
         let place = manifest.import_place(&part.block);
         if place == Some(part.to) {
             return Ok(0);
@@ -143,7 +143,7 @@ impl Importer {
             Err(error) => {
                 drop(change);
                 // Whether it has come into the manifest after all is found out with the next part.
-                self.catalog.note_not_compacted(tenant, (&key, vec![key.clone()]), owner, now_ms).await;
+                self.catalog.record_not_compacted(tenant, (&key, vec![key.clone()]), owner, now_ms).await;
                 Err(error)
             }
         }
@@ -154,15 +154,18 @@ impl Importer {
 fn encode(part: &ImportPart, sink: UploadWriter, caller: &CancelCheck) -> Result<FileSummary, ImportError> {
     let mut census = LabelFrequency::default();
     part.labels.iter().for_each(|labels| census.count(labels));
-    let columns =
-        FileColumns { labels_with_column: census.labels_with_column(), starts: part.has_starts, aggregates: false };
+    let columns = FileColumns {
+        labels_with_column: census.labels_with_column(),
+        start_timestamps: part.has_start_timestamps,
+        aggregates: false,
+    };
     let mut writer = Writer::new(sink, columns)?;
     let mut samples = SampleColumns::default();
     for (i, labels) in part.labels.iter().enumerate() {
         caller.check()?;
         samples.clear();
         (part.read)(i, &mut samples).map_err(|reason| ImportError::Samples { labels: labels.clone(), reason })?;
-        samples.complete_starts();
+        samples.complete_start_timestamps();
         if !samples.is_empty() {
             writer.append(labels, &samples)?;
         }

@@ -99,11 +99,11 @@ impl Index {
     }
 
     /// Whether a series with these labels can be added.
-    pub(crate) fn has_room_for(&self, labels: &[u8]) -> bool {
+    pub(crate) fn has_space_for(&self, labels: &[u8]) -> bool {
         self.pairs.live_bytes() + labels.len() <= LABEL_TEXT_BYTES_MAX && labels::split(labels).count() <= LABELS_MAX
     }
 
-    /// Adds a series that [`Self::find`] did not find and that [`Self::has_room_for`] has room for.
+    /// Adds a series that [`Self::find`] did not find and that [`Self::has_space_for`] has room for.
     pub(crate) fn insert(&mut self, labels: &[u8]) -> Slot {
         let labels_at = self.label_pairs.len();
         for label in labels::split(labels) {

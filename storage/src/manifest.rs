@@ -230,7 +230,7 @@ impl Manifest {
                     return None;
                 }
                 file.iter().for_each(|file| next.insert(file));
-                next.note_imported(block, *to);
+                next.record_imported(block, *to);
             }
             Edit::Delete { matchers, range } => next.tombstones.push(Tombstone {
                 matchers: matchers.iter().map(MatcherText::from).collect(),

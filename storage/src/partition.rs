@@ -223,7 +223,7 @@ impl Partition {
             (!samples.is_empty()).then_some(BehindWatermark { tenant, samples })
         });
         let flushed = state.flush_if_due(&*self.files);
-        self.note_flush(&state, &flushed);
+        self.record_flush(&state, &flushed);
         (answer, behind)
     }
 
@@ -265,7 +265,7 @@ impl Partition {
         }
     }
 
-    fn note_flush(&self, state: &State, flushed: &io::Result<()>) {
+    fn record_flush(&self, state: &State, flushed: &io::Result<()>) {
         if let Err(error) = flushed {
             let (dir, waiting) = (self.dir.display(), state.files.tail_bytes());
             tracing::warn!(%dir, %error, waiting, "cannot write chunks, they stay in memory. Check the disk");
@@ -295,7 +295,7 @@ impl Partition {
     pub fn flush(&self) -> io::Result<()> {
         let mut state = self.state.write();
         let flushed = state.flush(&*self.files);
-        self.note_flush(&state, &flushed);
+        self.record_flush(&state, &flushed);
         flushed
     }
 
@@ -311,7 +311,7 @@ impl Partition {
         let name = self.store.lock().next_name();
         let mut state = self.state.write();
         let flushed = state.flush(&*self.files);
-        self.note_flush(&state, &flushed);
+        self.record_flush(&state, &flushed);
         if let Err(error) = flushed {
             self.metrics.counters().failed_checkpoints.inc();
             return Err(CheckpointError::Chunks(error));
@@ -393,9 +393,9 @@ impl Partition {
     }
 
     /// The slices in which the tenant's head may have samples, at most `max`, oldest first.
-    pub fn occupied_slices(&self, tenant: &TenantId, slice_ms: i64, max: usize) -> Vec<BlockSpan> {
+    pub fn occupied_blocks(&self, tenant: &TenantId, block_ms: i64, max: usize) -> Vec<BlockSpan> {
         let state = self.state.read();
-        state.head(tenant).map_or_else(Vec::new, |head| head.occupied_blocks(slice_ms).take(max).collect())
+        state.head(tenant).map_or_else(Vec::new, |head| head.occupied_blocks(block_ms).take(max).collect())
     }
 
     /// Where the tenant's head stands in time.

@@ -26,7 +26,7 @@ pub struct SelectRequest {
     /// was a reset.
     pub totals_only: bool,
     /// Whether start timestamps count. Else they may be left out.
-    pub starts: bool,
+    pub start_timestamps: bool,
     /// What may be read of [downsampled](crate::downsample) files; `None` for all samples as they came.
     pub downsampling: Option<Downsampling>,
 }
@@ -119,7 +119,7 @@ impl SampleColumns {
     }
 
     /// Makes the lists that say more of samples as long as those are, unless they are empty.
-    pub(crate) fn complete_starts(&mut self) {
+    pub(crate) fn complete_start_timestamps(&mut self) {
         start_timestamps::complete(&mut self.left_out, self.ts.len());
         start_timestamps::complete(&mut self.start_ts, self.ts.len());
         start_timestamps::complete(&mut self.histogram_start_ts, self.histogram_ts.len());

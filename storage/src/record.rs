@@ -43,7 +43,7 @@ pub enum RecordError {
     #[error("matcher of a delete command: {0}")]
     Matcher(#[from] pharos_model::regex::RegexError),
     #[error("the partition could not read the command")]
-    RefusedAsMalformed,
+    RejectedAsMalformed,
 }
 
 const KIND_APPEND: u8 = 1;

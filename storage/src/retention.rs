@@ -97,8 +97,8 @@ pub fn expired(manifest: &Manifest, keep: &Keep, newest: Newest) -> Vec<String> 
     let newest_ms = newest_ms(manifest, newest);
     let is_old =
         |file: &FileEntry| keep.time_of(file).is_some_and(|keep_ms| newest_ms.saturating_sub(file.end_ms) >= keep_ms);
-    let has_no_room = |end_ms: TimestampMs| keep.after_ms.is_some_and(|after_ms| end_ms <= after_ms);
-    let mut gone: Vec<_> = manifest.all_files().filter(|file| is_old(file) || has_no_room(file.end_ms)).collect();
+    let has_no_space = |end_ms: TimestampMs| keep.after_ms.is_some_and(|after_ms| end_ms <= after_ms);
+    let mut gone: Vec<_> = manifest.all_files().filter(|file| is_old(file) || has_no_space(file.end_ms)).collect();
     gone.sort_by_key(|file| Reverse(file.end_ms));
     gone.into_iter().map(|file| file.key.clone()).collect()
 }

@@ -21,7 +21,7 @@ struct Backoff {
 }
 
 impl Backoff {
-    fn note_failure(&mut self, now_ms: TimestampMs) {
+    fn record_failure(&mut self, now_ms: TimestampMs) {
         self.failures = self.failures.saturating_add(1);
         self.last_ms = now_ms;
     }
@@ -52,10 +52,10 @@ impl<K: Eq + Hash> Retries<K> {
     }
 
     /// Whether this was the first failure, which is to be said.
-    pub(crate) fn note_failure(&self, key: K, now_ms: TimestampMs) -> bool {
+    pub(crate) fn record_failure(&self, key: K, now_ms: TimestampMs) -> bool {
         let mut failing = self.failing.lock();
         let backoff = failing.entry(key).or_default();
-        backoff.note_failure(now_ms);
+        backoff.record_failure(now_ms);
         let is_first = backoff.failures == 1;
         if is_first {
             self.count.inc();
@@ -64,7 +64,7 @@ impl<K: Eq + Hash> Retries<K> {
     }
 
     /// Whether it had failed before.
-    pub(crate) fn note_success(&self, key: &K) -> bool {
+    pub(crate) fn record_success(&self, key: &K) -> bool {
         let had_failed = self.failing.lock().remove(key).is_some();
         if had_failed {
             self.count.dec();
@@ -98,7 +98,7 @@ mod tests {
         assert!(backoff.is_due(0));
         let mut pauses = Vec::new();
         for _ in 0..8 {
-            backoff.note_failure(0);
+            backoff.record_failure(0);
             pauses.push((0..).map(|minutes| minutes * 60_000).find(|now_ms| backoff.is_due(*now_ms)).unwrap() / 60_000);
         }
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
@@ -110,15 +110,15 @@ mod tests {
         let count = IntGauge::new("count", "-").unwrap();
         let retries = Retries::new(count.clone());
         assert_eq!(
-            [retries.note_failure("a", 0), retries.note_failure("a", 1), retries.note_failure("b", 1)],
+            [retries.record_failure("a", 0), retries.record_failure("a", 1), retries.record_failure("b", 1)],
             [true, false, true]
         );
         assert_eq!(count.get(), 2);
         assert!(!retries.is_due(&"a", 2) && retries.is_due(&"c", 2));
-        assert_eq!([retries.note_success(&"a"), retries.note_success(&"a")], [true, false]);
+        assert_eq!([retries.record_success(&"a"), retries.record_success(&"a")], [true, false]);
         retries.clear();
         assert_eq!((count.get(), retries.is_due(&"b", 2)), (0, true));
-        retries.note_failure("c", 3);
+        retries.record_failure("c", 3);
         drop(retries);
         assert_eq!(count.get(), 0);
     }

@@ -18,7 +18,7 @@ use crate::seal::{BlockFile, OnDamage, SealError, file_entry};
 /// Bytes of an object that are copied at one time.
 const COPY_BYTES: u64 = 8 << 20;
 /// Slices that a head is cut into at most. A head holds hours, or a few days of history.
-const HEAD_SLICES_MAX: usize = 1_024;
+const HEAD_BLOCKS_MAX: usize = 1_024;
 
 /// The leader, another node maybe, replaces data files by compacted ones and deletes them after a grace. A copy that takes longer begins again.
 const ATTEMPTS_MAX: usize = 5;
@@ -29,7 +29,7 @@ pub struct DataSnapshot<'a> {
     pub partition: &'a Arc<Partition>,
     pub catalog: &'a Catalog,
     /// Width of the slices that the head's samples are written in.
-    pub slice_ms: i64,
+    pub block_ms: i64,
     /// Who writes the copy; part of the names of new files.
     pub owner: WriterTerm,
     /// Whether what is still in the head is copied too.
@@ -58,7 +58,7 @@ impl DataSnapshot<'_> {
         let change = self.catalog.begin_change(tenant).await;
         let mut head_files = Vec::new();
         for span in self.head_blocks(tenant).await? {
-            head_files.extend(self.write_slice(tenant, target, span).await?);
+            head_files.extend(self.write_block(tenant, target, span).await?);
         }
         let manifest = self.catalog.current(tenant).await?;
         drop(change);
@@ -80,15 +80,15 @@ impl DataSnapshot<'_> {
         if !self.with_head {
             return Ok(Vec::new());
         }
-        let (partition, of, slice_ms) = (Arc::clone(self.partition), tenant.clone(), self.slice_ms);
-        let slices = run_blocking(move || Ok(partition.occupied_slices(&of, slice_ms, HEAD_SLICES_MAX + 1))).await?;
-        if slices.len() > HEAD_SLICES_MAX {
-            return Err(SealError::TooManySlices { tenant: tenant.clone(), max: HEAD_SLICES_MAX });
+        let (partition, of, block_ms) = (Arc::clone(self.partition), tenant.clone(), self.block_ms);
+        let slices = run_blocking(move || Ok(partition.occupied_blocks(&of, block_ms, HEAD_BLOCKS_MAX + 1))).await?;
+        if slices.len() > HEAD_BLOCKS_MAX {
+            return Err(SealError::TooManyBlocks { tenant: tenant.clone(), max: HEAD_BLOCKS_MAX });
         }
         Ok(slices)
     }
 
-    async fn write_slice(
+    async fn write_block(
         &self,
         tenant: &TenantId,
         target: &Bucket,

@@ -128,9 +128,9 @@ pub(crate) fn take(reader: &mut Reader<'_>, count: usize, out: &mut Vec<Timestam
 
 /// The starts of `count` samples, which take all of the bytes.
 pub(crate) fn decode(bytes: &[u8], count: usize) -> Result<Vec<TimestampMs>, Malformed> {
-    let (mut reader, mut starts) = (Reader::new(bytes), Vec::new());
-    take(&mut reader, count, &mut starts)?;
-    if reader.is_empty() { Ok(starts) } else { Err(Malformed(FIELD)) }
+    let (mut reader, mut start_timestamps) = (Reader::new(bytes), Vec::new());
+    take(&mut reader, count, &mut start_timestamps)?;
+    if reader.is_empty() { Ok(start_timestamps) } else { Err(Malformed(FIELD)) }
 }
 
 /// Adds the starts of the samples behind the first `before` to a list. It may be shorter than the samples are: what it lacks
@@ -152,7 +152,7 @@ pub(crate) fn complete(list: &mut Vec<TimestampMs>, samples: usize) {
 /// The starts of some samples; empty when none is known.
 pub(crate) fn of(list: &[TimestampMs], samples: Range<usize>) -> &[TimestampMs] {
     match list.get(samples) {
-        Some(starts) if starts.iter().any(|start| *start != 0) => starts,
+        Some(start_timestamps) if start_timestamps.iter().any(|start| *start != 0) => start_timestamps,
         _ => &[],
     }
 }
@@ -160,18 +160,22 @@ pub(crate) fn of(list: &[TimestampMs], samples: Range<usize>) -> &[TimestampMs] 
 /// Does to values together with their starts what `change` does to values alone.
 pub(crate) fn paired<V, T>(
     values: &mut Vec<V>,
-    starts: &mut Vec<TimestampMs>,
+    start_timestamps: &mut Vec<TimestampMs>,
     change: impl FnOnce(&mut Vec<(V, TimestampMs)>) -> T,
 ) -> T {
-    let mut pairs: Vec<_> = values.drain(..).zip(starts.drain(..)).collect();
+    let mut pairs: Vec<_> = values.drain(..).zip(start_timestamps.drain(..)).collect();
     let changed = change(&mut pairs);
-    (*values, *starts) = pairs.into_iter().unzip();
+    (*values, *start_timestamps) = pairs.into_iter().unzip();
     changed
 }
 
 /// Orders samples by time. Of those at one time the first stays.
-pub(crate) fn sort_by_time<V>(ts: &mut Vec<TimestampMs>, values: &mut Vec<V>, starts: &mut Vec<TimestampMs>) {
-    if starts.is_empty() { sort(ts, values) } else { paired(values, starts, |pairs| sort(ts, pairs)) }
+pub(crate) fn sort_by_time<V>(ts: &mut Vec<TimestampMs>, values: &mut Vec<V>, start_timestamps: &mut Vec<TimestampMs>) {
+    if start_timestamps.is_empty() {
+        sort(ts, values)
+    } else {
+        paired(values, start_timestamps, |pairs| sort(ts, pairs))
+    }
 }
 
 fn sort<V>(ts: &mut Vec<TimestampMs>, values: &mut Vec<V>) {
@@ -187,13 +191,13 @@ mod tests {
 
     use super::*;
 
-    fn column(starts: &[TimestampMs]) -> StartTimestampColumn {
+    fn column(start_timestamps: &[TimestampMs]) -> StartTimestampColumn {
         let mut column = StartTimestampColumn::default();
-        starts.iter().for_each(|start| column.push(*start));
+        start_timestamps.iter().for_each(|start| column.push(*start));
         column
     }
 
-    fn starts() -> impl Strategy<Value = Vec<TimestampMs>> {
+    fn start_timestamps() -> impl Strategy<Value = Vec<TimestampMs>> {
         let start = prop_oneof![3 => Just(0), 6 => Just(1_700_000_000_000), 1 => any::<i64>()];
         prop::collection::vec((start, 1..30_usize, prop_oneof![3 => Just(0), 1 => Just(60_000_i64)]), 0..12).prop_map(
             |runs| {
@@ -206,26 +210,26 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_column_round_trips(starts in starts()) {
-            let column = column(&starts);
-            let bytes = column.clone().into_bytes(starts.len());
-            prop_assert_eq!(decode(&bytes, starts.len()), Ok(starts.clone()));
-            prop_assert_eq!(StartTimestampColumn::restore(&bytes, starts.len()), Ok(column));
-            prop_assert!(decode(&bytes, starts.len() + 1).is_err());
-            prop_assert!(starts.is_empty() || decode(&bytes, starts.len() - 1).is_err());
+        fn every_column_round_trips(start_timestamps in start_timestamps()) {
+            let column = column(&start_timestamps);
+            let bytes = column.clone().into_bytes(start_timestamps.len());
+            prop_assert_eq!(decode(&bytes, start_timestamps.len()), Ok(start_timestamps.clone()));
+            prop_assert_eq!(StartTimestampColumn::restore(&bytes, start_timestamps.len()), Ok(column));
+            prop_assert!(decode(&bytes, start_timestamps.len() + 1).is_err());
+            prop_assert!(start_timestamps.is_empty() || decode(&bytes, start_timestamps.len() - 1).is_err());
         }
 
         #[test]
-        fn padding_is_pushing_what_is_not_known(starts in starts(), len in 0..400_usize) {
-            let (mut padded, mut pushed) = (column(&starts), column(&starts));
+        fn padding_is_pushing_what_is_not_known(start_timestamps in start_timestamps(), len in 0..400_usize) {
+            let (mut padded, mut pushed) = (column(&start_timestamps), column(&start_timestamps));
             padded.pad(len);
-            (starts.len()..len).for_each(|_| pushed.push(0));
+            (start_timestamps.len()..len).for_each(|_| pushed.push(0));
             prop_assert_eq!(padded, pushed);
         }
 
         #[test]
         fn any_bytes_are_starts_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..60), count in 0..130_usize) {
-            prop_assert!(decode(&bytes, count).is_ok_and(|starts| starts.len() == count) || decode(&bytes, count).is_err());
+            prop_assert!(decode(&bytes, count).is_ok_and(|start_timestamps| start_timestamps.len() == count) || decode(&bytes, count).is_err());
         }
     }
 

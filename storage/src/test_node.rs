@@ -33,7 +33,7 @@ pub(crate) type Dump = BTreeMap<LabelSet, Vec<(i64, u64)>>;
 
 pub(crate) const PARTITION: PartitionId = PartitionId(7);
 /// Slices are this wide in tests.
-pub(crate) const SLICE_MS: i64 = 100_000;
+pub(crate) const BLOCK_MS: i64 = 100_000;
 pub(crate) const GRACE_MS: i64 = 1_000_000;
 
 /// What survives a crash, and the process on top of it.
@@ -85,7 +85,7 @@ pub(crate) fn owner(term: u64) -> WriterTerm {
 
 pub(crate) fn rule() -> SealRule {
     SealRule {
-        block_ms: SLICE_MS,
+        block_ms: BLOCK_MS,
         out_of_order_window_ms: 10_000,
         in_order_slack_ms: 0,
         grace_ms: 1_000,
@@ -178,7 +178,7 @@ impl TestNode {
             cache: self.cache.clone(),
             metrics: self.metrics.clone(),
             clock: self.clock.clone(),
-            rule: MergeRule { slice_ms: SLICE_MS, span_ms_max: i64::MAX, bytes_max: u64::MAX },
+            rule: MergeRule { block_ms: BLOCK_MS, span_ms_max: i64::MAX, bytes_max: u64::MAX },
             resolutions_ms: self.resolutions_ms.clone(),
             retention: None,
         }
@@ -222,7 +222,7 @@ impl TestNode {
 
     fn append_one(&self, push: impl FnOnce(&mut AppendRecordBuilder)) {
         let answer = self.apply_one(push);
-        assert!(answer.refused.is_empty(), "{answer:?}");
+        assert!(answer.rejected.is_empty(), "{answer:?}");
     }
 
     fn apply_one(&self, push: impl FnOnce(&mut AppendRecordBuilder)) -> AppendResponse {
@@ -268,7 +268,7 @@ pub(crate) fn request(matchers: Vec<Matcher>, range: TimeRange) -> SelectRequest
         range,
         newest_only: false,
         totals_only: false,
-        starts: true,
+        start_timestamps: true,
         downsampling: None,
     }
 }

@@ -59,7 +59,7 @@ fn merge_rule(slice_ms: i64, retention: &RetentionRule, shares: u64, room: Optio
     let parts = RETENTION_PARTS.unsigned_abs() * shares.max(1);
     let of_retention = retention.bytes.map_or(u64::MAX, |bytes| bytes / parts);
     MergeRule {
-        slice_ms,
+        block_ms: slice_ms,
         span_ms_max: retention.time_ms.map_or(i64::MAX, |time_ms| time_ms / RETENTION_PARTS),
         bytes_max: room.map_or(of_retention, |room| of_retention.min(room / ROOM_PARTS)),
     }
@@ -178,7 +178,7 @@ mod tests {
     fn a_file_is_at_most_a_tenth_of_what_is_kept() {
         let day_ms = 24 * HOUR_MS;
         let rule = |time_ms, bytes| merge_rule(1, &RetentionRule { time_ms, bytes }, 24, None);
-        assert_eq!(rule(None, None), MergeRule { slice_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX });
+        assert_eq!(rule(None, None), MergeRule { block_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX });
         assert_eq!(rule(Some(15 * day_ms), None).span_ms_max, 36 * HOUR_MS);
         assert_eq!(rule(None, Some(240 << 30)).bytes_max, 1 << 30);
         let room = |room| merge_rule(1, &RetentionRule { time_ms: None, bytes: Some(240 << 30) }, 24, Some(room));

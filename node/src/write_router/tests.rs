@@ -181,7 +181,7 @@ async fn histograms_go_where_their_places_say() {
         range: TimeRange::ALL,
         newest_only: false,
         totals_only: false,
-        starts: true,
+        start_timestamps: true,
         downsampling: None,
     };
     let mut found = Vec::new();
@@ -231,7 +231,7 @@ async fn start_timestamps_go_where_their_places_say() {
         range: TimeRange::ALL,
         newest_only: false,
         totals_only: false,
-        starts: true,
+        start_timestamps: true,
         downsampling: None,
     };
     let mut found = Vec::new();

@@ -125,7 +125,7 @@ fn partitions_of_leaf(query: &QueryContext, op: &Op) -> Range<usize> {
         range,
         newest_only: false,
         totals_only: false,
-        starts: false,
+        start_timestamps: false,
         downsampling: None,
     };
     partitions_of(&*query.source, &request)
@@ -141,7 +141,7 @@ pub(crate) fn is_spread(plan: &Arc<dyn ExecutionPlan>) -> bool {
 }
 
 /// Whether another operator fits above a plan that is on workers.
-pub(crate) fn has_room(plan: &Arc<dyn ExecutionPlan>) -> bool {
+pub(crate) fn has_space(plan: &Arc<dyn ExecutionPlan>) -> bool {
     fn depth(plan: &Arc<dyn ExecutionPlan>) -> usize {
         1 + plan.children().first().map_or(0, |input| depth(input))
     }

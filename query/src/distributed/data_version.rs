@@ -29,7 +29,7 @@ pub enum DataVersion {
 #[derive(Clone, Debug, PartialEq)]
 pub struct WorkerVersion {
     share: WorkerPartitions,
-    noted: WorkerRevision,
+    worker_revision: WorkerRevision,
 }
 
 impl DataVersion {
@@ -44,7 +44,7 @@ impl DataVersion {
 
 impl WorkerVersion {
     fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + size_of_val(self.share.partitions.as_slice()) + self.noted.revision.memory_bytes()
+        size_of::<Self>() + size_of_val(self.share.partitions.as_slice()) + self.worker_revision.revision.memory_bytes()
     }
 }
 
@@ -52,7 +52,7 @@ impl WorkerVersion {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TrackedVersion {
     pub basis: DataVersion,
-    pub amended: Vec<TimeRange>,
+    pub changed: Vec<TimeRange>,
 }
 
 /// Asks all workers of a snapshot to note changes from now on.
@@ -65,23 +65,23 @@ pub(crate) async fn track_changes_on_workers(
     let earlier = since.map(|since| earlier_of(since, snapshot.shares()));
     let asked = snapshot.shares().iter().enumerate().map(|(at, share)| {
         let partitions = share.partitions.to_vec();
-        let relying = TrackedRange { tenant: tenant.clone(), partitions, until_ms };
+        let tracked = TrackedRange { tenant: tenant.clone(), partitions, until_ms };
         let since = earlier.as_ref().and_then(|earlier| earlier[at].cloned());
         async move {
-            match ask(channels, &share.worker, &WorkerRequest::TrackChanges { relying, since }).await? {
-                WorkerResponse::Relied { noted, amended } => {
-                    Ok((WorkerVersion { share: share.clone(), noted }, amended))
+            match ask(channels, &share.worker, &WorkerRequest::TrackChanges { tracked, since }).await? {
+                WorkerResponse::Changes { worker_revision, changed } => {
+                    Ok((WorkerVersion { share: share.clone(), worker_revision }, changed))
                 }
                 _ => Err(unexpected_response(&share.worker)),
             }
         }
     });
-    let (of_workers, amended): (Vec<_>, Vec<_>) = try_join_all(asked).await?.into_iter().unzip();
-    let mut amended = amended.concat();
+    let (of_workers, changed): (Vec<_>, Vec<_>) = try_join_all(asked).await?.into_iter().unzip();
+    let mut changed = changed.concat();
     if earlier.is_some_and(|earlier| earlier.contains(&None)) {
-        amended.push(TimeRange::ALL);
+        changed.push(TimeRange::ALL);
     }
-    Ok(TrackedVersion { basis: DataVersion::Workers(of_workers.into()), amended })
+    Ok(TrackedVersion { basis: DataVersion::Workers(of_workers.into()), changed })
 }
 
 /// What each share has noted before; `None` where that was not the same worker for the same partitions.
@@ -90,8 +90,9 @@ fn earlier_of<'a>(since: &'a DataVersion, shares: &[WorkerPartitions]) -> Vec<Op
         DataVersion::Workers(known) => &known[..],
         DataVersion::Here(_) => &[],
     };
-    let noted = |share: &WorkerPartitions| known.iter().find(|known| known.share == *share).map(|known| &known.noted);
-    shares.iter().map(noted).collect()
+    let worker_revision =
+        |share: &WorkerPartitions| known.iter().find(|known| known.share == *share).map(|known| &known.worker_revision);
+    shares.iter().map(worker_revision).collect()
 }
 
 #[cfg(test)]
@@ -105,8 +106,11 @@ mod tests {
 
     #[test]
     fn only_the_same_worker_for_the_same_partitions_goes_on_from_what_it_noted() {
-        let noted = |incarnation| WorkerRevision { incarnation, revision: Revision::Whole(0) };
-        let of = |share: WorkerPartitions, incarnation| WorkerVersion { share, noted: noted(incarnation) };
+        let worker_revision = |incarnation| WorkerRevision { incarnation, revision: Revision::Whole(0) };
+        let of = |share: WorkerPartitions, incarnation| WorkerVersion {
+            share,
+            worker_revision: worker_revision(incarnation),
+        };
         let since = DataVersion::Workers([of(share("a", &[0, 1]), 1), of(share("b", &[2]), 2)].into());
         for (shares, want) in [
             (vec![share("a", &[0, 1]), share("b", &[2])], vec![Some(1), Some(2)]),
@@ -116,7 +120,10 @@ mod tests {
             (vec![share("a", &[0, 1]), share("c", &[2])], vec![Some(1), None]),
         ] {
             let earlier = earlier_of(&since, &shares);
-            let earlier: Vec<_> = earlier.into_iter().map(|noted| noted.map(|noted| noted.incarnation)).collect();
+            let earlier: Vec<_> = earlier
+                .into_iter()
+                .map(|worker_revision| worker_revision.map(|worker_revision| worker_revision.incarnation))
+                .collect();
             assert_eq!(earlier, want, "{shares:?}");
         }
         assert_eq!(earlier_of(&DataVersion::Here(Revision::Whole(0)), &[share("a", &[0, 1])]), [None]);

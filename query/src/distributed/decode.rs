@@ -100,13 +100,13 @@ mod tests {
             operators: vec![OperatorStats { given: OperatorTotals::default(), read: OperatorTotals::default() }],
             ..QueryReport::default()
         };
-        let failed = StreamTrailer::Failed(Failure::said(QueryError::Timeout { phase: "query queue" }, 2));
+        let failed = StreamTrailer::Failed(Failure::from_error(QueryError::Timeout { phase: "query queue" }, 2));
         found.extend([StreamTrailer::Done(report), failed].iter().map(|word| tagged(1, word.to_bytes())));
 
         let tenant = TenantId::anonymous();
         let revision = Revision::Partitions(Arc::new(vec![(0, PartitionVersion { head: 1, files: 2 })]));
-        let noted = WorkerRevision { incarnation: u64::MAX, revision };
-        let relying = TrackedRange { tenant: tenant.clone(), partitions: vec![0, 7], until_ms: -3 };
+        let worker_revision = WorkerRevision { incarnation: u64::MAX, revision };
+        let tracked = TrackedRange { tenant: tenant.clone(), partitions: vec![0, 7], until_ms: -3 };
         let (matchers, range) = (vec![Matcher::equal("a", "b")], TimeRange::new(1, 2));
         let request = SelectRequest {
             tenant,
@@ -114,13 +114,13 @@ mod tests {
             range,
             newest_only: true,
             totals_only: false,
-            starts: true,
+            start_timestamps: true,
             downsampling: None,
         };
-        let changes_since = WorkerRequest::TrackChanges { relying, since: Some(noted.clone()) };
+        let changes_since = WorkerRequest::TrackChanges { tracked, since: Some(worker_revision.clone()) };
         let estimate = WorkerRequest::Estimate { request, partitions: vec![3] };
         found.extend([changes_since, estimate].iter().map(|question| tagged(2, worker_request::encode(question))));
-        let relied = WorkerResponse::Relied { noted, amended: vec![TimeRange::ALL] };
+        let relied = WorkerResponse::Changes { worker_revision, changed: vec![TimeRange::ALL] };
         let estimated = WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 });
         found.extend([relied, estimated].iter().map(|answer| tagged(3, worker_request::encode(answer))));
 

@@ -213,7 +213,7 @@ impl Running {
 
     fn failure(&self, error: &DataFusionError) -> Failure {
         let error = QueryError::from_datafusion(error, self.query.limits.memory_bytes_max);
-        Failure::said(error, (self.worker_context.protocol)())
+        Failure::from_error(error, (self.worker_context.protocol)())
     }
 }
 

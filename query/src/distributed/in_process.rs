@@ -12,8 +12,8 @@ use datafusion_distributed::{
     CoordinatorToWorkerMsg, ExecuteTaskRequest, GetWorkerInfoRequest, GetWorkerInfoResponse, MaybeEncoded,
     SetPlanRequest, WorkerToCoordinatorMsg,
 };
-use futures::stream::BoxStream;
 use futures::StreamExt;
+use futures::stream::BoxStream;
 use http::HeaderMap;
 
 use super::channel::{Channels, WorkerChannel};

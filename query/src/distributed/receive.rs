@@ -80,7 +80,7 @@ impl Received {
         self.records = None;
         let word = StreamTrailer::from_bytes(word).map_err(|error| self.lost(error.to_string()))?;
         if let StreamTrailer::Downsampled(_, resolution_ms) = word {
-            self.query.note_resolution(resolution_ms);
+            self.query.record_resolution(resolution_ms);
         }
         match word {
             StreamTrailer::Done(mut report) | StreamTrailer::Downsampled(mut report, _) => {

@@ -9,9 +9,9 @@
 //!
 //! An error ends a stream. What is lost on the way cannot be taken for the end of an answer: see [`super::trailer`].
 
-#[cfg(test)]
-mod kept;
 mod message;
+#[cfg(test)]
+mod released;
 mod rows;
 
 use std::fmt;
@@ -44,7 +44,7 @@ use crate::wire::WireFormat;
 pub type ByteStream = BoxStream<'static, Result<Bytes, String>>;
 
 /// A plan was taken.
-const TAKEN: &[u8] = b"1";
+const ACCEPTED: &[u8] = b"1";
 
 /// Takes bytes to a worker and brings bytes back: a node's connections to its peers. An error is the reason in words.
 #[async_trait]
@@ -141,7 +141,7 @@ impl Worker {
         let messages = ended.into_stream().filter_map(|_| future::ready(None)).boxed();
         let (headers, request) = request.into_parts()?;
         let mut answers = self.inner.coordinator_channel(headers, request, messages).await?;
-        let taken = stream::once(future::ready(Ok(Bytes::from_static(TAKEN))));
+        let taken = stream::once(future::ready(Ok(Bytes::from_static(ACCEPTED))));
         let lasts = stream::once(async move {
             let _held = held;
             while answers.next().await.is_some() {}

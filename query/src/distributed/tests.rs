@@ -407,8 +407,8 @@ impl SeriesSource for Endless {
         Ok(partitions.iter().map(selection).collect())
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        MemorySource::new(1).track_changes(relying, since).await
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        MemorySource::new(1).track_changes(tracked, since).await
     }
 }
 
@@ -569,8 +569,8 @@ impl SeriesSource for Broken {
         Err(ReadError::DataFile { file: "f".into(), reason: "checksum".into() })
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        MemorySource::new(1).track_changes(relying, since).await
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        MemorySource::new(1).track_changes(tracked, since).await
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) struct Phase(&'static str);
 
 impl Failure {
     /// An error for nodes that read this version of the protocol.
-    pub(super) fn said(error: QueryError, protocol: u32) -> Self {
+    pub(super) fn from_error(error: QueryError, protocol: u32) -> Self {
         match error {
             QueryError::Parse(text) | QueryError::Execution(text) => Self::Execution(text),
             QueryError::Timeout { phase } => Self::Timeout(Phase(phase)),
@@ -146,13 +146,13 @@ mod tests {
             MemoryError::TooMuch { limit_bytes: 7 }.into(),
         ];
         for error in errors {
-            let sent = StreamTrailer::Failed(Failure::said(error.clone(), BUSY_SINCE)).to_bytes();
+            let sent = StreamTrailer::Failed(Failure::from_error(error.clone(), BUSY_SINCE)).to_bytes();
             let StreamTrailer::Failed(failure) = StreamTrailer::from_bytes(&sent).unwrap() else { panic!("a failure") };
             assert_eq!(failure.of(&worker).to_string(), error.to_string());
         }
-        let broken = Failure::said(QueryError::Internal("a bug".into()), BUSY_SINCE).of(&worker);
+        let broken = Failure::from_error(QueryError::Internal("a bug".into()), BUSY_SINCE).of(&worker);
         assert_eq!(broken.to_string(), "worker w: unexpected error: a bug");
-        let busy = Failure::said(MemoryError::Busy { limit_bytes: 7 }.into(), BUSY_SINCE - 1).of(&worker);
+        let busy = Failure::from_error(MemoryError::Busy { limit_bytes: 7 }.into(), BUSY_SINCE - 1).of(&worker);
         assert!(matches!(busy, QueryError::Worker { .. }), "others ask another worker: {busy}");
     }
 }

@@ -59,26 +59,25 @@ impl Worker {
             Ok(question) => self.answer_to(question).await,
             Err(error) => Err(QueryError::Internal(error.to_string())),
         };
-        encode(
-            &answered
-                .unwrap_or_else(|error| WorkerResponse::Failed(Failure::said(error, (self.worker_context.protocol)()))),
-        )
+        encode(&answered.unwrap_or_else(|error| {
+            WorkerResponse::Failed(Failure::from_error(error, (self.worker_context.protocol)()))
+        }))
     }
 
     async fn answer_to(&self, question: WorkerRequest) -> Result<WorkerResponse, QueryError> {
         let source = &self.worker_context.source;
         match question {
-            WorkerRequest::TrackChanges { relying, since } => {
-                self.check(&relying.partitions)?;
+            WorkerRequest::TrackChanges { tracked, since } => {
+                self.check(&tracked.partitions)?;
                 let earlier = since.as_ref().filter(|since| since.incarnation == self.incarnation);
-                let ChangesSince { revision, mut amended } =
-                    source.track_changes(&relying, earlier.map(|earlier| &earlier.revision)).await?;
+                let ChangesSince { revision, mut changed } =
+                    source.track_changes(&tracked, earlier.map(|earlier| &earlier.revision)).await?;
                 if since.is_some() && earlier.is_none() {
-                    amended.push(TimeRange::ALL);
+                    changed.push(TimeRange::ALL);
                 }
-                Ok(WorkerResponse::Relied {
-                    noted: WorkerRevision { incarnation: self.incarnation, revision },
-                    amended,
+                Ok(WorkerResponse::Changes {
+                    worker_revision: WorkerRevision { incarnation: self.incarnation, revision },
+                    changed,
                 })
             }
             WorkerRequest::Estimate { request, partitions } => {

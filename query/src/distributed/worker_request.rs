@@ -17,14 +17,14 @@ const VERSION: u8 = 1;
 #[derive(Clone, Debug)]
 pub(super) enum WorkerRequest {
     /// To have changes noted, and which there were since an earlier answer.
-    TrackChanges { relying: TrackedRange, since: Option<WorkerRevision> },
+    TrackChanges { tracked: TrackedRange, since: Option<WorkerRevision> },
     /// What reading from some partitions is reckoned to take.
     Estimate { request: SelectRequest, partitions: Vec<usize> },
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum WorkerResponse {
-    Relied { noted: WorkerRevision, amended: Vec<TimeRange> },
+    Changes { worker_revision: WorkerRevision, changed: Vec<TimeRange> },
     Estimated(Estimate),
     Failed(Failure),
 }
@@ -37,8 +37,8 @@ pub(super) struct WorkerRevision {
     pub revision: Revision,
 }
 
-wire_enum!(WorkerRequest { 0 = TrackChanges { relying, since }, 1 = Estimate { request, partitions } });
-wire_enum!(WorkerResponse { 0 = Relied { noted, amended }, 1 = Estimated(estimate), 2 = Failed(failure) });
+wire_enum!(WorkerRequest { 0 = TrackChanges { tracked, since }, 1 = Estimate { request, partitions } });
+wire_enum!(WorkerResponse { 0 = Changes { worker_revision, changed }, 1 = Estimated(estimate), 2 = Failed(failure) });
 wire_struct!(WorkerRevision { incarnation, revision });
 wire_struct!(TrackedRange { tenant, partitions, until_ms });
 wire_enum!(Revision { 0 = Partitions(relied), 1 = Whole(revision) });
@@ -49,7 +49,7 @@ wire_struct!(Estimate { series, samples, bytes });
 /// What an estimate depends on: whether start timestamps are wanted makes no difference to it, and it is of all samples.
 impl WireFormat for SelectRequest {
     fn encode(&self, out: &mut Vec<u8>) {
-        let Self { tenant, matchers, range, newest_only, totals_only, starts: _, downsampling: _ } = self;
+        let Self { tenant, matchers, range, newest_only, totals_only, start_timestamps: _, downsampling: _ } = self;
         tenant.encode(out);
         matchers.encode(out);
         range.encode(out);
@@ -64,7 +64,7 @@ impl WireFormat for SelectRequest {
             range: WireFormat::decode(bytes)?,
             newest_only: WireFormat::decode(bytes)?,
             totals_only: WireFormat::decode(bytes)?,
-            starts: true,
+            start_timestamps: true,
             downsampling: None,
         })
     }
@@ -135,7 +135,7 @@ mod tests {
 
     fn questions() -> Vec<WorkerRequest> {
         let tenant = TenantId::anonymous();
-        let relying = TrackedRange { tenant: tenant.clone(), partitions: vec![0, 7], until_ms: -3 };
+        let tracked = TrackedRange { tenant: tenant.clone(), partitions: vec![0, 7], until_ms: -3 };
         let relied =
             vec![(0, PartitionVersion { head: 1, files: 2 }), (7, PartitionVersion { head: 1 << 41, files: 0 })];
         let revision = Revision::Partitions(std::sync::Arc::new(relied));
@@ -146,12 +146,12 @@ mod tests {
             range,
             newest_only: true,
             totals_only: false,
-            starts: true,
+            start_timestamps: true,
             downsampling: None,
         };
         vec![
-            WorkerRequest::TrackChanges { relying: relying.clone(), since: None },
-            WorkerRequest::TrackChanges { relying, since: Some(WorkerRevision { incarnation: u64::MAX, revision }) },
+            WorkerRequest::TrackChanges { tracked: tracked.clone(), since: None },
+            WorkerRequest::TrackChanges { tracked, since: Some(WorkerRevision { incarnation: u64::MAX, revision }) },
             WorkerRequest::Estimate { request, partitions: vec![3] },
         ]
     }
@@ -171,9 +171,9 @@ mod tests {
 
     #[test]
     fn answers_come_as_they_were_given() {
-        let noted = WorkerRevision { incarnation: 3, revision: Revision::Whole(9) };
+        let worker_revision = WorkerRevision { incarnation: 3, revision: Revision::Whole(9) };
         for answer in [
-            WorkerResponse::Relied { noted, amended: vec![TimeRange::ALL, TimeRange::new(-1, 5)] },
+            WorkerResponse::Changes { worker_revision, changed: vec![TimeRange::ALL, TimeRange::new(-1, 5)] },
             WorkerResponse::Estimated(Estimate { series: 1, samples: 2, bytes: 3 }),
             WorkerResponse::Failed(Failure::Execution("no".into())),
         ] {

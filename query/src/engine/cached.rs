@@ -146,7 +146,7 @@ impl QueryRun<'_> {
         let since = before.as_ref().map(|entry| &entry.basis);
         let relied = self.changes_since(context.snapshot.as_ref(), until_ms, since).await?;
         let known = before.map_or_else(Vec::new, |entry| entry.extents.clone());
-        let gone = relied.amended.iter().filter_map(|samples| reach.steps_of(*samples));
+        let gone = relied.changed.iter().filter_map(|samples| reach.steps_of(*samples));
         let known = gone.fold(known, extents::without);
 
         let gaps = missing_ranges(&known, steps);

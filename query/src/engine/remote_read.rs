@@ -13,7 +13,9 @@ use crate::exec::QueryContext;
 use crate::lower::Lowered;
 use crate::memory::AnswerMemory;
 use crate::plan::{Query, RawRange, Selector, TimeShift};
-use crate::source::{GatheredSource, HeldSeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, merged};
+use crate::source::{
+    GatheredSource, InMemorySeries, RemoteMemory, RemoteSelector, RemoteSeries, SelectRequest, merged,
+};
 use crate::value::{Series, Value};
 
 /// What became of asking other stores.
@@ -51,7 +53,7 @@ impl QueryRun<'_> {
         for (selector, remote) in selectors.into_iter().zip(series) {
             let (own, memory) = self.own_samples(tree, &selector).await?;
             paid.push(memory);
-            let series: HeldSeries = merged(std::iter::once(own).chain(remote));
+            let series: InMemorySeries = merged(std::iter::once(own).chain(remote));
             gathered.push((selector, series));
         }
         source.fill(gathered);

@@ -63,7 +63,7 @@ fn vector(mut rows: RowBuffer, is_ordered: bool, at: TimestampMs, query: &QueryC
         let made = |row: Row<'_>| VectorElement { labels: final_labels(row), ts: at, point: row.point(0) };
         elements.extend(batch.rows().map(made));
     }
-    refuse_equal(&elements, query)?;
+    reject_equal(&elements, query)?;
     if !is_ordered {
         sort_by(&mut elements, |a, b| a.labels.cmp(&b.labels), || query.check_deadline())?;
     }
@@ -71,7 +71,7 @@ fn vector(mut rows: RowBuffer, is_ordered: bool, at: TimestampMs, query: &QueryC
     Ok(Value::Vector(elements))
 }
 
-fn refuse_equal(elements: &[VectorElement], query: &QueryContext) -> Result<()> {
+fn reject_equal(elements: &[VectorElement], query: &QueryContext) -> Result<()> {
     let mut seen = HashSet::new();
     for some in elements.chunks(ROWS_PER_CHECK) {
         query.check_deadline()?;

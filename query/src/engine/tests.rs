@@ -239,8 +239,8 @@ impl SeriesSource for Counting {
         Ok(selections.map(counting).collect())
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        self.inner.track_changes(relying, since).await
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        self.inner.track_changes(tracked, since).await
     }
 }
 
@@ -344,8 +344,8 @@ impl SeriesSource for Waiting {
         self.inner.select(partitions, request).await
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        self.inner.track_changes(relying, since).await
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        self.inner.track_changes(tracked, since).await
     }
 }
 
@@ -389,8 +389,8 @@ impl SeriesSource for Slow {
         self.0.select(partitions, request).await
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        self.0.track_changes(relying, since).await
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        self.0.track_changes(tracked, since).await
     }
 }
 

@@ -88,11 +88,11 @@ impl QueryRun<'_> {
             _ => None,
         };
         let relied = source.track_changes(&TrackedRange { tenant, partitions, until_ms }, earlier).await?;
-        let mut amended = relied.amended;
+        let mut changed = relied.changed;
         if since.is_some() && earlier.is_none() {
-            amended.push(TimeRange::ALL);
+            changed.push(TimeRange::ALL);
         }
-        Ok(TrackedVersion { basis: DataVersion::Here(relied.revision), amended })
+        Ok(TrackedVersion { basis: DataVersion::Here(relied.revision), changed })
     }
 
     /// The plan with the values of those scalars in it that have to be known before it can be sent to workers.

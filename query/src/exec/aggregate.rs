@@ -75,7 +75,7 @@ fn run_with<A: Accumulator>(call: OperatorContext, rule: Rule) -> RowStream {
             Stage::Partial | Stage::Combine => groups.into_states(&call.query)?,
             Stage::Whole | Stage::Final => groups.into_rows(&call.query)?,
         };
-        call.add_notes(notes);
+        call.add_annotations(notes);
         Ok(sent)
     })
 }

@@ -251,7 +251,7 @@ impl QueryContext {
     }
 
     /// Takes note of a file's resolution.
-    pub fn note_resolution(&self, resolution_ms: i64) {
+    pub fn record_resolution(&self, resolution_ms: i64) {
         self.coarsest_ms.fetch_max(resolution_ms, Ordering::Relaxed);
     }
 

@@ -73,7 +73,7 @@ enum StepHistogram<'a> {
 }
 
 /// What there is to say about one histogram.
-struct HistogramNotes<'a> {
+struct HistogramAnnotations<'a> {
     /// Its labels.
     key: &'a [u8],
     list: FunctionAnnotations,
@@ -189,9 +189,9 @@ impl Evaluation<'_> {
         &mut self,
         key: &[u8],
         group: &Group,
-        eval: impl Fn(&Self, usize, StepHistogram<'_>, &mut HistogramNotes<'_>) -> Option<f64>,
+        eval: impl Fn(&Self, usize, StepHistogram<'_>, &mut HistogramAnnotations<'_>) -> Option<f64>,
     ) -> Result<ResultRow> {
-        let mut notes = HistogramNotes { key, list: std::mem::take(&mut self.notes) };
+        let mut notes = HistogramAnnotations { key, list: std::mem::take(&mut self.notes) };
         let steps = self.call.grid.n;
         let mut answer = ResultRow { present: vec![0; steps.div_ceil(64)], values: vec![0.0; steps] };
         let mut found = Vec::with_capacity(group.buckets.len());
@@ -229,7 +229,12 @@ impl Evaluation<'_> {
         }
     }
 
-    fn fraction(&self, (lower, upper): (f64, f64), found: StepHistogram<'_>, notes: &mut HistogramNotes<'_>) -> f64 {
+    fn fraction(
+        &self,
+        (lower, upper): (f64, f64),
+        found: StepHistogram<'_>,
+        notes: &mut HistogramAnnotations<'_>,
+    ) -> f64 {
         let native = match found {
             StepHistogram::Classic(found) => return buckets::fraction(lower, upper, found),
             StepHistogram::Native(native) => native,
@@ -241,7 +246,7 @@ impl Evaluation<'_> {
         fraction.value
     }
 
-    fn quantile(&self, phi: f64, step: usize, found: StepHistogram<'_>, notes: &mut HistogramNotes<'_>) -> f64 {
+    fn quantile(&self, phi: f64, step: usize, found: StepHistogram<'_>, notes: &mut HistogramAnnotations<'_>) -> f64 {
         let found = match found {
             StepHistogram::Classic(found) => found,
             StepHistogram::Native(native) => return self.native_quantile(phi, native, notes),
@@ -256,7 +261,7 @@ impl Evaluation<'_> {
         value
     }
 
-    fn native_quantile(&self, phi: f64, native: &FloatHistogram, notes: &mut HistogramNotes<'_>) -> f64 {
+    fn native_quantile(&self, phi: f64, native: &FloatHistogram, notes: &mut HistogramAnnotations<'_>) -> f64 {
         let quantile = native.quantile(phi);
         if let Some(effect) = quantile.nan_effect {
             let name = self.shown_name(notes.key);

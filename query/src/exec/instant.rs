@@ -279,8 +279,8 @@ mod tests {
             points(newest, TimeShift::default(), &samples),
             [Some(Point::Float(1.0)), histogram(5.0), Some(Point::Float(2.0)), None, histogram(6.0)]
         );
-        let starts = points(InstantRead::NewestStart { lookback_ms: 15 }, TimeShift::default(), &samples);
-        assert_eq!(starts[..2], [Some(Point::Float(0.0)), Some(Point::Float(7.0))]);
+        let start_timestamps = points(InstantRead::NewestStart { lookback_ms: 15 }, TimeShift::default(), &samples);
+        assert_eq!(start_timestamps[..2], [Some(Point::Float(0.0)), Some(Point::Float(7.0))]);
     }
 
     #[test]

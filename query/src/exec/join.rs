@@ -67,7 +67,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         if let Some(duplicate) = duplicate {
             return Err(fail(duplicate.error(matching)));
         }
-        call.add_notes(join.points.notes);
+        call.add_annotations(join.points.notes);
         join.output.finish(&call.query)
     }))
 }

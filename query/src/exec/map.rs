@@ -94,7 +94,7 @@ impl Mapper {
             });
             let Ok(()) = written;
         }
-        call.add_notes(std::mem::take(&mut self.notes));
+        call.add_annotations(std::mem::take(&mut self.notes));
         output.finish()
     }
 }

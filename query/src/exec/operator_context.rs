@@ -45,8 +45,8 @@ pub(super) struct OperatorContext {
 
 impl OperatorContext {
     /// Takes note of how fine what is read is, and says so where that is not what was asked for.
-    pub(super) fn note_resolution(&self, read: ResolutionRead, may_downsample: bool) {
-        self.query.note_resolution(read.coarsest_ms);
+    pub(super) fn record_resolution(&self, read: ResolutionRead, may_downsample: bool) {
+        self.query.record_resolution(read.coarsest_ms);
         if read.is_past_raw {
             let text = match may_downsample {
                 true => format!(
@@ -67,11 +67,11 @@ impl OperatorContext {
     }
 
     /// Says what an operator has to say about itself.
-    pub(super) fn add_notes(&self, notes: FunctionAnnotations) {
-        self.add_notes_at(notes, self.span);
+    pub(super) fn add_annotations(&self, notes: FunctionAnnotations) {
+        self.add_annotations_at(notes, self.span);
     }
 
-    pub(super) fn add_notes_at(&self, notes: FunctionAnnotations, span: Span) {
+    pub(super) fn add_annotations_at(&self, notes: FunctionAnnotations, span: Span) {
         notes.into_vec().into_iter().for_each(|note| self.query.annotations.add(Annotation { note, span }));
     }
 

@@ -27,7 +27,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     let Some(shared) = call.query.shared_scans.clone().filter(|_| is_complete(&call.op)) else { return read(call) };
     let key = ScanKey {
         tenant: call.query.tenant.clone(),
-        op: call.op.without_places(),
+        op: call.op.without_positions(),
         grid: call.grid,
         partition: call.partition,
         partitions: call.partitions,
@@ -74,7 +74,7 @@ impl Scanner {
     async fn new(call: OperatorContext) -> Result<Self> {
         let Op::Scan(scan) = &*call.op else { unreachable!("planned as a scan") };
         let mut request = request_of(scan, &call.grid, &call.query.tenant);
-        request.starts &= call.query.use_start_timestamps;
+        request.start_timestamps &= call.query.use_start_timestamps;
         request.downsampling = downsampling(scan, &call.grid, call.query.resolution);
         Ok(Self {
             evaluator: Evaluator::new(&call).await?,
@@ -117,7 +117,7 @@ impl Scanner {
             match self.selections.next().await {
                 Some(selected) => {
                     let selected = selected?;
-                    self.call.note_resolution(selected.resolution(), self.may_downsample);
+                    self.call.record_resolution(selected.resolution(), self.may_downsample);
                     self.begin(selected).await?;
                 }
                 None if self.evaluator.is_empty() => return Ok(None),

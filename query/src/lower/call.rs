@@ -197,7 +197,7 @@ impl Lowering<'_> {
                 (3.., FunctionId::LabelJoin) => "source label name",
                 _ => "text, which has to be UTF-8,",
             };
-            refuse_invalid_text(call, arg, what)?;
+            reject_invalid_text(call, arg, what)?;
         }
         let relabel = match call.function.id {
             FunctionId::LabelReplace => {
@@ -250,7 +250,7 @@ pub(super) fn text_of(arg: &Expr) -> String {
 
 /// The text of a string argument that becomes the name of a label.
 fn label_name(call: &Call, arg: &Expr) -> Result<String, QueryError> {
-    refuse_invalid_text(call, arg, "destination label name")?;
+    reject_invalid_text(call, arg, "destination label name")?;
     match text_of(arg) {
         label if label.is_empty() => Err(QueryError::Execution(
             FunctionError::DestinationLabel { function: call.function.name, label }.to_string(),
@@ -260,7 +260,7 @@ fn label_name(call: &Call, arg: &Expr) -> Result<String, QueryError> {
 }
 
 /// Label names and values are UTF-8, string literals need not be.
-fn refuse_invalid_text(call: &Call, arg: &Expr, what: &str) -> Result<(), QueryError> {
+fn reject_invalid_text(call: &Call, arg: &Expr, what: &str) -> Result<(), QueryError> {
     match &arg.without_parens().kind {
         ExprKind::String(literal) if std::str::from_utf8(&literal.value).is_err() => {
             Err(QueryError::Execution(format!("invalid {what} in {}(): {}", call.function.name, literal.text())))

@@ -14,7 +14,7 @@ pub(super) fn positive_ms(value: &DurationValue, settings: &Settings) -> Result<
         DurationValue::Expr(expr) => {
             let seconds = finite_seconds(expr, settings)?;
             if seconds <= 0.0 {
-                return Err(refused(expr.span, "duration must be greater than 0"));
+                return Err(rejected(expr.span, "duration must be greater than 0"));
             }
             to_ms(seconds, expr.span)
         }
@@ -34,14 +34,14 @@ const SECONDS_MAX: f64 = (1u64 << 63) as f64 / 1e9;
 
 fn to_ms(seconds: f64, span: Span) -> Result<i64, QueryError> {
     if !(-SECONDS_MAX..=SECONDS_MAX).contains(&seconds) {
-        return Err(refused(span, "duration is out of range"));
+        return Err(rejected(span, "duration is out of range"));
     }
     Ok((seconds * 1000.0) as i64)
 }
 
 fn finite_seconds(expr: &DurationExpr, settings: &Settings) -> Result<f64, QueryError> {
     let seconds = seconds(expr, settings)?;
-    if seconds.is_finite() { Ok(seconds) } else { Err(refused(expr.span, "duration is NaN or infinite")) }
+    if seconds.is_finite() { Ok(seconds) } else { Err(rejected(expr.span, "duration is NaN or infinite")) }
 }
 
 fn seconds(expr: &DurationExpr, settings: &Settings) -> Result<f64, QueryError> {
@@ -58,9 +58,9 @@ fn seconds(expr: &DurationExpr, settings: &Settings) -> Result<f64, QueryError> 
                 DurationOp::Add => left + right,
                 DurationOp::Sub => left - right,
                 DurationOp::Mul => left * right,
-                DurationOp::Div if right == 0.0 => return Err(refused(expr.span, "division by zero")),
+                DurationOp::Div if right == 0.0 => return Err(rejected(expr.span, "division by zero")),
                 DurationOp::Div => left / right,
-                DurationOp::Mod if right == 0.0 => return Err(refused(expr.span, "modulo by zero")),
+                DurationOp::Mod if right == 0.0 => return Err(rejected(expr.span, "modulo by zero")),
                 DurationOp::Mod => left % right,
                 DurationOp::Pow => left.powf(right),
                 DurationOp::MinOf => go_min(left, right),
@@ -70,8 +70,8 @@ fn seconds(expr: &DurationExpr, settings: &Settings) -> Result<f64, QueryError> 
     })
 }
 
-fn refused(span: Span, why: &str) -> QueryError {
-    QueryError::Parse(format!("{}:{}: {why}", span.start, span.end))
+fn rejected(span: Span, reason: &str) -> QueryError {
+    QueryError::Parse(format!("{}:{}: {reason}", span.start, span.end))
 }
 
 impl Settings {

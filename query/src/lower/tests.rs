@@ -40,7 +40,7 @@ fn start_timestamps_are_read_for_what_follows_from_them() {
                 _ => leaf = &leaf.inputs[0],
             }
         };
-        assert_eq!(read.looks_at_starts(), want, "{text}");
+        assert_eq!(read.looks_at_start_timestamps(), want, "{text}");
     }
 }
 

@@ -24,12 +24,12 @@ impl MemoryKind {
 #[derive(Clone, Debug)]
 pub struct Metrics {
     used: IntGaugeVec,
-    refused: IntCounterVec,
+    rejected: IntCounterVec,
     limit: IntGauge,
     waiting: IntGauge,
     /// By kind, so that nobody looks for a label where memory is counted.
     used_by: [IntGauge; MemoryKind::ALL.len()],
-    refused_by: [IntCounter; MemoryKind::ALL.len()],
+    rejected_by: [IntCounter; MemoryKind::ALL.len()],
 }
 
 impl Metrics {
@@ -39,16 +39,16 @@ impl Metrics {
         let used =
             Opts::new("pharos_query_memory_bytes", "Memory used by queries and by lookups of labels and series.");
         let used = IntGaugeVec::new(used, &["kind"]).expect(VALID);
-        let refused = "Times that a query or a lookup of labels and series was denied more memory. It may have waited and started again.";
-        let refused = Opts::new("pharos_query_memory_refused_total", refused);
-        let refused = IntCounterVec::new(refused, &["kind"]).expect(VALID);
+        let rejected = "Times that a query or a lookup of labels and series was denied more memory. It may have waited and started again.";
+        let rejected = Opts::new("pharos_query_memory_refused_total", rejected);
+        let rejected = IntCounterVec::new(rejected, &["kind"]).expect(VALID);
         let limit = gauge("pharos_query_memory_limit_bytes", "Limit of pharos_query_memory_bytes in total.");
         limit.set(i64::try_from(limit_bytes).unwrap_or(i64::MAX));
         Self {
             used_by: MemoryKind::ALL.map(|kind| used.with_label_values(&[kind.as_str()])),
-            refused_by: MemoryKind::ALL.map(|kind| refused.with_label_values(&[kind.as_str()])),
+            rejected_by: MemoryKind::ALL.map(|kind| rejected.with_label_values(&[kind.as_str()])),
             used,
-            refused,
+            rejected,
             limit,
             waiting: gauge("pharos_query_memory_waiting", "Requests that wait for memory."),
         }
@@ -62,8 +62,8 @@ impl Metrics {
         self.used_by[kind as usize].sub(bytes as i64);
     }
 
-    pub(super) fn refused(&self, kind: MemoryKind) {
-        self.refused_by[kind as usize].inc();
+    pub(super) fn rejected(&self, kind: MemoryKind) {
+        self.rejected_by[kind as usize].inc();
     }
 
     pub(super) fn waiting(&self, count: usize) {
@@ -71,7 +71,7 @@ impl Metrics {
     }
 
     fn parts(&self) -> [&dyn Collector; 4] {
-        [&self.used, &self.refused, &self.limit, &self.waiting]
+        [&self.used, &self.rejected, &self.limit, &self.waiting]
     }
 }
 

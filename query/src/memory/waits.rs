@@ -55,20 +55,20 @@ impl<'a> MemoryWaits<'a> {
     }
 
     /// The account that the request may begin again with; the error where waiting does not help, or not in time.
-    async fn after(&mut self, refused: MemoryError, account: Arc<Account>) -> Result<Account, MemoryError> {
-        if matches!(refused, MemoryError::TooMuch { .. }) {
-            return Err(refused);
+    async fn after(&mut self, rejected: MemoryError, account: Arc<Account>) -> Result<Account, MemoryError> {
+        if matches!(rejected, MemoryError::TooMuch { .. }) {
+            return Err(rejected);
         }
         let until = *self.until.get_or_insert_with(|| self.ends.min(Instant::now() + self.longest));
         let needed = account.needed();
         drop(account);
         if let Some(needed) = needed {
             let reserved = self.budget.reserve(self.kind, needed.saturating_mul(GROWTH));
-            return timeout_at(until, reserved).await.ok().flatten().ok_or(refused);
+            return timeout_at(until, reserved).await.ok().flatten().ok_or(rejected);
         }
         let resumes = Instant::now() + self.pause;
         if resumes >= until {
-            return Err(refused);
+            return Err(rejected);
         }
         self.pause *= 2;
         sleep_until(resumes).await;

@@ -119,10 +119,10 @@ pub enum Read {
 
 impl Read {
     /// Whether anything follows from start timestamps.
-    pub fn looks_at_starts(&self) -> bool {
+    pub fn looks_at_start_timestamps(&self) -> bool {
         match self {
             Self::StartTime { .. } => true,
-            Self::Range { call, .. } => call.function.knows_starts(),
+            Self::Range { call, .. } => call.function.knows_start_timestamps(),
             Self::Instant { .. } | Self::SampleTime { .. } | Self::FloatTime { .. } | Self::Smoothed { .. } => false,
         }
     }
@@ -269,7 +269,7 @@ pub enum SortBy {
 
 impl Op {
     /// The operator as it would be if all text were at one place.
-    pub fn without_places(&self) -> Self {
+    pub fn without_positions(&self) -> Self {
         let nowhere = pharos_promql::Span::default();
         let mut op = self.clone();
         match &mut op {

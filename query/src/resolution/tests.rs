@@ -33,7 +33,7 @@ use crate::source::Local;
 use crate::value::{QueryOutcome, Series, Value};
 
 const HOUR_MS: i64 = 3_600_000;
-const SLICE_MS: i64 = 2 * HOUR_MS;
+const BLOCK_MS: i64 = 2 * HOUR_MS;
 /// The beginning of a day.
 const BEGAN_MS: TimestampMs = 1_699_920_000_000;
 const OWNER: WriterTerm = WriterTerm { node: 1, term: 1 };
@@ -122,7 +122,7 @@ fn fill(partition: &Partition) {
     }
     push_bounded(&mut record);
     let answer = AppendResponse::decode(&partition.apply(&record.finish())).unwrap();
-    assert_eq!(answer.refused, []);
+    assert_eq!(answer.rejected, []);
 }
 
 impl Store {
@@ -149,7 +149,7 @@ impl Store {
             cache: cache.clone(),
             log: Arc::new(DirectLog(partition.clone())),
             metrics: metrics.clone(),
-            rule: SealRule { block_ms: SLICE_MS, out_of_order_window_ms: 0, grace_ms: 0, ..SealRule::default() },
+            rule: SealRule { block_ms: BLOCK_MS, out_of_order_window_ms: 0, grace_ms: 0, ..SealRule::default() },
             retention: Keep::default(),
             damage: OnDamage::Fail,
         };
@@ -159,7 +159,7 @@ impl Store {
             cache: cache.clone(),
             metrics,
             clock: Arc::new(ManualClock::default()),
-            rule: MergeRule { slice_ms: SLICE_MS, span_ms_max: i64::MAX, bytes_max: u64::MAX },
+            rule: MergeRule { block_ms: BLOCK_MS, span_ms_max: i64::MAX, bytes_max: u64::MAX },
             resolutions_ms: RESOLUTIONS_MS.to_vec(),
             retention: None,
         };

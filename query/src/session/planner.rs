@@ -11,7 +11,7 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 use datafusion_distributed::DistributedLeafExec;
 
-use crate::distributed::boundary::{InputScope, collect_at_coordinator, has_room, is_spread, shares_of, together};
+use crate::distributed::boundary::{InputScope, collect_at_coordinator, has_space, is_spread, shares_of, together};
 use crate::exec::context::QueryContext;
 use crate::exec::logical::QueryNode;
 use crate::exec::operator_context::SharedScalars;
@@ -100,7 +100,7 @@ impl QueryNodePlanner {
         };
         // What is too large to be sent is cut in two: the upper part runs here.
         let rows =
-            &if is_spread(rows) && !has_room(rows) { collect_at_coordinator(rows, query)? } else { Arc::clone(rows) };
+            &if is_spread(rows) && !has_space(rows) { collect_at_coordinator(rows, query)? } else { Arc::clone(rows) };
         let (is_apart, is_spread) = (runs_per_partition(rows), is_spread(rows));
         match reach {
             // Partitions stay apart, scalar arguments are shared by them.

@@ -7,22 +7,22 @@ use hashbrown::HashMap;
 use pharos_model::{CounterResetHint, FloatHistogram, LabelSet, TimestampMs};
 
 use super::{
-    ChangesSince, HeldSelection, HeldSeries, ReadError, RemoteSelector, Revision, SampleColumns, SelectRequest,
+    ChangesSince, InMemorySelection, InMemorySeries, ReadError, RemoteSelector, Revision, SampleColumns, SelectRequest,
     Selection, SeriesSource, TrackedRange,
 };
 use crate::value::{Point, Series};
 
 /// All that a query reads, known once it is planned.
 #[derive(Debug, Default)]
-pub(crate) struct GatheredSource(OnceLock<Vec<(RemoteSelector, HeldSeries)>>);
+pub(crate) struct GatheredSource(OnceLock<Vec<(RemoteSelector, InMemorySeries)>>);
 
 impl GatheredSource {
     /// Has these series read from now on.
-    pub(crate) fn fill(&self, series: Vec<(RemoteSelector, HeldSeries)>) {
+    pub(crate) fn fill(&self, series: Vec<(RemoteSelector, InMemorySeries)>) {
         self.0.set(series).expect("a query is gathered once");
     }
 
-    fn find(&self, request: &SelectRequest) -> Option<&HeldSeries> {
+    fn find(&self, request: &SelectRequest) -> Option<&InMemorySeries> {
         let has = |of: &RemoteSelector| {
             let (own, asked) = (of.range, request.range);
             of.matchers == request.matchers && (asked.is_empty() || own.union(asked) == own)
@@ -44,7 +44,7 @@ impl SeriesSource for GatheredSource {
     async fn select(&self, _: &[usize], request: &SelectRequest) -> Result<Vec<Box<dyn Selection>>, ReadError> {
         let unknown = || ReadError::Stopped("a selector was not gathered before the query ran".into());
         let series = self.find(request).ok_or_else(unknown)?.clone();
-        Ok(vec![Box::new(HeldSelection::new(series, request.clone()))])
+        Ok(vec![Box::new(InMemorySelection::new(series, request.clone()))])
     }
 
     async fn track_changes(&self, _: &TrackedRange, _: Option<&Revision>) -> Result<ChangesSince, ReadError> {
@@ -53,12 +53,13 @@ impl SeriesSource for GatheredSource {
 }
 
 /// Each series once. Of samples at the same time that of the first store counts.
-pub(crate) fn merged(stores: impl IntoIterator<Item = Vec<Series>>) -> HeldSeries {
+pub(crate) fn merged(stores: impl IntoIterator<Item = Vec<Series>>) -> InMemorySeries {
     let mut by_labels: HashMap<LabelSet, Vec<Series>> = HashMap::new();
     for series in stores.into_iter().flatten() {
         by_labels.entry(series.labels.clone()).or_default().push(series);
     }
-    let mut all: HeldSeries = by_labels.into_iter().map(|(labels, parts)| (labels, Arc::new(columns(parts)))).collect();
+    let mut all: InMemorySeries =
+        by_labels.into_iter().map(|(labels, parts)| (labels, Arc::new(columns(parts)))).collect();
     // Where values are equal, `topk` picks by order.
     all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     all

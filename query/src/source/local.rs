@@ -77,26 +77,26 @@ impl SeriesSource for Local {
         Ok(selections.into_iter().map(|selection| Box::new(LocalSelection(selection)) as Box<dyn Selection>).collect())
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        let of_same = |relied: &Vec<(usize, PartitionVersion)>| relied.iter().map(|(at, _)| at).eq(&relying.partitions);
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        let of_same = |relied: &Vec<(usize, PartitionVersion)>| relied.iter().map(|(at, _)| at).eq(&tracked.partitions);
         let earlier = match since {
             Some(Revision::Partitions(relied)) if of_same(relied) => Some(relied),
             _ => None,
         };
-        let readers = self.readers.readers(&relying.partitions).await?;
-        let relies = relying.partitions.iter().zip(&readers).enumerate().map(|(at, (partition, reader))| {
+        let readers = self.readers.readers(&tracked.partitions).await?;
+        let relies = tracked.partitions.iter().zip(&readers).enumerate().map(|(at, (partition, reader))| {
             let earlier = earlier.map(|relied| relied[at].1);
             async move {
-                let (relied, amended) = reader.changes_since(&relying.tenant, relying.until_ms, earlier).await?;
-                Ok::<_, ReadError>(((*partition, relied), amended))
+                let (relied, changed) = reader.changes_since(&tracked.tenant, tracked.until_ms, earlier).await?;
+                Ok::<_, ReadError>(((*partition, relied), changed))
             }
         });
-        let (relied, amended): (Vec<_>, Vec<_>) = try_join_all(relies).await?.into_iter().unzip();
-        let mut amended = amended.concat();
+        let (relied, changed): (Vec<_>, Vec<_>) = try_join_all(relies).await?.into_iter().unzip();
+        let mut changed = changed.concat();
         if since.is_some() && earlier.is_none() {
-            amended.push(TimeRange::ALL);
+            changed.push(TimeRange::ALL);
         }
-        Ok(ChangesSince { revision: Revision::Partitions(Arc::new(relied)), amended })
+        Ok(ChangesSince { revision: Revision::Partitions(Arc::new(relied)), changed })
     }
 }
 

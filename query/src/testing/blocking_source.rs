@@ -71,7 +71,7 @@ impl SeriesSource for GatedSource {
         _relying: &TrackedRange,
         _since: Option<&Revision>,
     ) -> Result<ChangesSince, ReadError> {
-        Ok(ChangesSince { revision: Revision::Whole(0), amended: Vec::new() })
+        Ok(ChangesSince { revision: Revision::Whole(0), changed: Vec::new() })
     }
 }
 

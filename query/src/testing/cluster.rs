@@ -134,14 +134,14 @@ impl Placement for Cluster {
 #[async_trait]
 impl Channels for Cluster {
     async fn channel(&self, worker: &WorkerId) -> Result<Box<dyn WorkerChannel>> {
-        let inner = self.way_to(worker).channel(worker).await?;
+        let inner = self.transport_to(worker).channel(worker).await?;
         self.check(worker)?;
         Ok(Box::new(MortalChannel { cluster: self.clone(), worker: worker.clone(), inner }))
     }
 
     async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>> {
         self.check(worker)?;
-        self.way_to(worker).ask(worker, question).await
+        self.transport_to(worker).ask(worker, question).await
     }
 }
 
@@ -167,7 +167,7 @@ impl Transport for Wires {
 }
 
 impl Cluster {
-    fn way_to(&self, worker: &WorkerId) -> &dyn Channels {
+    fn transport_to(&self, worker: &WorkerId) -> &dyn Channels {
         if *worker == worker_id(0) { &self.state.own } else { &self.state.others }
     }
 

@@ -12,7 +12,7 @@ use pharos_storage::change_log::{self, ChangeLog};
 
 use super::hint::as_stored;
 use crate::source::{
-    ChangesSince, HeldSelection, ReadError, Revision, SampleColumns, SelectRequest, Selection, SeriesSource,
+    ChangesSince, InMemorySelection, ReadError, Revision, SampleColumns, SelectRequest, Selection, SeriesSource,
     TrackedRange,
 };
 use crate::value::Point;
@@ -164,21 +164,21 @@ impl SeriesSource for MemorySource {
             let series = self.partitions[*partition].read();
             let matching = series.iter().filter(|(labels, _)| all_match(&request.matchers, labels));
             let found = matching.map(|(labels, columns)| (labels.clone(), Arc::clone(columns))).collect();
-            Box::new(HeldSelection::new(found, request.clone())) as Box<dyn Selection>
+            Box::new(InMemorySelection::new(found, request.clone())) as Box<dyn Selection>
         };
         Ok(partitions.iter().map(select).collect())
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
         let earlier = match since {
             Some(Revision::Whole(revision)) => Some(*revision),
             _ => None,
         };
-        let change_log::ChangesSince { revision, mut amended } =
-            self.change_log.track(&TenantId::anonymous(), relying.until_ms, earlier);
+        let change_log::ChangesSince { revision, changed_ranges: mut changed } =
+            self.change_log.track(&TenantId::anonymous(), tracked.until_ms, earlier);
         if since.is_some() && earlier.is_none() {
-            amended.push(TimeRange::ALL);
+            changed.push(TimeRange::ALL);
         }
-        Ok(ChangesSince { revision: Revision::Whole(revision), amended })
+        Ok(ChangesSince { revision: Revision::Whole(revision), changed })
     }
 }

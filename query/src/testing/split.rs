@@ -59,8 +59,8 @@ impl SeriesSource for SplitSource {
         Ok(whole.into_iter().map(|whole| Box::new(SplitSelection { whole, boundary }) as Box<dyn Selection>).collect())
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        self.memory.track_changes(relying, since).await
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        self.memory.track_changes(tracked, since).await
     }
 }
 

@@ -23,10 +23,10 @@ use crate::record::SeriesRef;
 pub(crate) const CHUNK_HEADER_BYTES: usize = 28;
 pub(crate) const SEGMENT_HEADER_BYTES: usize = 16;
 const SEGMENT_MAGIC: &[u8; 8] = b"PHCHUNK1";
-const FLAG_LATE: u8 = 1;
+const FLAG_OUT_OF_ORDER: u8 = 1;
 const FLAG_HISTOGRAM: u8 = 2;
-const FLAG_STARTS: u8 = 4;
-const STARTS_LEN_BYTES: usize = 2;
+const FLAG_START_TIMESTAMPS: u8 = 4;
+const START_TIMESTAMPS_LEN_BYTES: usize = 2;
 /// What a disk reads or does not.
 const SECTOR_BYTES: usize = 4096;
 
@@ -74,7 +74,7 @@ pub(crate) struct ChunkHeader {
     pub(crate) max_ts: TimestampMs,
     pub(crate) count: u8,
     /// Whether it holds late samples, which lie among those of other chunks.
-    pub(crate) late: bool,
+    pub(crate) out_of_order: bool,
     pub(crate) kind: ChunkKind,
 }
 
@@ -111,8 +111,8 @@ impl ChunkBytes {
     }
 
     /// The start timestamps of its samples, empty when none has one.
-    pub(crate) fn starts(&self) -> &[u8] {
-        self.bytes.get(self.stream_end() + STARTS_LEN_BYTES..).unwrap_or_default()
+    pub(crate) fn start_timestamps(&self) -> &[u8] {
+        self.bytes.get(self.stream_end() + START_TIMESTAMPS_LEN_BYTES..).unwrap_or_default()
     }
 
     /// Bytes that it takes in its file.
@@ -122,9 +122,10 @@ impl ChunkBytes {
 }
 
 /// Bytes that a chunk takes in its file.
-pub(crate) fn chunk_bytes(stream: &[u8], starts: &[u8]) -> usize {
-    let starts_len = if starts.is_empty() { 0 } else { STARTS_LEN_BYTES + starts.len() };
-    CHUNK_HEADER_BYTES + stream.len() + starts_len
+pub(crate) fn chunk_bytes(stream: &[u8], start_timestamps: &[u8]) -> usize {
+    let start_timestamps_len =
+        if start_timestamps.is_empty() { 0 } else { START_TIMESTAMPS_LEN_BYTES + start_timestamps.len() };
+    CHUNK_HEADER_BYTES + stream.len() + start_timestamps_len
 }
 
 /// Why the bytes at a place are not the chunk that should be there.
@@ -246,26 +247,26 @@ impl ChunkFile {
         self.tail.lock().len()
     }
 
-    pub(crate) fn has_room_for(&self, bytes: usize) -> bool {
+    pub(crate) fn has_space_for(&self, bytes: usize) -> bool {
         self.len() + bytes <= self.capacity
     }
 
-    /// Appends a chunk to the tail. The caller has asked [`Self::has_room_for`].
-    pub(crate) fn append(&self, header: &ChunkHeader, stream: &[u8], starts: &[u8]) -> ChunkPtr {
+    /// Appends a chunk to the tail. The caller has asked [`Self::has_space_for`].
+    pub(crate) fn append(&self, header: &ChunkHeader, stream: &[u8], start_timestamps: &[u8]) -> ChunkPtr {
         let mut tail = self.tail.lock();
         let offset = self.written.load(Ordering::Acquire) + tail.len();
         let start = tail.len();
         tail.extend_from_slice(&[0; 4]);
         tail.extend_from_slice(&(stream.len() as u16).to_le_bytes());
         tail.push(header.count);
-        tail.push(flags(header) | if starts.is_empty() { 0 } else { FLAG_STARTS });
+        tail.push(flags(header) | if start_timestamps.is_empty() { 0 } else { FLAG_START_TIMESTAMPS });
         tail.extend_from_slice(&header.series.0.to_le_bytes());
         tail.extend_from_slice(&header.prev.to_bits().to_le_bytes());
         tail.extend_from_slice(&header.max_ts.to_le_bytes());
         tail.extend_from_slice(stream);
-        if !starts.is_empty() {
-            tail.extend_from_slice(&(starts.len() as u16).to_le_bytes());
-            tail.extend_from_slice(starts);
+        if !start_timestamps.is_empty() {
+            tail.extend_from_slice(&(start_timestamps.len() as u16).to_le_bytes());
+            tail.extend_from_slice(start_timestamps);
         }
         let crc = crc32fast::hash(&tail[start + 4..]);
         tail[start..start + 4].copy_from_slice(&crc.to_le_bytes());
@@ -322,7 +323,7 @@ impl ChunkFile {
         let mut at = SEGMENT_HEADER_BYTES;
         while at < len {
             let read = read_chunk(|range, out| take(bytes, at, range, out), &mut chunk);
-            read.map_err(|reason| self.note_damage(at, reason))?;
+            read.map_err(|reason| self.record_damage(at, reason))?;
             at += chunk.len();
         }
         Ok(())
@@ -344,10 +345,10 @@ impl ChunkFile {
 
     /// Replaces `chunk` by what is at a place.
     pub(crate) fn read(&self, offset: usize, chunk: &mut ChunkBytes) -> Result<ChunkHeader, ChunkDamage> {
-        self.read_somewhere(offset, chunk).map_err(|reason| self.note_damage(offset, reason))
+        self.read_somewhere(offset, chunk).map_err(|reason| self.record_damage(offset, reason))
     }
 
-    fn note_damage(&self, offset: usize, reason: &'static str) -> ChunkDamage {
+    fn record_damage(&self, offset: usize, reason: &'static str) -> ChunkDamage {
         if !self.damaged.swap(true, Ordering::Relaxed) {
             error!(file = %self.path.display(), offset, reason, "cannot read a chunk: queries that need it fail. Check the disk");
         }
@@ -450,9 +451,9 @@ fn is_segment_header(bytes: &[u8], id: u32) -> bool {
 }
 
 fn flags(header: &ChunkHeader) -> u8 {
-    let late = if header.late { FLAG_LATE } else { 0 };
+    let out_of_order = if header.out_of_order { FLAG_OUT_OF_ORDER } else { 0 };
     let histogram = if header.kind == ChunkKind::Histogram { FLAG_HISTOGRAM } else { 0 };
-    late | histogram
+    out_of_order | histogram
 }
 
 /// Replaces `chunk` by one that `take` appends piece by piece, by ranges counted from its start; `None` is beyond what is there. Checked is
@@ -476,7 +477,7 @@ fn read_chunk(
         prev: ChunkPtr::from_bits(u64::from_le_bytes(*prev)),
         max_ts: i64::from_le_bytes(max_ts.try_into().expect("a header has 28 bytes")),
         count,
-        late: flags & FLAG_LATE != 0,
+        out_of_order: flags & FLAG_OUT_OF_ORDER != 0,
         kind,
     };
     let stream_len = usize::from(u16::from_le_bytes([l0, l1]));
@@ -485,11 +486,11 @@ fn read_chunk(
     }
     let mut end = CHUNK_HEADER_BYTES + stream_len;
     take(CHUNK_HEADER_BYTES..end, bytes).ok_or(CUT_OFF)?;
-    if flags & FLAG_STARTS != 0 {
-        take(end..end + STARTS_LEN_BYTES, bytes).ok_or(CUT_OFF)?;
-        let starts_len = usize::from(u16::from_le_bytes([bytes[end], bytes[end + 1]]));
-        end += STARTS_LEN_BYTES;
-        take(end..end + starts_len, bytes).ok_or(CUT_OFF)?;
+    if flags & FLAG_START_TIMESTAMPS != 0 {
+        take(end..end + START_TIMESTAMPS_LEN_BYTES, bytes).ok_or(CUT_OFF)?;
+        let start_timestamps_len = usize::from(u16::from_le_bytes([bytes[end], bytes[end + 1]]));
+        end += START_TIMESTAMPS_LEN_BYTES;
+        take(end..end + start_timestamps_len, bytes).ok_or(CUT_OFF)?;
     }
     if crc32fast::hash(&bytes[4..]) != u32::from_le_bytes([c0, c1, c2, c3]) {
         return Err("checksum mismatch");

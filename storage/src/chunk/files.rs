@@ -139,15 +139,21 @@ impl ChunkFiles {
         self.coverage.iter().flatten().map(|c| c.chunks as usize).sum()
     }
 
-    /// Takes a chunk of the tenant's head into memory; [`Self::flush`] brings it to the file. `starts` is empty where no sample
+    /// Takes a chunk of the tenant's head into memory; [`Self::flush`] brings it to the file. `start_timestamps` is empty where no sample
     /// has a start timestamp.
-    pub(crate) fn append(&mut self, head: u32, header: &ChunkHeader, stream: &[u8], starts: &[u8]) -> ChunkPtr {
-        let bytes = chunk_bytes(stream, starts);
+    pub(crate) fn append(
+        &mut self,
+        head: u32,
+        header: &ChunkHeader,
+        stream: &[u8],
+        start_timestamps: &[u8],
+    ) -> ChunkPtr {
+        let bytes = chunk_bytes(stream, start_timestamps);
         let last = match self.segments.0.last() {
-            Some(last) if last.has_room_for(bytes) => last,
+            Some(last) if last.has_space_for(bytes) => last,
             _ => self.rotate(bytes),
         };
-        let at = last.append(header, stream, starts);
+        let at = last.append(header, stream, start_timestamps);
         self.tail_bytes += bytes;
         let coverage = self.coverage.last_mut().expect("there is a coverage for each segment");
         match coverage.iter_mut().find(|c| c.head == head) {

@@ -49,12 +49,12 @@ pub(super) fn encode(
 
 /// The columns that a file needs for the series of these, without those of a copy.
 pub(super) fn columns_of<'a>(indexes: impl IntoIterator<Item = &'a Index>) -> FileColumns {
-    let (mut census, mut starts) = (LabelFrequency::default(), false);
+    let (mut census, mut start_timestamps) = (LabelFrequency::default(), false);
     for index in indexes {
         index.count_labels(&mut census);
-        starts |= index.has_starts();
+        start_timestamps |= index.has_start_timestamps();
     }
-    FileColumns { labels_with_column: census.labels_with_column(), starts, aggregates: false }
+    FileColumns { labels_with_column: census.labels_with_column(), start_timestamps, aggregates: false }
 }
 
 pub(super) fn finish(writer: Writer<UploadWriter>) -> Result<FileSummary, CompactError> {

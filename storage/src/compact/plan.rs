@@ -8,7 +8,7 @@ use crate::datafile::FILE_SPAN_MS_MAX;
 use crate::manifest::FileEntry;
 
 /// Widths of the levels above that of sealed slices, in slices, and aligned to them. With slices of 2 h: a day, a week and four weeks.
-const LEVEL_SLICES: [i64; 3] = [12, 84, 336];
+const LEVEL_BLOCKS: [i64; 3] = [12, 84, 336];
 /// Most samples that series of the last level have on average: those of a week at 15 s. A row has all samples of its series, and whoever wants an
 /// hour of them has to unpack it whole: with more that costs more than it saves.
 const SERIES_SAMPLES_MAX: u64 = 40_320;
@@ -24,7 +24,7 @@ pub const INPUT_BYTES_MAX: u64 = 4 << 30;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MergeRule {
     /// Width of a sealed slice.
-    pub slice_ms: i64,
+    pub block_ms: i64,
     /// Longest time that a file may cover: it is kept as a whole until its end is out of retention.
     pub span_ms_max: i64,
     /// Largest file, for the same reason where retention is by size.
@@ -47,11 +47,11 @@ pub struct Merge {
 /// all, so that it stays the same one that counts for a sample which several have.
 pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
     let groups = overlapping(files);
-    let widths = LEVEL_SLICES.iter().map(|slices| slices.saturating_mul(rule.slice_ms));
+    let widths = LEVEL_BLOCKS.iter().map(|slices| slices.saturating_mul(rule.block_ms));
     let widths = widths.take_while(|width_ms| *width_ms <= rule.span_ms_max.min(FILE_SPAN_MS_MAX));
     let mut found: Vec<Merge> = Vec::new();
     for (level, width_ms) in (1..).zip(widths) {
-        let series_samples_max = if usize::from(level) < LEVEL_SLICES.len() { u64::MAX } else { SERIES_SAMPLES_MAX };
+        let series_samples_max = if usize::from(level) < LEVEL_BLOCKS.len() { u64::MAX } else { SERIES_SAMPLES_MAX };
         let window_of = |group: &Range<usize>| {
             let files = &files[group.clone()];
             let end_ms = files.iter().map(|file| file.end_ms).max()?;
@@ -126,7 +126,7 @@ mod tests {
     use crate::manifest::data_key;
     use crate::test_node::{PARTITION, owner, tenant};
 
-    const RULE: MergeRule = MergeRule { slice_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX };
+    const RULE: MergeRule = MergeRule { block_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX };
 
     /// Files as `START-END/LEVEL`, in slices; a size in bytes may follow.
     fn files(text: &str) -> Vec<FileEntry> {
@@ -192,9 +192,9 @@ mod tests {
         let days: String = (0..7).map(|day| format!("{}-{}/1 ", day * 12, day * 12 + 12)).collect();
         check(&days, 84, &MergeRule { span_ms_max: 83, ..RULE }, "");
         check(&slices(0..12), 84, &MergeRule { span_ms_max: 11, ..RULE }, "");
-        let hours = MergeRule { slice_ms: 3_600_000, ..RULE };
+        let hours = MergeRule { block_ms: 3_600_000, ..RULE };
         check("0-1/0 1-2/0", i64::MAX, &hours, "0..2/3");
-        check("0-1/0 1-2/0", i64::MAX, &MergeRule { slice_ms: i64::MAX / 4, ..RULE }, "");
+        check("0-1/0 1-2/0", i64::MAX, &MergeRule { block_ms: i64::MAX / 4, ..RULE }, "");
     }
 
     #[test]
@@ -204,7 +204,7 @@ mod tests {
         check("0-1/0:6 1-2/0:6 2-3/0:3", 12, &rule, "1..3/1");
         check("0-1/0:11 1-2/0:11", 12, &rule, "");
         let fifths: String = (0..60).map(|at| format!("{}-{}/0 ", at * 2, at * 2 + 2)).collect();
-        check(&fifths, 120, &MergeRule { slice_ms: 10, ..RULE }, "32..60/1 0..32/1");
+        check(&fifths, 120, &MergeRule { block_ms: 10, ..RULE }, "32..60/1 0..32/1");
     }
 
     #[test]

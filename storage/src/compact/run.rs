@@ -87,7 +87,7 @@ impl Compactor {
         let first_key = &job.files[0].key;
         match compacted {
             Ok(compacted) => {
-                self.catalog.note_compacted(first_key);
+                self.catalog.record_compacted(first_key);
                 self.metrics.compactions.inc();
                 self.metrics.compaction_seconds.observe((self.clock.monotonic() - began).as_secs_f64());
                 Ok(Some(compacted))
@@ -95,7 +95,7 @@ impl Compactor {
             Err(error) => {
                 self.metrics.compactions_failed.inc();
                 let (now_ms, of) = (self.clock.now_ms(), (first_key.as_str(), job.keys.clone()));
-                if self.catalog.note_not_compacted(tenant, of, owner, now_ms).await {
+                if self.catalog.record_not_compacted(tenant, of, owner, now_ms).await {
                     let partition = self.catalog.partition();
                     let error = &error as &dyn std::error::Error;
                     warn!(error, %tenant, %partition, "cannot compact data files, retrying. Nothing is lost, queries read them as they are");
@@ -114,7 +114,7 @@ impl Compactor {
     ) -> Option<(Vec<FileEntry>, u8)> {
         let now_ms = self.clock.now_ms();
         let is_importing =
-            self.catalog.since_import_ms(now_ms) < (self.rule.slice_ms / IMPORT_QUIET_PARTS).unsigned_abs();
+            self.catalog.since_import_ms(now_ms) < (self.rule.block_ms / IMPORT_QUIET_PARTS).unsigned_abs();
         let may_compact = |files: &[FileEntry]| {
             self.catalog.may_compact(&files[0].key, now_ms)
                 && !(is_importing && files.iter().any(FileEntry::is_imported))

@@ -21,7 +21,7 @@ use crate::record::StartTimestampMode;
 use crate::seal::file_entry;
 use crate::select::{SeriesInOrder, open_files};
 use crate::test_histograms::{counter, packed};
-use crate::test_node::{Dump, GRACE_MS, PARTITION, SLICE_MS, Started, TestNode, labels, owner, request, tenant};
+use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, Started, TestNode, labels, owner, request, tenant};
 
 /// Slices of the first level.
 const DAY: i64 = 12;
@@ -35,7 +35,7 @@ async fn whole(node: &TestNode) -> Whole {
     while let Some(batch) = selection.next_batch().await.unwrap() {
         for i in 0..batch.len() {
             let of = batch.samples(i, &mut scratch).unwrap();
-            let start = |starts: &[i64], i: usize| starts.get(i).copied().unwrap_or(0);
+            let start = |start_timestamps: &[i64], i: usize| start_timestamps.get(i).copied().unwrap_or(0);
             let floats = of.ts.iter().zip(of.values).enumerate();
             let floats: Vec<_> = floats.map(|(i, (ts, value))| (*ts, value.to_bits(), start(of.start_ts, i))).collect();
             let histograms = of.histogram_ts.iter().zip(of.histograms).enumerate();
@@ -56,25 +56,25 @@ fn series(name: &str) -> LabelSet {
 
 /// Whole windows of the first level, and what closes them.
 async fn sealed(node: &TestNode, days: i64) -> Dump {
-    sealed_slices(node, 0..days * DAY + 2).await
+    sealed_blocks(node, 0..days * DAY + 2).await
 }
 
 /// Three files of one window, and what closes it.
 async fn sealed_few(node: &TestNode) -> Dump {
-    sealed_slices(node, [0, 3, 7, DAY, DAY + 1].into_iter()).await
+    sealed_blocks(node, [0, 3, 7, DAY, DAY + 1].into_iter()).await
 }
 
 /// One series throughout, one that begins in the middle, one of a single slice.
-async fn sealed_slices(node: &TestNode, slices: impl Iterator<Item = i64>) -> Dump {
+async fn sealed_blocks(node: &TestNode, slices: impl Iterator<Item = i64>) -> Dump {
     for slice in slices {
-        for ts in (0..SLICE_MS).step_by(25_000).map(|offset| slice * SLICE_MS + offset) {
+        for ts in (0..BLOCK_MS).step_by(25_000).map(|offset| slice * BLOCK_MS + offset) {
             node.append(&series("steady"), ts, ts as f64 / 8.0);
             if slice >= 5 {
                 node.append(&series("late"), ts, -1e-3 * ts as f64);
             }
         }
         if slice == 3 {
-            node.append(&series("short"), slice * SLICE_MS + 7, f64::NAN);
+            node.append(&series("short"), slice * BLOCK_MS + 7, f64::NAN);
         }
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
@@ -94,7 +94,7 @@ async fn slices_become_one_file_that_reads_the_same() {
     assert_eq!(node.compact(owner(1)).await.unwrap(), 2);
     let after = node.manifest().await;
     assert_eq!(levels(&after.files), [1, 1, 0]);
-    assert_eq!((after.files[0].span(), after.files[0].rows), (BlockSpan::new(0, DAY * SLICE_MS), 3));
+    assert_eq!((after.files[0].span(), after.files[0].rows), (BlockSpan::new(0, DAY * BLOCK_MS), 3));
     assert!(after.bytes() < before.bytes() / 3, "labels are there once");
     assert_eq!(node.dump().await, expected);
     assert_eq!(node.metrics.files.with_label_values(&["1"]).get(), 2);
@@ -107,7 +107,7 @@ async fn files_that_wait_for_a_merge_are_counted_until_it_is_done_or_the_partiti
     let node = TestNode::new();
     sealed(&node, 2).await;
     let pending = || node.metrics.compaction_pending_files.get();
-    let run = async || node.compactor().run(&tenant(), owner(1), 2 * DAY * SLICE_MS).await.unwrap();
+    let run = async || node.compactor().run(&tenant(), owner(1), 2 * DAY * BLOCK_MS).await.unwrap();
     run().await;
     assert_eq!(pending(), 2 * DAY);
     node.metrics.forget(PARTITION);
@@ -123,8 +123,8 @@ async fn bytes_of_a_tenant_follow_its_manifest_until_the_partition_is_forgotten(
     let bytes = || node.metrics.tenant_bytes.with_label_values(&[tenant().as_str()]).get() as u64;
     sealed_few(&node).await;
     assert_eq!(bytes(), node.manifest().await.bytes());
-    let compactor = Compactor { resolutions_ms: vec![SLICE_MS], ..node.compactor() };
-    compactor.run(&tenant(), owner(1), DAY * SLICE_MS).await.unwrap();
+    let compactor = Compactor { resolutions_ms: vec![BLOCK_MS], ..node.compactor() };
+    compactor.run(&tenant(), owner(1), DAY * BLOCK_MS).await.unwrap();
     let manifest = node.manifest().await;
     assert_eq!((bytes(), manifest.downsampled.len()), (manifest.bytes(), 1));
     node.metrics.forget(PARTITION);
@@ -154,17 +154,17 @@ async fn queries_under_way_end_and_then_the_joined_files_go() {
 async fn what_was_deleted_is_not_in_the_joined_file_and_what_is_deleted_meanwhile_stays_hidden() {
     let node = TestNode::new();
     let mut expected = sealed(&node, 1).await;
-    delete(&node, "late", TimeRange::new(0, DAY * SLICE_MS - 1)).await;
-    expected.get_mut(&series("late")).unwrap().retain(|(ts, _)| *ts >= DAY * SLICE_MS);
+    delete(&node, "late", TimeRange::new(0, DAY * BLOCK_MS - 1)).await;
+    expected.get_mut(&series("late")).unwrap().retain(|(ts, _)| *ts >= DAY * BLOCK_MS);
     let pause = node.faults.pause_at("-l1-");
     let (compactor, tenant) = (node.compactor(), tenant());
-    let mut compacting = pin!(compactor.run(&tenant, owner(1), DAY * SLICE_MS));
+    let mut compacting = pin!(compactor.run(&tenant, owner(1), DAY * BLOCK_MS));
     tokio::select! {
         done = &mut compacting => panic!("{done:?}"),
         () = pause.reached() => {}
     }
-    delete(&node, "steady", TimeRange::new(0, 2 * SLICE_MS - 1)).await;
-    expected.get_mut(&series("steady")).unwrap().retain(|(ts, _)| *ts >= 2 * SLICE_MS);
+    delete(&node, "steady", TimeRange::new(0, 2 * BLOCK_MS - 1)).await;
+    expected.get_mut(&series("steady")).unwrap().retain(|(ts, _)| *ts >= 2 * BLOCK_MS);
     pause.end();
     assert!(compacting.await.unwrap().is_some());
     let manifest = node.manifest().await;
@@ -177,7 +177,7 @@ async fn what_was_deleted_is_not_in_the_joined_file_and_what_is_deleted_meanwhil
 async fn where_all_is_deleted_no_file_is_made() {
     let node = TestNode::new();
     sealed(&node, 1).await;
-    delete(&node, "steady", TimeRange::new(0, DAY * SLICE_MS - 1)).await;
+    delete(&node, "steady", TimeRange::new(0, DAY * BLOCK_MS - 1)).await;
     for name in ["late", "short"] {
         delete(&node, name, TimeRange::ALL).await;
     }
@@ -235,7 +235,7 @@ async fn a_crash_at_any_write_loses_nothing_doubles_nothing_and_leaves_nothing()
     for (takes_effect, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
         for k in 0.. {
             let mut node = TestNode::new();
-            node.resolutions_ms = vec![SLICE_MS / 2];
+            node.resolutions_ms = vec![BLOCK_MS / 2];
             let expected = sealed_few(&node).await;
             node.faults.fail_after(k, takes_effect);
             let failed = node.compact(owner(1)).await.is_err();
@@ -272,7 +272,7 @@ async fn two_leaders_join_the_same_files_once() {
         for k in 0.. {
             let old_owner = WriterTerm { node: 1, term: 5 };
             let mut old = TestNode::new();
-            old.resolutions_ms = vec![SLICE_MS / 2];
+            old.resolutions_ms = vec![BLOCK_MS / 2];
             let mut new = old.peer();
             new.resolutions_ms.clone_from(&old.resolutions_ms);
             let expected = sealed_few(&old).await;
@@ -331,11 +331,11 @@ async fn who_relies_on_samples_has_nothing_to_read_anew_but_what_was_deleted() {
     sealed(&node, 1).await;
     let elsewhere = node.peer();
     let (relied, _) = elsewhere.reader().changes_since(&tenant(), i64::MAX, None).await.unwrap();
-    delete(&node, "steady", TimeRange::new(0, SLICE_MS)).await;
+    delete(&node, "steady", TimeRange::new(0, BLOCK_MS)).await;
     node.compact(owner(1)).await.unwrap();
     assert!(node.manifest().await.tombstones.is_empty());
-    let amended = elsewhere.reader().changes_since(&tenant(), i64::MAX, Some(relied)).await.unwrap().1;
-    assert!(amended.iter().any(|range| range.contains(0)), "{amended:?}");
+    let changed_ranges = elsewhere.reader().changes_since(&tenant(), i64::MAX, Some(relied)).await.unwrap().1;
+    assert!(changed_ranges.iter().any(|range| range.contains(0)), "{changed_ranges:?}");
 }
 
 /// A list that a released node wrote, of files of the three released formats.
@@ -351,12 +351,12 @@ async fn files_and_list_of_released_versions_are_joined() {
     for (file, index) in kept {
         let of = Index::open(index).unwrap();
         // One slice after the other in a window of the first level, though their samples are of the same time.
-        let start_ms = files.len() as i64 * SLICE_MS;
-        let key = data_key(&tenant(), PARTITION, BlockSpan::new(start_ms, start_ms + SLICE_MS), 0, owner(1));
+        let start_ms = files.len() as i64 * BLOCK_MS;
+        let key = data_key(&tenant(), PARTITION, BlockSpan::new(start_ms, start_ms + BLOCK_MS), 0, owner(1));
         node.bucket.put(&key, Bytes::from_static(file)).await.unwrap();
         node.bucket.put(&index_key(&key), Bytes::from_static(index)).await.unwrap();
         files.push(json!({
-            "key": key, "start_ms": start_ms, "end_ms": start_ms + SLICE_MS, "min_ts": of.min_ts, "max_ts": of.max_ts, "level": 0,
+            "key": key, "start_ms": start_ms, "end_ms": start_ms + BLOCK_MS, "min_ts": of.min_ts, "max_ts": of.max_ts, "level": 0,
             "rows": of.len(), "samples": of.file.samples, "bytes": file.len(), "index_bytes": index.len(),
             "crc": crc32fast::hash(file), "owner": {"node": 1, "term": 1}, "read_at_version": 0,
         }));
@@ -374,7 +374,7 @@ async fn files_and_list_of_released_versions_are_joined() {
 
     let expected = whole(&node).await;
     assert!(!expected.is_empty());
-    assert!(node.compactor().run(&tenant(), owner(2), DAY * SLICE_MS).await.unwrap().is_some());
+    assert!(node.compactor().run(&tenant(), owner(2), DAY * BLOCK_MS).await.unwrap().is_some());
     assert_eq!(levels(&node.manifest().await.files), [1]);
     assert_eq!(whole(&node).await, expected);
 }
@@ -407,12 +407,12 @@ async fn memory_does_not_grow_with_the_number_of_series() {
 
 /// The same data file under four names, with 200 noisy samples of each series.
 async fn write_copies(node: &TestNode, series_count: usize) -> Vec<FileEntry> {
-    let span = BlockSpan::new(0, SLICE_MS);
+    let span = BlockSpan::new(0, BLOCK_MS);
     let encode = move |sink: UploadWriter, _: &CancelCheck| -> Result<_, CompactError> {
         let mut writer = Writer::new(sink, FileColumns::default())?;
         let mut noise = 1_u64;
         for i in 0..series_count {
-            let ts: Vec<i64> = (0..SLICE_MS).step_by(500).collect();
+            let ts: Vec<i64> = (0..BLOCK_MS).step_by(500).collect();
             let values = ts.iter().map(|_| {
                 noise = noise.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
                 (noise >> 11) as f64 / 3.0
@@ -446,7 +446,7 @@ enum Op {
         count: i64,
         step_ms: i64,
         histograms: bool,
-        starts: bool,
+        start_timestamps: bool,
     },
     /// Nothing comes for so many slices.
     Wait(i64),
@@ -463,10 +463,10 @@ enum Op {
 const SERIES: usize = 4;
 
 fn ops() -> impl Strategy<Value = Vec<Op>> {
-    let times = || 0..60 * SLICE_MS;
+    let times = || 0..60 * BLOCK_MS;
     let append = (0..SERIES, 1..40_i64, 1..9_000_i64, any::<bool>(), any::<bool>());
     let op = prop_oneof![
-        8 => append.prop_map(|(series, count, step_ms, histograms, starts)| Op::Append { series, count, step_ms, histograms, starts }),
+        8 => append.prop_map(|(series, count, step_ms, histograms, start_timestamps)| Op::Append { series, count, step_ms, histograms, start_timestamps }),
         4 => (1..9_i64).prop_map(Op::Wait),
         2 => (0..SERIES, times(), times()).prop_map(|(series, from, to)| Op::Delete { series, from, to }),
         3 => Just(Op::Seal),
@@ -502,17 +502,17 @@ proptest! {
             let name = |series: usize| format!("m{series}");
             for op in ops.into_iter().chain([Op::Wait(14), Op::Seal, Op::Compact]) {
                 match op {
-                    Op::Append { series: of, count, step_ms, histograms, starts } => for i in 0..count {
+                    Op::Append { series: of, count, step_ms, histograms, start_timestamps } => for i in 0..count {
                         now += step_ms;
                         let histogram = histograms.then(|| packed(&histogram(i)));
                         let value = value(i);
                         model.insert((of, now), histogram.is_none().then(|| value.to_bits()));
                         let rule = StartTimestampMode { stored: true, zero_samples: false };
-                        let start = if starts { now - 1_000 - i } else { 0 };
+                        let start = if start_timestamps { now - 1_000 - i } else { 0 };
                         node.append_started(&series(&name(of)), rule, Started { ts: now, value, histogram, start });
                     },
                     Op::Wait(slices) => {
-                        now += slices * SLICE_MS;
+                        now += slices * BLOCK_MS;
                         model.insert((0, now), Some(1.0_f64.to_bits()));
                         node.append(&series(&name(0)), now, 1.0);
                     }
@@ -547,7 +547,7 @@ proptest! {
 #[tokio::test]
 async fn a_file_with_deleted_samples_is_written_anew_and_the_others_are_left_alone() {
     let mut node = TestNode::new();
-    node.resolutions_ms = vec![SLICE_MS];
+    node.resolutions_ms = vec![BLOCK_MS];
     let mut expected = sealed(&node, 2).await;
     node.compact(owner(1)).await.unwrap();
     let before = node.manifest().await;

@@ -75,7 +75,7 @@ pub(crate) struct RowLayout {
     /// Whether the row has a list of histograms.
     pub histograms: bool,
     /// Whether the row has a list of start timestamps.
-    pub starts: bool,
+    pub start_timestamps: bool,
 }
 
 /// One label's values and which row has which.
@@ -240,8 +240,8 @@ impl Index {
     }
 
     /// Whether the data file has a column of start timestamps.
-    pub(crate) fn has_starts(&self) -> bool {
-        !self.pages(SampleColumn::Starts).is_empty()
+    pub(crate) fn has_start_timestamps(&self) -> bool {
+        !self.pages(SampleColumn::StartTimestamps).is_empty()
     }
 
     /// Whether samples of the data file stand for others.

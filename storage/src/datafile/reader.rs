@@ -9,7 +9,7 @@ mod decoded;
 mod fetch;
 mod mixed;
 mod open;
-mod starts;
+mod start_timestamps;
 mod whole_copy;
 
 pub(crate) use open::{DataFile, IndexOrigin};
@@ -35,7 +35,7 @@ use bytes::Bytes;
 pub(crate) struct RowReader {
     file: Arc<DataFile>,
     /// Whether start timestamps are read.
-    with_starts: bool,
+    with_start_timestamps: bool,
     /// What is read of samples that stand for others.
     aggregate: Aggregate,
     /// Verified pages by column and number.
@@ -44,7 +44,7 @@ pub(crate) struct RowReader {
     mantissas: Option<RowPage<ByteStreamSplit>>,
     doubles: Option<RowPage<Plain>>,
     histograms: Option<RowPage<DeltaLengthByteArray>>,
-    starts: Option<RowPage<DeltaBinaryPacked>>,
+    start_timestamps: Option<RowPage<DeltaBinaryPacked>>,
     aggregates: AggregatePages,
     /// Only where a copy is read as a whole.
     all_aggregates: Option<AllAggregatePages>,
@@ -58,17 +58,17 @@ struct RowPosition {
 }
 
 impl RowReader {
-    pub(crate) fn new(file: Arc<DataFile>, with_starts: bool, aggregate: Aggregate) -> Self {
+    pub(crate) fn new(file: Arc<DataFile>, with_start_timestamps: bool, aggregate: Aggregate) -> Self {
         Self {
             file,
-            with_starts,
+            with_start_timestamps,
             aggregate,
             fetched: Default::default(),
             timestamps: None,
             mantissas: None,
             doubles: None,
             histograms: None,
-            starts: None,
+            start_timestamps: None,
             aggregates: AggregatePages::default(),
             all_aggregates: None,
         }
@@ -115,8 +115,11 @@ impl RowReader {
 
     /// The columns that a row is read from.
     fn columns_of(&self, row: u32) -> impl Iterator<Item = SampleColumn> {
-        let with_starts = self.with_starts;
-        let own = self.file.columns_of(row).filter(move |column| with_starts || *column != SampleColumn::Starts);
+        let with_start_timestamps = self.with_start_timestamps;
+        let own = self
+            .file
+            .columns_of(row)
+            .filter(move |column| with_start_timestamps || *column != SampleColumn::StartTimestamps);
         own.chain(self.aggregate_columns(row)).chain(self.whole_copy_columns())
     }
 
@@ -135,7 +138,7 @@ impl RowReader {
             + self.mantissas.as_ref().map_or(0, RowPage::memory_bytes)
             + self.doubles.as_ref().map_or(0, RowPage::memory_bytes)
             + self.histograms.as_ref().map_or(0, RowPage::memory_bytes)
-            + self.starts.as_ref().map_or(0, RowPage::memory_bytes)
+            + self.start_timestamps.as_ref().map_or(0, RowPage::memory_bytes)
             + self.aggregates.memory_bytes()
     }
 
@@ -145,7 +148,7 @@ impl RowReader {
         self.mantissas = None;
         self.doubles = None;
         self.histograms = None;
-        self.starts = None;
+        self.start_timestamps = None;
         self.aggregates = AggregatePages::default();
     }
 
@@ -201,7 +204,11 @@ impl RowReader {
         if !self.aggregate_columns(row).is_empty() {
             self.read_aggregates((row, self.aggregate), &kept, before.0, out)?;
         }
-        if layout.starts && self.with_starts { self.read_starts(row, &kept, before, out) } else { Ok(()) }
+        if layout.start_timestamps && self.with_start_timestamps {
+            self.read_start_timestamps(row, &kept, before, out)
+        } else {
+            Ok(())
+        }
     }
 
     fn timestamp_page(&mut self, row: u32) -> Result<&mut RowPage<DeltaBinaryPacked>, String> {
@@ -229,9 +236,9 @@ impl RowReader {
     }
 
     fn start_page(&mut self, row: u32) -> Result<&mut RowPage<DeltaBinaryPacked>, String> {
-        let page = self.starts.take();
-        let page = self.page_with(SampleColumn::Starts, row, page)?;
-        Ok(self.starts.insert(page))
+        let page = self.start_timestamps.take();
+        let page = self.page_with(SampleColumn::StartTimestamps, row, page)?;
+        Ok(self.start_timestamps.insert(page))
     }
 
     /// The page of a column that a row is in: the one that is open already, or another.
@@ -291,7 +298,7 @@ impl DataFile {
             SampleColumn::Mantissas => layout.scale.is_some(),
             SampleColumn::Doubles => layout.doubles,
             SampleColumn::Histograms => layout.histograms,
-            SampleColumn::Starts => layout.starts,
+            SampleColumn::StartTimestamps => layout.start_timestamps,
             _ => false,
         })
     }
@@ -304,7 +311,7 @@ impl DataFile {
 
     /// The page that has most of a row, and its compressed bytes.
     pub(crate) fn main_page(&self, row: u32) -> (usize, u64) {
-        let of_values = self.columns_of(row).filter(|column| *column != SampleColumn::Starts);
+        let of_values = self.columns_of(row).filter(|column| *column != SampleColumn::StartTimestamps);
         let column = of_values.last().unwrap_or(SampleColumn::Timestamps);
         let RowPosition { page, .. } = self.page_of(column, row);
         (page, u64::from(self.index.pages(column)[page].len))

@@ -178,7 +178,7 @@ impl GroupBytes {
         let has_mantissas = of_each_row(mantissas, rows, has_mantissas)?;
         let has_doubles = of_each_row(doubles, rows, rows_with_values(&self.levels::<DoubleType>(doubles, rows)?))?;
         let has_histograms = self.rows_of_optional::<ByteArrayType>(SampleColumn::Histograms, rows)?;
-        let has_starts = self.rows_of_optional::<Int64Type>(SampleColumn::Starts, rows)?;
+        let has_start_timestamps = self.rows_of_optional::<Int64Type>(SampleColumn::StartTimestamps, rows)?;
         if scales.iter().any(|scale| !(0..=i32::from(SCALE_MAX)).contains(scale)) {
             return Err(ParquetError::General(format!("a scale is not from 0 to {SCALE_MAX}")));
         }
@@ -191,7 +191,7 @@ impl GroupBytes {
                 scale: has_mantissas[row].then_some(scales[row] as u8),
                 doubles: has_doubles[row],
                 histograms: has_histograms[row],
-                starts: has_starts[row],
+                start_timestamps: has_start_timestamps[row],
             };
             let facts =
                 RowMetadata { first_ts: first_ts[row], last_ts: last_ts[row], samples: counts[row] as u32, layout };
@@ -201,7 +201,7 @@ impl GroupBytes {
         let has = |column: SampleColumn| self.chunk(column.path()).is_some();
         let is_there = |column: SampleColumn| match column {
             SampleColumn::Timestamps | SampleColumn::Mantissas | SampleColumn::Doubles => true,
-            SampleColumn::Histograms | SampleColumn::Starts => has(column),
+            SampleColumn::Histograms | SampleColumn::StartTimestamps => has(column),
             // All of them or none.
             _ => has(SampleColumn::Counts),
         };

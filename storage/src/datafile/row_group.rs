@@ -36,7 +36,7 @@ pub(crate) struct RowGroup {
     mantissas: Column<Int64Type>,
     doubles: Column<DoubleType>,
     histograms: Column<ByteArrayType>,
-    starts: Option<Column<Int64Type>>,
+    start_timestamps: Option<Column<Int64Type>>,
     aggregates: Option<AggregateColumns>,
 }
 
@@ -82,7 +82,9 @@ impl RowGroup {
             mantissas: Column::new(find(SampleColumn::Mantissas.path()), &samples),
             doubles: Column::new(find(SampleColumn::Doubles.path()), &samples),
             histograms: Column::new(find(SampleColumn::Histograms.path()), &samples),
-            starts: columns.starts.then(|| Column::new(find(SampleColumn::Starts.path()), &samples)),
+            start_timestamps: columns
+                .start_timestamps
+                .then(|| Column::new(find(SampleColumn::StartTimestamps.path()), &samples)),
             aggregates: columns.aggregates.then(|| AggregateColumns {
                 counts: Column::new(find(SampleColumn::Counts.path()), &samples),
                 mantissas: AGGREGATES.map(|[column, _]| Column::new(find(column.path()), &samples)),
@@ -111,8 +113,8 @@ impl RowGroup {
         self.mantissas.write_nullable_list(&values.mantissas, &values.mantissa_def)?;
         self.doubles.write_nullable_list(&values.doubles, &values.double_def)?;
         self.histograms.write_nullable_list(&values.histograms, &values.histogram_def)?;
-        if let Some(starts) = &mut self.starts {
-            starts.write_nullable_list(&values.starts, &values.start_def)?;
+        if let Some(start_timestamps) = &mut self.start_timestamps {
+            start_timestamps.write_nullable_list(&values.start_timestamps, &values.start_def)?;
         }
         if let Some(columns) = &mut self.aggregates {
             columns.append(&values.aggregates)?;
@@ -180,8 +182,8 @@ impl RowGroup {
         closed.push(self.mantissas.close(Some(SampleColumn::Mantissas))?);
         closed.push(self.doubles.close(Some(SampleColumn::Doubles))?);
         closed.push(self.histograms.close(Some(SampleColumn::Histograms))?);
-        if let Some(starts) = self.starts {
-            closed.push(starts.close(Some(SampleColumn::Starts))?);
+        if let Some(start_timestamps) = self.start_timestamps {
+            closed.push(start_timestamps.close(Some(SampleColumn::StartTimestamps))?);
         }
         if let Some(AggregateColumns { counts, mantissas, doubles }) = self.aggregates {
             closed.push(counts.close(Some(SampleColumn::Counts))?);

@@ -38,7 +38,7 @@ const FACT_COLUMNS: &str = "
 ";
 
 /// The column behind them, in files where a sample has a start timestamp.
-const STARTS_COLUMN: &str = "
+const START_TIMESTAMPS_COLUMN: &str = "
     optional group st (LIST) { repeated group list { optional int64 element; } }
 ";
 
@@ -67,7 +67,7 @@ pub(crate) enum SampleColumn {
     Mantissas,
     Doubles,
     Histograms,
-    Starts,
+    StartTimestamps,
     Counts,
     SumMantissas,
     MinMantissas,
@@ -83,7 +83,7 @@ impl SampleColumn {
         Self::Mantissas,
         Self::Doubles,
         Self::Histograms,
-        Self::Starts,
+        Self::StartTimestamps,
         Self::Counts,
         Self::SumMantissas,
         Self::MinMantissas,
@@ -99,7 +99,7 @@ impl SampleColumn {
             Self::Mantissas => "m.list.element",
             Self::Doubles => "v.list.element",
             Self::Histograms => "h.list.element",
-            Self::Starts => "st.list.element",
+            Self::StartTimestamps => "st.list.element",
             Self::Counts => "count.list.element",
             Self::SumMantissas => "sum_m.list.element",
             Self::MinMantissas => "min_m.list.element",
@@ -112,7 +112,7 @@ impl SampleColumn {
 
     pub(crate) fn encoding(self) -> Encoding {
         match self {
-            Self::Timestamps | Self::Starts | Self::Counts => Encoding::DELTA_BINARY_PACKED,
+            Self::Timestamps | Self::StartTimestamps | Self::Counts => Encoding::DELTA_BINARY_PACKED,
             Self::Mantissas | Self::SumMantissas | Self::MinMantissas | Self::MaxMantissas => {
                 Encoding::BYTE_STREAM_SPLIT
             }
@@ -124,7 +124,7 @@ impl SampleColumn {
     /// The column as the schema of every file that has it describes it.
     pub(crate) fn descriptor(self) -> ColumnDescPtr {
         static COLUMNS: LazyLock<SchemaDescriptor> = LazyLock::new(|| {
-            let columns = FileColumns { labels_with_column: BTreeSet::new(), starts: true, aggregates: true };
+            let columns = FileColumns { labels_with_column: BTreeSet::new(), start_timestamps: true, aggregates: true };
             FileSchema::new(&columns).expect("the schema without promoted labels is valid").descriptor()
         });
         let all = COLUMNS.columns();
@@ -177,7 +177,7 @@ pub struct FileColumns {
     /// The labels that get a column of their own: see [`LabelFrequency`].
     pub labels_with_column: BTreeSet<String>,
     /// Whether samples have start timestamps.
-    pub starts: bool,
+    pub start_timestamps: bool,
     /// Whether samples stand for others, as in [downsampled](crate::downsample) files.
     pub aggregates: bool,
 }
@@ -198,8 +198,8 @@ impl FileSchema {
             " required group labels_rest (MAP) { repeated group key_value { required binary key (STRING); required binary value (STRING); } }",
         );
         message.push_str(FACT_COLUMNS);
-        if columns.starts {
-            message.push_str(STARTS_COLUMN);
+        if columns.start_timestamps {
+            message.push_str(START_TIMESTAMPS_COLUMN);
         }
         if columns.aggregates {
             message.push_str(AGGREGATE_COLUMNS);
@@ -250,7 +250,7 @@ pub(crate) fn sample_properties() -> WriterPropertiesPtr {
             .set_dictionary_enabled(false)
             .set_data_page_size_limit(SAMPLE_PAGE_BYTES)
             .set_column_data_page_size_limit(path(SampleColumn::Timestamps), TIMESTAMP_PAGE_BYTES)
-            .set_column_data_page_size_limit(path(SampleColumn::Starts), TIMESTAMP_PAGE_BYTES)
+            .set_column_data_page_size_limit(path(SampleColumn::StartTimestamps), TIMESTAMP_PAGE_BYTES)
             .set_column_data_page_size_limit(path(SampleColumn::Counts), TIMESTAMP_PAGE_BYTES)
             .set_data_page_row_count_limit(SAMPLE_PAGE_ROWS)
             .build(),

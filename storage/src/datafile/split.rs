@@ -21,7 +21,7 @@ pub(crate) struct RowColumns {
     pub doubles: Vec<f64>,
     /// Each as what changed since the one before.
     pub histograms: Vec<ByteArray>,
-    pub starts: Vec<i64>,
+    pub start_timestamps: Vec<i64>,
     /// One for each sample: whether `m` has it.
     pub mantissa_def: Vec<i16>,
     /// One for each sample: whether `v` has it.
@@ -70,19 +70,19 @@ impl RowColumns {
         let rest = samples.ts.len() - floats.len();
         self.push_floats(&samples.ts[rest..], &samples.values[rest..]);
         if !(samples.start_ts.is_empty() && samples.histogram_start_ts.is_empty()) {
-            self.split_starts(samples);
+            self.split_start_timestamps(samples);
         }
         Ok(())
     }
 
     /// In the order of the samples, which are split already.
-    fn split_starts(&mut self, samples: &SampleColumns) {
+    fn split_start_timestamps(&mut self, samples: &SampleColumns) {
         let (mut floats, mut histograms) = (samples.start_ts.iter(), samples.histogram_start_ts.iter());
         for def in &self.histogram_def {
             let next = if *def == DEF_VALUE { histograms.next() } else { floats.next() };
             let start = next.copied().filter(|start| *start != 0);
             self.start_def.push(if start.is_some() { DEF_VALUE } else { DEF_NULL_ELEMENT });
-            self.starts.extend(start);
+            self.start_timestamps.extend(start);
         }
     }
 
@@ -94,7 +94,7 @@ impl RowColumns {
         self.mantissa_def.clear();
         self.double_def.clear();
         self.histogram_def.clear();
-        self.starts.clear();
+        self.start_timestamps.clear();
         self.start_def.clear();
         self.aggregates.clear();
     }
@@ -165,7 +165,7 @@ impl RowColumns {
             scale: self.scale,
             doubles: !self.doubles.is_empty(),
             histograms: !self.histograms.is_empty(),
-            starts: !self.starts.is_empty(),
+            start_timestamps: !self.start_timestamps.is_empty(),
         }
     }
 }

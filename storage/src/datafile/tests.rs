@@ -27,10 +27,11 @@ const KEY: &str = "t/x.parquet";
 fn write(rows: &Rows) -> (FileSummary, Vec<u8>) {
     let mut census = LabelFrequency::default();
     rows.keys().for_each(|labels| census.count(labels));
-    let starts = rows.values().any(|samples| !(samples.start_ts.is_empty() && samples.histogram_start_ts.is_empty()));
+    let start_timestamps =
+        rows.values().any(|samples| !(samples.start_ts.is_empty() && samples.histogram_start_ts.is_empty()));
     let mut writer = Writer::new(
         Vec::new(),
-        FileColumns { labels_with_column: census.labels_with_column(), starts, aggregates: false },
+        FileColumns { labels_with_column: census.labels_with_column(), start_timestamps, aggregates: false },
     )
     .unwrap();
     rows.iter().for_each(|(labels, samples)| writer.append(labels, samples).unwrap());
@@ -71,7 +72,7 @@ async fn read_rows(
         for &row in &rest[..needed] {
             let mut samples = SampleColumns::default();
             reader.read(row, HistogramRequest { range, form: HistogramDetail::Whole }, &mut samples)?;
-            samples.complete_starts();
+            samples.complete_start_timestamps();
             out.push(samples);
         }
         rest = &rest[needed..];
@@ -103,8 +104,8 @@ fn bits(rows: &Rows) -> Vec<RowBits<'_>> {
 fn row_bits<'a>((labels, samples): (&'a LabelSet, &'a SampleColumns)) -> RowBits<'a> {
     let values = samples.values.iter().map(|value| value.to_bits()).collect();
     let histograms = samples.histograms.iter().map(|histogram| packed(histogram)).collect();
-    let starts = [&samples.start_ts[..], &samples.histogram_start_ts];
-    (labels, &samples.ts, values, &samples.histogram_ts, histograms, starts)
+    let start_timestamps = [&samples.start_ts[..], &samples.histogram_start_ts];
+    (labels, &samples.ts, values, &samples.histogram_ts, histograms, start_timestamps)
 }
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {
@@ -130,9 +131,9 @@ fn samples() -> impl Strategy<Value = SampleColumns> {
     let floats = prop_oneof![2 => sparse, 2 => constant, 1 => Just(Vec::new())];
     let histograms = prop_oneof![3 => Just(Vec::new()), 1 => series(1..60)];
     let start = prop_oneof![1 => Just(0), 4 => Just(-6_000_000), 1 => any::<i64>()];
-    let starts = prop_oneof![1 => Just(Vec::new()), 1 => prop::collection::vec(start, 1..9)];
-    (floats, histograms, starts)
-        .prop_map(|(steps, histograms, starts)| {
+    let start_timestamps = prop_oneof![1 => Just(Vec::new()), 1 => prop::collection::vec(start, 1..9)];
+    (floats, histograms, start_timestamps)
+        .prop_map(|(steps, histograms, start_timestamps)| {
             let mut columns = SampleColumns::default();
             let mut ts = -5_000_000;
             for (step, value) in steps {
@@ -141,8 +142,8 @@ fn samples() -> impl Strategy<Value = SampleColumns> {
                 columns.values.push(value);
             }
             push_histograms(&mut columns, histograms);
-            columns.start_ts = starts_of(&starts, columns.ts.len());
-            columns.histogram_start_ts = starts_of(&starts, columns.histogram_ts.len());
+            columns.start_ts = start_timestamps_of(&start_timestamps, columns.ts.len());
+            columns.histogram_start_ts = start_timestamps_of(&start_timestamps, columns.histogram_ts.len());
             columns
         })
         .prop_filter("a row has samples", |columns| !columns.is_empty())
@@ -164,8 +165,8 @@ fn push_histograms(columns: &mut SampleColumns, histograms: Vec<(i64, FloatHisto
 }
 
 /// The starts by turns; none at all if none of those that come is known.
-fn starts_of(starts: &[i64], samples: usize) -> Vec<i64> {
-    let all: Vec<_> = starts.iter().copied().cycle().take(samples).collect();
+fn start_timestamps_of(start_timestamps: &[i64], samples: usize) -> Vec<i64> {
+    let all: Vec<_> = start_timestamps.iter().copied().cycle().take(samples).collect();
     if all.iter().all(|start| *start == 0) { Vec::new() } else { all }
 }
 
@@ -209,8 +210,8 @@ proptest! {
             let within = |ts: &[i64]| ts.iter().copied().filter(|ts| range.contains(*ts)).collect::<Vec<_>>();
             prop_assert_eq!(&read.ts, &within(&samples.ts));
             prop_assert_eq!(&read.histogram_ts, &within(&samples.histogram_ts));
-            let of = |ts: &[i64], starts: &[i64]| {
-                let known = ts.iter().zip(starts).filter(|(ts, start)| range.contains(**ts) && **start != 0);
+            let of = |ts: &[i64], start_timestamps: &[i64]| {
+                let known = ts.iter().zip(start_timestamps).filter(|(ts, start)| range.contains(**ts) && **start != 0);
                 known.map(|(ts, start)| (*ts, *start)).collect::<Vec<_>>()
             };
             prop_assert_eq!(of(&read.ts, &read.start_ts), of(&samples.ts, &samples.start_ts));
@@ -340,7 +341,7 @@ fn rows_that_break_the_rules_are_refused() {
         assert!(matches!(writer.append(&c, &bad), Err(WriteError::Samples { .. })));
     }
     let started = SampleColumns { start_ts: vec![0, 1], ..samples(&[1, 2]) };
-    assert!(matches!(writer.append(&c, &started), Err(WriteError::Starts { .. })));
+    assert!(matches!(writer.append(&c, &started), Err(WriteError::StartTimestamps { .. })));
     let far = samples(&[1 + super::FILE_SPAN_MS_MAX + 1]);
     assert!(matches!(writer.append(&c, &far), Err(WriteError::Span { .. })));
 }
@@ -438,8 +439,9 @@ fn kept_rows_with_histograms() -> Rows {
 fn kept_rows_with_starts() -> Rows {
     let mut rows = kept_rows_with_histograms();
     for (i, samples) in rows.values_mut().enumerate().skip(1) {
-        samples.start_ts = starts_of(&[1_600_000_000_000, 0, i as i64], samples.ts.len());
-        samples.histogram_start_ts = starts_of(&[0, 1_600_000_000_000 + i as i64], samples.histogram_ts.len());
+        samples.start_ts = start_timestamps_of(&[1_600_000_000_000, 0, i as i64], samples.ts.len());
+        samples.histogram_start_ts =
+            start_timestamps_of(&[0, 1_600_000_000_000 + i as i64], samples.histogram_ts.len());
     }
     rows
 }

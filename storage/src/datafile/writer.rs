@@ -36,7 +36,7 @@ pub enum WriteError {
     #[error("samples of series {labels} are empty, uneven or not ascending")]
     Samples { labels: LabelSet },
     #[error("series {labels} has start timestamps, and the file no column for them")]
-    Starts { labels: LabelSet },
+    StartTimestamps { labels: LabelSet },
     #[error("series {labels}")]
     Histogram { labels: LabelSet, source: PackError },
     #[error("data file would span {span_ms} ms, the limit is {FILE_SPAN_MS_MAX}")]
@@ -126,8 +126,8 @@ impl<W: Write + Send> Writer<W> {
         samples: usize,
     ) -> Result<(), WriteError> {
         let layout = self.split.layout();
-        if layout.starts && !self.columns.starts {
-            return Err(WriteError::Starts { labels: labels.clone() });
+        if layout.start_timestamps && !self.columns.start_timestamps {
+            return Err(WriteError::StartTimestamps { labels: labels.clone() });
         }
         let group = match &mut self.group {
             Some(group) => group,
@@ -171,13 +171,13 @@ impl<W: Write + Send> Writer<W> {
         let mut pages = Vec::new();
         for ClosedColumn { chunk, close, sample_column } in columns {
             let rows = close.rows_written;
-            let starts = close
+            let start_timestamps = close
                 .offset_index
                 .as_ref()
                 .map(|index| index.page_locations.iter().map(|page| page.first_row_index as u64).collect::<Vec<_>>());
             group.append_column(&Bytes::from(chunk.bytes), close)?;
-            if let (Some(column), Some(starts)) = (sample_column, starts) {
-                pages.push((column, with_rows(chunk.pages, &starts, rows)));
+            if let (Some(column), Some(start_timestamps)) = (sample_column, start_timestamps) {
+                pages.push((column, with_rows(chunk.pages, &start_timestamps, rows)));
             }
         }
         let written = group.close()?;
@@ -201,10 +201,10 @@ impl<W: Write + Send> Writer<W> {
     }
 }
 
-fn with_rows(mut marks: Vec<PageMetadata>, starts: &[u64], rows: u64) -> Vec<PageMetadata> {
-    debug_assert_eq!(marks.len(), starts.len(), "one entry of the offset index for each page");
+fn with_rows(mut marks: Vec<PageMetadata>, start_timestamps: &[u64], rows: u64) -> Vec<PageMetadata> {
+    debug_assert_eq!(marks.len(), start_timestamps.len(), "one entry of the offset index for each page");
     for (i, mark) in marks.iter_mut().enumerate() {
-        mark.rows = (starts.get(i + 1).copied().unwrap_or(rows) - starts[i]) as u32;
+        mark.rows = (start_timestamps.get(i + 1).copied().unwrap_or(rows) - start_timestamps[i]) as u32;
     }
     marks
 }
@@ -220,11 +220,13 @@ fn extent(samples: &SampleColumns) -> Option<(TimestampMs, TimestampMs)> {
 fn is_even(samples: &SampleColumns) -> bool {
     let ascend = |ts: &[TimestampMs]| ts.is_sorted_by(|a, b| a < b);
     let apart = || samples.histogram_ts.iter().all(|ts| samples.ts.binary_search(ts).is_err());
-    let has_starts = |starts: &[TimestampMs], samples: usize| starts.is_empty() || starts.len() == samples;
+    let has_start_timestamps = |start_timestamps: &[TimestampMs], samples: usize| {
+        start_timestamps.is_empty() || start_timestamps.len() == samples
+    };
     samples.ts.len() == samples.values.len()
         && samples.histogram_ts.len() == samples.histograms.len()
-        && has_starts(&samples.start_ts, samples.ts.len())
-        && has_starts(&samples.histogram_start_ts, samples.histogram_ts.len())
+        && has_start_timestamps(&samples.start_ts, samples.ts.len())
+        && has_start_timestamps(&samples.histogram_start_ts, samples.histogram_ts.len())
         && ascend(&samples.ts)
         && ascend(&samples.histogram_ts)
         && apart()

@@ -5,13 +5,13 @@ use pharos_model::Matcher;
 
 use super::*;
 use crate::record::MATCHERS_MAX;
-use crate::test_node::{Dump, SLICE_MS, TestNode, labels, owner, tenant};
+use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, tenant};
 
 #[tokio::test]
 async fn what_is_deleted_while_its_slice_is_sealed_stays_deleted() {
     let node = TestNode::new();
     let (gone, kept) = (labels(&[("__name__", "gone")]), labels(&[("__name__", "kept")]));
-    for ts in (0..2 * SLICE_MS).step_by(10_000) {
+    for ts in (0..2 * BLOCK_MS).step_by(10_000) {
         node.append(&gone, ts, 1.0);
         node.append(&kept, ts, 2.0);
     }
@@ -40,15 +40,15 @@ async fn what_is_deleted_while_its_slice_is_sealed_stays_deleted() {
 async fn head_and_files_lose_the_samples_of_the_range() {
     let node = TestNode::new();
     let series = labels(&[("__name__", "m")]);
-    for ts in (0..3 * SLICE_MS).step_by(50_000) {
+    for ts in (0..3 * BLOCK_MS).step_by(50_000) {
         node.append(&series, ts, 1.0);
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
-    let range = TimeRange::new(50_000, 2 * SLICE_MS + 10_000);
+    let range = TimeRange::new(50_000, 2 * BLOCK_MS + 10_000);
     let deletion = Deletion { tenant: &tenant(), matchers: &[Matcher::equal("__name__", "m")], range };
     deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
     let bits = 1_f64.to_bits();
-    assert_eq!(node.dump().await, Dump::from([(series, vec![(0, bits), (2 * SLICE_MS + 50_000, bits)])]));
+    assert_eq!(node.dump().await, Dump::from([(series, vec![(0, bits), (2 * BLOCK_MS + 50_000, bits)])]));
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use twox_hash::XxHash3_128;
 /// What a file takes at least, and grows by. It bounds the number of pieces too.
 const BLOCK_BYTES: u64 = 4096;
 /// Pages that found the cache full are remembered up to this number.
-const REFUSED_MAX: usize = 16_384;
+const REJECTED_MAX: usize = 16_384;
 
 /// Stands for the content of a data file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -57,7 +57,7 @@ pub(super) struct Lru {
     pieces: HashMap<Piece, (u64, u64)>,
     by_use: BTreeMap<u64, Piece>,
     uses: u64,
-    refused: HashSet<Piece>,
+    rejected: HashSet<Piece>,
 }
 
 impl Lru {
@@ -85,13 +85,13 @@ impl Lru {
 
     /// A full cache takes a page when it is read for the second time, so that one query of all data does not empty it.
     pub(super) fn admits(&mut self, piece: Piece, len: u64) -> bool {
-        if piece.is_index() || self.bytes + allocated(len) <= self.bytes_max || self.refused.remove(&piece) {
+        if piece.is_index() || self.bytes + allocated(len) <= self.bytes_max || self.rejected.remove(&piece) {
             return true;
         }
-        if self.refused.len() >= REFUSED_MAX {
-            self.refused.clear();
+        if self.rejected.len() >= REJECTED_MAX {
+            self.rejected.clear();
         }
-        self.refused.insert(piece);
+        self.rejected.insert(piece);
         false
     }
 

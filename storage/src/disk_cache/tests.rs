@@ -7,12 +7,12 @@ use prometheus::Registry;
 use super::*;
 use crate::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
 use crate::object::faults::Operation;
-use crate::test_node::{Dump, SLICE_MS, TestNode, labels, owner, tenant};
+use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, tenant};
 
 /// With three data files.
 async fn sealed() -> (TestNode, Dump) {
     let node = TestNode::new();
-    for ts in (0..4 * SLICE_MS).step_by(20_000) {
+    for ts in (0..4 * BLOCK_MS).step_by(20_000) {
         node.append(&labels(&[("__name__", "a")]), ts, ts as f64 / 8.0);
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
@@ -39,7 +39,7 @@ async fn after_a_restart_the_bucket_is_not_asked_for_what_was_read_before() {
     assert_eq!(node.dump().await, expected);
     disk.flushed().await;
     restart(&mut node, dir.path(), 1 << 20);
-    node.faults.refuse(Operation::Get, "/data/");
+    node.faults.reject(Operation::Get, "/data/");
     assert_eq!(node.dump().await, expected);
 }
 
@@ -50,7 +50,7 @@ async fn indexes_are_fetched_before_anybody_asks_and_go_with_their_files() {
     node.cache.follow_manifests(&node.bucket, &[node.manifest().await]).await.unwrap();
     assert_eq!(cached(dir.path()).len(), 3);
     let disk = restart(&mut node, dir.path(), 1 << 20);
-    node.faults.refuse(Operation::Get, ".idx");
+    node.faults.reject(Operation::Get, ".idx");
     assert_eq!(node.dump().await, expected);
     disk.flushed().await;
     node.cache.follow_manifests(&node.bucket, &[]).await.unwrap();
@@ -78,7 +78,7 @@ async fn what_is_damaged_cut_off_or_gone_is_read_from_the_bucket() {
         disk.flushed().await;
         assert_eq!(disk.metrics.damaged.get(), pieces.len() as u64);
         restart(&mut node, dir.path(), 1 << 20);
-        node.faults.refuse(Operation::Get, "/data/");
+        node.faults.reject(Operation::Get, "/data/");
         assert!(node.dump_matching(Vec::new(), TimeRange::ALL).await.is_ok(), "it was written anew");
     }
 }

@@ -24,10 +24,10 @@ pub(super) const IN_ORDER_SLACK_MS: i64 = 3_600_000;
 pub(crate) struct AppendCounts {
     /// Late ones included.
     pub(crate) samples: u64,
-    pub(crate) late_samples: u64,
+    pub(crate) out_of_order_samples: u64,
     pub(crate) series_created: u64,
     pub(crate) exemplars: u64,
-    pub(crate) exemplars_refused: u64,
+    pub(crate) exemplars_rejected: u64,
     /// Chunks that could not be read while storing an out-of-order sample.
     pub(crate) damaged_chunks: u64,
 }
@@ -37,7 +37,7 @@ pub(crate) struct AppendCounts {
 struct Bounds {
     in_order_from: TimestampMs,
     /// Late samples too; `None` takes none.
-    late_from: Option<TimestampMs>,
+    out_of_order_from: Option<TimestampMs>,
     newest_allowed: TimestampMs,
     /// Series whose newest sample is later take those of now as late ones, whatever the window.
     future_from: TimestampMs,
@@ -90,14 +90,14 @@ impl<'a> Values<'a> {
 }
 
 /// The start timestamps of a record that are to be looked at, each list empty when none is.
-struct Starts<'a> {
+struct StartTimestamps<'a> {
     stored: &'a [TimestampMs],
     zero_samples: &'a [TimestampMs],
 }
 
-impl<'a> Starts<'a> {
+impl<'a> StartTimestamps<'a> {
     fn of(record: &'a AppendRecord) -> Self {
-        Self { stored: record.starts.stored(), zero_samples: record.starts.zero_samples() }
+        Self { stored: record.start_timestamps.stored(), zero_samples: record.start_timestamps.zero_samples() }
     }
 
     #[inline]
@@ -118,7 +118,7 @@ enum AppendPath {
     InOrder,
     /// At the time of the newest sample.
     Newest,
-    Late,
+    OutOfOrder,
     /// Late samples are not taken, but what is there already was taken: it comes again with a write that is repeated.
     Known,
 }
@@ -127,7 +127,7 @@ enum AppendPath {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StoredAs {
     InOrder,
-    Late,
+    OutOfOrder,
     Duplicate,
 }
 
@@ -139,7 +139,7 @@ impl Bounds {
         let behind = |ms: i64| newest.saturating_sub(ms).max(floor);
         Self {
             in_order_from: behind(window.max(IN_ORDER_SLACK_MS)),
-            late_from: (window > 0).then(|| behind(window)),
+            out_of_order_from: (window > 0).then(|| behind(window)),
             newest_allowed: limits.max_timestamp_ms,
             future_from: time.future_from_ms,
         }
@@ -157,10 +157,10 @@ impl Bounds {
             return Ok(AppendPath::InOrder);
         }
         if ts >= self.in_order_from && newest.is_some_and(|newest| newest > self.future_from) {
-            return Ok(AppendPath::Late);
+            return Ok(AppendPath::OutOfOrder);
         }
-        match self.late_from {
-            Some(late_from) if ts >= late_from => Ok(AppendPath::Late),
+        match self.out_of_order_from {
+            Some(out_of_order_from) if ts >= out_of_order_from => Ok(AppendPath::OutOfOrder),
             Some(_) => Err(RejectReason::TooOld),
             None if ts < self.in_order_from => Err(RejectReason::OutOfBounds),
             None => Ok(AppendPath::Known),
@@ -177,15 +177,15 @@ impl Head {
         let mut round = RecordAppender { bounds, is_delta, series_max, counts, shared };
         let mut answer = AppendResponse::default();
         let mut values = Values::of(record);
-        let starts = Starts::of(record);
+        let start_timestamps = StartTimestamps::of(record);
         for (at, &series) in record.known_refs.iter().enumerate() {
             let value = values.at(at, record.known_value_bits[at]);
             let Some(slot) = round.shared.refs.resolve(self.place, series) else {
                 answer.unknown_refs.push(at as u32);
                 continue;
             };
-            let sample = NewSample { ts: record.known_ts[at], value, start_ts: starts.stored(at) };
-            if let Some(start) = starts.created_zero_sample(at) {
+            let sample = NewSample { ts: record.known_ts[at], value, start_ts: start_timestamps.stored(at) };
+            if let Some(start) = start_timestamps.created_zero_sample(at) {
                 self.take_zero(slot, start, sample, &mut round);
             }
             let taken = self.store_sample(slot, sample, &mut round);
@@ -195,7 +195,7 @@ impl Head {
         for (at, fresh) in record.fresh.iter().enumerate() {
             let position = record.known_refs.len() + at;
             let value = values.at(position, fresh.value_bits);
-            let sample = NewSample { ts: fresh.ts, value, start_ts: starts.stored(position) };
+            let sample = NewSample { ts: fresh.ts, value, start_ts: start_timestamps.stored(position) };
             // The samples of one series come together: its labels are looked up once.
             let known = last.filter(|(labels, _)| **labels == fresh.labels).map(|(_, slot)| Ok(slot));
             let found = known.unwrap_or_else(|| self.find_or_create(fresh.labels.as_bytes(), fresh.ts, &mut round));
@@ -203,14 +203,14 @@ impl Head {
                 Ok(slot) => {
                     last = Some((&fresh.labels, slot));
                     answer.fresh.push(Some(self.series[slot.0 as usize].series));
-                    if let Some(start) = starts.created_zero_sample(position) {
+                    if let Some(start) = start_timestamps.created_zero_sample(position) {
                         self.take_zero(slot, start, sample, &mut round);
                     }
                     self.store_sample(slot, sample, &mut round)
                 }
-                Err(refusal) => {
+                Err(reason) => {
                     answer.fresh.push(None);
-                    Err(refusal)
+                    Err(reason)
                 }
             };
             note(taken, SamplePlace::Fresh(at), &mut answer, &mut round.counts);
@@ -218,7 +218,7 @@ impl Head {
         for exemplar in &record.exemplars {
             match self.append_exemplar(exemplar) {
                 true => round.counts.exemplars += 1,
-                false => round.counts.exemplars_refused += 1,
+                false => round.counts.exemplars_rejected += 1,
             }
         }
         (answer, round.counts)
@@ -235,7 +235,7 @@ impl Head {
             return Ok(slot);
         }
         round.bounds.route(ts, None)?;
-        if self.index.len() >= round.series_max || !self.index.has_room_for(labels) {
+        if self.index.len() >= round.series_max || !self.index.has_space_for(labels) {
             return Err(RejectReason::SeriesLimit);
         }
         let slot = self.index.insert(labels);
@@ -272,7 +272,7 @@ impl Head {
             }
             AppendPath::Newest if self.newest_equals(slot, value) => Ok(StoredAs::Duplicate),
             AppendPath::Newest => Err(RejectReason::DuplicateTimestamp),
-            route @ (AppendPath::Late | AppendPath::Known) => {
+            route @ (AppendPath::OutOfOrder | AppendPath::Known) => {
                 let sought = SampleLookup { ts, value };
                 match self.find_sample(slot, sought, round.shared.files.list(), &mut round.counts.damaged_chunks) {
                     Some(true) => Ok(StoredAs::Duplicate),
@@ -280,7 +280,7 @@ impl Head {
                     Some(false) => Err(RejectReason::DuplicateTimestamp),
                     None => {
                         self.append_out_of_order(slot, sample, round.shared.files);
-                        Ok(StoredAs::Late)
+                        Ok(StoredAs::OutOfOrder)
                     }
                 }
             }
@@ -306,7 +306,7 @@ impl Head {
                 Ok(StoredAs::InOrder)
             }
             AppendPath::Newest => Ok(StoredAs::Duplicate),
-            AppendPath::Late | AppendPath::Known => {
+            AppendPath::OutOfOrder | AppendPath::Known => {
                 let sought = SampleLookup { ts, value };
                 let found = self.find_sample(slot, sought, round.shared.files.list(), damaged);
                 // The totals behind it are read already, and stay.
@@ -350,7 +350,7 @@ impl Head {
         }
         if start_ts != 0 {
             let count = self.open_count(slot);
-            self.starts.record(slot, usize::from(count) - 1, start_ts);
+            self.start_timestamps.record(slot, usize::from(count) - 1, start_ts);
         }
         self.watermark.note(slot, ts);
         self.extend_time_range(ts);
@@ -359,7 +359,7 @@ impl Head {
     fn append_out_of_order(&mut self, slot: Slot, sample: NewSample<'_>, files: &mut ChunkFiles) {
         let NewSample { ts, value, start_ts } = sample;
         if start_ts != 0 {
-            self.starts.note_late(slot, ts, start_ts);
+            self.start_timestamps.record_out_of_order(slot, ts, start_ts);
         }
         match value {
             SampleValue::Float(bits) => self.insert_out_of_order(slot, ts, bits, files),
@@ -417,11 +417,11 @@ fn note(
 ) {
     match taken {
         Ok(StoredAs::InOrder) => counts.samples += 1,
-        Ok(StoredAs::Late) => {
+        Ok(StoredAs::OutOfOrder) => {
             counts.samples += 1;
-            counts.late_samples += 1;
+            counts.out_of_order_samples += 1;
         }
         Ok(StoredAs::Duplicate) => answer.duplicates = answer.duplicates.saturating_add(1),
-        Err(refusal) => answer.refused.push(RejectedSample { place, refusal }),
+        Err(reason) => answer.rejected.push(RejectedSample { place, reason }),
     }
 }

@@ -4,7 +4,7 @@
 //! reading back fills every table front to back. Reading back is also how a head sheds the remains of removed series.
 
 mod histograms;
-mod starts;
+mod start_timestamps;
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::{Exemplar, LabelSet, TenantId, TimeRange, TimestampMs};
@@ -13,7 +13,7 @@ use super::{Head, HeadOptions, Series};
 use crate::chunk::arena::ChunkArena;
 use crate::chunk::chunk_file::ChunkPtr;
 use crate::chunk::codec::{OpenChunk, OpenChunkState};
-use crate::head::out_of_order::LATE_SAMPLES_MAX;
+use crate::head::out_of_order::OUT_OF_ORDER_SAMPLES_MAX;
 use crate::head::refs::SeriesRefTable;
 use crate::index::{LABELS_MAX, Slot};
 use crate::record::SeriesRef;
@@ -38,11 +38,11 @@ impl Head {
             last_ref = series.series.0;
             self.encode_series(slot, series, &numbers, out);
         }
-        self.encode_late(out);
+        self.encode_out_of_order(out);
         self.encode_tombstones(out);
         self.encode_exemplars(out);
         self.encode_histograms(out);
-        self.encode_starts(out);
+        self.encode_start_timestamps(out);
     }
 
     /// Writes the pieces of the pairs that the series use. Returns the number of each pair in the snapshot.
@@ -83,11 +83,12 @@ impl Head {
         }
     }
 
-    fn encode_late(&self, out: &mut Vec<u8>) {
-        let mut late: Vec<_> = self.late.iter().map(|(&slot, buffer)| (self.series_at(slot), buffer)).collect();
-        late.sort_unstable_by_key(|&(series, _)| series);
-        put_varint(out, late.len() as u64);
-        for (series, buffer) in late {
+    fn encode_out_of_order(&self, out: &mut Vec<u8>) {
+        let mut out_of_order: Vec<_> =
+            self.out_of_order.iter().map(|(&slot, buffer)| (self.series_at(slot), buffer)).collect();
+        out_of_order.sort_unstable_by_key(|&(series, _)| series);
+        put_varint(out, out_of_order.len() as u64);
+        for (series, buffer) in out_of_order {
             put_varint(out, u64::from(series.0));
             put_varint(out, buffer.len() as u64);
             for (ts, value_bits) in buffer {
@@ -144,11 +145,11 @@ impl Head {
             last_ref = last_ref.checked_add(step).ok_or(Malformed("series reference"))?;
             head.decode_series(SeriesRef(last_ref), reader, &mut scratch, refs)?;
         }
-        head.decode_late(reader, refs)?;
+        head.decode_out_of_order(reader, refs)?;
         head.decode_tombstones(reader, refs)?;
         head.decode_exemplars(reader, refs)?;
         head.decode_histograms(reader, refs)?;
-        head.decode_starts(reader, refs)?;
+        head.decode_start_timestamps(reader, refs)?;
         head.index.optimize();
         Ok(head)
     }
@@ -192,17 +193,17 @@ impl Head {
         if refs.set_slot(self.place, series, slot) { Ok(()) } else { Err(Malformed("series reference")) }
     }
 
-    fn decode_late(&mut self, reader: &mut Reader<'_>, refs: &SeriesRefTable) -> Result<(), Malformed> {
+    fn decode_out_of_order(&mut self, reader: &mut Reader<'_>, refs: &SeriesRefTable) -> Result<(), Malformed> {
         const FIELD: &str = "late samples";
         for _ in 0..bounded(reader, FIELD)? {
             let slot = self.decode_live(reader, refs, FIELD)?;
             let count = bounded(reader, FIELD)?;
-            if count >= LATE_SAMPLES_MAX {
+            if count >= OUT_OF_ORDER_SAMPLES_MAX {
                 return Err(Malformed(FIELD));
             }
             let buffer =
                 (0..count).map(|_| Ok((reader.signed(FIELD)?, reader.u64(FIELD)?))).collect::<Result<_, _>>()?;
-            self.late.insert(slot, buffer);
+            self.out_of_order.insert(slot, buffer);
         }
         Ok(())
     }

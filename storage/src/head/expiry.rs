@@ -28,15 +28,15 @@ impl Head {
         }
         let (place, refs) = (self.place, &*shared.refs);
         self.exemplars.retain(|series| refs.resolve(place, series).is_some());
-        self.late.retain(|_, buffer| {
+        self.out_of_order.retain(|_, buffer| {
             buffer.retain(|&(ts, _)| ts >= until_ms);
             !buffer.is_empty()
         });
-        self.late_histograms.retain(|_, buffer| {
+        self.out_of_order_histograms.retain(|_, buffer| {
             buffer.retain(|(ts, _)| *ts >= until_ms);
             !buffer.is_empty()
         });
-        self.starts.drop_late_before(until_ms);
+        self.start_timestamps.drop_out_of_order_before(until_ms);
         self.tombstones.retain(|_, ranges| {
             ranges.retain(|range| range.end_ms >= until_ms);
             !ranges.is_empty()
@@ -52,10 +52,10 @@ impl Head {
         let series = &mut self.series[slot.0 as usize];
         self.open_chunks -= usize::from(series.chunk.count() > 0);
         series.chunk.clear(&mut self.pool);
-        self.late.remove(&slot);
+        self.out_of_order.remove(&slot);
         self.open_chunks -= usize::from(self.histograms.remove(&slot).is_some());
-        self.late_histograms.remove(&slot);
-        self.starts.remove(slot);
+        self.out_of_order_histograms.remove(&slot);
+        self.start_timestamps.remove(slot);
         self.tombstones.remove(&series.series);
         shared.refs.release(series.series);
         self.index.remove(slot);

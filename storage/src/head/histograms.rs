@@ -13,7 +13,7 @@ use crate::chunk::histogram::OpenHistogramChunk;
 use crate::index::Slot;
 
 /// Late histograms of a series that wait for their chunk.
-pub(super) const LATE_HISTOGRAMS_MAX: usize = 16;
+pub(super) const OUT_OF_ORDER_HISTOGRAMS_MAX: usize = 16;
 
 /// Ascending, one for each time.
 pub(super) type OutOfOrderHistograms = Vec<(TimestampMs, PackedHistogram)>;
@@ -42,8 +42,8 @@ impl Head {
     /// Moves the open chunk of histograms to the files, if the series has one.
     pub(super) fn cut_histograms(&mut self, slot: Slot, files: &mut ChunkFiles) {
         if let Some(chunk) = self.histograms.remove(&slot) {
-            let starts = self.starts.cut(slot, chunk.count());
-            self.write_histograms(slot, &chunk, (false, &starts), files);
+            let start_timestamps = self.start_timestamps.cut(slot, chunk.count());
+            self.write_histograms(slot, &chunk, (false, &start_timestamps), files);
             self.open_chunks -= 1;
         }
     }
@@ -56,41 +56,41 @@ impl Head {
         histogram: &PackedHistogram,
         files: &mut ChunkFiles,
     ) {
-        let buffer = self.late_histograms.entry(slot).or_default();
+        let buffer = self.out_of_order_histograms.entry(slot).or_default();
         let at = buffer.partition_point(|(other, _)| *other < ts);
         buffer.insert(at, (ts, histogram.clone()));
-        if buffer.len() >= LATE_HISTOGRAMS_MAX {
-            self.cut_late_histograms(slot, files);
+        if buffer.len() >= OUT_OF_ORDER_HISTOGRAMS_MAX {
+            self.cut_out_of_order_histograms(slot, files);
         }
     }
 
-    fn cut_late_histograms(&mut self, slot: Slot, files: &mut ChunkFiles) {
+    fn cut_out_of_order_histograms(&mut self, slot: Slot, files: &mut ChunkFiles) {
         let mut open: Option<OpenHistogramChunk> = None;
         let mut times = Vec::new();
-        for (ts, histogram) in self.late_histograms.remove(&slot).unwrap_or_default() {
+        for (ts, histogram) in self.out_of_order_histograms.remove(&slot).unwrap_or_default() {
             if !open.as_mut().is_some_and(|chunk| chunk.try_append(ts, &histogram))
                 && let Some(full) = open.replace(OpenHistogramChunk::new(ts, &histogram))
             {
-                self.write_late_histograms(slot, &full, &mut times, files);
+                self.write_out_of_order_histograms(slot, &full, &mut times, files);
             }
             times.push(ts);
         }
         if let Some(last) = open {
-            self.write_late_histograms(slot, &last, &mut times, files);
+            self.write_out_of_order_histograms(slot, &last, &mut times, files);
         }
     }
 
     /// Writes a late chunk of samples at `times`, which are empty then.
-    fn write_late_histograms(
+    fn write_out_of_order_histograms(
         &mut self,
         slot: Slot,
         chunk: &OpenHistogramChunk,
         times: &mut Vec<TimestampMs>,
         files: &mut ChunkFiles,
     ) {
-        let starts = self.starts.cut_late(slot, times);
+        let start_timestamps = self.start_timestamps.cut_out_of_order(slot, times);
         times.clear();
-        self.write_histograms(slot, chunk, (true, &starts), files);
+        self.write_histograms(slot, chunk, (true, &start_timestamps), files);
     }
 
     /// Writes a chunk: whether it is late, and its start timestamps.
@@ -98,7 +98,7 @@ impl Head {
         &mut self,
         slot: Slot,
         chunk: &OpenHistogramChunk,
-        (late, starts): (bool, &[u8]),
+        (out_of_order, start_timestamps): (bool, &[u8]),
         files: &mut ChunkFiles,
     ) {
         let series = &mut self.series[slot.0 as usize];
@@ -107,9 +107,9 @@ impl Head {
             prev: series.last_chunk,
             max_ts: chunk.newest_ts(),
             count: chunk.count(),
-            late,
+            out_of_order,
             kind: ChunkKind::Histogram,
         };
-        series.last_chunk = files.append(self.place, &header, chunk.stream(), starts);
+        series.last_chunk = files.append(self.place, &header, chunk.stream(), start_timestamps);
     }
 }

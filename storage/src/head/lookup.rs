@@ -50,7 +50,7 @@ impl<'a> ChunkWalk<'a> {
             if header.max_ts >= self.from {
                 return Some(Ok(header));
             }
-            if !header.late {
+            if !header.out_of_order {
                 self.next = ChunkPtr::NONE;
                 return None;
             }
@@ -111,12 +111,12 @@ impl Head {
 
     /// Looks among the late samples that are in no chunk yet.
     fn find_out_of_order(&self, slot: Slot, SampleLookup { ts, value }: SampleLookup<'_>) -> Option<bool> {
-        if let Some(buffer) = self.late.get(&slot)
+        if let Some(buffer) = self.out_of_order.get(&slot)
             && let Ok(at) = buffer.binary_search_by_key(&ts, |&(other, _)| other)
         {
             return Some(value.is_float(buffer[at].1));
         }
-        let buffer = self.late_histograms.get(&slot)?;
+        let buffer = self.out_of_order_histograms.get(&slot)?;
         let at = buffer.binary_search_by_key(&ts, |(other, _)| *other).ok()?;
         Some(value.is_histogram(&buffer[at].1))
     }

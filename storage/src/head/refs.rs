@@ -46,7 +46,7 @@ impl SeriesRefTable {
 
     /// A reference that was never given out before; `None` when all are used up.
     pub(crate) fn assign(&mut self, head: u32, slot: Slot) -> Option<SeriesRef> {
-        let number = self.page_with_room(head)?;
+        let number = self.page_with_space(head)?;
         let page = self.pages[number as usize].as_mut().expect("an open page is there");
         let at = usize::from(page.assigned);
         page.slots[at] = slot.0;
@@ -55,7 +55,7 @@ impl SeriesRefTable {
         Some(SeriesRef(number * PAGE_REFS as u32 + at as u32))
     }
 
-    fn page_with_room(&mut self, head: u32) -> Option<u32> {
+    fn page_with_space(&mut self, head: u32) -> Option<u32> {
         if self.open.len() <= head as usize {
             self.open.resize(head as usize + 1, None);
         }

@@ -6,7 +6,7 @@ use super::append::IN_ORDER_SLACK_MS;
 use super::{CELL_MS, Head};
 
 /// Most slices that one call of [`closed_blocks`] names. The rest comes with the next call.
-const SLICES_MAX: usize = 64;
+const BLOCKS_MAX: usize = 64;
 
 /// Where a head stands in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ pub fn closed_blocks(extent: &HeadExtent, rule: &SealRule, now_ms: TimestampMs) 
     let closed_until = if rule.idle { by_sample.max(by_clock) } else { by_sample };
     let mut slices = Vec::new();
     let mut slice = BlockSpan::aligned(min_ts.max(extent.dropped_until_ms), rule.block_ms);
-    while slice.end_ms <= closed_until && slice.start_ms <= max_ts && slices.len() < SLICES_MAX {
+    while slice.end_ms <= closed_until && slice.start_ms <= max_ts && slices.len() < BLOCKS_MAX {
         slices.push(slice);
         slice = BlockSpan::aligned(slice.end_ms, rule.block_ms);
     }
@@ -92,14 +92,14 @@ pub fn closed_blocks(extent: &HeadExtent, rule: &SealRule, now_ms: TimestampMs) 
 
 impl Head {
     /// The slices that may have samples, oldest first. Stretches without any are skipped, however long.
-    pub(crate) fn occupied_blocks(&self, slice_ms: i64) -> impl Iterator<Item = BlockSpan> {
-        let slice_from = move |from: TimestampMs| {
+    pub(crate) fn occupied_blocks(&self, block_ms: i64) -> impl Iterator<Item = BlockSpan> {
+        let block_from = move |from: TimestampMs| {
             let cell = *self.occupied.range(from.div_euclid(CELL_MS)..).next()?;
-            let slice = BlockSpan::aligned(cell.saturating_mul(CELL_MS).max(from), slice_ms);
+            let slice = BlockSpan::aligned(cell.saturating_mul(CELL_MS).max(from), block_ms);
             (Some(slice.start_ms) <= self.max_ts).then_some(slice)
         };
-        let first = self.min_ts.and_then(slice_from);
-        std::iter::successors(first, move |slice| slice_from(slice.end_ms))
+        let first = self.min_ts.and_then(block_from);
+        std::iter::successors(first, move |slice| block_from(slice.end_ms))
     }
 }
 
@@ -128,7 +128,7 @@ mod tests {
         settled_ms: TimestampMs::MAX,
     };
 
-    fn starts(extent: &HeadExtent, rule: &SealRule, now_ms: TimestampMs) -> Vec<TimestampMs> {
+    fn block_starts(extent: &HeadExtent, rule: &SealRule, now_ms: TimestampMs) -> Vec<TimestampMs> {
         closed_blocks(extent, rule, now_ms).iter().map(|slice| slice.start_ms).collect()
     }
 
@@ -145,8 +145,8 @@ mod tests {
             (-10, 160, i64::MIN, 0, vec![-100, 0]),
             (10, 100, i64::MIN, 1_000, vec![0, 100]),
         ] {
-            let starts = starts(&extent(min, max, dropped), &RULE, now);
-            assert_eq!(starts, expected, "min {min} max {max} dropped {dropped} now {now}");
+            let found = block_starts(&extent(min, max, dropped), &RULE, now);
+            assert_eq!(found, expected, "min {min} max {max} dropped {dropped} now {now}");
         }
     }
 
@@ -160,22 +160,26 @@ mod tests {
     #[test]
     fn a_sample_of_the_future_closes_nothing() {
         let rule = SealRule { settled_ms: 260, ..RULE };
-        assert_eq!(starts(&extent(10, 1_000_000, i64::MIN), &rule, 0), [0, 100]);
-        assert_eq!(starts(&extent(10, 200, i64::MIN), &rule, 1_000_000), [0, 100], "nor does a clock that is ahead");
+        assert_eq!(block_starts(&extent(10, 1_000_000, i64::MIN), &rule, 0), [0, 100]);
+        assert_eq!(
+            block_starts(&extent(10, 200, i64::MIN), &rule, 1_000_000),
+            [0, 100],
+            "nor does a clock that is ahead"
+        );
     }
 
     #[test]
     fn a_slice_stays_open_for_all_that_the_head_would_take() {
         let rule = SealRule { in_order_slack_ms: 200, out_of_order_window_ms: 0, ..RULE };
-        assert_eq!(starts(&extent(10, 309, i64::MIN), &rule, 0), [0; 0]);
-        assert_eq!(starts(&extent(10, 310, i64::MIN), &rule, 0), [0]);
+        assert_eq!(block_starts(&extent(10, 309, i64::MIN), &rule, 0), [0; 0]);
+        assert_eq!(block_starts(&extent(10, 310, i64::MIN), &rule, 0), [0]);
     }
 
     #[test]
     fn a_sender_that_went_silent_has_a_day_to_come_back() {
         let rule = SealRule { idle_grace_ms: 1_000, ..RULE };
-        assert_eq!(starts(&extent(10, 40, i64::MIN), &rule, 1_159), [0; 0]);
-        assert_eq!(starts(&extent(10, 40, i64::MIN), &rule, 1_160), [0]);
+        assert_eq!(block_starts(&extent(10, 40, i64::MIN), &rule, 1_159), [0; 0]);
+        assert_eq!(block_starts(&extent(10, 40, i64::MIN), &rule, 1_160), [0]);
         assert_eq!(SealRule::default().idle_seal_delay_ms(), (24 + 1) * 3_600_000 + 300_000);
     }
 
@@ -184,6 +188,6 @@ mod tests {
         let rule = SealRule::default();
         let empty = HeadExtent { min_ts: None, ..extent(0, 0, i64::MIN) };
         assert_eq!(closed_blocks(&empty, &rule, i64::MAX), []);
-        assert!(closed_blocks(&extent(i64::MIN + 1, i64::MAX, i64::MIN), &rule, i64::MAX).len() <= SLICES_MAX);
+        assert!(closed_blocks(&extent(i64::MIN + 1, i64::MAX, i64::MIN), &rule, i64::MAX).len() <= BLOCKS_MAX);
     }
 }

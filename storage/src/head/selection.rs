@@ -29,7 +29,7 @@ use decoding::{SelectedStartTimestamps, StoredChunk, decode_into, push};
 /// Series whose chunks are looked at for an estimate of all.
 const ESTIMATED_FROM_MAX: usize = 32;
 /// What a waiting late histogram is reckoned to take.
-const LATE_HISTOGRAM_BYTES: usize = 512;
+const OUT_OF_ORDER_HISTOGRAM_BYTES: usize = 512;
 
 /// Series of one head that were selected together: labels, open samples and where the full chunks are, taken at one
 /// moment. Owns all it needs: later appends, drops and checkpoints do not change what it reads. `Send + Sync`.
@@ -44,11 +44,11 @@ pub struct HeadSelection {
     /// Canonical label bytes, open streams and waiting late samples, of all series.
     labels: Vec<u8>,
     streams: Vec<u8>,
-    late: Vec<(TimestampMs, u64)>,
-    late_histograms: HashMap<SeriesRef, OutOfOrderHistograms>,
-    starts: HashMap<SeriesRef, SelectedStartTimestamps>,
+    out_of_order: Vec<(TimestampMs, u64)>,
+    out_of_order_histograms: HashMap<SeriesRef, OutOfOrderHistograms>,
+    start_timestamps: HashMap<SeriesRef, SelectedStartTimestamps>,
     /// Whether any sample may have a start timestamp that counts.
-    has_starts: bool,
+    has_start_timestamps: bool,
     tombstones: HashMap<SeriesRef, Vec<TimeRange>>,
     /// Looked for only where chunks are damaged.
     found: OnceLock<FoundChunks>,
@@ -60,9 +60,9 @@ struct SelectedSeries {
     last_chunk: ChunkPtr,
     labels_at: usize,
     stream_at: usize,
-    late_at: usize,
+    out_of_order_at: usize,
     labels_len: u32,
-    late_len: u16,
+    out_of_order_len: u16,
     stream_len: u16,
     open_count: u8,
     open_kind: ChunkKind,
@@ -79,10 +79,10 @@ impl HeadSelection {
             series: Vec::new(),
             labels: Vec::new(),
             streams: Vec::new(),
-            late: Vec::new(),
-            late_histograms: HashMap::new(),
-            starts: HashMap::new(),
-            has_starts: false,
+            out_of_order: Vec::new(),
+            out_of_order_histograms: HashMap::new(),
+            start_timestamps: HashMap::new(),
+            has_start_timestamps: false,
             tombstones: HashMap::new(),
             found: OnceLock::new(),
         }
@@ -117,8 +117,8 @@ impl HeadSelection {
     }
 
     /// Whether any sample may have a start timestamp that counts.
-    pub fn has_starts(&self) -> bool {
-        self.has_starts
+    pub fn has_start_timestamps(&self) -> bool {
+        self.has_start_timestamps
     }
 
     /// Orders the series as label sets are ordered, which is what a data file wants.
@@ -135,9 +135,13 @@ impl HeadSelection {
         self.series.len() * size_of::<SelectedSeries>()
             + self.labels.len()
             + self.streams.len()
-            + self.late.len() * size_of::<(TimestampMs, u64)>()
-            + self.late_histograms.values().map(|late| late.len() * LATE_HISTOGRAM_BYTES).sum::<usize>()
-            + self.starts.values().map(SelectedStartTimestamps::memory_bytes).sum::<usize>()
+            + self.out_of_order.len() * size_of::<(TimestampMs, u64)>()
+            + self
+                .out_of_order_histograms
+                .values()
+                .map(|out_of_order| out_of_order.len() * OUT_OF_ORDER_HISTOGRAM_BYTES)
+                .sum::<usize>()
+            + self.start_timestamps.values().map(SelectedStartTimestamps::memory_bytes).sum::<usize>()
     }
 
     /// What reading all of it is reckoned to take, from the chunks of some series, evenly picked.
@@ -157,10 +161,10 @@ impl HeadSelection {
     fn estimate_series(&self, series: &SelectedSeries) -> (u64, u64) {
         // Files have what is before.
         let asked = TimeRange::new(self.range.start_ms.max(self.complete_from_ms), self.range.end_ms);
-        let late_histograms = self.late_histograms.get(&series.series).map_or(0, Vec::len);
-        let mut samples = u64::from(series.late_len) + late_histograms as u64;
-        let mut bytes = u64::from(series.late_len) * size_of::<(TimestampMs, u64)>() as u64
-            + (late_histograms * LATE_HISTOGRAM_BYTES) as u64;
+        let out_of_order_histograms = self.out_of_order_histograms.get(&series.series).map_or(0, Vec::len);
+        let mut samples = u64::from(series.out_of_order_len) + out_of_order_histograms as u64;
+        let mut bytes = u64::from(series.out_of_order_len) * size_of::<(TimestampMs, u64)>() as u64
+            + (out_of_order_histograms * OUT_OF_ORDER_HISTOGRAM_BYTES) as u64;
         let open = &self.streams[series.stream_at..][..usize::from(series.stream_len)];
         let mut decoded = SampleColumns::default();
         let wanted = HistogramRequest { range: asked, form: HistogramDetail::Whole };
@@ -200,28 +204,29 @@ impl HeadSelection {
         if range.is_empty() {
             return Ok(());
         }
-        let mut late = self.read_full_chunks(series, range, found, out).map_err(|damage| self.damaged(i, damage))?;
-        let starts = self.starts.get(&series.series);
+        let mut out_of_order =
+            self.read_full_chunks(series, range, found, out).map_err(|damage| self.damaged(i, damage))?;
+        let start_timestamps = self.start_timestamps.get(&series.series);
         let open = StoredChunk {
             stream: &self.streams[series.stream_at..][..usize::from(series.stream_len)],
-            starts: starts.map_or(&[], |starts| &starts.open),
+            start_timestamps: start_timestamps.map_or(&[], |start_timestamps| &start_timestamps.open),
             count: series.open_count,
             kind: series.open_kind,
         };
-        let form = self.form(series, late);
+        let form = self.form(series, out_of_order);
         open.decode(HistogramRequest { range, form }, out)
             .map_err(|reason| self.damaged(i, ChunkDamage { at: ChunkPtr::NONE, reason }))?;
         let before = (out.ts.len(), out.histogram_ts.len());
-        late.floats |= self.read_out_of_order(series, range, out);
-        late.histograms |= self.read_late_histograms(series, range, out);
-        if let Some(starts) = starts {
-            starts.read_late(before, out);
+        out_of_order.floats |= self.read_out_of_order(series, range, out);
+        out_of_order.histograms |= self.read_out_of_order_histograms(series, range, out);
+        if let Some(start_timestamps) = start_timestamps {
+            start_timestamps.read_out_of_order(before, out);
         }
-        out.complete_starts();
-        if late.floats && out.ts.len() > 1 {
+        out.complete_start_timestamps();
+        if out_of_order.floats && out.ts.len() > 1 {
             sort_columns(out);
         }
-        if late.histograms && out.histogram_ts.len() > 1 {
+        if out_of_order.histograms && out.histogram_ts.len() > 1 {
             histograms::sort(out);
         }
         // What comes before is read from files, which may have lost it.
@@ -237,8 +242,8 @@ impl HeadSelection {
     }
 
     /// What is read of the histograms of a series, whose full chunks are known.
-    fn form(&self, series: &SelectedSeries, late: NeedsSort) -> HistogramDetail {
-        let in_order = !late.histograms && !self.late_histograms.contains_key(&series.series);
+    fn form(&self, series: &SelectedSeries, out_of_order: NeedsSort) -> HistogramDetail {
+        let in_order = !out_of_order.histograms && !self.out_of_order_histograms.contains_key(&series.series);
         let complete = !self.tombstones.contains_key(&series.series);
         if self.totals_only && in_order && complete { HistogramDetail::Totals } else { HistogramDetail::Whole }
     }
@@ -246,7 +251,7 @@ impl HeadSelection {
     /// Adds late floats that are in no chunk. Whether there were any.
     fn read_out_of_order(&self, series: &SelectedSeries, range: TimeRange, out: &mut SampleColumns) -> bool {
         let before = out.ts.len();
-        for &(ts, bits) in &self.late[series.late_at..][..usize::from(series.late_len)] {
+        for &(ts, bits) in &self.out_of_order[series.out_of_order_at..][..usize::from(series.out_of_order_len)] {
             if range.contains(ts) {
                 push(out, ts, bits);
             }
@@ -254,10 +259,10 @@ impl HeadSelection {
         out.ts.len() > before
     }
 
-    /// As [`Self::read_late`], of histograms.
-    fn read_late_histograms(&self, series: &SelectedSeries, range: TimeRange, out: &mut SampleColumns) -> bool {
+    /// As [`Self::read_out_of_order`], of histograms.
+    fn read_out_of_order_histograms(&self, series: &SelectedSeries, range: TimeRange, out: &mut SampleColumns) -> bool {
         let before = out.histogram_ts.len();
-        let waiting = self.late_histograms.get(&series.series).map_or(&[][..], Vec::as_slice);
+        let waiting = self.out_of_order_histograms.get(&series.series).map_or(&[][..], Vec::as_slice);
         // One that is all there is has nothing to be compared with.
         let is_alone = waiting.len() == 1 && series.last_chunk == ChunkPtr::NONE && series.open_count == 0;
         let form = if self.totals_only && is_alone { HistogramDetail::Totals } else { HistogramDetail::Whole };
@@ -275,8 +280,8 @@ impl HeadSelection {
         found: Option<&FoundChunks>,
         out: &mut SampleColumns,
     ) -> Result<NeedsSort, ChunkDamage> {
-        let mut late = NeedsSort::default();
-        let (mut streams, mut starts) = (Vec::new(), Vec::new());
+        let mut out_of_order = NeedsSort::default();
+        let (mut streams, mut start_timestamps) = (Vec::new(), Vec::new());
         let mut chunks = Vec::new();
         let mut bytes = ChunkBytes::default();
         let mut walk = ChunkWalk::new(&self.segments, series.series, series.last_chunk, range.start_ms);
@@ -289,25 +294,30 @@ impl HeadSelection {
             let Some(header) = read.transpose()? else { break };
             let overlaps = |first: &TimestampMs| *first <= range.end_ms && header.max_ts >= range.start_ms;
             if let Some(first) = first_ts(bytes.stream()).filter(overlaps) {
-                late.floats |= header.late && header.kind == ChunkKind::Float;
-                late.histograms |= header.late && header.kind == ChunkKind::Histogram;
+                out_of_order.floats |= header.out_of_order && header.kind == ChunkKind::Float;
+                out_of_order.histograms |= header.out_of_order && header.kind == ChunkKind::Histogram;
                 let inside = range.start_ms <= first && header.max_ts <= range.end_ms;
                 let range = if inside { TimeRange::ALL } else { range };
                 let stream = streams.len()..streams.len() + bytes.stream().len();
-                chunks.push((stream, starts.len()..starts.len() + bytes.starts().len(), header, range));
+                chunks.push((
+                    stream,
+                    start_timestamps.len()..start_timestamps.len() + bytes.start_timestamps().len(),
+                    header,
+                    range,
+                ));
                 streams.extend_from_slice(bytes.stream());
-                starts.extend_from_slice(bytes.starts());
+                start_timestamps.extend_from_slice(bytes.start_timestamps());
             }
         }
-        let form = self.form(series, late);
+        let form = self.form(series, out_of_order);
         for (stream, starts_at, ChunkHeader { count, kind, .. }, range) in chunks.into_iter().rev() {
-            let starts = if self.has_starts { &starts[starts_at] } else { &[] };
-            let chunk = StoredChunk { stream: &streams[stream], starts, count, kind };
+            let start_timestamps = if self.has_start_timestamps { &start_timestamps[starts_at] } else { &[] };
+            let chunk = StoredChunk { stream: &streams[stream], start_timestamps, count, kind };
             chunk
                 .decode(HistogramRequest { range, form }, out)
                 .map_err(|reason| ChunkDamage { at: series.last_chunk, reason })?;
         }
-        Ok(late)
+        Ok(out_of_order)
     }
 
     fn damaged(&self, i: usize, ChunkDamage { at, reason }: ChunkDamage) -> ReadError {

@@ -18,7 +18,7 @@ pub(super) struct HeadStartTimestamps {
     /// Of the open chunk of a series; shorter than it where the newest samples have none.
     pub(super) open: HashMap<Slot, StartTimestampColumn>,
     /// Of late samples that wait for their chunk.
-    pub(super) late: HashMap<Slot, OutOfOrderStartTimestamps>,
+    pub(super) out_of_order: HashMap<Slot, OutOfOrderStartTimestamps>,
 }
 
 impl HeadStartTimestamps {
@@ -30,9 +30,9 @@ impl HeadStartTimestamps {
         column.push(start);
     }
 
-    pub(super) fn note_late(&mut self, slot: Slot, ts: TimestampMs, start: TimestampMs) {
+    pub(super) fn record_out_of_order(&mut self, slot: Slot, ts: TimestampMs, start: TimestampMs) {
         self.any = true;
-        self.late.entry(slot).or_default().insert(ts, start);
+        self.out_of_order.entry(slot).or_default().insert(ts, start);
     }
 
     /// Takes the starts of an open chunk of `count` samples that goes to the files.
@@ -44,8 +44,8 @@ impl HeadStartTimestamps {
     }
 
     /// Takes the starts of a late chunk that goes to the files, of samples at these times.
-    pub(super) fn cut_late(&mut self, slot: Slot, times: &[TimestampMs]) -> Vec<u8> {
-        let Some(waiting) = self.late.get_mut(&slot) else { return Vec::new() };
+    pub(super) fn cut_out_of_order(&mut self, slot: Slot, times: &[TimestampMs]) -> Vec<u8> {
+        let Some(waiting) = self.out_of_order.get_mut(&slot) else { return Vec::new() };
         let mut column = StartTimestampColumn::default();
         for (at, ts) in times.iter().enumerate() {
             if let Some(start) = waiting.remove(ts) {
@@ -54,7 +54,7 @@ impl HeadStartTimestamps {
             }
         }
         if waiting.is_empty() {
-            self.late.remove(&slot);
+            self.out_of_order.remove(&slot);
         }
         column.into_bytes(times.len())
     }
@@ -65,8 +65,8 @@ impl HeadStartTimestamps {
     }
 
     /// Forgets waiting late samples before a time.
-    pub(super) fn drop_late_before(&mut self, until_ms: TimestampMs) {
-        self.late.retain(|_, waiting| {
+    pub(super) fn drop_out_of_order_before(&mut self, until_ms: TimestampMs) {
+        self.out_of_order.retain(|_, waiting| {
             *waiting = waiting.split_off(&until_ms);
             !waiting.is_empty()
         });
@@ -74,6 +74,6 @@ impl HeadStartTimestamps {
 
     pub(super) fn remove(&mut self, slot: Slot) {
         self.open.remove(&slot);
-        self.late.remove(&slot);
+        self.out_of_order.remove(&slot);
     }
 }

@@ -6,9 +6,9 @@ use pharos_model::TimeRange;
 use super::*;
 use crate::deletion::Deletion;
 use crate::manifest::Manifest;
-use crate::test_node::{Dump, GRACE_MS, PARTITION, SLICE_MS, TestNode, labels, owner, tenant};
+use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, TestNode, labels, owner, tenant};
 
-const DAY_MS: i64 = 12 * SLICE_MS;
+const DAY_MS: i64 = 12 * BLOCK_MS;
 const BLOCK: &str = "01HF8Q2ZZZ000000000000TEST_0";
 
 fn series(name: &str) -> LabelSet {
@@ -27,7 +27,7 @@ fn part(window: BlockSpan, from: Option<ImportPlace>, to: ImportPlace) -> Import
         Ok(())
     };
     let labels = vec![series("old"), series("older")];
-    ImportPart { block: BLOCK.into(), from, to, window, labels, has_starts: false, read: Box::new(read) }
+    ImportPart { block: BLOCK.into(), from, to, window, labels, has_start_timestamps: false, read: Box::new(read) }
 }
 
 fn value(i: usize, ts: i64) -> f64 {
@@ -86,9 +86,9 @@ async fn what_the_head_has_of_the_same_time_is_sealed_all_the_same() {
     let node = TestNode::new();
     import(&node, first_day(), owner(1)).await.unwrap();
     let mut expected = expected(DAY_MS);
-    for slice in 0..DAY_MS / SLICE_MS + 3 {
+    for slice in 0..DAY_MS / BLOCK_MS + 3 {
         for name in ["old", "new"] {
-            let ts = slice * SLICE_MS + 5;
+            let ts = slice * BLOCK_MS + 5;
             node.append(&series(name), ts, 1.5);
             expected.entry(series(name)).or_default().push((ts, 1.5f64.to_bits()));
         }
@@ -97,7 +97,7 @@ async fn what_the_head_has_of_the_same_time_is_sealed_all_the_same() {
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     assert!(node.manifest().await.files.len() > 12);
     assert_eq!(node.dump().await, expected);
-    node.clock.advance(Duration::from_millis(SLICE_MS as u64));
+    node.clock.advance(Duration::from_millis(BLOCK_MS as u64));
     node.compact(owner(1)).await.unwrap();
     assert!(node.manifest().await.files.len() < 5, "imported files are joined with the others");
     assert_eq!(node.dump().await, expected);
@@ -128,7 +128,7 @@ async fn who_relies_on_samples_is_told_what_was_imported() {
     let at = track(None).await.revision;
     import(&node, first_day(), owner(1)).await.unwrap();
     let changed = track(Some(at)).await;
-    assert_eq!(changed.amended, [TimeRange::new(0, DAY_MS - 10_000)]);
+    assert_eq!(changed.changed_ranges, [TimeRange::new(0, DAY_MS - 10_000)]);
     let before = Manifest::clone(&*node.manifest().await);
     import(&node, second_day(), owner(1)).await.unwrap();
     let mut joined = Manifest::clone(&*node.manifest().await);
@@ -249,7 +249,7 @@ async fn imported_days_are_compacted_without_a_head_and_keep_no_later_sample_fro
     import(&node, first_day(), owner(1)).await.unwrap();
     import(&node, second_day(), owner(1)).await.unwrap();
     assert_eq!(node.compact(owner(1)).await.unwrap(), 0, "more parts may follow");
-    node.clock.advance(Duration::from_millis(SLICE_MS as u64));
+    node.clock.advance(Duration::from_millis(BLOCK_MS as u64));
     assert_eq!(node.compact(owner(1)).await.unwrap(), 1);
     assert_eq!(node.manifest().await.files.iter().map(|file| file.level).collect::<Vec<_>>(), [3]);
 

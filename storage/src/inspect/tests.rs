@@ -4,13 +4,13 @@ use pharos_model::{Matcher, TimeRange};
 use super::*;
 use crate::manifest::{FileEntry, LostSamples};
 use crate::object::Bucket;
-use crate::test_node::{Dump, SLICE_MS, TestNode, labels, owner, tenant};
+use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, tenant};
 
 /// A store with two data files, in which `large` has ten times the samples of `small`.
 async fn store() -> TestNode {
     let node = TestNode::new();
     node.bucket.claim("aa", "m").await.unwrap();
-    for ts in (0..4 * SLICE_MS).step_by(1_000) {
+    for ts in (0..4 * BLOCK_MS).step_by(1_000) {
         node.append(&labels(&[("__name__", "large"), ("job", "a")]), ts, (ts as f64).sin());
         if ts % 10_000 == 0 {
             node.append(&labels(&[("__name__", "small"), ("job", "a")]), ts, (ts as f64).cos());
@@ -124,7 +124,7 @@ async fn samples_are_those_that_a_query_reads() {
     let node = store().await;
     let manifest = node.manifest().await;
     let small = vec![Matcher::equal("__name__", "small")];
-    let range = TimeRange::new(SLICE_MS / 2, 2 * SLICE_MS);
+    let range = TimeRange::new(BLOCK_MS / 2, 2 * BLOCK_MS);
     for (matcher_sets, matchers) in [(vec![], vec![]), (vec![small.clone(), small.clone()], small)] {
         let files = vec![(manifest.clone(), manifest.files.clone())];
         let request = SeriesRequest { matcher_sets, range };

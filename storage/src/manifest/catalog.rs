@@ -179,7 +179,7 @@ impl Catalog {
     fn cache_manifest(&self, tenant: &TenantId, manifest: &Arc<Manifest>) {
         let before = self.cached.lock().insert(tenant.clone(), Arc::clone(manifest));
         if let Some(before) = &before {
-            self.garbage.note_replaced(tenant, before);
+            self.garbage.record_replaced(tenant, before);
         }
         let changed = match before {
             Some(before) => manifest.changed_since(&before),

@@ -26,7 +26,7 @@ impl Manifest {
         Some(ImportPlace { until_ms: until_ms.parse().ok()?, series: series.parse().ok()? })
     }
 
-    pub(super) fn note_imported(&mut self, block: &str, place: ImportPlace) {
+    pub(super) fn record_imported(&mut self, block: &str, place: ImportPlace) {
         let prefix = self.note_prefix(block);
         self.retired.retain(|retired| !retired.key.starts_with(&prefix));
         let key = format!("{prefix}{}_{}", place.until_ms, place.series);

@@ -150,7 +150,7 @@ mod tests {
         let store = FaultyStore { inner: Arc::new(InMemory::new()), faults: faults.clone() };
         let bucket = memory_bucket(Arc::new(store));
         bucket.claim("aa", "m").await.unwrap();
-        faults.refuse_writes();
+        faults.reject_writes();
         bucket.claim("aa", "m").await.unwrap();
         assert!(bucket.claim("bb", "m").await.is_err());
     }

@@ -95,7 +95,7 @@ impl Faults {
     }
 
     /// From now on an operation fails on objects whose key has this part.
-    pub(crate) fn refuse(&self, operation: Operation, key_part: &'static str) {
+    pub(crate) fn reject(&self, operation: Operation, key_part: &'static str) {
         self.0.lock().broken.push((operation, key_part));
     }
 
@@ -125,7 +125,7 @@ impl Faults {
     }
 
     /// From now on the store has no room.
-    pub(crate) fn refuse_writes(&self) {
+    pub(crate) fn reject_writes(&self) {
         self.0.lock().full = true;
     }
 

@@ -19,7 +19,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 /// Keys are asked for again after this long. The command gives none that end sooner.
-const KEPT_MAX: Duration = Duration::from_secs(300);
+const KEYS_AGE_MAX: Duration = Duration::from_secs(300);
 const COMMAND_MAX: Duration = Duration::from_secs(60);
 /// Variables by which credentials come otherwise. They win over a profile.
 const OTHER_SOURCES: [&str; 5] = [
@@ -178,7 +178,7 @@ impl CredentialProvider for CredentialCommand {
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let mut kept = self.kept.lock().await;
         if let Some((since, credential)) = &*kept
-            && since.elapsed() < KEPT_MAX
+            && since.elapsed() < KEYS_AGE_MAX
         {
             return Ok(Arc::clone(credential));
         }

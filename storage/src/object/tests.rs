@@ -102,7 +102,7 @@ async fn a_large_object_is_written_and_read_in_parts_each_with_its_own_time() {
 async fn an_upload_that_cannot_be_completed_leaves_no_parts() {
     let faults = Faults::default();
     let bucket = memory_bucket(Arc::new(FaultyStore { inner: Arc::new(InMemory::new()), faults: faults.clone() }));
-    faults.refuse(Operation::Write, "index");
+    faults.reject(Operation::Write, "index");
     bucket.put("index", Bytes::from(vec![0; UPLOAD_PART_BYTES + 1])).await.unwrap_err();
     assert_eq!(bucket.metrics.operations("abort_multipart", "ok"), 1);
 }

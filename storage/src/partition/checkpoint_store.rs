@@ -26,7 +26,7 @@ const CHECKPOINT_SUFFIX: &str = ".checkpoint";
 const STAGED_SUFFIX: &str = ".tmp";
 const CHUNKS_PREFIX: &str = "chunks-";
 const DAMAGED_SUFFIX: &str = ".damaged";
-const CHECKPOINTS_KEPT: usize = 2;
+const CHECKPOINTS_MAX: usize = 2;
 
 /// The directory of one partition.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ fn chunks_dir(dir: &Path, generation: u32) -> PathBuf {
 }
 
 /// What a directory was opened to.
-pub(super) struct Opened {
+pub(super) struct OpenedStore {
     pub(super) store: CheckpointStore,
     pub(super) state: State,
     pub(super) raft_state: Option<Bytes>,
@@ -92,7 +92,11 @@ struct Loaded {
 type Damaged = (CheckpointName, io::Error);
 
 /// Opens a directory with its newest whole checkpoint, or empty.
-pub(super) fn open(dir: &Path, files: Arc<dyn FileSystem>, options: PartitionOptions) -> Result<Opened, OpenError> {
+pub(super) fn open(
+    dir: &Path,
+    files: Arc<dyn FileSystem>,
+    options: PartitionOptions,
+) -> Result<OpenedStore, OpenError> {
     let failed = |source| OpenError::Io { dir: dir.to_owned(), source };
     files.create_dir_all(dir).map_err(failed)?;
     let names = files.list(dir).map_err(failed)?;
@@ -119,7 +123,7 @@ pub(super) fn open(dir: &Path, files: Arc<dyn FileSystem>, options: PartitionOpt
             (Some(loaded), &damaged[..], "nothing is lost: the one before it is used, and the log from there on")
         }
         // The log does not reach back beyond the older one, so what is left of their chunks is all there is.
-        None if damaged.len() >= CHECKPOINTS_KEPT => {
+        None if damaged.len() >= CHECKPOINTS_MAX => {
             let (left, passed_over) = store.newest_left(&damaged).map_err(failed)?;
             (left, passed_over, "no other one is whole: what can be read of it is used")
         }
@@ -137,7 +141,7 @@ pub(super) fn open(dir: &Path, files: Arc<dyn FileSystem>, options: PartitionOpt
         if quarantined.is_empty() {
             store.remove_given_up();
         }
-        return Ok(Opened { store, state, raft_state: Some(raft_state), quarantined, consequence });
+        return Ok(OpenedStore { store, state, raft_state: Some(raft_state), quarantined, consequence });
     }
     store.generation = newest_generation + 1;
     store.newest_generation = store.generation;
@@ -145,7 +149,7 @@ pub(super) fn open(dir: &Path, files: Arc<dyn FileSystem>, options: PartitionOpt
     let left = (newest_generation > 0 && quarantined.is_empty()).then_some(newest_generation);
     let chunks = store.begin_chunks(left).map_err(failed)?;
     let state = State::new(ChunkFiles::new(chunks, store.options.segment_bytes_max), store.options.head());
-    Ok(Opened { store, state, raft_state: None, quarantined, consequence })
+    Ok(OpenedStore { store, state, raft_state: None, quarantined, consequence })
 }
 
 impl CheckpointStore {
@@ -228,10 +232,10 @@ impl CheckpointStore {
     fn quarantine(&self, name: CheckpointName, error: &io::Error) -> io::Result<Quarantined> {
         self.copy_chunks(name)?;
         let path = name.path(&self.dir);
-        let aside = path.with_extension(&DAMAGED_SUFFIX[1..]);
-        self.files.rename(&path, &aside)?;
+        let quarantine_path = path.with_extension(&DAMAGED_SUFFIX[1..]);
+        self.files.rename(&path, &quarantine_path)?;
         self.files.sync_dir(&self.dir)?;
-        Ok(Quarantined { path: aside, reason: error.to_string() })
+        Ok(Quarantined { path: quarantine_path, reason: error.to_string() })
     }
 
     /// Copies the chunk files that a damaged checkpoint belongs to: the one before it, and the log, may not have all they hold.
@@ -303,7 +307,7 @@ impl CheckpointStore {
     /// Removes checkpoints beyond those that are kept, and chunk files that none of those needs. What cannot be
     /// removed costs room, no more: it is reported and tried again next time.
     fn remove_unused(&mut self) {
-        while self.kept.len() > CHECKPOINTS_KEPT {
+        while self.kept.len() > CHECKPOINTS_MAX {
             let oldest = self.kept.pop_front().expect("more than none are kept");
             let path = oldest.name.path(&self.dir);
             self.report(self.files.remove_file(&path), &path);

@@ -22,7 +22,7 @@ pub struct Metrics(Arc<Counters>);
 #[derive(Debug)]
 pub(super) struct Counters {
     samples: IntCounter,
-    late_samples: IntCounter,
+    out_of_order_samples: IntCounter,
     out_of_order: IntCounter,
     too_old: IntCounter,
     out_of_bounds: IntCounter,
@@ -32,7 +32,7 @@ pub(super) struct Counters {
     stale_references: IntCounter,
     series_created: IntCounter,
     exemplars: IntCounter,
-    exemplars_refused: IntCounter,
+    exemplars_rejected: IntCounter,
     damaged_chunks: IntCounter,
     pub(super) series_removed: IntCounter,
     pub(super) chunks_removed: IntCounter,
@@ -62,7 +62,7 @@ impl Metrics {
         registry.register(Box::new(HeadGauges::new(Arc::clone(&heads))?))?;
         Ok(Self(Arc::new(Counters {
             samples: float_counter("prometheus_tsdb_head_samples_appended_total", "Samples appended to the heads.")?,
-            late_samples: float_counter(
+            out_of_order_samples: float_counter(
                 "prometheus_tsdb_head_out_of_order_samples_appended_total",
                 "Out-of-order samples appended to the heads.",
             )?,
@@ -99,7 +99,7 @@ impl Metrics {
             chunks_removed: counter("prometheus_tsdb_head_chunks_removed_total", "Full chunks removed.")?,
             truncations: counter("prometheus_tsdb_head_truncations_total", "Slices dropped from the heads.")?,
             exemplars: counter("prometheus_tsdb_exemplar_exemplars_appended_total", "Exemplars appended.")?,
-            exemplars_refused: counter(
+            exemplars_rejected: counter(
                 "pharos_storage_refused_exemplars_total",
                 "Exemplars refused: too long, out of order, or of an unknown series.",
             )?,
@@ -150,15 +150,15 @@ impl Metrics {
     pub(super) fn count_append(&self, answer: &AppendResponse, counts: &AppendCounts) {
         let own = &self.0;
         own.samples.inc_by(counts.samples);
-        own.late_samples.inc_by(counts.late_samples);
+        own.out_of_order_samples.inc_by(counts.out_of_order_samples);
         own.series_created.inc_by(counts.series_created);
         own.exemplars.inc_by(counts.exemplars);
-        own.exemplars_refused.inc_by(counts.exemplars_refused);
+        own.exemplars_rejected.inc_by(counts.exemplars_rejected);
         own.damaged_chunks.inc_by(counts.damaged_chunks);
         own.duplicates.inc_by(u64::from(answer.duplicates));
         own.stale_references.inc_by(answer.unknown_refs.len() as u64);
-        for refused in &answer.refused {
-            match refused.refusal {
+        for rejected in &answer.rejected {
+            match rejected.reason {
                 RejectReason::OutOfOrder => own.out_of_order.inc(),
                 RejectReason::TooOld => own.too_old.inc(),
                 RejectReason::OutOfBounds | RejectReason::TooFarAhead => own.out_of_bounds.inc(),

@@ -51,7 +51,7 @@ impl Partition {
             range,
             newest_only: false,
             totals_only: false,
-            starts: true,
+            start_timestamps: true,
             downsampling: None,
         };
         let mut selection = self.select(&request);

@@ -6,7 +6,7 @@ mod disk;
 mod future;
 mod model;
 mod reading;
-mod starts;
+mod start_timestamps;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ fn append(partition: &Partition, window_ms: i64, samples: &[(usize, i64, f64)]) 
 fn append_run(partition: &Partition, series: usize, from_ts: i64, count: i64) {
     let samples: Vec<_> = (0..count).map(|i| (series, from_ts + i * 15_000, i as f64 * 1.1)).collect();
     let answer = append(partition, HOUR_MS, &samples);
-    assert!(answer.refused.is_empty(), "{answer:?}");
+    assert!(answer.rejected.is_empty(), "{answer:?}");
 }
 
 fn request(matchers: Vec<Matcher>, range: TimeRange) -> SelectRequest {
@@ -92,7 +92,7 @@ fn request(matchers: Vec<Matcher>, range: TimeRange) -> SelectRequest {
         range,
         newest_only: false,
         totals_only: false,
-        starts: true,
+        start_timestamps: true,
         downsampling: None,
     }
 }
@@ -136,22 +136,25 @@ fn dump(partition: &Partition) -> Vec<(LabelSet, Vec<(i64, u64)>)> {
 }
 
 /// The start of every sample of every series, 0 where it is not known.
-fn dump_starts(partition: &Partition) -> Vec<(LabelSet, Vec<(i64, i64)>)> {
+fn dump_start_timestamps(partition: &Partition) -> Vec<(LabelSet, Vec<(i64, i64)>)> {
     let mut selection = partition.select(&request(Vec::new(), TimeRange::ALL));
     selection.sort_by_labels();
     let mut samples = SampleColumns::default();
     (0..selection.len())
         .map(|i| {
             selection.read(i, TimeRange::ALL, &mut samples).unwrap();
-            (selection.labels(i), starts_of(samples.slices()))
+            (selection.labels(i), start_timestamps_of(samples.slices()))
         })
         .collect()
 }
 
-fn starts_of(samples: SampleSlices<'_>) -> Vec<(i64, i64)> {
-    let of = |ts: &[i64], starts: &[i64]| -> Vec<_> {
-        assert!(starts.is_empty() || starts.len() == ts.len(), "a start for each sample or for none");
-        ts.iter().enumerate().map(|(i, ts)| (*ts, starts.get(i).copied().unwrap_or(0))).collect()
+fn start_timestamps_of(samples: SampleSlices<'_>) -> Vec<(i64, i64)> {
+    let of = |ts: &[i64], start_timestamps: &[i64]| -> Vec<_> {
+        assert!(
+            start_timestamps.is_empty() || start_timestamps.len() == ts.len(),
+            "a start for each sample or for none"
+        );
+        ts.iter().enumerate().map(|(i, ts)| (*ts, start_timestamps.get(i).copied().unwrap_or(0))).collect()
     };
     let histograms = of(samples.histogram_ts, samples.histogram_start_ts);
     let mut all: Vec<_> = of(samples.ts, samples.start_ts).into_iter().chain(histograms).collect();

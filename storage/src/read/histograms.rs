@@ -92,7 +92,7 @@ pub(crate) fn sort(out: &mut SampleColumns) {
 /// Leaves out the histograms at times that are not kept.
 pub(crate) fn retain(out: &mut SampleColumns, keep: impl Fn(TimestampMs) -> bool) {
     let mut behind_gap = false;
-    let (mut ts, mut histograms, mut starts) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut ts, mut histograms, mut start_timestamps) = (Vec::new(), Vec::new(), Vec::new());
     let samples = out.histogram_ts.drain(..).zip(out.histograms.drain(..));
     for (i, (at, mut histogram)) in samples.enumerate() {
         if !keep(at) {
@@ -104,7 +104,7 @@ pub(crate) fn retain(out: &mut SampleColumns, keep: impl Fn(TimestampMs) -> bool
         }
         ts.push(at);
         histograms.push(histogram);
-        starts.extend(out.histogram_start_ts.get(i));
+        start_timestamps.extend(out.histogram_start_ts.get(i));
     }
-    (out.histogram_ts, out.histograms, out.histogram_start_ts) = (ts, histograms, starts);
+    (out.histogram_ts, out.histograms, out.histogram_start_ts) = (ts, histograms, start_timestamps);
 }

@@ -85,7 +85,7 @@ pub struct AppendRecord {
     /// The samples that are histograms, ascending by position: that of a known sample, or of a fresh one behind all known
     /// ones. The value in the column means nothing.
     pub histograms: Vec<(u32, PackedHistogram)>,
-    pub starts: SampleStartTimestamps,
+    pub start_timestamps: SampleStartTimestamps,
 }
 
 /// Collects samples for one tenant and partition and encodes them as one record.
@@ -109,7 +109,7 @@ pub struct AppendRecordBuilder {
     last_exemplar: Option<LabelSet>,
     known_histograms: HistogramColumn,
     fresh_histograms: HistogramColumn,
-    starts: StartColumns,
+    start_timestamps: StartColumns,
 }
 
 impl AppendRecordBuilder {
@@ -133,7 +133,7 @@ impl AppendRecordBuilder {
             last_exemplar: None,
             known_histograms: HistogramColumn::default(),
             fresh_histograms: HistogramColumn::default(),
-            starts: StartColumns::default(),
+            start_timestamps: StartColumns::default(),
         }
     }
 
@@ -189,19 +189,19 @@ impl AppendRecordBuilder {
 
     /// What is to become of start timestamps. Without it they mean nothing.
     pub fn use_start_timestamps(&mut self, rule: StartTimestampMode) {
-        self.starts.rule = rule;
+        self.start_timestamps.rule = rule;
     }
 
     /// When the counter of the known sample that was pushed last began.
     pub fn start_known(&mut self, start_ts: TimestampMs) {
-        self.starts.known.pad(self.known - 1);
-        self.starts.known.push(start_ts);
+        self.start_timestamps.known.pad(self.known - 1);
+        self.start_timestamps.known.push(start_ts);
     }
 
     /// As [`Self::start_known`], of the fresh sample that was pushed last.
     pub fn start_fresh(&mut self, start_ts: TimestampMs) {
-        self.starts.fresh.pad(self.fresh_len() - 1);
-        self.starts.fresh.push(start_ts);
+        self.start_timestamps.fresh.pad(self.fresh_len() - 1);
+        self.start_timestamps.fresh.push(start_ts);
     }
 
     pub fn push_exemplar(&mut self, series: &LabelSet, exemplar: &Exemplar) {
@@ -237,7 +237,7 @@ impl AppendRecordBuilder {
         let values = (self.known + self.fresh_ts.len()) * VALUE_BYTES;
         let histograms = self.known_histograms.byte_len() + self.fresh_histograms.byte_len();
         let floats = self.refs.len() + self.known_ts.bytes.len() + values;
-        floats + self.fresh_labels.len() + self.exemplar_bytes.len() + histograms + self.starts.byte_len()
+        floats + self.fresh_labels.len() + self.exemplar_bytes.len() + histograms + self.start_timestamps.byte_len()
     }
 
     /// The encoded command.
@@ -253,12 +253,12 @@ impl AppendRecordBuilder {
         body.extend_from_slice(&self.fresh_labels);
         body.extend_from_slice(&self.exemplar_bytes);
         let histograms = self.put_histograms(&mut body);
-        let has_starts = !self.starts.is_empty();
-        if has_starts {
-            self.starts.put(&mut body, self.known, self.fresh_ts.len());
+        let has_start_timestamps = !self.start_timestamps.is_empty();
+        if has_start_timestamps {
+            self.start_timestamps.put(&mut body, self.known, self.fresh_ts.len());
         }
 
-        let kind = match (has_starts, histograms) {
+        let kind = match (has_start_timestamps, histograms) {
             (true, _) => KIND_APPEND_STARTED,
             (false, 0) => KIND_APPEND,
             (false, _) => KIND_APPEND_MIXED,
@@ -285,8 +285,8 @@ impl AppendRecordBuilder {
         if kind != KIND_APPEND {
             put_varint(&mut out, histograms as u64);
         }
-        if has_starts {
-            out.push(self.starts.rule.byte());
+        if has_start_timestamps {
+            out.push(self.start_timestamps.rule.byte());
         }
         put_varint(&mut out, body.len() as u64);
         out.extend_from_slice(&lz4_flex::block::compress(&body));
@@ -334,7 +334,7 @@ impl AppendRecord {
 
     /// Times at which applying the record may add or change samples.
     pub(crate) fn touched(&self) -> impl Iterator<Item = TimestampMs> {
-        self.times().chain(self.starts.zero_samples().iter().copied().filter(|start| *start != 0))
+        self.times().chain(self.start_timestamps.zero_samples().iter().copied().filter(|start| *start != 0))
     }
 }
 

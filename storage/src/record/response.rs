@@ -9,7 +9,7 @@ use super::{RecordError, SeriesRef};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RejectedSample {
     pub place: SamplePlace,
-    pub refusal: RejectReason,
+    pub reason: RejectReason,
 }
 
 /// The verdict on an append record. Samples that are not named here are in the head.
@@ -20,7 +20,7 @@ pub struct AppendResponse {
     /// Positions of known samples whose reference is stale, ascending: not stored, to be sent again with labels.
     pub unknown_refs: Vec<u32>,
     /// In the order of the record.
-    pub refused: Vec<RejectedSample>,
+    pub rejected: Vec<RejectedSample>,
     /// Samples that were there already with the same value.
     pub duplicates: u32,
 }
@@ -51,14 +51,14 @@ impl AppendResponse {
             put_signed(&mut out, i64::from(position) - last);
             last = i64::from(position);
         }
-        put_varint(&mut out, self.refused.len() as u64);
-        for RejectedSample { place, refusal } in &self.refused {
+        put_varint(&mut out, self.rejected.len() as u64);
+        for RejectedSample { place, reason } in &self.rejected {
             let (position, list) = match *place {
                 SamplePlace::Known(position) => (position, 0),
                 SamplePlace::Fresh(position) => (position, 1),
             };
             put_varint(&mut out, (position as u64) << 1 | list);
-            out.push(number(*refusal));
+            out.push(number(*reason));
         }
         out
     }
@@ -74,15 +74,15 @@ impl AppendResponse {
         let fresh = decode_fresh(&mut reader)?;
         let unknown_refs = decode_stale(&mut reader)?;
         let count = bounded_count(&mut reader)?;
-        let refused = (0..count).map(|_| decode_refused(&mut reader)).collect::<Result<_, _>>()?;
-        Ok(Self { fresh, unknown_refs, refused, duplicates })
+        let rejected = (0..count).map(|_| decode_rejected(&mut reader)).collect::<Result<_, _>>()?;
+        Ok(Self { fresh, unknown_refs, rejected, duplicates })
     }
 }
 
 const NO_SERIES_STEP: i64 = i64::MAX;
 
 /// What a store refuses samples for, by its number in an answer.
-const REFUSALS: [RejectReason; 5] = [
+const REJECT_REASONS: [RejectReason; 5] = [
     RejectReason::OutOfOrder,
     RejectReason::TooOld,
     RejectReason::OutOfBounds,
@@ -90,8 +90,8 @@ const REFUSALS: [RejectReason; 5] = [
     RejectReason::SeriesLimit,
 ];
 
-fn number(refusal: RejectReason) -> u8 {
-    match refusal {
+fn number(reason: RejectReason) -> u8 {
+    match reason {
         RejectReason::OutOfOrder => 0,
         RejectReason::TooOld => 1,
         RejectReason::OutOfBounds | RejectReason::TooFarAhead => 2,
@@ -133,19 +133,19 @@ fn decode_stale(reader: &mut Reader<'_>) -> Result<Vec<u32>, Malformed> {
         .collect()
 }
 
-fn decode_refused(reader: &mut Reader<'_>) -> Result<RejectedSample, Malformed> {
+fn decode_rejected(reader: &mut Reader<'_>) -> Result<RejectedSample, Malformed> {
     let place = reader.varint("place of a refused sample")?;
     let position = u32::try_from(place >> 1).map_err(|_| Malformed("place of a refused sample"))? as usize;
     let place = if place & 1 == 0 { SamplePlace::Known(position) } else { SamplePlace::Fresh(position) };
     let number = usize::from(reader.u8("refusal")?);
-    let refusal = *REFUSALS.get(number).ok_or(Malformed("refusal"))?;
-    Ok(RejectedSample { place, refusal })
+    let reason = *REJECT_REASONS.get(number).ok_or(Malformed("refusal"))?;
+    Ok(RejectedSample { place, reason })
 }
 
 fn expect_tag(reader: &mut Reader<'_>, tag: u8) -> Result<(), RecordError> {
     match reader.u8("answer")? {
         found if found == tag => Ok(()),
-        TAG_MALFORMED => Err(RecordError::RefusedAsMalformed),
+        TAG_MALFORMED => Err(RecordError::RejectedAsMalformed),
         _ => Err(Malformed("answer").into()),
     }
 }

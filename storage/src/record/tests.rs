@@ -104,29 +104,29 @@ proptest! {
         if histogram {
             builder.push_fresh_histogram(&labels(0), 6, &packed(&counter(1)));
         }
-        let has_starts = rule != StartTimestampMode::default() && (known.iter().chain(&fresh).any(Option::is_some));
+        let has_start_timestamps = rule != StartTimestampMode::default() && (known.iter().chain(&fresh).any(Option::is_some));
         let bytes = builder.finish();
         let without = if histogram { KIND_APPEND_MIXED } else { KIND_APPEND };
-        prop_assert_eq!(bytes[0], if has_starts { KIND_APPEND_STARTED } else { without });
+        prop_assert_eq!(bytes[0], if has_start_timestamps { KIND_APPEND_STARTED } else { without });
         let record = decode_append(&bytes);
         prop_assert_eq!(record.histograms.len(), usize::from(histogram));
         let all = known.into_iter().chain(fresh).map(Option::unwrap_or_default).chain(histogram.then_some(0));
-        let expected = if has_starts { SampleStartTimestamps { rule, all: all.collect() } } else { SampleStartTimestamps::default() };
-        prop_assert_eq!(record.starts, expected);
+        let expected = if has_start_timestamps { SampleStartTimestamps { rule, all: all.collect() } } else { SampleStartTimestamps::default() };
+        prop_assert_eq!(record.start_timestamps, expected);
     }
 
     #[test]
     fn answers_round_trip(
         fresh in prop::collection::vec(prop::option::of(any::<u32>().prop_map(SeriesRef)), 0..20),
         stale in prop::collection::btree_set(any::<u32>(), 0..20),
-        refused in prop::collection::vec((any::<u32>(), any::<bool>(), 0..5_usize), 0..20),
+        rejected in prop::collection::vec((any::<u32>(), any::<bool>(), 0..5_usize), 0..20),
         duplicates in any::<u32>(),
     ) {
-        let refused = refused
+        let rejected = rejected
             .into_iter()
             .map(|(at, known, code)| RejectedSample {
                 place: if known { SamplePlace::Known(at as usize) } else { SamplePlace::Fresh(at as usize) },
-                refusal: [
+                reason: [
                     RejectReason::OutOfOrder,
                     RejectReason::TooOld,
                     RejectReason::OutOfBounds,
@@ -135,7 +135,7 @@ proptest! {
                 ][code],
             })
             .collect();
-        let answer = AppendResponse { fresh, unknown_refs: stale.into_iter().collect(), refused, duplicates };
+        let answer = AppendResponse { fresh, unknown_refs: stale.into_iter().collect(), rejected, duplicates };
         prop_assert_eq!(AppendResponse::decode(&answer.encode()), Ok(answer));
     }
 
@@ -168,17 +168,17 @@ proptest! {
 
 /// As `docs/format/append-record.md` has them: other versions read them.
 #[test]
-fn refusals_keep_their_numbers() {
-    let refusals = [
+fn reject_reasons_keep_their_numbers() {
+    let rejections = [
         RejectReason::OutOfOrder,
         RejectReason::TooOld,
         RejectReason::OutOfBounds,
         RejectReason::DuplicateTimestamp,
         RejectReason::SeriesLimit,
     ];
-    let refused =
-        (1..).zip(refusals).map(|(at, refusal)| RejectedSample { place: SamplePlace::Fresh(at), refusal }).collect();
-    let answer = AppendResponse { refused, ..AppendResponse::default() };
+    let rejected =
+        (1..).zip(rejections).map(|(at, reason)| RejectedSample { place: SamplePlace::Fresh(at), reason }).collect();
+    let answer = AppendResponse { rejected, ..AppendResponse::default() };
     assert_eq!(answer.encode(), [1, 0, 0, 0, 5, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4]);
 }
 
@@ -291,7 +291,7 @@ fn one_start_for_all_samples_takes_a_few_bytes() {
 fn a_fully_stored_record_answers_nothing() {
     assert!(AppendResponse::default().encode().is_empty());
     assert_eq!(AppendResponse::decode(&[]), Ok(AppendResponse::default()));
-    assert_eq!(AppendResponse::decode(&encode_malformed_answer()), Err(RecordError::RefusedAsMalformed));
+    assert_eq!(AppendResponse::decode(&encode_malformed_answer()), Err(RecordError::RejectedAsMalformed));
 }
 
 #[test]

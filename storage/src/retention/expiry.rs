@@ -125,8 +125,8 @@ impl SeriesExpiry {
     }
 
     /// Forgets partitions that others lead.
-    pub fn retain(&self, is_led: impl Fn(PartitionId) -> bool) {
-        self.0.lock().retain(|(partition, _), _| is_led(*partition));
+    pub fn retain(&self, is_leader: impl Fn(PartitionId) -> bool) {
+        self.0.lock().retain(|(partition, _), _| is_leader(*partition));
     }
 
     /// What rules have of each file. Those whose indexes are for another look are left out.

@@ -14,7 +14,7 @@ use crate::object::Bucket;
 use crate::read::{ReadError, SampleColumns};
 
 /// Damaged series of one slice that are named in the log. The others are counted.
-const CUT_TOLD_MAX: usize = 10;
+const CUT_SERIES_LOGGED_MAX: usize = 10;
 
 /// The samples of one head in one slice, to be written under a key.
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl BlockFile {
         (0..self.series.len()).for_each(|i| census.count(&self.series.labels(i)));
         let columns = FileColumns {
             labels_with_column: census.labels_with_column(),
-            starts: self.series.has_starts(),
+            start_timestamps: self.series.has_start_timestamps(),
             aggregates: false,
         };
         let mut writer = Writer::new(sink, columns)?;
@@ -83,7 +83,7 @@ impl BlockFile {
         if let Some(Loss { damage, range }) = self.series.read_left(i, self.range, samples)? {
             cut.series += 1;
             cut.range = Some(cut.range.map_or(range, |all| all.union(range)));
-            if cut.series <= CUT_TOLD_MAX {
+            if cut.series <= CUT_SERIES_LOGGED_MAX {
                 let TimeRange { start_ms, end_ms } = range;
                 error!(key = self.key, %damage, start_ms, end_ms, "samples of a series cannot be read, writing the rest of it");
             }

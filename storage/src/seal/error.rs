@@ -23,7 +23,7 @@ pub enum SealError {
     #[error(transparent)]
     Log(#[from] HeadLogError),
     #[error("samples of tenant `{tenant}` in memory are spread over more than {max} data files")]
-    TooManySlices { tenant: TenantId, max: usize },
+    TooManyBlocks { tenant: TenantId, max: usize },
 }
 
 /// A command did not get through the partition's log, or is not known to have.

@@ -12,14 +12,14 @@ use crate::manifest::{Catalog, FileEntry, Manifest, WriterTerm};
 use crate::object::faults::Operation;
 use crate::read::ReadError;
 use crate::retention::Keep;
-use crate::test_node::{Dump, GRACE_MS, PARTITION, SLICE_MS, TestNode, labels, owner, rule, tenant};
+use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, TestNode, labels, owner, rule, tenant};
 
 /// Four slices of two series, one of which begins late and ends with a staleness marker, with a hole in the third slice.
 fn fill(node: &TestNode) -> Dump {
     let steady = labels(&[("__name__", "steady"), ("job", "a")]);
     let late = labels(&[("__name__", "late"), ("job", "b")]);
     let mut expected = Dump::new();
-    let times = (0..4 * SLICE_MS).step_by(5_000).filter(|ts| ts / SLICE_MS != 2);
+    let times = (0..4 * BLOCK_MS).step_by(5_000).filter(|ts| ts / BLOCK_MS != 2);
     for ts in times {
         let value = ts as f64 / 8.0;
         node.append(&steady, ts, value);
@@ -40,7 +40,7 @@ async fn sealed_slices_leave_the_head_and_read_the_same() {
     let report = node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     assert_eq!(report.files, 2, "slices 0 and 1 have samples, 2 has none, 3 is open");
     let extent = node.partition.extent(&tenant()).unwrap();
-    assert_eq!(extent.dropped_until_ms, 3 * SLICE_MS);
+    assert_eq!(extent.dropped_until_ms, 3 * BLOCK_MS);
     assert_eq!(node.dump().await, expected);
     assert_eq!((node.metrics.blocks_loaded.get(), node.metrics.compactions.get()), (2, 2));
     assert_eq!(node.metrics.blocks_bytes.get() as u64, node.manifest().await.bytes());
@@ -78,13 +78,13 @@ async fn a_crash_at_any_write_loses_nothing_and_doubles_nothing() {
 async fn check_sealed(node: &TestNode) {
     let manifest = node.manifest().await;
     let spans: BTreeSet<_> = manifest.files.iter().map(|file| file.start_ms).collect();
-    assert_eq!(spans, BTreeSet::from([0, SLICE_MS]));
+    assert_eq!(spans, BTreeSet::from([0, BLOCK_MS]));
     assert_eq!(manifest.files.len(), 2);
     for file in &manifest.files {
         assert_eq!(node.bucket.size(&file.key).await.unwrap(), file.bytes);
         assert_eq!(node.bucket.size(&index_key(&file.key)).await.unwrap(), file.index_bytes);
     }
-    assert_eq!(node.partition.extent(&tenant()).unwrap().dropped_until_ms, 3 * SLICE_MS);
+    assert_eq!(node.partition.extent(&tenant()).unwrap().dropped_until_ms, 3 * BLOCK_MS);
     let published = node.catalog.recover_pointer(&tenant()).await.unwrap().unwrap();
     assert_eq!(published.version, manifest.version, "the bucket alone knows the current version");
 }
@@ -157,16 +157,16 @@ async fn what_cannot_be_deleted_listed_or_published_stops_nothing_and_is_tried_a
     for (operation, part) in
         [(Operation::Delete, ".parquet"), (Operation::List, "data"), (Operation::Write, "/pointers/")]
     {
-        node.faults.refuse(operation, part);
+        node.faults.reject(operation, part);
     }
     let steady = labels(&[("__name__", "steady"), ("job", "a")]);
-    node.append(&steady, 6 * SLICE_MS, 1.0);
+    node.append(&steady, 6 * BLOCK_MS, 1.0);
     assert_eq!(node.sealer().run(&tenant(), owner(2), GRACE_MS).await.unwrap().files, 2);
     assert!(node.bucket.size(&first.key).await.is_ok());
     assert!(node.bucket.size(&first.index_key()).await.is_err(), "the others are deleted");
     assert_eq!(node.bucket.metrics.retries.get(), 3);
     let samples = node.dump().await.remove(&steady).unwrap();
-    assert_eq!(samples.len(), expected[&steady].iter().filter(|(ts, _)| *ts >= SLICE_MS).count() + 1);
+    assert_eq!(samples.len(), expected[&steady].iter().filter(|(ts, _)| *ts >= BLOCK_MS).count() + 1);
 
     node.faults.clear();
     node.sealer().run(&tenant(), owner(2), GRACE_MS + 60_000).await.unwrap();
@@ -224,23 +224,23 @@ async fn a_list_that_is_made_anew_has_both_parts_of_a_slice_that_a_cluster_from_
     let before = TestNode::new();
     let mut after = before.peer();
     let steady = labels(&[("__name__", "steady")]);
-    let times: Vec<_> = (0..4 * SLICE_MS).step_by(5_000).collect();
+    let times: Vec<_> = (0..4 * BLOCK_MS).step_by(5_000).collect();
     // The copy was made in the middle of the first slice, and its files have no more.
-    let is_copied = |ts: i64| ts < SLICE_MS / 2;
+    let is_copied = |ts: i64| ts < BLOCK_MS / 2;
     for ts in &times {
-        let node = if is_copied(*ts) || *ts >= 3 * SLICE_MS { &before } else { &after };
+        let node = if is_copied(*ts) || *ts >= 3 * BLOCK_MS { &before } else { &after };
         node.append(&steady, *ts, *ts as f64);
     }
-    after.append(&steady, 4 * SLICE_MS, 0.0);
+    after.append(&steady, 4 * BLOCK_MS, 0.0);
     before.bucket.claim("aa", "m").await.unwrap();
     before.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     let sealed =
-        |dump: Dump| dump[&steady].iter().map(|(ts, _)| *ts).filter(|ts| *ts < 3 * SLICE_MS).collect::<Vec<_>>();
+        |dump: Dump| dump[&steady].iter().map(|(ts, _)| *ts).filter(|ts| *ts < 3 * BLOCK_MS).collect::<Vec<_>>();
     for term in 2..4 {
         lose_lists(&after).await;
         after.restart();
         after.sealer().run(&tenant(), owner(term), 0).await.unwrap();
-        let all: Vec<_> = times.iter().copied().filter(|ts| *ts < 3 * SLICE_MS).collect();
+        let all: Vec<_> = times.iter().copied().filter(|ts| *ts < 3 * BLOCK_MS).collect();
         assert_eq!(sealed(after.dump().await), all, "in term {term}");
     }
 }
@@ -265,7 +265,7 @@ fn entries(manifest: &Manifest) -> Vec<FileEntry> {
 async fn a_slice_with_lost_chunks_waits_and_is_then_sealed_with_what_is_left() {
     let mut node = TestNode::new();
     let series = ["a", "b"].map(|job| labels(&[("__name__", "lossy"), ("job", job)]));
-    for ts in (0..6 * SLICE_MS).step_by(500) {
+    for ts in (0..6 * BLOCK_MS).step_by(500) {
         node.append(&series[(ts / 200_000) as usize % 2], ts, ts as f64);
     }
     let whole = node.dump().await;
@@ -308,7 +308,7 @@ async fn retention_drops_files_and_then_their_objects() {
     let report = node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     assert_eq!(report.expired, 1);
     assert_eq!(node.metrics.blocks_loaded.get(), 1);
-    assert!(node.dump().await.values().flatten().all(|(ts, _)| *ts >= SLICE_MS));
+    assert!(node.dump().await.values().flatten().all(|(ts, _)| *ts >= BLOCK_MS));
     assert!(node.bucket.size(&first.key).await.is_ok(), "queries under way may still read it");
     node.retention = Keep { time_ms: Some(150_000), after_ms: None, ..Keep::default() };
     node.sealer().run(&tenant(), owner(1), GRACE_MS).await.unwrap();
@@ -324,9 +324,9 @@ async fn retired_objects_make_room_when_nothing_can_be_written() {
     let first = node.manifest().await.files[0].clone();
     node.retention = Keep { time_ms: Some(250_000), after_ms: None, ..Keep::default() };
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
-    node.append(&labels(&[("__name__", "steady"), ("job", "a")]), 6 * SLICE_MS, 1.0);
+    node.append(&labels(&[("__name__", "steady"), ("job", "a")]), 6 * BLOCK_MS, 1.0);
     node.retention = Keep::default();
-    node.faults.refuse_writes();
+    node.faults.reject_writes();
     assert!(node.sealer().run(&tenant(), owner(1), GRACE_MS).await.is_err());
     assert!(node.bucket.size(&first.key).await.is_err(), "a full disk gets its room back");
     node.faults.clear();
@@ -338,20 +338,20 @@ async fn retired_objects_make_room_when_nothing_can_be_written() {
 fn steps_follow_from_what_is_there() {
     let extent = |sealed_until_ms, dropped_until_ms| HeadExtent {
         min_ts: Some(10),
-        max_ts: Some(3 * SLICE_MS),
+        max_ts: Some(3 * BLOCK_MS),
         sealed_until_ms,
         dropped_until_ms,
         series: 1,
         chunks: 1,
     };
     let manifest = Manifest::empty(&tenant(), PARTITION);
-    let first = BlockSpan::new(0, SLICE_MS);
+    let first = BlockSpan::new(0, BLOCK_MS);
     for (sealed, dropped, empty, expected) in [
-        (i64::MIN, i64::MIN, vec![], Some(SealStep::Close { until_ms: SLICE_MS })),
-        (SLICE_MS, i64::MIN, vec![], Some(SealStep::Write { span: first })),
-        (SLICE_MS, i64::MIN, vec![first], Some(SealStep::Drop { until_ms: SLICE_MS })),
-        (SLICE_MS, SLICE_MS, vec![], Some(SealStep::Close { until_ms: 2 * SLICE_MS })),
-        (2 * SLICE_MS, 2 * SLICE_MS, vec![], None),
+        (i64::MIN, i64::MIN, vec![], Some(SealStep::Close { until_ms: BLOCK_MS })),
+        (BLOCK_MS, i64::MIN, vec![], Some(SealStep::Write { span: first })),
+        (BLOCK_MS, i64::MIN, vec![first], Some(SealStep::Drop { until_ms: BLOCK_MS })),
+        (BLOCK_MS, BLOCK_MS, vec![], Some(SealStep::Close { until_ms: 2 * BLOCK_MS })),
+        (2 * BLOCK_MS, 2 * BLOCK_MS, vec![], None),
     ] {
         assert_eq!(next_step(&extent(sealed, dropped), &manifest, &rule(), &empty, 0), expected);
     }

@@ -61,7 +61,7 @@ impl Assembly<'_> {
                     None => {
                         scratch.clear();
                         reader.read(row, wanted, &mut scratch)?;
-                        scratch.complete_starts();
+                        scratch.complete_start_timestamps();
                         merge_visible(batch, scratch.slices(), &hidden);
                     }
                 }

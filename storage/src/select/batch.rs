@@ -103,9 +103,10 @@ impl DecodedSeries {
 
     fn memory_bytes(&self) -> usize {
         let histograms = self.samples.histograms.iter().map(|histogram| histogram.size_bytes() + 24).sum::<usize>();
-        let starts = self.samples.start_ts.len() + self.samples.left_out.len() + self.samples.histogram_start_ts.len();
+        let start_timestamps =
+            self.samples.start_ts.len() + self.samples.left_out.len() + self.samples.histogram_start_ts.len();
         self.samples.ts.len() * 16
-            + starts * 8
+            + start_timestamps * 8
             + histograms
             + self.labels.len()
             + self.ends.len() * size_of::<SeriesEnd>()
@@ -140,13 +141,14 @@ impl DecodedSeries {
         } else {
             (left_out, more.left_out)
         };
-        Column { start: start.floats, ts, values, starts: beside }.merge(more.ts, more.values, more_beside);
-        let appended =
-            Column { start: start.histograms, ts: histogram_ts, values: histograms, starts: histogram_start_ts }.merge(
-                more.histogram_ts,
-                more.histograms,
-                more.histogram_start_ts,
-            );
+        Column { start: start.floats, ts, values, start_timestamps: beside }.merge(more.ts, more.values, more_beside);
+        let appended = Column {
+            start: start.histograms,
+            ts: histogram_ts,
+            values: histograms,
+            start_timestamps: histogram_start_ts,
+        }
+        .merge(more.histogram_ts, more.histograms, more.histogram_start_ts);
         if !appended {
             self.samples.histograms[start.histograms..].iter_mut().for_each(forget_before);
         }
@@ -180,27 +182,27 @@ struct Column<'a, V> {
     start: usize,
     ts: &'a mut Vec<i64>,
     values: &'a mut Vec<V>,
-    starts: &'a mut Vec<i64>,
+    start_timestamps: &'a mut Vec<i64>,
 }
 
 impl<V: Clone> Column<'_, V> {
     /// Adds samples. Whether all of them went to the end.
-    fn merge(self, more_ts: &[i64], more_values: &[V], more_starts: &[i64]) -> bool {
-        let Self { start, ts, values, starts } = self;
-        if starts.is_empty() && more_starts.is_empty() {
+    fn merge(self, more_ts: &[i64], more_values: &[V], more_start_timestamps: &[i64]) -> bool {
+        let Self { start, ts, values, start_timestamps } = self;
+        if start_timestamps.is_empty() && more_start_timestamps.is_empty() {
             return merge_column(start, (ts, values), (more_ts, more_values));
         }
-        starts.resize(ts.len(), 0);
-        let (mut own_ts, mut own_values, mut own_starts) =
-            (ts.split_off(start), values.split_off(start), starts.split_off(start));
-        let more_starts = more_starts.iter().copied().chain(std::iter::repeat(0));
-        let more: Vec<_> = more_values.iter().cloned().zip(more_starts).collect();
-        let appended = start_timestamps::paired(&mut own_values, &mut own_starts, |pairs| {
+        start_timestamps.resize(ts.len(), 0);
+        let (mut own_ts, mut own_values, mut own_start_timestamps) =
+            (ts.split_off(start), values.split_off(start), start_timestamps.split_off(start));
+        let more_start_timestamps = more_start_timestamps.iter().copied().chain(std::iter::repeat(0));
+        let more: Vec<_> = more_values.iter().cloned().zip(more_start_timestamps).collect();
+        let appended = start_timestamps::paired(&mut own_values, &mut own_start_timestamps, |pairs| {
             merge_column(0, (&mut own_ts, pairs), (more_ts, &more))
         });
         ts.append(&mut own_ts);
         values.append(&mut own_values);
-        starts.append(&mut own_starts);
+        start_timestamps.append(&mut own_start_timestamps);
         appended
     }
 }

@@ -36,7 +36,7 @@ impl FileSamples {
     ) -> Result<(), ReadError> {
         let (floats, histograms) = (self.samples.ts.len(), self.samples.histogram_ts.len());
         read(&mut self.samples)?;
-        self.samples.complete_starts();
+        self.samples.complete_start_timestamps();
         let (floats, histograms) = (floats..self.samples.ts.len(), histograms..self.samples.histogram_ts.len());
         self.rows.push((member, RowSamples { floats, histograms }));
         Ok(())
@@ -62,8 +62,8 @@ pub(super) fn merge_visible(batch: &mut DecodedSeries, samples: SampleSlices<'_>
     histograms::retain(&mut visible, is_visible);
     let floats = samples.ts.iter().zip(samples.values).filter(|(ts, _)| is_visible(**ts));
     (visible.ts, visible.values) = floats.unzip();
-    let starts = samples.ts.iter().zip(samples.start_ts).filter(|(ts, _)| is_visible(**ts));
-    visible.start_ts = starts.map(|(_, start)| *start).collect();
+    let start_timestamps = samples.ts.iter().zip(samples.start_ts).filter(|(ts, _)| is_visible(**ts));
+    visible.start_ts = start_timestamps.map(|(_, start)| *start).collect();
     let left_out = samples.ts.iter().zip(samples.left_out).filter(|(ts, _)| is_visible(**ts));
     visible.left_out = left_out.map(|(_, left_out)| *left_out).collect();
     batch.merge(visible.slices());

@@ -96,7 +96,7 @@ impl SeriesInOrder {
                 let input = &mut self.inputs[at];
                 self.scratch.clear();
                 input.reader.read(input.row, wanted, &mut self.scratch)?;
-                self.scratch.complete_starts();
+                self.scratch.complete_start_timestamps();
                 merge_visible(&mut self.series, self.scratch.slices(), &input.selected.deleted_ranges(&labels));
                 input.advance();
             }

@@ -79,8 +79,8 @@ impl PartitionReader {
     ) -> Result<(PartitionVersion, Vec<TimeRange>), ReadError> {
         let mut files = self.catalog.track_changes(tenant, until_ms, since.map(|since| since.files)).await?;
         let head = self.partition.changes_since(tenant, until_ms, since.map(|since| since.head));
-        files.amended.extend(head.amended);
-        Ok((PartitionVersion { head: head.revision, files: files.revision }, files.amended))
+        files.changed_ranges.extend(head.changed_ranges);
+        Ok((PartitionVersion { head: head.revision, files: files.revision }, files.changed_ranges))
     }
 
     /// The matching series that may have samples in the range. Reads indexes, no samples.
@@ -309,7 +309,7 @@ impl PartitionReader {
     }
 
     /// Has the copy that an error names left alone, if it names one.
-    pub(super) fn note_unreadable(&self, tenant: &TenantId, error: &ReadError) {
+    pub(super) fn record_unreadable(&self, tenant: &TenantId, error: &ReadError) {
         let manifest = self.catalog.known(tenant);
         if let (ReadError::DataFile { file, .. }, Some(manifest)) = (error, manifest)
             && manifest.downsampled.iter().any(|copy| copy.key == *file)

@@ -1,5 +1,5 @@
 mod downsampled;
-mod starts;
+mod start_timestamps;
 mod totals;
 
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use super::{PartitionReader, SampleColumns, SampleSlices, SelectRequest, SeriesB
 use crate::deletion::Deletion;
 use crate::manifest::Edit;
 use crate::test_histograms::{counter, packed};
-use crate::test_node::{SLICE_MS, TestNode, labels, owner, request, tenant};
+use crate::test_node::{BLOCK_MS, TestNode, labels, owner, request, tenant};
 
 /// Three slices, the first two sealed. `old` lives in the first, `new` in the last, `both` throughout.
 async fn sealed_node() -> TestNode {
     let node = TestNode::new();
-    for ts in (0..3 * SLICE_MS).step_by(10_000) {
+    for ts in (0..3 * BLOCK_MS).step_by(10_000) {
         node.append(&labels(&[("__name__", "both"), ("job", "x")]), ts, ts as f64);
-        match ts / SLICE_MS {
+        match ts / BLOCK_MS {
             0 => node.append(&labels(&[("__name__", "old"), ("job", "x"), ("zone", "a")]), ts, 1.5),
             2 => node.append(&labels(&[("__name__", "new"), ("job", "y"), ("zone", "b")]), ts, 2.5),
             _ => {}
@@ -38,7 +38,7 @@ async fn ranges_cross_the_border_of_head_and_files() {
         [(0, 5), (95_000, 205_000), (-10, 1), (199_999, 200_000), (150_000, 150_000), (290_000, i64::MAX)]
     {
         let dump = node.dump_matching(matchers(), TimeRange::new(start, end)).await.unwrap();
-        let expected: Vec<i64> = (0..3 * SLICE_MS).step_by(10_000).filter(|ts| start <= *ts && *ts <= end).collect();
+        let expected: Vec<i64> = (0..3 * BLOCK_MS).step_by(10_000).filter(|ts| start <= *ts && *ts <= end).collect();
         let found: Vec<i64> = dump.values().flatten().map(|(ts, _)| *ts).collect();
         assert_eq!(found, expected, "{start}..={end}");
     }
@@ -50,8 +50,8 @@ async fn an_estimate_is_near_what_is_read() {
     for (matchers, range) in [
         (vec![Matcher::equal("__name__", "both")], TimeRange::ALL),
         (vec![Matcher::equal("__name__", "old")], TimeRange::ALL),
-        (Vec::new(), TimeRange::new(0, SLICE_MS / 2)),
-        (Vec::new(), TimeRange::new(10 * SLICE_MS, 11 * SLICE_MS)),
+        (Vec::new(), TimeRange::new(0, BLOCK_MS / 2)),
+        (Vec::new(), TimeRange::new(10 * BLOCK_MS, 11 * BLOCK_MS)),
     ] {
         let estimate = node.reader().select(&request(matchers.clone(), range)).await.unwrap().estimate();
         let read = node.dump_matching(matchers, range).await.unwrap();
@@ -66,8 +66,8 @@ async fn an_estimate_is_near_what_is_read() {
 }
 
 /// Where samples up to the end of the second slice have changed in the course of something.
-async fn amended(node: &TestNode, change: impl Future<Output = ()>) -> Vec<TimeRange> {
-    let (before, _) = node.reader().changes_since(&tenant(), 2 * SLICE_MS - 1, None).await.unwrap();
+async fn changed_ranges(node: &TestNode, change: impl Future<Output = ()>) -> Vec<TimeRange> {
+    let (before, _) = node.reader().changes_since(&tenant(), 2 * BLOCK_MS - 1, None).await.unwrap();
     change.await;
     node.reader().changes_since(&tenant(), TimeRange::ALL.start_ms, Some(before)).await.unwrap().1
 }
@@ -77,8 +77,8 @@ async fn changes_of_the_past_are_noted_and_new_samples_and_seals_are_not() {
     let mut node = sealed_node().await;
     let both = labels(&[("__name__", "both"), ("job", "x")]);
     let job_x = || vec![Matcher::equal("job", "x")];
-    let grown = amended(&node, async {
-        for ts in (3 * SLICE_MS..5 * SLICE_MS).step_by(10_000) {
+    let grown = changed_ranges(&node, async {
+        for ts in (3 * BLOCK_MS..5 * BLOCK_MS).step_by(10_000) {
             node.append(&both, ts, 1.0);
         }
         node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
@@ -87,24 +87,24 @@ async fn changes_of_the_past_are_noted_and_new_samples_and_seals_are_not() {
     assert_eq!(node.manifest().await.files.len(), 4);
 
     let range = TimeRange::new(20_000, 30_000);
-    let deleted = amended(&node, async {
+    let deleted = changed_ranges(&node, async {
         let deletion = Deletion { tenant: &tenant(), matchers: &job_x(), range };
         deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
     });
     // By the head, and by the files.
     assert_eq!(deleted.await, [range, range]);
-    let of_other_tenant = amended(&node, async {
+    let of_other_tenant = changed_ranges(&node, async {
         let other = TenantId::new("other").unwrap();
         let deletion = Deletion { tenant: &other, matchers: &job_x(), range };
         deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
     });
     assert_eq!(of_other_tenant.await, []);
 
-    node.retention.time_ms = Some(3 * SLICE_MS);
-    let expired = amended(&node, async {
+    node.retention.time_ms = Some(3 * BLOCK_MS);
+    let expired = changed_ranges(&node, async {
         node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     });
-    assert_eq!(expired.await, [TimeRange::new(0, SLICE_MS - 10_000)]);
+    assert_eq!(expired.await, [TimeRange::new(0, BLOCK_MS - 10_000)]);
     assert_eq!(node.manifest().await.files.len(), 3);
 }
 
@@ -113,7 +113,7 @@ async fn a_late_sample_is_noted_with_its_time() {
     let node = TestNode::new();
     let series = labels(&[("__name__", "late")]);
     node.append(&series, 195_000, 1.0);
-    let late = amended(&node, async {
+    let late = changed_ranges(&node, async {
         node.append(&series, 205_000, 1.0);
         node.append(&series, 197_000, 1.0);
     });
@@ -137,9 +137,9 @@ async fn names_values_and_series_come_from_head_and_files_within_the_range() {
     assert_eq!(names(&all).await, texts(&["__name__", "job", "zone"]));
     assert_eq!(values("zone", &all).await, texts(&["a", "b"]));
     assert_eq!(values("__name__", &all).await, texts(&["both", "new", "old"]));
-    let first = request(Vec::new(), TimeRange::new(0, SLICE_MS - 1));
+    let first = request(Vec::new(), TimeRange::new(0, BLOCK_MS - 1));
     assert_eq!(values("__name__", &first).await, texts(&["both", "old"]));
-    let middle = request(Vec::new(), TimeRange::new(SLICE_MS, 2 * SLICE_MS - 1));
+    let middle = request(Vec::new(), TimeRange::new(BLOCK_MS, 2 * BLOCK_MS - 1));
     assert_eq!(names(&middle).await, texts(&["__name__", "job"]));
     let of_job = request(vec![Matcher::equal("job", "x")], TimeRange::ALL);
     assert_eq!(values("__name__", &of_job).await, texts(&["both", "old"]));
@@ -152,28 +152,28 @@ async fn names_values_and_series_come_from_head_and_files_within_the_range() {
 async fn a_tombstone_hides_what_was_there_and_nothing_that_comes_later() {
     let node = sealed_node().await;
     let delete =
-        Edit::Delete { matchers: vec![Matcher::equal("job", "x")], range: TimeRange::new(50_000, 10 * SLICE_MS) };
+        Edit::Delete { matchers: vec![Matcher::equal("job", "x")], range: TimeRange::new(50_000, 10 * BLOCK_MS) };
     node.catalog.begin_change(&tenant()).await.commit(&delete, owner(1), 0).await.unwrap();
     let dump = node.dump().await;
     let both = &dump[&labels(&[("__name__", "both"), ("job", "x")])];
-    let expected: Vec<i64> = (0..50_000).step_by(10_000).chain((2 * SLICE_MS..3 * SLICE_MS).step_by(10_000)).collect();
+    let expected: Vec<i64> = (0..50_000).step_by(10_000).chain((2 * BLOCK_MS..3 * BLOCK_MS).step_by(10_000)).collect();
     assert_eq!(
         both.iter().map(|(ts, _)| *ts).collect::<Vec<_>>(),
         expected,
         "the head's own samples are the head's to delete"
     );
-    let late = request(Vec::new(), TimeRange::new(60_000, SLICE_MS - 1));
+    let late = request(Vec::new(), TimeRange::new(60_000, BLOCK_MS - 1));
     let readers = vec![node.reader()];
     let values = PartitionReader::label_values(readers, "__name__", &late).await.unwrap();
     assert!(values.iter().all(StringList::is_empty), "{values:?}");
 
     // Sealed after the deletion: not concerned by it.
-    for ts in (3 * SLICE_MS..4 * SLICE_MS).step_by(10_000) {
+    for ts in (3 * BLOCK_MS..4 * BLOCK_MS).step_by(10_000) {
         node.append(&labels(&[("__name__", "both"), ("job", "x")]), ts, 1.0);
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     assert_eq!(node.manifest().await.files.len(), 3);
-    let after = node.dump_matching(Vec::new(), TimeRange::new(2 * SLICE_MS, 3 * SLICE_MS - 1)).await.unwrap();
+    let after = node.dump_matching(Vec::new(), TimeRange::new(2 * BLOCK_MS, 3 * BLOCK_MS - 1)).await.unwrap();
     assert_eq!(after[&labels(&[("__name__", "both"), ("job", "x")])].len(), 10);
 }
 
@@ -206,7 +206,7 @@ async fn many_series_come_in_several_batches_each_once() {
         let labels = labels(&[("__name__", "m"), ("i", &series.to_string())]);
         node.append(&labels, 5_000 + i64::from(series % 7), f64::from(series));
     }
-    node.append(&labels(&[("__name__", "clock")]), 3 * SLICE_MS, 1.0);
+    node.append(&labels(&[("__name__", "clock")]), 3 * BLOCK_MS, 1.0);
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     let matchers = vec![Matcher::new(MatchOp::Regex, "__name__", "m|x").unwrap()];
     let mut selection = node.reader().select(&request(matchers, TimeRange::ALL)).await.unwrap();
@@ -221,7 +221,7 @@ async fn many_series_come_in_several_batches_each_once() {
 #[tokio::test]
 async fn a_selection_outlives_the_seal_that_begins_after_it() {
     let node = TestNode::new();
-    for ts in (0..3 * SLICE_MS).step_by(10_000) {
+    for ts in (0..3 * BLOCK_MS).step_by(10_000) {
         node.append(&labels(&[("__name__", "m")]), ts, 1.0);
     }
     let mut selection = node.reader().select(&request(Vec::new(), TimeRange::ALL)).await.unwrap();
@@ -286,7 +286,7 @@ fn merged_histograms_forget_what_was_known_of_the_one_before() {
 async fn histograms_are_the_same_from_the_head_and_from_files() {
     let node = TestNode::new();
     let mixed = labels(&[("__name__", "mixed")]);
-    for (i, ts) in (0..3 * SLICE_MS).step_by(10_000).enumerate() {
+    for (i, ts) in (0..3 * BLOCK_MS).step_by(10_000).enumerate() {
         if i % 7 == 6 {
             node.append(&mixed, ts, i as f64);
         } else {
@@ -310,7 +310,7 @@ async fn histograms_are_the_same_from_the_head_and_from_files() {
     for ((ts, before), after) in from_head.2.iter().zip(&from_head.3).zip(&from_both.3) {
         assert!(after.has_data_of(before));
         // A slice knows nothing of the sample before its first one.
-        let expected = if ts % SLICE_MS == 0 { before.hint_alone() } else { before.hint };
+        let expected = if ts % BLOCK_MS == 0 { before.hint_alone() } else { before.hint };
         assert_eq!(after.hint, expected, "at {ts}");
     }
 }
@@ -318,7 +318,7 @@ async fn histograms_are_the_same_from_the_head_and_from_files() {
 #[tokio::test]
 async fn series_of_the_head_alone_are_not_decoded_before_they_are_asked_for() {
     let node = TestNode::new();
-    for ts in (0..SLICE_MS).step_by(10_000) {
+    for ts in (0..BLOCK_MS).step_by(10_000) {
         node.append(&labels(&[("__name__", "m"), ("i", "0")]), ts, 1.0);
     }
     node.append(&labels(&[("__name__", "m"), ("i", "1")]), 5_000, 2.0);
@@ -335,7 +335,7 @@ async fn series_of_the_head_alone_are_not_decoded_before_they_are_asked_for() {
 #[tokio::test]
 async fn the_newest_sample_is_read_alone_unless_it_is_too_new() {
     let node = TestNode::new();
-    for ts in (0..SLICE_MS).step_by(10_000) {
+    for ts in (0..BLOCK_MS).step_by(10_000) {
         node.append(&labels(&[("__name__", "m")]), ts, ts as f64);
     }
     let read = async |end_ms| {
@@ -344,7 +344,7 @@ async fn the_newest_sample_is_read_alone_unless_it_is_too_new() {
         let batch = selection.next_batch().await.unwrap().unwrap();
         batch.samples(0, &mut SampleColumns::default()).unwrap().ts.to_vec()
     };
-    assert_eq!(read(SLICE_MS).await, [SLICE_MS - 10_000]);
+    assert_eq!(read(BLOCK_MS).await, [BLOCK_MS - 10_000]);
     assert_eq!(read(50_000).await, [30_000, 40_000, 50_000]);
 }
 

@@ -2,17 +2,17 @@ use std::sync::Arc;
 
 use object_store::memory::InMemory;
 
-use super::{DataSnapshot, HEAD_SLICES_MAX};
+use super::{DataSnapshot, HEAD_BLOCKS_MAX};
 use crate::manifest::{Catalog, MemoryPointers, PointerStore};
 use crate::object::Bucket;
 use crate::object::faults::{Faults, FaultyStore};
 use crate::select::PartitionReader;
-use crate::test_node::{PARTITION, SLICE_MS, TestNode, labels, memory_bucket, owner, tenant};
+use crate::test_node::{BLOCK_MS, PARTITION, TestNode, labels, memory_bucket, owner, tenant};
 
 #[tokio::test]
 async fn a_copy_serves_the_same_samples_without_the_head() {
     let node = TestNode::new();
-    for ts in (0..3 * SLICE_MS).step_by(10_000) {
+    for ts in (0..3 * BLOCK_MS).step_by(10_000) {
         node.append(&labels(&[("__name__", "m"), ("job", "x")]), ts, ts as f64);
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
@@ -40,7 +40,7 @@ async fn node_of_copy(copy: Bucket) -> TestNode {
 async fn a_node_that_goes_on_from_a_copy_keeps_what_comes_into_the_slices_of_the_copy() {
     let series = labels(&[("__name__", "m"), ("job", "x")]);
     let (node, all) = (TestNode::new(), TestNode::new());
-    for ts in (0..SLICE_MS / 2).step_by(10_000) {
+    for ts in (0..BLOCK_MS / 2).step_by(10_000) {
         node.append(&series, ts, 1.0);
         all.append(&series, ts, 1.0);
     }
@@ -48,7 +48,7 @@ async fn a_node_that_goes_on_from_a_copy_keeps_what_comes_into_the_slices_of_the
     snapshot(&node).write(&tenant(), &target).await.unwrap();
 
     let other = node_of_copy(target).await;
-    for ts in (SLICE_MS / 2..3 * SLICE_MS).step_by(10_000) {
+    for ts in (BLOCK_MS / 2..3 * BLOCK_MS).step_by(10_000) {
         other.append(&series, ts, 2.0);
         all.append(&series, ts, 2.0);
     }
@@ -61,7 +61,7 @@ fn snapshot(node: &TestNode) -> DataSnapshot<'_> {
     DataSnapshot {
         partition: &node.partition,
         catalog: &node.catalog,
-        slice_ms: SLICE_MS,
+        block_ms: BLOCK_MS,
         owner: owner(9),
         with_head: true,
     }
@@ -82,8 +82,8 @@ async fn a_head_with_a_hole_of_years_is_copied_whole() {
 async fn a_head_of_too_many_slices_is_not_copied_in_part() {
     let node = TestNode::new();
     let series = labels(&[("__name__", "m"), ("job", "x")]);
-    for slice in 0..=HEAD_SLICES_MAX as i64 {
-        node.append(&series, slice * SLICE_MS, 1.0);
+    for slice in 0..=HEAD_BLOCKS_MAX as i64 {
+        node.append(&series, slice * BLOCK_MS, 1.0);
     }
     let target = memory_bucket(Arc::new(InMemory::new()));
     let refused = snapshot(&node).write(&tenant(), &target).await.unwrap_err();
@@ -97,7 +97,7 @@ async fn a_head_of_too_many_slices_is_not_copied_in_part() {
 #[tokio::test]
 async fn files_that_another_node_replaces_meanwhile_are_copied_as_they_are_then() {
     let node = TestNode::new();
-    for ts in (0..14 * SLICE_MS).step_by(10_000) {
+    for ts in (0..14 * BLOCK_MS).step_by(10_000) {
         node.append(&labels(&[("__name__", "m"), ("job", "x")]), ts, ts as f64);
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
@@ -110,7 +110,7 @@ async fn files_that_another_node_replaces_meanwhile_are_copied_as_they_are_then(
     let leader = async {
         pause.reached().await;
         let peer = node.peer();
-        peer.compactor().run(&tenant(), owner(2), 12 * SLICE_MS).await.unwrap().expect("a day of files");
+        peer.compactor().run(&tenant(), owner(2), 12 * BLOCK_MS).await.unwrap().expect("a day of files");
         peer.catalog.collect_garbage(&tenant(), i64::MAX).await.unwrap();
         pause.end();
     };

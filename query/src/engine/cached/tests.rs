@@ -134,8 +134,8 @@ fn late_samples_and_deletions_take_the_steps_that_see_them() {
     let (start, end) = (NOW - 120 * MINUTE, NOW - 60 * MINUTE);
     fixture.ask(QUERY, start, end);
     fixture.source.append(&labels("a"), [Sample { ts: NOW - 90 * MINUTE + 1, value: 5.0 }]);
-    let after_late = fixture.ask(QUERY, start, end);
-    assert!(0 < after_late && after_late <= 4 * 5 * 2, "{after_late}");
+    let after_out_of_order = fixture.ask(QUERY, start, end);
+    assert!(0 < after_out_of_order && after_out_of_order <= 4 * 5 * 2, "{after_out_of_order}");
     assert_eq!(fixture.ask(QUERY, start, end), 0);
     let range = TimeRange::new(NOW - 100 * MINUTE, NOW - 95 * MINUTE);
     fixture.source.delete(&[Matcher::equal("job", "b")], range);

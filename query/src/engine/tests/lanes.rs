@@ -91,8 +91,8 @@ impl SeriesSource for Rendezvous {
         Ok(partitions.iter().map(selection).collect())
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        MemorySource::new(1).track_changes(relying, since).await
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        MemorySource::new(1).track_changes(tracked, since).await
     }
 }
 

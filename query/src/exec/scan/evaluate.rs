@@ -92,7 +92,7 @@ impl Evaluator {
         query.reserve_samples(held)?;
         self.read.add_samples(held);
         if !query.use_start_timestamps {
-            samples = samples.without_starts();
+            samples = samples.without_start_timestamps();
         }
         if self.totals_only && !samples.histograms.is_empty() {
             reduce_to_totals(samples.histograms.list, &mut self.totals);
@@ -104,7 +104,7 @@ impl Evaluator {
                 let mut notes = FunctionAnnotations::default();
                 let series = InstantSeries { samples, metric_name: metric_name(labels) };
                 instant::eval(*read, series, ReferenceTimes { grid, shift }, &mut out, &mut notes);
-                self.call.add_notes(notes);
+                self.call.add_annotations(notes);
                 count_instant(&self.call, &out);
                 Ok(())
             }),

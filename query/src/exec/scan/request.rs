@@ -52,7 +52,7 @@ pub fn request_of(scan: &Scan, grid: &Grid, tenant: &TenantId) -> SelectRequest 
         range,
         newest_only,
         totals_only: scan.totals_only,
-        starts: scan.read.looks_at_starts(),
+        start_timestamps: scan.read.looks_at_start_timestamps(),
         downsampling: None,
     }
 }

@@ -64,7 +64,7 @@ impl<'a> SeriesSamples<'a> {
     }
 
     /// Without start timestamps, for functions that do not know them.
-    pub fn without_starts(self) -> Self {
+    pub fn without_start_timestamps(self) -> Self {
         let histograms = HistogramSamples { start_ts: &[], ..self.histograms };
         Self { float_start_ts: &[], histograms, ..self }
     }

@@ -44,7 +44,7 @@ impl RangeKernel {
             self.samples_read = 0;
             let windows = Windows::new(series.floats.ts, &self.grid, &self.window, &mut self.samples_read);
             left_out::eval(self.function, windows, series.floats, series.left_out, &mut out.floats());
-        } else if series.float_start_ts.is_empty() || !self.function.knows_starts() {
+        } else if series.float_start_ts.is_empty() || !self.function.knows_start_timestamps() {
             self.eval(series.floats, out.floats(), report.notes)?;
         } else {
             self.eval_started(series, &mut out, &mut report)?;

@@ -95,7 +95,7 @@ impl RangeFunction {
     }
 
     /// Whether a start timestamp may be a reset for the function.
-    pub fn knows_starts(self) -> bool {
+    pub fn knows_start_timestamps(self) -> bool {
         matches!(self, Self::Rate | Self::Increase | Self::Irate | Self::Resets)
     }
 

@@ -80,7 +80,7 @@ impl<'a> SubplanTable<'a> {
 
     fn part(&mut self, plan: &'a Plan, inputs: &[Tagged<'a>], scope: ScopeId) -> PartId {
         let below = inputs.iter().map(|input| input.part).collect();
-        let id = *self.ids.entry((plan.op.without_places(), below, scope)).or_insert(self.parts.len());
+        let id = *self.ids.entry((plan.op.without_positions(), below, scope)).or_insert(self.parts.len());
         if id == self.parts.len() {
             let reads_series = matches!(plan.op, Op::Scan(_)) || inputs.iter().any(|i| self.parts[i.part].reads_series);
             self.parts.push(Part { last: plan, written: 0, reads_series });

@@ -44,11 +44,11 @@ const RULE: SealRule = SealRule {
 #[derive(Debug)]
 pub(super) struct Stored {
     memory: MemorySource,
-    made: Mutex<Option<Made>>,
+    made: Mutex<Option<BuiltStore>>,
 }
 
 #[derive(Debug)]
-struct Made {
+struct BuiltStore {
     of: Revision,
     source: Local,
     _dir: TempDir,
@@ -78,8 +78,8 @@ impl Stored {
             partitions: (0..self.memory.partitions()).collect(),
             until_ms: TimestampMs::MAX,
         };
-        let ChangesSince { revision, amended } = self.memory.track_changes(&everything, since).await?;
-        if let Some(made) = made.as_ref().filter(|_| amended.is_empty()) {
+        let ChangesSince { revision, changed } = self.memory.track_changes(&everything, since).await?;
+        if let Some(made) = made.as_ref().filter(|_| changed.is_empty()) {
             return Ok(made.source.clone());
         }
         let (dir, pointers) = (folder().expect("a folder"), Arc::default());
@@ -88,7 +88,7 @@ impl Stored {
             readers.push(self.reader(partition, &dir, &pointers).await?);
         }
         let source = Local::new(Arc::new(readers));
-        *made = Some(Made { of: revision, source: source.clone(), _dir: dir });
+        *made = Some(BuiltStore { of: revision, source: source.clone(), _dir: dir });
         Ok(source)
     }
 
@@ -133,7 +133,7 @@ impl Stored {
             range,
             newest_only: false,
             totals_only: false,
-            starts: true,
+            start_timestamps: true,
             downsampling: None,
         };
         let mut selection = self.memory.select(&[place], &all).await?.remove(0);
@@ -149,7 +149,7 @@ impl Stored {
             }
         }
         let answer = AppendResponse::decode(&partition.apply(&record.finish())).expect("an answer to an append");
-        assert_eq!((answer.refused, answer.duplicates), (vec![], 0), "a script loads what a store takes");
+        assert_eq!((answer.rejected, answer.duplicates), (vec![], 0), "a script loads what a store takes");
         Ok(())
     }
 }
@@ -197,7 +197,7 @@ impl SeriesSource for Stored {
         self.source().await?.select(partitions, request).await
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        self.memory.track_changes(relying, since).await
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        self.memory.track_changes(tracked, since).await
     }
 }

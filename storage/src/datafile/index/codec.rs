@@ -18,7 +18,7 @@ use crate::datafile::decimal::SCALE_MAX;
 
 const MAGIC: &[u8; 8] = b"PHARIDX2";
 /// Of a file with start timestamps.
-const MAGIC_STARTS: &[u8; 8] = b"PHARIDX3";
+const MAGIC_START_TIMESTAMPS: &[u8; 8] = b"PHARIDX3";
 /// Of a downsampled file.
 const MAGIC_DOWNSAMPLED: &[u8; 8] = b"PHARIDX4";
 /// Before there were histograms.
@@ -35,7 +35,7 @@ const RUN_LABELS_MAX: u64 = 4_096;
 const NO_MANTISSAS: u8 = 0x1f;
 const HAS_DOUBLES: u8 = 0x20;
 const HAS_HISTOGRAMS: u8 = 0x40;
-const HAS_STARTS: u8 = 0x80;
+const HAS_START_TIMESTAMPS: u8 = 0x80;
 
 /// Why bytes are not an index. The data file stays readable: the index is rebuilt from it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -67,7 +67,7 @@ impl Index {
     fn magic(&self) -> &'static [u8; 8] {
         match () {
             () if self.is_downsampled() => MAGIC_DOWNSAMPLED,
-            () if self.has_starts() => MAGIC_STARTS,
+            () if self.has_start_timestamps() => MAGIC_START_TIMESTAMPS,
             () => MAGIC,
         }
     }
@@ -157,7 +157,10 @@ impl Index {
         }
         for column in &SampleColumn::ALL[of_histograms + 1..columns_of(&magic)] {
             // A downsampled file need not have start timestamps.
-            if *column == SampleColumn::Starts && magic != *MAGIC_STARTS && reader.rest().first() == Some(&0) {
+            if *column == SampleColumn::StartTimestamps
+                && magic != *MAGIC_START_TIMESTAMPS
+                && reader.rest().first() == Some(&0)
+            {
                 reader.u8("page count")?;
                 continue;
             }
@@ -167,7 +170,7 @@ impl Index {
             pages[column as usize].is_empty() && rows.iter().any(|row| has(row.layout))
         };
         if lacks(SampleColumn::Histograms, |layout| layout.histograms)
-            || lacks(SampleColumn::Starts, |layout| layout.starts)
+            || lacks(SampleColumn::StartTimestamps, |layout| layout.start_timestamps)
         {
             return Err(Malformed("page").into());
         }
@@ -182,7 +185,7 @@ impl Index {
 fn columns_of(magic: &[u8; 8]) -> usize {
     match magic {
         MAGIC_DOWNSAMPLED => SampleColumn::ALL.len(),
-        MAGIC_STARTS => SampleColumn::Starts as usize + 1,
+        MAGIC_START_TIMESTAMPS => SampleColumn::StartTimestamps as usize + 1,
         _ => SampleColumn::Histograms as usize + 1,
     }
 }
@@ -204,7 +207,7 @@ pub(super) fn open_envelope(bytes: &[u8]) -> Result<([u8; 8], Vec<u8>), IndexErr
     let (content, crc) = bytes.split_last_chunk::<4>().ok_or_else(short)?;
     let (magic, rest) = content.split_first_chunk::<8>().ok_or_else(short)?;
     let (body_len, compressed) = rest.split_first_chunk::<8>().ok_or_else(short)?;
-    if ![MAGIC, MAGIC_STARTS, MAGIC_DOWNSAMPLED, MAGIC_FLOATS].contains(&magic) {
+    if ![MAGIC, MAGIC_START_TIMESTAMPS, MAGIC_DOWNSAMPLED, MAGIC_FLOATS].contains(&magic) {
         return Err(IndexError::Magic);
     }
     let (expected, found) = (u32::from_le_bytes(*crc), crc32fast::hash(content));
@@ -326,7 +329,7 @@ fn read_rows(reader: &mut Reader<'_>, count: u32, min_ts: i64, max_ts: i64) -> R
         return Err(Malformed("row count"));
     }
     let span = max_ts.checked_sub(min_ts).and_then(|span| u32::try_from(span).ok()).ok_or(Malformed("file times"))?;
-    let none = RowLayout { scale: None, doubles: false, histograms: false, starts: false };
+    let none = RowLayout { scale: None, doubles: false, histograms: false, start_timestamps: false };
     let mut rows = vec![Row { first_offset_ms: 0, last_offset_ms: 0, samples: 0, layout: none }; count as usize];
     for row in &mut rows {
         row.samples = reader.varint32("samples of a row")?;
@@ -376,17 +379,22 @@ impl RowLayout {
     fn byte(self) -> u8 {
         let doubles = if self.doubles { HAS_DOUBLES } else { 0 };
         let histograms = if self.histograms { HAS_HISTOGRAMS } else { 0 };
-        let starts = if self.starts { HAS_STARTS } else { 0 };
-        self.scale.unwrap_or(NO_MANTISSAS) | doubles | histograms | starts
+        let start_timestamps = if self.start_timestamps { HAS_START_TIMESTAMPS } else { 0 };
+        self.scale.unwrap_or(NO_MANTISSAS) | doubles | histograms | start_timestamps
     }
 
     fn from_byte(byte: u8) -> Option<Self> {
-        let scale = match byte & !(HAS_DOUBLES | HAS_HISTOGRAMS | HAS_STARTS) {
+        let scale = match byte & !(HAS_DOUBLES | HAS_HISTOGRAMS | HAS_START_TIMESTAMPS) {
             NO_MANTISSAS => None,
             scale if scale <= SCALE_MAX => Some(scale),
             _ => return None,
         };
         let has = |flag: u8| byte & flag != 0;
-        Some(Self { scale, doubles: has(HAS_DOUBLES), histograms: has(HAS_HISTOGRAMS), starts: has(HAS_STARTS) })
+        Some(Self {
+            scale,
+            doubles: has(HAS_DOUBLES),
+            histograms: has(HAS_HISTOGRAMS),
+            start_timestamps: has(HAS_START_TIMESTAMPS),
+        })
     }
 }

@@ -10,7 +10,7 @@ fn facts(row: usize) -> RowMetadata {
         scale: (!row.is_multiple_of(3)).then_some((row % 20) as u8),
         doubles: row.is_multiple_of(3),
         histograms: row.is_multiple_of(5),
-        starts: row.is_multiple_of(2),
+        start_timestamps: row.is_multiple_of(2),
     };
     RowMetadata { first_ts, last_ts: first_ts + row as i64 % 7, samples: 1 + row as u32 % 5, layout }
 }

@@ -33,7 +33,7 @@ impl Index {
             SampleColumn::Mantissas => layout.scale.is_some(),
             SampleColumn::Doubles => layout.doubles,
             SampleColumn::Histograms => layout.histograms,
-            SampleColumn::Starts => layout.starts,
+            SampleColumn::StartTimestamps => layout.start_timestamps,
             // Of windows, in downsampled files alone.
             _ => true,
         }

@@ -29,7 +29,7 @@ impl RowReader {
         let mut samples = SampleColumns::default();
         let range = self.file.index().row_range(row);
         self.read(row, HistogramRequest { range, form: HistogramDetail::Whole }, &mut samples)?;
-        samples.complete_starts();
+        samples.complete_start_timestamps();
         let aggregates = self.all_aggregates_of(row, &samples).map_err(|reason| self.file.error(reason))?;
         Ok((samples, aggregates))
     }

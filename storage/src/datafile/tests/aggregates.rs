@@ -19,9 +19,9 @@ fn downsampled(rows: &Rows) -> Fewer {
 }
 
 fn write_downsampled(rows: &Fewer) -> (FileSummary, Vec<u8>) {
-    let starts =
+    let start_timestamps =
         rows.values().any(|row| !(row.samples.start_ts.is_empty() && row.samples.histogram_start_ts.is_empty()));
-    let columns = FileColumns { starts, aggregates: true, ..FileColumns::default() };
+    let columns = FileColumns { start_timestamps, aggregates: true, ..FileColumns::default() };
     let mut writer = Writer::new(Vec::new(), columns).unwrap();
     for (labels, row) in rows {
         writer.append_downsampled(labels, &row.samples, &row.aggregates).unwrap();
@@ -38,7 +38,7 @@ async fn read(bucket: &Bucket, identity: &FileIdentity, aggregate: Aggregate, ra
     let of_row = |row: u32| {
         let mut samples = SampleColumns::default();
         reader.read(row, HistogramRequest { range, form: HistogramDetail::Whole }, &mut samples).unwrap();
-        samples.complete_starts();
+        samples.complete_start_timestamps();
         samples
     };
     all.into_iter().map(of_row).collect()

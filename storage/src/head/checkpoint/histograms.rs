@@ -5,14 +5,14 @@ use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_vari
 use pharos_model::histogram::wire;
 
 use super::super::Head;
-use super::super::histograms::{LATE_HISTOGRAMS_MAX, OutOfOrderHistograms};
+use super::super::histograms::{OUT_OF_ORDER_HISTOGRAMS_MAX, OutOfOrderHistograms};
 use super::super::refs::SeriesRefTable;
 use super::bounded;
 use crate::chunk::histogram::OpenHistogramChunk;
 
 impl Head {
     pub(super) fn encode_histograms(&self, out: &mut Vec<u8>) {
-        if self.histograms.is_empty() && self.late_histograms.is_empty() && !self.starts.any {
+        if self.histograms.is_empty() && self.out_of_order_histograms.is_empty() && !self.start_timestamps.any {
             return;
         }
         let mut open: Vec<_> = self.histograms.iter().map(|(&slot, chunk)| (self.series_at(slot), chunk)).collect();
@@ -23,11 +23,15 @@ impl Head {
             out.push(chunk.count());
             put_prefixed(out, chunk.stream());
         }
-        let mut late: Vec<_> = self.late_histograms.iter().map(|(&slot, late)| (self.series_at(slot), late)).collect();
-        late.sort_unstable_by_key(|&(series, _)| series);
-        put_varint(out, late.len() as u64);
+        let mut out_of_order: Vec<_> = self
+            .out_of_order_histograms
+            .iter()
+            .map(|(&slot, out_of_order)| (self.series_at(slot), out_of_order))
+            .collect();
+        out_of_order.sort_unstable_by_key(|&(series, _)| series);
+        put_varint(out, out_of_order.len() as u64);
         let mut bytes = Vec::new();
-        for (series, buffer) in late {
+        for (series, buffer) in out_of_order {
             put_varint(out, u64::from(series.0));
             put_varint(out, buffer.len() as u64);
             for (ts, histogram) in buffer {
@@ -48,7 +52,7 @@ impl Head {
             return Ok(());
         }
         self.decode_open_histograms(reader, refs)?;
-        self.decode_late_histograms(reader, refs)
+        self.decode_out_of_order_histograms(reader, refs)
     }
 
     fn decode_open_histograms(&mut self, reader: &mut Reader<'_>, refs: &SeriesRefTable) -> Result<(), Malformed> {
@@ -69,12 +73,16 @@ impl Head {
         Ok(())
     }
 
-    fn decode_late_histograms(&mut self, reader: &mut Reader<'_>, refs: &SeriesRefTable) -> Result<(), Malformed> {
+    fn decode_out_of_order_histograms(
+        &mut self,
+        reader: &mut Reader<'_>,
+        refs: &SeriesRefTable,
+    ) -> Result<(), Malformed> {
         const FIELD: &str = "late histograms";
         for _ in 0..bounded(reader, FIELD)? {
             let slot = self.decode_live(reader, refs, FIELD)?;
             let count = bounded(reader, FIELD)?;
-            if count >= LATE_HISTOGRAMS_MAX {
+            if count >= OUT_OF_ORDER_HISTOGRAMS_MAX {
                 return Err(Malformed(FIELD));
             }
             let sample = |_| {
@@ -82,7 +90,7 @@ impl Head {
                 Ok((ts, wire::decode(reader.prefixed(FIELD)?).map_err(|_| Malformed(FIELD))?))
             };
             let buffer: OutOfOrderHistograms = (0..count).map(sample).collect::<Result<_, _>>()?;
-            self.late_histograms.insert(slot, buffer);
+            self.out_of_order_histograms.insert(slot, buffer);
         }
         Ok(())
     }

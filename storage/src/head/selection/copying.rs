@@ -21,7 +21,7 @@ impl Head {
             segments: segments.clone(),
             totals_only: request.totals_only,
             complete_from_ms: self.dropped_until_ms,
-            has_starts: request.starts && self.starts.any,
+            has_start_timestamps: request.start_timestamps && self.start_timestamps.any,
             ..HeadSelection::empty(request.range)
         };
         for slot in self.index.select_by(&request.matchers, verdicts)? {
@@ -44,27 +44,29 @@ impl Head {
     fn copy_newest(&self, slot: Slot, series: &Series, selection: &mut HeadSelection) {
         let labels_at = selection.labels.len();
         self.index.copy_labels(slot, &mut selection.labels);
-        let late_at = selection.late.len();
-        if selection.has_starts {
-            let newest = self.starts.newest(slot, self.open_count(slot));
-            let late = OutOfOrderStartTimestamps::from([(series.chunk.newest_ts(), newest)]);
-            selection.starts.insert(series.series, SelectedStartTimestamps { open: Vec::new(), late });
+        let out_of_order_at = selection.out_of_order.len();
+        if selection.has_start_timestamps {
+            let newest = self.start_timestamps.newest(slot, self.open_count(slot));
+            let out_of_order = OutOfOrderStartTimestamps::from([(series.chunk.newest_ts(), newest)]);
+            selection
+                .start_timestamps
+                .insert(series.series, SelectedStartTimestamps { open: Vec::new(), out_of_order });
         }
         match self.histograms.get(&slot) {
             Some(open) => {
                 let newest = vec![(open.newest_ts(), open.newest().clone())];
-                selection.late_histograms.insert(series.series, newest);
+                selection.out_of_order_histograms.insert(series.series, newest);
             }
-            None => selection.late.push((series.chunk.newest_ts(), series.chunk.newest_bits())),
+            None => selection.out_of_order.push((series.chunk.newest_ts(), series.chunk.newest_bits())),
         }
         selection.series.push(SelectedSeries {
             series: series.series,
             last_chunk: ChunkPtr::NONE,
             labels_at,
             stream_at: 0,
-            late_at,
+            out_of_order_at,
             labels_len: (selection.labels.len() - labels_at) as u32,
-            late_len: (selection.late.len() - late_at) as u16,
+            out_of_order_len: (selection.out_of_order.len() - out_of_order_at) as u16,
             stream_len: 0,
             open_count: 0,
             open_kind: ChunkKind::Float,
@@ -80,15 +82,17 @@ impl Head {
             Some(chunk) => selection.streams.extend_from_slice(chunk.stream()),
             None => series.chunk.copy_to(&self.pool, &mut selection.streams),
         }
-        let late_at = selection.late.len();
-        if let Some(buffer) = self.late.get(&slot) {
-            selection.late.extend_from_slice(buffer);
+        let out_of_order_at = selection.out_of_order.len();
+        if let Some(buffer) = self.out_of_order.get(&slot) {
+            selection.out_of_order.extend_from_slice(buffer);
         }
-        if let Some(late) = self.late_histograms.get(&slot) {
-            selection.late_histograms.insert(series.series, late.clone());
+        if let Some(out_of_order) = self.out_of_order_histograms.get(&slot) {
+            selection.out_of_order_histograms.insert(series.series, out_of_order.clone());
         }
-        if selection.has_starts {
-            selection.starts.extend(self.copy_starts(slot).map(|starts| (series.series, starts)));
+        if selection.has_start_timestamps {
+            selection
+                .start_timestamps
+                .extend(self.copy_start_timestamps(slot).map(|start_timestamps| (series.series, start_timestamps)));
         }
         if let Some(deleted) = self.tombstones.get(&series.series) {
             selection.tombstones.insert(series.series, deleted.clone());
@@ -98,20 +102,21 @@ impl Head {
             last_chunk: series.last_chunk,
             labels_at,
             stream_at,
-            late_at,
+            out_of_order_at,
             labels_len: (selection.labels.len() - labels_at) as u32,
-            late_len: (selection.late.len() - late_at) as u16,
+            out_of_order_len: (selection.out_of_order.len() - out_of_order_at) as u16,
             stream_len: (selection.streams.len() - stream_at) as u16,
             open_count: open.map_or(series.chunk.count(), |chunk| chunk.count()),
             open_kind: if open.is_some() { ChunkKind::Histogram } else { ChunkKind::Float },
         });
     }
 
-    fn copy_starts(&self, slot: Slot) -> Option<SelectedStartTimestamps> {
-        let (open, late) = (self.starts.open.get(&slot), self.starts.late.get(&slot));
-        (open.is_some() || late.is_some()).then(|| SelectedStartTimestamps {
+    fn copy_start_timestamps(&self, slot: Slot) -> Option<SelectedStartTimestamps> {
+        let (open, out_of_order) =
+            (self.start_timestamps.open.get(&slot), self.start_timestamps.out_of_order.get(&slot));
+        (open.is_some() || out_of_order.is_some()).then(|| SelectedStartTimestamps {
             open: open.map_or_else(Vec::new, |column| column.clone().into_bytes(self.open_count(slot).into())),
-            late: late.cloned().unwrap_or_default(),
+            out_of_order: out_of_order.cloned().unwrap_or_default(),
         })
     }
 }

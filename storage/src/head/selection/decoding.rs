@@ -16,7 +16,7 @@ use crate::start_timestamps;
 pub(super) struct StoredChunk<'a> {
     pub(super) stream: &'a [u8],
     /// Empty when no sample has a start timestamp.
-    pub(super) starts: &'a [u8],
+    pub(super) start_timestamps: &'a [u8],
     pub(super) count: u8,
     pub(super) kind: ChunkKind,
 }
@@ -25,19 +25,24 @@ impl StoredChunk<'_> {
     pub(super) fn decode(self, wanted: HistogramRequest, out: &mut SampleColumns) -> Result<(), &'static str> {
         let (floats, histograms) = (out.ts.len(), out.histogram_ts.len());
         decode_into(self.stream, self.count, self.kind, wanted, out)?;
-        if self.starts.is_empty() {
+        if self.start_timestamps.is_empty() {
             return Ok(());
         }
-        let starts = start_timestamps::decode(self.starts, self.count.into()).map_err(|malformed| malformed.0)?;
+        let start_timestamps =
+            start_timestamps::decode(self.start_timestamps, self.count.into()).map_err(|malformed| malformed.0)?;
         let skipped = self.samples_before(wanted.range)?;
         match self.kind {
             ChunkKind::Float => {
                 let taken = out.ts.len() - floats;
-                start_timestamps::append(&mut out.start_ts, floats, &starts[skipped..skipped + taken]);
+                start_timestamps::append(&mut out.start_ts, floats, &start_timestamps[skipped..skipped + taken]);
             }
             ChunkKind::Histogram => {
                 let taken = out.histogram_ts.len() - histograms;
-                start_timestamps::append(&mut out.histogram_start_ts, histograms, &starts[skipped..skipped + taken]);
+                start_timestamps::append(
+                    &mut out.histogram_start_ts,
+                    histograms,
+                    &start_timestamps[skipped..skipped + taken],
+                );
             }
         }
         Ok(())
@@ -101,18 +106,18 @@ pub(super) fn push(out: &mut SampleColumns, ts: TimestampMs, bits: u64) {
 #[derive(Debug, Default)]
 pub(super) struct SelectedStartTimestamps {
     pub(super) open: Vec<u8>,
-    pub(super) late: OutOfOrderStartTimestamps,
+    pub(super) out_of_order: OutOfOrderStartTimestamps,
 }
 
 impl SelectedStartTimestamps {
     pub(super) fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.open.len() + self.late.len() * 2 * size_of::<TimestampMs>()
+        size_of::<Self>() + self.open.len() + self.out_of_order.len() * 2 * size_of::<TimestampMs>()
     }
 
     /// Adds the starts of the waiting late samples, which were read after so many floats and histograms.
-    pub(super) fn read_late(&self, (floats, histograms): (usize, usize), out: &mut SampleColumns) {
+    pub(super) fn read_out_of_order(&self, (floats, histograms): (usize, usize), out: &mut SampleColumns) {
         let of = |times: &[TimestampMs]| -> Vec<_> {
-            times.iter().map(|ts| self.late.get(ts).copied().unwrap_or(0)).collect()
+            times.iter().map(|ts| self.out_of_order.get(ts).copied().unwrap_or(0)).collect()
         };
         start_timestamps::append(&mut out.start_ts, floats, &of(&out.ts[floats..]));
         start_timestamps::append(&mut out.histogram_start_ts, histograms, &of(&out.histogram_ts[histograms..]));

@@ -57,7 +57,7 @@ impl HeadSelection {
                 note(header.max_ts.saturating_add(1), newer_ts.saturating_sub(1));
             }
             expected = header.prev;
-            if !header.late {
+            if !header.out_of_order {
                 newer_ts = first_ts(chunk.stream()).unwrap_or(newer_ts);
             }
         }

@@ -51,7 +51,7 @@ impl Catalog {
         self.compaction.failing.is_due(&first_key.to_owned(), now_ms)
     }
 
-    pub(crate) fn note_importing(&self, now_ms: TimestampMs) {
+    pub(crate) fn record_importing(&self, now_ms: TimestampMs) {
         self.compaction.imported_at_ms.store(now_ms, Ordering::Relaxed);
     }
 
@@ -59,8 +59,8 @@ impl Catalog {
         now_ms.abs_diff(self.compaction.imported_at_ms.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn note_compacted(&self, first_key: &str) {
-        self.compaction.failing.note_success(&first_key.to_owned());
+    pub(crate) fn record_compacted(&self, first_key: &str) {
+        self.compaction.failing.record_success(&first_key.to_owned());
     }
 
     /// Deletes compacted files that no list has ever named.
@@ -69,7 +69,7 @@ impl Catalog {
     }
 
     /// Takes note of compacted files that may not have come into the manifest. Whether it is the first failure, which is to be said.
-    pub(crate) async fn note_not_compacted(
+    pub(crate) async fn record_not_compacted(
         &self,
         tenant: &TenantId,
         (first_key, keys): (&str, Vec<String>),
@@ -80,6 +80,6 @@ impl Catalog {
             self.give_up(tenant, key, owner).await;
         }
         self.garbage.add_uncertain(tenant, keys.iter().flat_map(|key| [key.clone(), index_key(key)]));
-        self.compaction.failing.note_failure(first_key.to_owned(), now_ms)
+        self.compaction.failing.record_failure(first_key.to_owned(), now_ms)
     }
 }

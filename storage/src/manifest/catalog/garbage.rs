@@ -73,7 +73,7 @@ impl Garbage {
     }
 
     /// Takes note of a version that was current until now.
-    pub(super) fn note_replaced(&self, tenant: &TenantId, manifest: &Arc<Manifest>) {
+    pub(super) fn record_replaced(&self, tenant: &TenantId, manifest: &Arc<Manifest>) {
         let mut older = self.older.lock();
         let older = older.entry(tenant.clone()).or_default();
         older.retain(|manifest| manifest.strong_count() > 0);
@@ -115,8 +115,8 @@ impl Garbage {
         self.undeletable.clear();
     }
 
-    fn note_done(&self, tenant: &TenantId, key: String) {
-        if self.undeletable.note_success(&key) {
+    fn record_done(&self, tenant: &TenantId, key: String) {
+        if self.undeletable.record_success(&key) {
             info!(key, "deleted an object that could not be deleted before");
         }
         if let Some(leftovers) = self.leftovers.lock().get_mut(tenant) {
@@ -152,9 +152,9 @@ impl Catalog {
 
     pub(super) async fn delete(&self, tenant: &TenantId, key: String, now_ms: TimestampMs) {
         let Err(error) = within(DELETION_TIMEOUT, &key, self.bucket.delete(&key)).await else {
-            return self.garbage.note_done(tenant, key);
+            return self.garbage.record_done(tenant, key);
         };
-        if self.garbage.undeletable.note_failure(key.clone(), now_ms) {
+        if self.garbage.undeletable.record_failure(key.clone(), now_ms) {
             let error = &error as &dyn std::error::Error;
             warn!(error, key, "cannot delete an object, retrying. No action needed unless this lasts");
         }

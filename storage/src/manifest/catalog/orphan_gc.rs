@@ -48,27 +48,27 @@ impl Leadership {
 
     fn update(&self, tenant: &TenantId, change: impl FnOnce(&mut WriterState)) -> WriterState {
         let mut tenants = self.tenants.lock();
-        let lead = tenants.entry(tenant.clone()).or_default();
-        change(lead);
-        *lead
+        let writer = tenants.entry(tenant.clone()).or_default();
+        change(writer);
+        *writer
     }
 
     /// Whether this process has led in a later term: then what was begun in this one is over.
     pub(super) fn is_over(&self, tenant: &TenantId, owner: WriterTerm) -> bool {
-        let lead = self.update(tenant, |lead| {
-            if lead.newest.is_none_or(|newest| newest.precedes(owner)) {
-                lead.newest = Some(owner);
+        let writer = self.update(tenant, |writer| {
+            if writer.newest.is_none_or(|newest| newest.precedes(owner)) {
+                writer.newest = Some(owner);
             }
         });
-        lead.newest != Some(owner)
+        writer.newest != Some(owner)
     }
 
     pub(super) fn begin_swap(&self, tenant: &TenantId) {
-        self.update(tenant, |lead| lead.in_doubt = true);
+        self.update(tenant, |writer| writer.in_doubt = true);
     }
 
     pub(super) fn end_swap(&self, tenant: &TenantId) {
-        self.update(tenant, |lead| lead.in_doubt = false);
+        self.update(tenant, |writer| writer.in_doubt = false);
     }
 }
 
@@ -86,19 +86,19 @@ impl Change<'_> {
         };
         // Before the first file there is nothing to lead, and an object for each tenant would be too much.
         let is_new = manifest.version > 0 && manifest.leader != Some(owner);
-        let lead = leadership.update(tenant, |lead| lead.unswept |= is_new);
-        if is_new || lead.in_doubt {
+        let writer = leadership.update(tenant, |writer| writer.unswept |= is_new);
+        if is_new || writer.in_doubt {
             self.commit(&Edit::Fence, owner, now_ms).await?;
         }
-        if lead.unswept && leadership.unlisted.is_due(tenant, now_ms) {
+        if writer.unswept && leadership.unlisted.is_due(tenant, now_ms) {
             match self.find_leftovers(owner).await {
                 Ok(keys) => {
-                    leadership.unlisted.note_success(tenant);
-                    leadership.update(tenant, |lead| lead.unswept = false);
+                    leadership.unlisted.record_success(tenant);
+                    leadership.update(tenant, |writer| writer.unswept = false);
                     self.catalog.garbage.add_leftovers(tenant, keys);
                 }
                 Err(error) => {
-                    if leadership.unlisted.note_failure(tenant.clone(), now_ms) {
+                    if leadership.unlisted.record_failure(tenant.clone(), now_ms) {
                         let (error, partition) = (&error as &dyn std::error::Error, self.catalog.partition);
                         warn!(error, %tenant, %partition, "cannot list objects that earlier leaders left, retrying. No action needed unless this lasts");
                     }

@@ -41,9 +41,9 @@ impl Catalog {
             return;
         }
         match self.try_publish(tenant).await {
-            Ok(()) => _ = self.published.failing.note_success(tenant),
+            Ok(()) => _ = self.published.failing.record_success(tenant),
             Err(error) => {
-                if self.published.failing.note_failure(tenant.clone(), now_ms) {
+                if self.published.failing.record_failure(tenant.clone(), now_ms) {
                     let (error, partition) = (&error as &dyn std::error::Error, self.partition);
                     warn!(error, %tenant, %partition, "cannot write the pointer to the newest manifest beside it, retrying: it is only read to rebuild a cluster from its object store");
                 }

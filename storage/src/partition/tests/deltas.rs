@@ -19,7 +19,7 @@ fn add(partition: &Partition, window_ms: i64, samples: &[(i64, u64)]) -> (u64, V
         builder.start_fresh(ts - 900);
     }
     let answer = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
-    (answer.duplicates.into(), answer.refused.into_iter().map(|refused| refused.refusal).collect())
+    (answer.duplicates.into(), answer.rejected.into_iter().map(|rejected| rejected.reason).collect())
 }
 
 fn floats(samples: &[(i64, f64)]) -> Vec<(i64, u64)> {

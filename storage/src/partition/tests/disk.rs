@@ -127,8 +127,8 @@ fn want_of_descriptors_stops_the_start_and_changes_nothing() {
     for descriptors in 0..2 {
         let files = FaultyFileSystem::default();
         files.set_descriptors(descriptors);
-        let refused = Partition::open(dir.path(), Arc::new(files), small(), &metrics()).unwrap_err();
-        assert!(matches!(refused, OpenError::Io { .. }), "{refused}");
+        let rejected = Partition::open(dir.path(), Arc::new(files), small(), &metrics()).unwrap_err();
+        assert!(matches!(rejected, OpenError::Io { .. }), "{rejected}");
         assert_eq!(sizes(dir.path()), before);
     }
     let opened = open(dir.path());

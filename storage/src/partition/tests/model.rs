@@ -26,7 +26,7 @@ enum Op {
         kind: Kind,
     },
     /// Late samples at odd times, enough for a chunk of their own.
-    LateRun {
+    OutOfOrderRun {
         series: usize,
         from: i64,
         count: i64,
@@ -93,7 +93,7 @@ fn ops() -> impl Strategy<Value = Op> {
     prop_oneof![
         6 => (windows, now, prop::collection::vec((0..SERIES, times(), 0..5_u8), 1..20)).prop_map(|(window_ms, time_ms, samples)| Op::Append { window_ms, time_ms, samples }),
         4 => (0..SERIES, 0..240_i64, 1..200_i64, kinds()).prop_map(|(series, from, count, kind)| Op::Run { series, from: from * 30_000, count, kind }),
-        3 => (0..SERIES, 0..240_i64, 1..80_i64, kinds()).prop_map(|(series, from, count, kind)| Op::LateRun { series, from: from * 30_000 + 7, count, kind }),
+        3 => (0..SERIES, 0..240_i64, 1..80_i64, kinds()).prop_map(|(series, from, count, kind)| Op::OutOfOrderRun { series, from: from * 30_000 + 7, count, kind }),
         1 => floors().prop_map(Op::Seal),
         2 => floors().prop_map(Op::Drop),
         1 => (0..SERIES, times(), times()).prop_map(|(series, from, to)| Op::Delete { series, from, to }),
@@ -127,7 +127,7 @@ struct Model {
 enum Verdict {
     Stored,
     Duplicate,
-    Refused(RejectReason),
+    Rejected(RejectReason),
 }
 
 /// The newest time of the head before the record, the out-of-order window, and the record's time.
@@ -137,7 +137,7 @@ fn note(verdict: Verdict, place: SamplePlace, answer: &mut AppendResponse) {
     match verdict {
         Verdict::Stored => {}
         Verdict::Duplicate => answer.duplicates += 1,
-        Verdict::Refused(refusal) => answer.refused.push(RejectedSample { place, refusal }),
+        Verdict::Rejected(reason) => answer.rejected.push(RejectedSample { place, reason }),
     }
 }
 
@@ -153,10 +153,10 @@ impl Model {
         let series = self.series.get(labels);
         let newest = series.map(|series| series.newest.0);
         if ts > limits(0).max_timestamp_ms || ts == i64::MIN {
-            return Verdict::Refused(RejectReason::OutOfBounds);
+            return Verdict::Rejected(RejectReason::OutOfBounds);
         }
         let same_time = |found: u64| {
-            if found == bits { Verdict::Duplicate } else { Verdict::Refused(RejectReason::DuplicateTimestamp) }
+            if found == bits { Verdict::Duplicate } else { Verdict::Rejected(RejectReason::DuplicateTimestamp) }
         };
         if newest == Some(ts) {
             return same_time(series.unwrap().newest.1);
@@ -176,7 +176,7 @@ impl Model {
                 None => Verdict::Stored,
             };
         }
-        Verdict::Refused(match (window > 0, ts < in_order_from) {
+        Verdict::Rejected(match (window > 0, ts < in_order_from) {
             (true, _) => RejectReason::TooOld,
             (false, true) => RejectReason::OutOfBounds,
             (false, false) => RejectReason::OutOfOrder,
@@ -269,7 +269,7 @@ impl Bench {
                 let samples: Vec<_> = (0..count).map(|i| (series, from + i * 30_000, kind.bits(i))).collect();
                 self.append(HOUR_MS, None, &samples);
             }
-            Op::LateRun { series, from, count, kind } => {
+            Op::OutOfOrderRun { series, from, count, kind } => {
                 let samples: Vec<_> = (0..count).rev().map(|i| (series, from + i * 30_000, kind.bits(i))).collect();
                 self.append(2 * HOUR_MS, None, &samples);
             }
@@ -388,11 +388,11 @@ impl Bench {
     fn check(&self) {
         let expected = self.model.dump();
         assert_eq!(dump(&self.partition), expected);
-        let starts = expected.into_iter().map(|(labels, samples)| {
+        let start_timestamps = expected.into_iter().map(|(labels, samples)| {
             let series = labels.get_or_empty("i").parse().unwrap();
             (labels, samples.iter().map(|(ts, _)| (*ts, start_of(series, *ts))).collect())
         });
-        assert_eq!(dump_starts(&self.partition), starts.collect::<Vec<_>>());
+        assert_eq!(dump_start_timestamps(&self.partition), start_timestamps.collect::<Vec<_>>());
         let extent = self.partition.extent(&tenant());
         assert_eq!(extent.map_or(0, |extent| extent.series), self.model.series.len());
         assert_eq!(extent.and_then(|extent| extent.max_ts), self.model.max_ts);

@@ -101,8 +101,8 @@ fn the_series_limit_refuses_new_series_only() {
     }
     builder.push_fresh(&labels(1), 20, 1.0);
     let answer = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
-    let refusals: Vec<_> = answer.refused.iter().map(|refused| refused.refusal).collect();
-    assert_eq!(refusals, [RejectReason::SeriesLimit]);
+    let rejections: Vec<_> = answer.rejected.iter().map(|rejected| rejected.reason).collect();
+    assert_eq!(rejections, [RejectReason::SeriesLimit]);
     assert_eq!((answer.duplicates, answer.fresh[2]), (1, None));
     assert_eq!(dump(&partition).len(), 2);
 }
@@ -210,10 +210,10 @@ fn a_write_that_is_repeated_is_taken_where_late_samples_are_not() {
     let samples: Vec<_> = (0..400).map(|i| (i as usize % 2, i * 15_000, i as f64)).collect();
     assert_eq!(append(&partition, 0, &samples).duplicates, 0);
     let again = append(&partition, 0, &samples[160..]);
-    assert_eq!((again.duplicates, again.refused), (240, vec![]));
+    assert_eq!((again.duplicates, again.rejected), (240, vec![]));
     let differs = append(&partition, 0, &[(0, 300 * 15_000, -1.0), (0, 300 * 15_000 + 1, 300.0)]);
     assert_eq!(
-        differs.refused.iter().map(|refused| refused.refusal).collect::<Vec<_>>(),
+        differs.rejected.iter().map(|rejected| rejected.reason).collect::<Vec<_>>(),
         [RejectReason::OutOfOrder; 2]
     );
     assert_eq!(dump(&partition)[0].1.len(), 200);
@@ -274,7 +274,7 @@ fn hints_hold_for_the_sample_that_is_read_before() {
     let append = |ts, in_bucket| {
         let mut builder = AppendRecordBuilder::new(tenant(), limits(HOUR_MS));
         builder.push_fresh_histogram(&labels(1), ts, &packed(&counter(in_bucket)));
-        assert_eq!(AppendResponse::decode(&partition.apply(&builder.finish())).unwrap().refused, []);
+        assert_eq!(AppendResponse::decode(&partition.apply(&builder.finish())).unwrap().rejected, []);
     };
     for (ts, in_bucket) in [(10, 1), (20, 2), (30, 1), (40, 1), (50, 9)] {
         append(ts, in_bucket);
@@ -293,7 +293,7 @@ fn hints_hold_for_the_sample_that_is_read_before() {
 fn a_histogram_where_a_float_is_is_a_duplicate_timestamp() {
     let dir = TempDir::new().unwrap();
     let partition = open(dir.path()).partition;
-    let refusals = |samples: &[(i64, Option<u32>)]| {
+    let rejections = |samples: &[(i64, Option<u32>)]| {
         let mut builder = AppendRecordBuilder::new(tenant(), limits(HOUR_MS));
         for &(ts, in_bucket) in samples {
             match in_bucket {
@@ -302,10 +302,10 @@ fn a_histogram_where_a_float_is_is_a_duplicate_timestamp() {
             }
         }
         let answer = AppendResponse::decode(&partition.apply(&builder.finish())).unwrap();
-        (answer.duplicates, answer.refused.iter().map(|refused| refused.refusal).collect::<Vec<_>>())
+        (answer.duplicates, answer.rejected.iter().map(|rejected| rejected.reason).collect::<Vec<_>>())
     };
-    assert_eq!(refusals(&[(10, None), (20, Some(1)), (30, None), (40, Some(2))]), (0, vec![]));
+    assert_eq!(rejections(&[(10, None), (20, Some(1)), (30, None), (40, Some(2))]), (0, vec![]));
     let twice = [RejectReason::DuplicateTimestamp; 4];
-    assert_eq!(refusals(&[(10, Some(0)), (20, None), (20, Some(3)), (40, None)]), (0, twice.to_vec()));
-    assert_eq!(refusals(&[(10, None), (20, Some(1)), (30, None), (40, Some(2))]), (4, vec![]));
+    assert_eq!(rejections(&[(10, Some(0)), (20, None), (20, Some(3)), (40, None)]), (0, twice.to_vec()));
+    assert_eq!(rejections(&[(10, None), (20, Some(1)), (30, None), (40, Some(2))]), (4, vec![]));
 }

@@ -78,7 +78,7 @@ impl AppendRecord {
         let exemplars =
             (0..exemplars).map(|_| decode_exemplar(&mut body, &mut last)).collect::<Result<_, RecordError>>()?;
         let histograms = histograms::decode(&mut body, histograms, known_ts.len() + fresh.len())?;
-        let starts = match start_rule {
+        let start_timestamps = match start_rule {
             Some(rule) => SampleStartTimestamps::take(&mut body, rule, known_ts.len(), fresh.len())?,
             None => SampleStartTimestamps::default(),
         };
@@ -96,7 +96,7 @@ impl AppendRecord {
             fresh,
             exemplars,
             histograms,
-            starts,
+            start_timestamps,
         })
     }
 }

@@ -5,7 +5,7 @@ use pharos_model::{LabelSet, Matcher};
 use super::*;
 use crate::compact::{Compactor, LeftOut};
 use crate::retention::SelectorRetention;
-use crate::test_node::{Dump, SLICE_MS, TestNode, labels, owner, tenant};
+use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, tenant};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -16,7 +16,7 @@ fn series(name: &str) -> LabelSet {
 /// Three sealed slices and an open one, with a third of the bytes in `debug`.
 async fn filled() -> (TestNode, Dump) {
     let (node, mut expected) = (TestNode::new(), Dump::new());
-    for ts in (0..4 * SLICE_MS).step_by(1_000) {
+    for ts in (0..4 * BLOCK_MS).step_by(1_000) {
         for (at, name) in ["bills", "debug", "more"].into_iter().enumerate() {
             let value = (ts as f64 + at as f64).sin();
             node.append(&series(name), ts, value);
@@ -30,9 +30,9 @@ async fn filled() -> (TestNode, Dump) {
 
 /// `debug` is kept for a slice, all others as long as `default_ms` says.
 fn cutoff(default_ms: Option<i64>) -> SeriesCutoff {
-    let debug = SelectorRetention { matchers: vec![Matcher::equal("__name__", "debug")], keep_ms: Some(SLICE_MS) };
+    let debug = SelectorRetention { matchers: vec![Matcher::equal("__name__", "debug")], keep_ms: Some(BLOCK_MS) };
     let rules = Arc::new(SeriesRetention { selectors: vec![debug], default_ms });
-    SeriesCutoff { rules, newest_ms: 4 * SLICE_MS }
+    SeriesCutoff { rules, newest_ms: 4 * BLOCK_MS }
 }
 
 async fn look(node: &TestNode, expiry: &SeriesExpiry, cutoff: &SeriesCutoff) -> ExpiryPlan {
@@ -63,7 +63,7 @@ async fn files_are_written_anew_without_series_that_are_kept_shorter() {
         assert!(compactor.run(&tenant(), owner(1), TimestampMs::MIN).await.unwrap().is_some());
     }
     assert!(compactor.run(&tenant(), owner(1), TimestampMs::MIN).await.unwrap().is_none());
-    expected.get_mut(&series("debug")).unwrap().retain(|(ts, _)| *ts >= 3 * SLICE_MS);
+    expected.get_mut(&series("debug")).unwrap().retain(|(ts, _)| *ts >= 3 * BLOCK_MS);
     assert_eq!(node.dump().await, expected);
     assert_eq!(look(&node, &expiry, &cutoff).await, ExpiryPlan::default());
 }
@@ -74,16 +74,16 @@ async fn joined_files_lack_what_is_out() {
     let compactor =
         Compactor { retention: Some(LeftOut { cutoff: cutoff(None), rewrite: Vec::new() }), ..node.compactor() };
     // The window of the three slices is closed by force.
-    assert!(compactor.run(&tenant(), owner(1), 12 * SLICE_MS).await.unwrap().is_some());
+    assert!(compactor.run(&tenant(), owner(1), 12 * BLOCK_MS).await.unwrap().is_some());
     assert_eq!(node.manifest().await.files.len(), 1);
-    expected.get_mut(&series("debug")).unwrap().retain(|(ts, _)| *ts >= 3 * SLICE_MS);
+    expected.get_mut(&series("debug")).unwrap().retain(|(ts, _)| *ts >= 3 * BLOCK_MS);
     assert_eq!(node.dump().await, expected);
 }
 
 #[tokio::test]
 async fn more_than_half_goes_after_a_days_notice() {
     let (node, _) = filled().await;
-    let (expiry, cutoff) = (SeriesExpiry::default(), cutoff(Some(2 * SLICE_MS)));
+    let (expiry, cutoff) = (SeriesExpiry::default(), cutoff(Some(2 * BLOCK_MS)));
     for _ in 0..2 {
         assert!(look(&node, &expiry, &cutoff).await.is_on_notice);
         assert!(node.metrics.rules_notice_bytes.get() > 0);

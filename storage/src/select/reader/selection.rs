@@ -56,7 +56,7 @@ pub struct Selection {
     /// One for each file. The lock is taken by one blocking task at a time.
     readers: Arc<Mutex<Vec<RowReader>>>,
     /// Where each series is; `None` when all are in the head, and only there.
-    places: Option<SeriesSources>,
+    series_sources: Option<SeriesSources>,
     next_series: usize,
     resolution: ResolutionRead,
     needs_all_samples: bool,
@@ -90,17 +90,17 @@ impl Selection {
             grouping.add_all(origin as u32, rows.into_iter(), caller)?;
         }
         // A head has each series once, so without rows of files there is nothing to bring together.
-        let places = if head.is_none() || !grouping.is_empty() {
+        let series_sources = if head.is_none() || !grouping.is_empty() {
             grouping.add_all(HEAD, 0..head.as_ref().map_or(0, HeadSelection::len) as u32, caller)?;
             Some(grouping.finish())
         } else {
             None
         };
         // Its first sample is compared with the last of a file.
-        let head = head.map(|head| if places.is_some() { head.with_buckets() } else { head });
+        let head = head.map(|head| if series_sources.is_some() { head.with_buckets() } else { head });
         let readers = files
             .iter()
-            .map(|selected| RowReader::new(Arc::clone(&selected.file), request.starts, aggregate))
+            .map(|selected| RowReader::new(Arc::clone(&selected.file), request.start_timestamps, aggregate))
             .collect();
         let origin = files.iter().any(|selected| selected.is_copy).then(|| Box::new((reader.clone(), request.clone())));
         Ok(Self {
@@ -110,7 +110,7 @@ impl Selection {
             head: head.map(Arc::new),
             files: Arc::new(files),
             readers: Arc::new(Mutex::new(readers)),
-            places,
+            series_sources,
             next_series: 0,
             resolution,
             needs_all_samples,
@@ -123,8 +123,8 @@ impl Selection {
     /// Series that match and may have samples in the range. One whose samples in the range are all deleted, or that has
     /// a hole there, is counted but does not come in a batch.
     pub fn series_count(&self) -> usize {
-        match (&self.places, &self.head) {
-            (Some(places), _) => places.ends.len(),
+        match (&self.series_sources, &self.head) {
+            (Some(series_sources), _) => series_sources.ends.len(),
             (None, head) => head.as_ref().map_or(0, |head| head.len()),
         }
     }
@@ -132,7 +132,7 @@ impl Selection {
     /// What reading it is reckoned to take: of files by their indexes, of the head by some of its series.
     pub fn estimate(&self) -> Estimate {
         let of_head = self.head.as_ref().map_or_else(Estimate::default, |head| head.estimate());
-        let sources = self.places.iter().flat_map(|places| &places.sources);
+        let sources = self.series_sources.iter().flat_map(|series_sources| &series_sources.sources);
         let of_files = sources.filter_map(|source| {
             let index = self.files.get(source.origin as usize)?.file.index();
             Some(index.estimate(source.row, self.range))
@@ -144,11 +144,13 @@ impl Selection {
 
     /// Bytes held in memory now, batches that were handed out left out.
     pub fn memory_bytes(&self) -> usize {
-        let of_places = |places: &SeriesSources| places.sources.len() * size_of::<Source>() + places.ends.len() * 4;
+        let of_places = |series_sources: &SeriesSources| {
+            series_sources.sources.len() * size_of::<Source>() + series_sources.ends.len() * 4
+        };
         let indexes = self.files.iter().map(|selected| selected.file.memory_bytes());
         let pages = self.readers.lock().iter().map(RowReader::memory_bytes).sum::<usize>();
         let of_head = self.head.as_ref().map_or(0, |head| head.memory_bytes());
-        of_head + self.places.as_ref().map_or(0, of_places) + indexes.sum::<usize>() + pages
+        of_head + self.series_sources.as_ref().map_or(0, of_places) + indexes.sum::<usize>() + pages
     }
 
     /// How fine the files are that it reads.
@@ -176,7 +178,7 @@ impl Selection {
     /// Begins anew with the files that have all samples, and leaves out the series that were handed out.
     async fn select_without_copies(&mut self, error: ReadError) -> Result<(), ReadError> {
         let (reader, request) = *self.origin.take().expect("it was selected with copies");
-        reader.note_unreadable(&request.tenant, &error);
+        reader.record_unreadable(&request.tenant, &error);
         let downsampling = request.downsampling.map(|wanted| Downsampling { resolution_ms: 0, ..wanted });
         let mut again = reader.select(&SelectRequest { downsampling, ..request }).await?;
         let labels = |selection: &Self, source: Source| {
@@ -184,21 +186,22 @@ impl Selection {
             fill_label_bytes(selection.head.as_deref(), &selection.files, source, &mut bytes);
             bytes
         };
-        if let (Some(places), true) = (&self.places, self.next_series > 0) {
-            let done: HashSet<_> = (0..self.next_series).map(|series| labels(self, places.of(series)[0])).collect();
+        if let (Some(series_sources), true) = (&self.series_sources, self.next_series > 0) {
+            let done: HashSet<_> =
+                (0..self.next_series).map(|series| labels(self, series_sources.of(series)[0])).collect();
             // Without files there would be no saying which series are which.
-            let left = again.places.take().ok_or(error)?;
-            again.places = Some(left.retain(|sources| !done.contains(&labels(&again, sources[0]))));
+            let left = again.series_sources.take().ok_or(error)?;
+            again.series_sources = Some(left.retain(|sources| !done.contains(&labels(&again, sources[0]))));
         }
         *self = again;
         Ok(())
     }
 
     async fn read_next(&mut self) -> Result<Option<SeriesBatch>, ReadError> {
-        let Some(places) = &self.places else { return Ok(self.next_of_head()) };
+        let Some(series_sources) = &self.series_sources else { return Ok(self.next_of_head()) };
         while self.next_series < self.series_count() {
-            let end = self.batch_end(places);
-            let batch = self.read_batch(places, self.next_series..end).await?;
+            let end = self.batch_end(series_sources);
+            let batch = self.read_batch(series_sources, self.next_series..end).await?;
             self.next_series = end;
             if !batch.is_empty() {
                 return Ok(Some(SeriesBatch::Decoded(batch)));
@@ -216,14 +219,14 @@ impl Selection {
     }
 
     /// Where a batch that begins at the next series ends.
-    fn batch_end(&self, places: &SeriesSources) -> usize {
+    fn batch_end(&self, series_sources: &SeriesSources) -> usize {
         let in_head = head_samples(self.range);
         let mut samples = 0;
         let mut fetch_bytes = 0;
         let mut pages = vec![None; self.files.len()];
         let last = self.series_count().min(self.next_series + BATCH_SERIES_MAX);
         for series in self.next_series..last {
-            for source in places.of(series) {
+            for source in series_sources.of(series) {
                 let Some(selected) = self.files.get(source.origin as usize) else {
                     samples += in_head;
                     continue;
@@ -247,12 +250,12 @@ impl Selection {
 
     async fn read_batch(
         &self,
-        places: &SeriesSources,
+        series_sources: &SeriesSources,
         series: std::ops::Range<usize>,
     ) -> Result<DecodedSeries, ReadError> {
-        let plans = self.plan(places, series.clone());
+        let plans = self.plan(series_sources, series.clone());
         let (head, files, range) = (self.head.clone(), Arc::clone(&self.files), self.range);
-        let sources: Vec<Vec<Source>> = series.map(|series| places.of(series).to_vec()).collect();
+        let sources: Vec<Vec<Source>> = series.map(|series| series_sources.of(series).to_vec()).collect();
         let ascends = |plan: &FilePlan| plan.rows.is_sorted_by_key(|wanted| wanted.member);
         if self.files.len() <= OPEN_FILES_MAX && plans.iter().all(ascends) {
             let (pages, readers) = (self.fetch(&plans).await?, Arc::clone(&self.readers));
@@ -276,19 +279,19 @@ impl Selection {
     }
 
     /// Which rows of which file the batch needs, and which further ones the next batches will.
-    fn plan(&self, places: &SeriesSources, series: std::ops::Range<usize>) -> Vec<FilePlan> {
+    fn plan(&self, series_sources: &SeriesSources, series: std::ops::Range<usize>) -> Vec<FilePlan> {
         let ahead = series.end..self.series_count().min(series.end + AHEAD_SERIES_MAX);
         let mut plans: Vec<Option<FilePlan>> = self.files.iter().map(|_| None).collect();
         for (member, series) in series.enumerate() {
-            let form = self.form(places.of(series));
-            for source in places.of(series).iter().filter(|source| source.origin != HEAD) {
+            let form = self.form(series_sources.of(series));
+            for source in series_sources.of(series).iter().filter(|source| source.origin != HEAD) {
                 let file = source.origin as usize;
                 let plan = plans[file].get_or_insert_with(|| FilePlan { file, rows: Vec::new(), ahead: Vec::new() });
                 plan.rows.push(WantedRow { row: source.row, member, form });
             }
         }
         for series in ahead {
-            for source in places.of(series) {
+            for source in series_sources.of(series) {
                 if let Some(Some(plan)) = plans.get_mut(source.origin as usize) {
                     plan.ahead.push(source.row);
                 }

@@ -29,7 +29,7 @@ fn value(ts: i64) -> f64 {
 async fn compacted_node() -> TestNode {
     let mut node = TestNode::new();
     node.resolutions_ms = RESOLUTIONS_MS.to_vec();
-    for ts in (0..(DAY + 3) * SLICE_MS).step_by(5_000) {
+    for ts in (0..(DAY + 3) * BLOCK_MS).step_by(5_000) {
         node.append(&series(), ts, value(ts));
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
@@ -43,7 +43,8 @@ async fn compacted_node() -> TestNode {
 /// Reads at a resolution, and puts together by windows of the coarsest.
 async fn windows(node: &TestNode, aggregate: Aggregate, resolution_ms: i64) -> (Windows, i64) {
     let downsampling = Some(Downsampling { aggregate, resolution_ms });
-    let asked = SelectRequest { downsampling, starts: false, ..request(Vec::new(), TimeRange::new(1, i64::MAX)) };
+    let asked =
+        SelectRequest { downsampling, start_timestamps: false, ..request(Vec::new(), TimeRange::new(1, i64::MAX)) };
     let mut selection = node.reader().select(&asked).await.unwrap();
     let (mut found, mut scratch) = (Windows::new(), SampleColumns::default());
     while let Some(batch) = selection.next_batch().await.unwrap() {
@@ -72,7 +73,7 @@ async fn copies_say_the_same_of_whole_windows_as_all_samples() {
     let node = compacted_node().await;
     for aggregate in [Aggregate::Last, Aggregate::Sum, Aggregate::Min, Aggregate::Max] {
         let (all, _) = windows(&node, aggregate, 0).await;
-        assert_eq!(all.values().map(|(_, count)| count).sum::<i64>(), (DAY + 3) * SLICE_MS / 5_000 - 1);
+        assert_eq!(all.values().map(|(_, count)| count).sum::<i64>(), (DAY + 3) * BLOCK_MS / 5_000 - 1);
         for resolution_ms in RESOLUTIONS_MS {
             let (found, coarsest_ms) = windows(&node, aggregate, resolution_ms).await;
             assert_eq!(coarsest_ms, resolution_ms);
@@ -134,7 +135,7 @@ async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted(
     let mut node = TestNode::new();
     node.resolutions_ms = RESOLUTIONS_MS.to_vec();
     let (secret, native) = (labels(&[("__name__", "secret")]), labels(&[("__name__", "native")]));
-    for ts in (0..(DAY + 3) * SLICE_MS).step_by(5_000) {
+    for ts in (0..(DAY + 3) * BLOCK_MS).step_by(5_000) {
         node.append(&series(), ts, value(ts));
         node.append(&secret, ts, 1.0);
         node.append_histogram(&native, ts, &counter(ts as u32 / 5_000));
@@ -144,7 +145,7 @@ async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted(
     let keys = vec![node.manifest().await.files[0].key.clone()];
     node.catalog.begin_change(&tenant()).await.commit(&Edit::RemoveRaw(keys), owner(1), 0).await.unwrap();
     let part = TimeRange::new(130_000, 250_000);
-    let end = TimeRange::new(DAY * SLICE_MS - 50_000, DAY * SLICE_MS);
+    let end = TimeRange::new(DAY * BLOCK_MS - 50_000, DAY * BLOCK_MS);
     for (name, range) in
         [("secret", TimeRange::ALL), ("a_total", part), ("native", part), ("a_total", end), ("native", end)]
     {
@@ -175,7 +176,7 @@ async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted(
     let narrowed = restored.apply(&Edit::Fence, 0).unwrap();
     assert_ne!(narrowed.downsampled[0].end_ms, narrowed.downsampled[1].end_ms);
     let any = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: 0 });
-    let (files, _) = files_of(&narrowed, TimeRange::new(0, SLICE_MS), any, |_| true);
+    let (files, _) = files_of(&narrowed, TimeRange::new(0, BLOCK_MS), any, |_| true);
     assert_eq!(files.iter().map(|file| file.resolution_ms).collect::<Vec<_>>(), RESOLUTIONS_MS[..1]);
 }
 
@@ -186,7 +187,7 @@ async fn whoever_needs_all_samples_is_told_that_there_are_copies_alone() {
     node.catalog.begin_change(&tenant()).await.commit(&Edit::RemoveRaw(keys), owner(1), 0).await.unwrap();
     let all = node.reader().select(&request(Vec::new(), TimeRange::ALL)).await.unwrap();
     assert_eq!(all.resolution(), ResolutionRead { coarsest_ms: 0, is_past_raw: true });
-    let recent = node.reader().select(&request(Vec::new(), TimeRange::new(DAY * SLICE_MS, i64::MAX))).await.unwrap();
+    let recent = node.reader().select(&request(Vec::new(), TimeRange::new(DAY * BLOCK_MS, i64::MAX))).await.unwrap();
     assert_eq!(recent.resolution(), ResolutionRead::default());
     let series =
         PartitionReader::series(vec![node.reader()], &request(Vec::new(), TimeRange::new(0, 5)), 9).await.unwrap();
@@ -198,7 +199,7 @@ async fn files_of_later_levels_bring_copies_of_their_own() {
     let mut node = TestNode::new();
     node.resolutions_ms = RESOLUTIONS_MS.to_vec();
     for slice in 0..7 * DAY + 3 {
-        node.append(&series(), slice * SLICE_MS + 5, value(slice));
+        node.append(&series(), slice * BLOCK_MS + 5, value(slice));
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     let expected: Dump = node.dump().await;

@@ -113,7 +113,7 @@ async fn files_leave_buckets_out_unless_they_overlap_with_the_head() {
     let node = node_of(&samples);
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     let found = read(&node, TimeRange::ALL, true).await;
-    let in_files = (2 * SLICE_MS / 10_000) as usize;
+    let in_files = (2 * BLOCK_MS / 10_000) as usize;
     let with_buckets: Vec<_> = (0..in_files).filter(|at| has_buckets(&found[*at].1)).collect();
     // The ends of each row.
     assert_eq!(with_buckets, [0, 9, 10, 19]);

@@ -102,8 +102,8 @@ fn what_workers_have_read_is_kept_until_they_note_a_change() {
     fixture.ask(QUERY, START, END);
     assert_eq!(fixture.ask(QUERY, START, END), 0);
     fixture.source.append(&labels("a"), [Sample { ts: NOW - 90 * MINUTE + 1, value: 5.0 }]);
-    let after_late = fixture.ask(QUERY, START, END);
-    assert!(0 < after_late && after_late <= 4 * 5 * 2, "{after_late}");
+    let after_out_of_order = fixture.ask(QUERY, START, END);
+    assert!(0 < after_out_of_order && after_out_of_order <= 4 * 5 * 2, "{after_out_of_order}");
     assert_eq!(fixture.ask(QUERY, START, END), 0);
 }
 
@@ -205,8 +205,8 @@ impl SeriesSource for Lacking {
         Err(self.error.clone())
     }
 
-    async fn track_changes(&self, relying: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        self.source.track_changes(relying, since).await
+    async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError> {
+        self.source.track_changes(tracked, since).await
     }
 }
 

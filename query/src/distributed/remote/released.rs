@@ -18,7 +18,7 @@ use crate::testing::{MemorySample, MemorySource};
 use crate::value::Value;
 
 /// One file for each version whose messages differ from those before.
-const KEPT: &[(&str, &[u8])] = &[("1", include_bytes!("../../../testdata/wire/1.snappy"))];
+const RECORDINGS: &[(&str, &[u8])] = &[("1", include_bytes!("../../../testdata/wire/1.snappy"))];
 /// A file to write what this version says to.
 const KEEP: &str = "PHAROS_KEEP_WIRE";
 
@@ -37,7 +37,7 @@ const SAMPLES: &str = "m[30s]";
 /// A request with its answer; a part's answer is all of its pieces.
 type Exchange = (Vec<u8>, Vec<u8>);
 /// Exchanges by the expression that was asked for.
-type Kept = Vec<(String, Vec<Exchange>)>;
+type ReleasedExchanges = Vec<(String, Vec<Exchange>)>;
 
 fn source() -> MemorySource {
     let source = MemorySource::new(4);
@@ -177,17 +177,19 @@ fn plan_of(request: &[u8]) -> Option<Vec<u8>> {
     Some(plan.into_parts().unwrap().1.plan.encode(&Arc::default()).unwrap())
 }
 
-fn kept() -> impl Iterator<Item = (&'static str, Kept)> {
-    let read = |bytes| Kept::from_bytes(&snap::raw::Decoder::new().decompress_vec(bytes).unwrap()).unwrap();
-    KEPT.iter().map(move |(version, bytes)| (*version, read(*bytes)))
+fn kept() -> impl Iterator<Item = (&'static str, ReleasedExchanges)> {
+    let read =
+        |bytes| ReleasedExchanges::from_bytes(&snap::raw::Decoder::new().decompress_vec(bytes).unwrap()).unwrap();
+    RECORDINGS.iter().map(move |(version, bytes)| (*version, read(*bytes)))
 }
 
 /// An answer without its revision, which means nothing to another process.
 fn lasting(answer: &[u8]) -> WorkerResponse {
     match decode(answer).unwrap() {
-        WorkerResponse::Relied { noted, amended } => {
-            WorkerResponse::Relied { noted: WorkerRevision { revision: Revision::Whole(0), ..noted }, amended }
-        }
+        WorkerResponse::Changes { worker_revision, changed } => WorkerResponse::Changes {
+            worker_revision: WorkerRevision { revision: Revision::Whole(0), ..worker_revision },
+            changed,
+        },
         other => other,
     }
 }
@@ -225,7 +227,7 @@ fn what_is_recorded_can_be_replayed() {
         assert_eq!(ask(&engine(Arc::new(Replaying(exchanges.clone()))), text), alone(text), "{text}");
         (text.to_owned(), exchanges)
     };
-    let kept: Kept = EXPRESSIONS.iter().chain([&SAMPLES]).map(|text| record(text)).collect();
+    let kept: ReleasedExchanges = EXPRESSIONS.iter().chain([&SAMPLES]).map(|text| record(text)).collect();
     if let Some(path) = std::env::var_os(KEEP) {
         std::fs::write(path, snap::raw::Encoder::new().compress_vec(&kept.to_bytes()).unwrap()).unwrap();
     }

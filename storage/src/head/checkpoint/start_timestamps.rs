@@ -11,19 +11,19 @@ use crate::record::SeriesRef;
 use crate::start_timestamps::StartTimestampColumn;
 
 impl Head {
-    pub(super) fn encode_starts(&self, out: &mut Vec<u8>) {
-        if !self.starts.any {
+    pub(super) fn encode_start_timestamps(&self, out: &mut Vec<u8>) {
+        if !self.start_timestamps.any {
             return;
         }
-        let open = self.by_reference(self.starts.open.iter());
+        let open = self.by_reference(self.start_timestamps.open.iter());
         put_varint(out, open.len() as u64);
         for (series, (slot, column)) in open {
             put_varint(out, u64::from(series.0));
             put_prefixed(out, &column.clone().into_bytes(self.open_count(*slot).into()));
         }
-        let late = self.by_reference(self.starts.late.iter());
-        put_varint(out, late.len() as u64);
-        for (series, (_, waiting)) in late {
+        let out_of_order = self.by_reference(self.start_timestamps.out_of_order.iter());
+        put_varint(out, out_of_order.len() as u64);
+        for (series, (_, waiting)) in out_of_order {
             put_varint(out, u64::from(series.0));
             put_varint(out, waiting.len() as u64);
             for (ts, start) in waiting {
@@ -39,23 +39,27 @@ impl Head {
         sorted
     }
 
-    pub(super) fn decode_starts(&mut self, reader: &mut Reader<'_>, refs: &SeriesRefTable) -> Result<(), Malformed> {
+    pub(super) fn decode_start_timestamps(
+        &mut self,
+        reader: &mut Reader<'_>,
+        refs: &SeriesRefTable,
+    ) -> Result<(), Malformed> {
         const FIELD: &str = "start timestamps";
         if reader.is_empty() {
             return Ok(());
         }
-        self.starts.any = true;
+        self.start_timestamps.any = true;
         for _ in 0..bounded(reader, FIELD)? {
             let slot = self.decode_live(reader, refs, FIELD)?;
             let column = StartTimestampColumn::restore(reader.prefixed(FIELD)?, self.open_count(slot).into())?;
-            self.starts.open.insert(slot, column);
+            self.start_timestamps.open.insert(slot, column);
         }
         for _ in 0..bounded(reader, FIELD)? {
             let slot = self.decode_live(reader, refs, FIELD)?;
             let count = bounded(reader, FIELD)?;
             let start = |_| Ok((reader.signed(FIELD)?, reader.signed(FIELD)?));
             let waiting: OutOfOrderStartTimestamps = (0..count).map(start).collect::<Result<_, _>>()?;
-            self.starts.late.insert(slot, waiting);
+            self.start_timestamps.out_of_order.insert(slot, waiting);
         }
         Ok(())
     }

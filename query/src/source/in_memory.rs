@@ -10,29 +10,29 @@ use super::{Estimate, ReadError, SampleColumns, SelectRequest, Selection, Series
 /// Series that [`Selection::next_batch`] returns at a time.
 const SERIES_PER_BATCH: usize = 64;
 
-pub(crate) type HeldSeries = Vec<(LabelSet, Arc<SampleColumns>)>;
+pub(crate) type InMemorySeries = Vec<(LabelSet, Arc<SampleColumns>)>;
 
 /// Labels and samples are the source's; only the list is a query's own.
-fn shared_bytes(series: &HeldSeries) -> usize {
+fn shared_bytes(series: &InMemorySeries) -> usize {
     size_of_val(series.as_slice())
 }
 
 /// Matching series, with more samples than were asked for.
 #[derive(Debug)]
-pub(crate) struct HeldSelection {
-    series: HeldSeries,
+pub(crate) struct InMemorySelection {
+    series: InMemorySeries,
     next: usize,
     request: SelectRequest,
 }
 
-impl HeldSelection {
-    pub(crate) fn new(series: HeldSeries, request: SelectRequest) -> Self {
+impl InMemorySelection {
+    pub(crate) fn new(series: InMemorySeries, request: SelectRequest) -> Self {
         Self { series, next: 0, request }
     }
 }
 
 #[async_trait]
-impl Selection for HeldSelection {
+impl Selection for InMemorySelection {
     fn series_count(&self) -> usize {
         self.series.len()
     }
@@ -50,22 +50,22 @@ impl Selection for HeldSelection {
 
     async fn next_batch(&mut self) -> Result<Option<Box<dyn SeriesBatch>>, ReadError> {
         let end = self.series.len().min(self.next + SERIES_PER_BATCH);
-        let series: HeldSeries = self.series[self.next..end].to_vec();
+        let series: InMemorySeries = self.series[self.next..end].to_vec();
         self.next = end;
         if series.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Box::new(HeldBatch { series, request: self.request.clone() })))
+        Ok(Some(Box::new(InMemoryBatch { series, request: self.request.clone() })))
     }
 }
 
 #[derive(Debug)]
-struct HeldBatch {
-    series: HeldSeries,
+struct InMemoryBatch {
+    series: InMemorySeries,
     request: SelectRequest,
 }
 
-impl SeriesBatch for HeldBatch {
+impl SeriesBatch for InMemoryBatch {
     fn len(&self) -> usize {
         self.series.len()
     }

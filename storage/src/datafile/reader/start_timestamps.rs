@@ -7,7 +7,7 @@ use crate::start_timestamps;
 
 impl RowReader {
     /// Adds the starts of samples that were read behind so many floats and histograms.
-    pub(super) fn read_starts(
+    pub(super) fn read_start_timestamps(
         &mut self,
         row: u32,
         kept: &WantedSamples,

@@ -40,11 +40,11 @@ fn ranges_cut_starts_with_their_samples() {
     let samples: Vec<_> = (0..700).map(|i| (i * 1_000, value(i), i * 1_000 - 300)).collect();
     append_started(&partition, STORED, &samples);
     for (from, to) in [(0, 700_000), (5_500, 130_000), (119_000, 120_000), (390_000, 410_000), (399_500, 699_000)] {
-        let found = starts_of(read(&partition, TimeRange::new(from, to), false).slices());
+        let found = start_timestamps_of(read(&partition, TimeRange::new(from, to), false).slices());
         let expected = samples.iter().filter(|(ts, ..)| (from..=to).contains(ts)).map(|(ts, _, start)| (*ts, *start));
         assert_eq!(found, expected.collect::<Vec<_>>(), "{from}..={to}");
     }
-    assert_eq!(starts_of(read(&partition, TimeRange::ALL, true).slices()), [(699_000, 698_700)]);
+    assert_eq!(start_timestamps_of(read(&partition, TimeRange::ALL, true).slices()), [(699_000, 698_700)]);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn the_newest_sample_alone_brings_its_start_or_none() {
     let partition = open(dir.path()).partition;
     for (ts, start) in [(1_000, 500), (2_000, 0), (3_000, 2_500)] {
         append_started(&partition, STORED, &[(ts, float(1.0), start)]);
-        assert_eq!(starts_of(read(&partition, TimeRange::ALL, true).slices()), [(ts, start)]);
+        assert_eq!(start_timestamps_of(read(&partition, TimeRange::ALL, true).slices()), [(ts, start)]);
     }
 }
 
@@ -64,7 +64,7 @@ fn starts_that_are_not_to_be_stored_are_not() {
     append_started(&partition, StartTimestampMode::default(), &[(1_000, float(1.0), 500)]);
     let samples = read(&partition, TimeRange::ALL, false);
     assert_eq!((samples.ts, samples.start_ts), (vec![1_000], vec![]));
-    assert!(!partition.select(&request(Vec::new(), TimeRange::ALL)).has_starts());
+    assert!(!partition.select(&request(Vec::new(), TimeRange::ALL)).has_start_timestamps());
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn a_zero_sample_is_added_once_for_each_start() {
     let dir = tempfile::tempdir().unwrap();
     let partition = open(dir.path()).partition;
     let steady: Vec<_> = (1..4).map(|i| (i * 1_000, float(i as f64), 500)).collect();
-    assert_eq!(append_started(&partition, ZEROS, &steady).refused, []);
+    assert_eq!(append_started(&partition, ZEROS, &steady).rejected, []);
     // A restart between two samples; a start that is not before its sample; one before the sample that is there.
     append_started(
         &partition,

@@ -9,21 +9,21 @@ use crate::record::StartTimestampMode;
 use crate::test_node::Started;
 
 /// What is read of a series: times and starts of floats and of histograms.
-type Found = BTreeMap<LabelSet, [Vec<(i64, i64)>; 2]>;
+type StartsBySeries = BTreeMap<LabelSet, [Vec<(i64, i64)>; 2]>;
 
-async fn read(node: &TestNode, range: TimeRange) -> Found {
+async fn read(node: &TestNode, range: TimeRange) -> StartsBySeries {
     read_as(node, request(Vec::new(), range)).await
 }
 
-async fn read_as(node: &TestNode, request: SelectRequest) -> Found {
+async fn read_as(node: &TestNode, request: SelectRequest) -> StartsBySeries {
     let mut selection = node.reader().select(&request).await.unwrap();
-    let (mut found, mut scratch) = (Found::new(), SampleColumns::default());
+    let (mut found, mut scratch) = (StartsBySeries::new(), SampleColumns::default());
     while let Some(batch) = selection.next_batch().await.unwrap() {
         for i in 0..batch.len() {
             let samples = batch.samples(i, &mut scratch).unwrap();
-            let of = |ts: &[i64], starts: &[i64]| -> Vec<_> {
-                assert!(starts.is_empty() || starts.len() == ts.len());
-                ts.iter().enumerate().map(|(i, ts)| (*ts, starts.get(i).copied().unwrap_or(0))).collect()
+            let of = |ts: &[i64], start_timestamps: &[i64]| -> Vec<_> {
+                assert!(start_timestamps.is_empty() || start_timestamps.len() == ts.len());
+                ts.iter().enumerate().map(|(i, ts)| (*ts, start_timestamps.get(i).copied().unwrap_or(0))).collect()
             };
             let both = [of(samples.ts, samples.start_ts), of(samples.histogram_ts, samples.histogram_start_ts)];
             if both.iter().any(|of| !of.is_empty()) {
@@ -95,7 +95,7 @@ proptest! {
                 let with = SelectRequest { newest_only, ..request(Vec::new(), TimeRange::ALL) };
                 let mut expected = read_as(&node, with.clone()).await;
                 expected.values_mut().flatten().flatten().for_each(|(_, start)| *start = 0);
-                assert_eq!(read_as(&node, SelectRequest { starts: false, ..with }).await, expected);
+                assert_eq!(read_as(&node, SelectRequest { start_timestamps: false, ..with }).await, expected);
             }
         });
     }
@@ -106,7 +106,7 @@ proptest! {
 async fn starts_of_what_is_hidden_go_with_it() {
     let node = TestNode::new();
     let rule = StartTimestampMode { stored: true, zero_samples: false };
-    for ts in (0..3 * SLICE_MS).step_by(10_000) {
+    for ts in (0..3 * BLOCK_MS).step_by(10_000) {
         let histogram = (ts % 20_000 == 0).then(|| packed(&counter(ts as u32)));
         node.append_started(&series(1), rule, Started { ts, value: 1.0, histogram, start: ts - 7 });
     }
@@ -116,7 +116,7 @@ async fn starts_of_what_is_hidden_go_with_it() {
     deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
     let [floats, histograms] = read(&node, TimeRange::ALL).await.remove(&series(1)).unwrap();
     let expected = |odd: i64| {
-        let times = (0..3 * SLICE_MS).step_by(10_000).filter(move |ts| ts / 10_000 % 2 == odd && !range.contains(*ts));
+        let times = (0..3 * BLOCK_MS).step_by(10_000).filter(move |ts| ts / 10_000 % 2 == odd && !range.contains(*ts));
         times.map(|ts| (ts, ts - 7)).collect::<Vec<_>>()
     };
     assert_eq!((floats, histograms), (expected(1), expected(0)));
@@ -127,7 +127,7 @@ async fn starts_of_what_is_hidden_go_with_it() {
 async fn a_zero_sample_in_the_past_is_noted_as_a_change() {
     let node = TestNode::new();
     node.append(&labels(&[("__name__", "other")]), 195_000, 1.0);
-    let zero = amended(&node, async {
+    let zero = changed_ranges(&node, async {
         let rule = StartTimestampMode { stored: false, zero_samples: true };
         let sample = Started { ts: 205_000, value: 3.0, histogram: None, start: 190_000 };
         node.append_started(&series(1), rule, sample);

@@ -12,7 +12,6 @@ mod members;
 mod moves;
 mod resolve;
 
-mod diff;
 mod documents;
 mod silences;
 
@@ -27,7 +26,6 @@ pub use client::{
     DocumentError, MemberChange, MetaClient, MetaError, PlacementChange, PlacementError, SilenceError, SwapError,
 };
 pub use command::{FirstMember, ManifestPointer, ManifestRow, OBJECT_NAME_BYTES_MAX};
-pub use diff::{DIFF_EDITS_MAX, Line, diff};
 pub use documents::{
     DOCUMENT_BYTES_MAX, DOCUMENT_NAME_BYTES_MAX, DOCUMENT_VERSIONS_MAX, DOCUMENTS_BYTES_MAX, DOCUMENTS_MAX, Document,
     DocumentVersion, Documents,

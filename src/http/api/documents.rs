@@ -4,13 +4,15 @@
 //! Which documents there are anyone may read. What is in them may be secret, and whoever writes them makes the nodes read files and
 //! call servers: both need `--web.enable-admin-api`.
 
+mod diff;
+
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::Uri;
-use pharos_cluster::meta::{DOCUMENT_BYTES_MAX, Document, DocumentVersion, Documents, diff};
+use pharos_cluster::meta::{DOCUMENT_BYTES_MAX, Document, DocumentVersion, Documents};
 use pharos_model::text;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -22,6 +24,7 @@ use super::admin::allowed;
 use super::{json_response, success};
 use crate::app::App;
 use crate::http::HttpState;
+use diff::diff;
 
 /// A version without its content.
 #[derive(Serialize)]

@@ -5,15 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use prometheus::{IntCounter, Registry};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use super::error::with_retry_after;
 
 /// Memory for the bodies of all requests together.
 const BUFFERED_BYTES_MAX: usize = 256 << 20;
@@ -61,12 +58,6 @@ impl BodyError {
 
     pub fn retry_after(&self) -> Option<Duration> {
         matches!(self, Self::Full { .. } | Self::TimedOut { .. }).then_some(RETRY_AFTER)
-    }
-}
-
-impl IntoResponse for BodyError {
-    fn into_response(self) -> Response {
-        with_retry_after((self.status(), format!("{self}\n")).into_response(), self.retry_after())
     }
 }
 

@@ -136,6 +136,12 @@ impl From<QueryError> for ApiError {
     }
 }
 
+impl IntoResponse for BodyError {
+    fn into_response(self) -> Response {
+        with_retry_after((self.status(), format!("{self}\n")).into_response(), self.retry_after())
+    }
+}
+
 impl From<BodyError> for ApiError {
     fn from(error: BodyError) -> Self {
         let kind = match &error {

@@ -1,5 +1,7 @@
 //! `/metrics`, and the counters of HTTP requests themselves.
 
+pub mod alertmanager;
+
 use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request, State};
@@ -10,10 +12,8 @@ use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, TextEncoder, exponential_buckets,
 };
 
-use super::alertmanager;
 use super::guarded_body::observed_until_sent;
 use crate::app::App;
-use crate::http::HttpState;
 
 /// Request counters with the names that Prometheus has for its own.
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub struct HttpMetrics {
     duration: HistogramVec,
     size: HistogramVec,
     /// Of the Alertmanager's API.
-    pub alertmanager: alertmanager::metrics::Metrics,
+    pub alertmanager: alertmanager::Metrics,
 }
 
 impl HttpMetrics {
@@ -44,13 +44,14 @@ impl HttpMetrics {
         registry.register(Box::new(requests.clone()))?;
         registry.register(Box::new(duration.clone()))?;
         registry.register(Box::new(size.clone()))?;
-        Ok(Self { requests, duration, size, alertmanager: alertmanager::metrics::Metrics::register(registry)? })
+        Ok(Self { requests, duration, size, alertmanager: alertmanager::Metrics::register(registry)? })
     }
 }
 
 /// Counts every request under its route, so that the label stays bounded.
 pub async fn count(
-    State(HttpState { app, metrics, .. }): State<HttpState>,
+    State(app): State<Arc<App>>,
+    State(metrics): State<Arc<HttpMetrics>>,
     path: Option<MatchedPath>,
     request: Request,
     next: Next,

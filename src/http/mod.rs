@@ -15,6 +15,7 @@ pub mod pages;
 pub mod params;
 pub mod paths;
 mod pushgateway;
+mod read_gate;
 pub mod remote_read;
 mod request_line;
 mod request_origin;

@@ -6,7 +6,7 @@ use axum::extract::FromRef;
 
 use super::body::BodyReader;
 use super::metrics::HttpMetrics;
-use super::remote_read::ReadGate;
+use super::read_gate::ReadGate;
 use crate::app::App;
 
 #[derive(Clone, Debug)]
@@ -31,5 +31,11 @@ impl HttpState {
 impl FromRef<HttpState> for Arc<App> {
     fn from_ref(state: &HttpState) -> Self {
         state.app.clone()
+    }
+}
+
+impl FromRef<HttpState> for Arc<HttpMetrics> {
+    fn from_ref(state: &HttpState) -> Self {
+        state.metrics.clone()
     }
 }

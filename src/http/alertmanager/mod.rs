@@ -5,7 +5,6 @@ mod answer;
 mod body;
 mod choice;
 mod import;
-pub mod metrics;
 mod silences;
 mod status;
 mod time;
@@ -20,7 +19,7 @@ use axum::routing::{any, get, post};
 use http::{HeaderValue, Method, header};
 
 use crate::app::App;
-use crate::http::HttpState;
+use crate::http::{HttpState, metrics};
 use answer::Rejection;
 
 /// Routes below `/api/v2`.
@@ -41,7 +40,7 @@ pub fn routes(state: &HttpState) -> Router<HttpState> {
         router = router.route(path, methods.clone()).route(&format!("{path}/"), methods);
     }
     router
-        .route_layer(middleware::from_fn_with_state(state.clone(), metrics::count))
+        .route_layer(middleware::from_fn_with_state(state.clone(), metrics::alertmanager::count))
         // Not a fallback: below a route prefix that of the whole server would answer.
         .route("/{*path}", any(answer::unknown_path))
         .layer(middleware::from_fn_with_state(state.clone(), guard))

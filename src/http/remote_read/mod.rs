@@ -7,7 +7,6 @@ mod request;
 mod samples;
 
 use std::convert::Infallible;
-use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
@@ -18,58 +17,15 @@ use pharos_node::IndexRequest;
 use pharos_query::value::Series;
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::{PATH_HEADER, message};
-use prometheus::{IntGauge, Registry};
 use prost::Message;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
 use crate::app::{App, look_up};
-use crate::flags::ReadLimits;
 use crate::http::HttpState;
 use request::{AnswerType, BODY_BYTES_MAX, Request, RequestError, Selection};
-
-/// Lets so many requests read at a time.
-#[derive(Debug)]
-pub struct ReadGate {
-    turns: Arc<Semaphore>,
-    queries: IntGauge,
-}
-
-impl ReadGate {
-    pub fn new(limits: ReadLimits, registry: &Registry) -> Result<Self, prometheus::Error> {
-        let queries = IntGauge::new(
-            "prometheus_remote_read_handler_queries",
-            "The current number of remote read queries that are either in execution or queued on the handler.",
-        )?;
-        registry.register(Box::new(queries.clone()))?;
-        let turns = limits.concurrent_max.unwrap_or(Semaphore::MAX_PERMITS).min(Semaphore::MAX_PERMITS);
-        Ok(Self { turns: Arc::new(Semaphore::new(turns)), queries })
-    }
-
-    async fn enter(&self) -> ReadPermit {
-        self.queries.inc();
-        let counted = Counted(self.queries.clone());
-        let permit = Arc::clone(&self.turns).acquire_owned().await.expect("the gate is never closed");
-        ReadPermit { _permit: permit, _counted: counted }
-    }
-}
-
-/// Until the answer is sent.
-struct ReadPermit {
-    _permit: OwnedSemaphorePermit,
-    _counted: Counted,
-}
-
-struct Counted(IntGauge);
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.0.dec();
-    }
-}
 
 /// Why nothing is read.
 enum Rejection {

@@ -1,4 +1,6 @@
-//! `alertmanager_*` of the API, with the names and labels that dashboards know.
+//! `alertmanager_*` of the Alertmanager's API, with the names and labels that dashboards know.
+
+use std::sync::Arc;
 
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
@@ -7,8 +9,9 @@ use pharos_alerting::alerts::merge::PostedAlert;
 use pharos_model::TimestampMs;
 use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
+use super::HttpMetrics;
+use crate::app::App;
 use crate::build_info;
-use crate::http::HttpState;
 
 const VERSION: &str = "v2";
 
@@ -66,21 +69,22 @@ impl Metrics {
         Ok(metrics)
     }
 
-    pub(super) fn received(&self, alerts: &[PostedAlert], now: TimestampMs) {
+    pub fn received(&self, alerts: &[PostedAlert], now: TimestampMs) {
         let resolved = alerts.iter().filter(|alert| alert.is_resolved(now)).count();
         self.received.with_label_values(&["resolved"]).inc_by(resolved as u64);
         self.received.with_label_values(&["firing"]).inc_by((alerts.len() - resolved) as u64);
     }
 
-    pub(super) fn refused(&self, invalid: usize, limited: usize) {
+    pub fn refused(&self, invalid: usize, limited: usize) {
         self.invalid.inc_by(invalid as u64);
         self.limited.inc_by(limited as u64);
     }
 }
 
 /// Counts every request under its route.
-pub(super) async fn count(
-    State(HttpState { app, metrics, .. }): State<HttpState>,
+pub async fn count(
+    State(app): State<Arc<App>>,
+    State(metrics): State<Arc<HttpMetrics>>,
     path: MatchedPath,
     request: Request,
     next: Next,

@@ -1,0 +1,48 @@
+//! The limit of remote read requests that are answered at a time.
+
+use std::sync::Arc;
+
+use prometheus::{IntGauge, Registry};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::flags::ReadLimits;
+
+/// Lets so many requests read at a time.
+#[derive(Debug)]
+pub struct ReadGate {
+    turns: Arc<Semaphore>,
+    queries: IntGauge,
+}
+
+impl ReadGate {
+    pub fn new(limits: ReadLimits, registry: &Registry) -> Result<Self, prometheus::Error> {
+        let queries = IntGauge::new(
+            "prometheus_remote_read_handler_queries",
+            "The current number of remote read queries that are either in execution or queued on the handler.",
+        )?;
+        registry.register(Box::new(queries.clone()))?;
+        let turns = limits.concurrent_max.unwrap_or(Semaphore::MAX_PERMITS).min(Semaphore::MAX_PERMITS);
+        Ok(Self { turns: Arc::new(Semaphore::new(turns)), queries })
+    }
+
+    pub(super) async fn enter(&self) -> ReadPermit {
+        self.queries.inc();
+        let counted = Counted(self.queries.clone());
+        let permit = Arc::clone(&self.turns).acquire_owned().await.expect("the gate is never closed");
+        ReadPermit { _permit: permit, _counted: counted }
+    }
+}
+
+/// Until the answer is sent.
+pub(super) struct ReadPermit {
+    _permit: OwnedSemaphorePermit,
+    _counted: Counted,
+}
+
+struct Counted(IntGauge);
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}

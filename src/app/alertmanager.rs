@@ -28,7 +28,6 @@ use prometheus::Registry;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{error, info, warn};
 
-use super::open::StartError;
 use super::scraping::client_context;
 use crate::flags::{AlertmanagerFlags, ServerFlags};
 use metrics::Metrics;
@@ -215,16 +214,15 @@ impl OwnAlertmanager {
     }
 
     /// The configuration that a node starts with. A wrong document is none: this node's own file is used.
-    pub(super) fn begin(&self, documents: &Documents) -> Result<(), StartError> {
+    pub(super) fn read_first(&self, documents: &Documents) -> Result<Option<Checked>, AlertmanagerConfigError> {
         *self.seen.lock() = version_of(documents);
-        let checked = match self.read(documents) {
+        match self.read(documents) {
             Err(error) if version_of(documents) > 0 => {
                 self.failed(&error);
-                self.read(&Documents::default())?
+                self.read(&Documents::default())
             }
-            read => read?,
-        };
-        self.apply(checked).map_err(StartError::NotificationLog)
+            read => read,
+        }
     }
 
     /// Puts a configuration into force. `None` leaves all as it is: there never was one.

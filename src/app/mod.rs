@@ -16,6 +16,7 @@ mod rules;
 mod scrape_threads;
 mod scraping;
 mod signals;
+mod start_error;
 mod tenant_limits;
 
 use std::sync::Arc;
@@ -45,10 +46,11 @@ use scraping::Scraping;
 pub use config::Config;
 pub use lifecycle::{run_until_stopped, stop_accepting};
 pub use lookup::look_up;
-pub use open::{ConfigFiles, ProcessContext, StartError, open, parser_options};
+pub use open::{ConfigFiles, ProcessContext, open};
 pub use rules::elements;
 pub use scraping::{client_context, discovery_options};
 pub use signals::Signals;
+pub use start_error::StartError;
 
 /// Everything a request may need. Made once the node is open; lives as long as the process.
 #[derive(Debug)]
@@ -100,5 +102,16 @@ impl App {
     /// Labels that are added to what leaves this node.
     pub fn external_labels(&self) -> LabelSet {
         LabelSet::from_pairs(self.config().loaded.config.global.external_labels.iter())
+    }
+}
+
+/// Which parts of PromQL there are, by the names of features.
+pub fn parser_options(has_feature: impl Fn(&str) -> bool) -> ParserOptions {
+    ParserOptions {
+        experimental_functions: has_feature("promql-experimental-functions"),
+        // Part of the language since 3.14.
+        duration_expressions: true,
+        extended_range_selectors: true,
+        binop_fill_modifiers: has_feature("promql-binop-fill-modifiers"),
     }
 }

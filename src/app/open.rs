@@ -1,8 +1,6 @@
 //! Opens the node, and starts and connects all parts of the server.
 
-use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -10,74 +8,38 @@ use pharos_alerting::notifier::Notifier;
 use pharos_alerting::remote_alertmanagers::Alertmanagers;
 use pharos_cluster::agreed_clock::{AgreedClock, ClockMetrics};
 use pharos_cluster::member::Phase;
-use pharos_config::{ConfigError, Loaded};
+use pharos_config::Loaded;
 use pharos_ingest::remote_write::{self, MetadataStore, Receiver, ReceiverConfig};
 use pharos_ingest::scrape::ScrapeFeatures;
 use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_model::{Clock, Supervisor, TenantId};
 use pharos_node::{LocalScrapes, Node, NodeContext, OtherStores, Retention};
-use pharos_promql::ParserOptions;
 use pharos_query::memory::MemoryBudget;
-use pharos_query::{Engine, EngineOptions, QueryError};
-use pharos_remote_read::{Metrics as RemoteReadMetrics, RemoteRead, StoreError};
+use pharos_query::{Engine, EngineOptions};
+use pharos_remote_read::{Metrics as RemoteReadMetrics, RemoteRead};
 use pharos_remote_write::manager::{Origin, RemoteWrite};
-use pharos_remote_write::{Clients, DestinationError, KnownMetadata, Metrics as RemoteWriteMetrics};
+use pharos_remote_write::{Clients, KnownMetadata, Metrics as RemoteWriteMetrics};
 use prometheus::Registry;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use super::alertmanager::{AlertmanagerConfigError, OwnAlertmanager};
+use super::alertmanager::OwnAlertmanager;
 use super::applied_version::AppliedVersion;
 use super::config;
 use super::lookup::LookupGate;
 use super::query_log::QueryLogs;
 use super::query_threads::QueryThreads;
-use super::rules::{self, ClusterStore, RuleFileError, RuleFiles, Rules};
+use super::rules::{self, ClusterStore, RuleFiles, Rules};
+use super::scrape_threads::ScrapeThreads;
 use super::scraping::{self, Scraping, ScrapingContext};
-use super::{App, memory, metrics, otlp, retention_rules, tenant_limits};
+use super::start_error::StartError;
+use super::{App, memory, metrics, otlp, parser_options, retention_rules, tenant_limits};
 use crate::flags::ServerFlags;
 use crate::log;
 
 /// Metrics of which one tenant's senders may leave type and help.
 const METADATA_METRICS_MAX: usize = 20_000;
-
-/// Why a node did not start, or ended early.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    #[error("Error loading config (--config.file={}): {source}", path.display())]
-    Config { path: PathBuf, source: ConfigError },
-    #[error("Error loading rules: {0}")]
-    Rules(#[from] RuleFileError),
-    #[error(transparent)]
-    Node(#[from] pharos_node::OpenError),
-    #[error("query engine: {0}")]
-    Engine(QueryError),
-    #[error("cannot open the query log (global.query_log_file)")]
-    QueryLog(#[source] io::Error),
-    #[error("cannot start the threads for queries")]
-    Threads(#[source] io::Error),
-    #[error("cannot register metrics")]
-    Metrics(#[from] prometheus::Error),
-    #[error("scraping: {0}")]
-    Scrape(String),
-    #[error("alertmanagers: {0}")]
-    Alertmanagers(String),
-    #[error(transparent)]
-    RemoteRead(#[from] StoreError),
-    #[error(transparent)]
-    RemoteWrite(#[from] DestinationError),
-    #[error("error loading configuration of the Alertmanager")]
-    Alertmanager(#[from] AlertmanagerConfigError),
-    #[error("cannot open the notification log")]
-    NotificationLog(#[source] io::Error),
-    #[error(
-        "this node was removed from the cluster. To use the machine again, start it with another, empty --storage.path: it joins as a new node"
-    )]
-    Removed,
-    #[error("shutting down, this node can store nothing any more: {0}. Check the disk, then start it again")]
-    Log(String),
-}
 
 /// What there is of a process before its node is open.
 pub struct ProcessContext {
@@ -165,6 +127,7 @@ pub async fn open(
             type_and_unit_labels: metadata_labels,
             openmetrics2: flags.feature("openmetrics2"),
         },
+        threads: ScrapeThreads::start().map_err(|error| StartError::Scrape(error.to_string()))?,
     };
     let scraping = Scraping::start(node.router().clone(), clock.clone(), context, &registry)?;
     scraping.apply(loaded).await.map_err(StartError::Scrape)?;
@@ -190,7 +153,7 @@ pub async fn open(
     let alertmanager = Arc::new(OwnAlertmanager::new(node.clone(), &flags, external_url.clone(), &registry)?);
     alertmanager.set_rules(&loaded.config, &rule_files.groups);
     alertmanager.take_over_silences().await;
-    alertmanager.begin(&documents)?;
+    alertmanager.apply(alertmanager.read_first(&documents)?).map_err(StartError::NotificationLog)?;
     let known =
         LocalScrapes { status: scraping.status(), external: external.clone(), metadata: receiver.metadata().clone() };
     let metadata = KnownMetadata::new(move || {
@@ -262,17 +225,6 @@ fn query_memory(flags: &ServerFlags) -> MemoryBudget {
     let bytes = flags.query_total_memory_bytes.unwrap_or_else(derived);
     info!(bytes, "memory for queries");
     MemoryBudget::new(bytes)
-}
-
-/// Which parts of PromQL there are, by the names of features.
-pub fn parser_options(has_feature: impl Fn(&str) -> bool) -> ParserOptions {
-    ParserOptions {
-        experimental_functions: has_feature("promql-experimental-functions"),
-        // Part of the language since 3.14.
-        duration_expressions: true,
-        extended_range_selectors: true,
-        binop_fill_modifiers: has_feature("promql-binop-fill-modifiers"),
-    }
 }
 
 fn engine(

@@ -17,7 +17,6 @@ use pharos_ingest::series_hash::SeriesHasher;
 use pharos_model::{Clock, TenantId};
 use prometheus::Registry;
 
-use super::open::StartError;
 use super::scrape_threads::ScrapeThreads;
 use crate::build_info;
 
@@ -56,7 +55,7 @@ pub fn clouds() -> Clouds {
 }
 
 /// What scraping is started under.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct ScrapingContext {
     /// Which targets this node scrapes.
     pub ownership: Arc<dyn Ownership>,
@@ -65,6 +64,7 @@ pub struct ScrapingContext {
     /// Random.
     pub secret: u128,
     pub features: ScrapeFeatures,
+    pub threads: ScrapeThreads,
 }
 
 impl Scraping {
@@ -74,12 +74,11 @@ impl Scraping {
         clock: Arc<dyn Clock>,
         context: ScrapingContext,
         registry: &Registry,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, prometheus::Error> {
         let client = client_context(clock);
         let metrics = DiscoveryMetrics::new(registry)?;
         let discovery_options = discovery_options(client.clone(), metrics);
         let discovery = Discovery::start(discovery_options.clone());
-        let threads = ScrapeThreads::start().map_err(|error| StartError::Scrape(error.to_string()))?;
         let options = ScrapeOptions {
             context: client,
             sink,
@@ -89,11 +88,11 @@ impl Scraping {
             hasher: SeriesHasher::new(context.secret),
             metrics: ScrapeMetrics::new(registry)?,
             sync_pause: SYNC_PAUSE_DEFAULT,
-            runtimes: threads.runtimes(),
+            runtimes: context.threads.runtimes(),
             features: context.features,
         };
         let manager = ScrapeManager::start(options, discovery.targets());
-        Ok(Self { options: discovery_options, discovery, manager, _threads: threads })
+        Ok(Self { options: discovery_options, discovery, manager, _threads: context.threads })
     }
 
     /// How Alertmanagers are found: as targets are.

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use comfy_table::Table;
+use pharos_model::causes::with_causes;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -86,8 +87,7 @@ impl Wait<'_> {
 }
 
 fn passing(error: &ClientError) -> String {
-    let cause = std::error::Error::source(error).map(|cause| format!(": {cause}")).unwrap_or_default();
-    format!("the server does not answer, retrying: {error}{cause}")
+    format!("the server does not answer, retrying: {}", with_causes(error))
 }
 
 /// The line that says how far something is.

@@ -34,6 +34,13 @@ pub struct NodeConfig {
     pub is_only_alertmanager: bool,
 }
 
+impl NodeConfig {
+    /// Whether data files are in a bucket, not in a folder.
+    pub fn has_bucket(&self) -> bool {
+        self.object_store.as_ref().is_some_and(|url| url.contains("://") && !url.starts_with("file:"))
+    }
+}
+
 /// What becomes of copies with fewer samples.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Downsampling {

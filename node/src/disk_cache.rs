@@ -22,7 +22,9 @@ const DEFAULT_BYTES_MAX: u64 = 10 << 30;
 
 /// `None` where data files are in a folder anyway. A node does without a cache that it cannot open.
 pub(super) fn open(config: &NodeConfig, metrics: DiskCacheMetrics) -> Option<Arc<DiskCache>> {
-    config.object_store.as_ref().filter(|url| !url.starts_with("file:"))?;
+    if !config.has_bucket() {
+        return None;
+    }
     let dir = config.storage_path.join(CACHE_DIR);
     let bytes_max = |cached| {
         config.cache_bytes.unwrap_or_else(|| default_bytes(DiskSpace::of(&dir).map(|disk| disk.free_bytes), cached))

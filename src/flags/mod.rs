@@ -124,7 +124,7 @@ pub fn command() -> Command {
 
 fn args_of(flag: &'static Flag) -> Vec<Arg> {
     let mut arg = Arg::new(flag.name).long(flag.name);
-    arg = match (flag.effect, flag.default) {
+    arg = match (flag.effect, flag.shown_default()) {
         (Effect::Used, "") => arg.help(flag.help),
         (Effect::Used, default) => arg.help(format!("{} Default {default}.", flag.help)),
         (Effect::Ignored(why), _) => arg.help(format!("No effect: {why}.")).help_heading(WITHOUT_EFFECT),
@@ -157,12 +157,14 @@ impl ServerFlags {
             .map(|flag| (flag.name.to_owned(), text_in_force(matches, flag)))
             .collect();
         take_old_names(&mut texts);
-        let is_unsaid = !FLAGS.iter().any(|flag| flag.name == node::DOWNSAMPLING && is_given(matches, flag));
-        if is_unsaid {
-            texts.insert(node::DOWNSAMPLING.to_owned(), node::is_bucket(&texts["object-store"]).to_string());
-        }
+        let is_unsaid = !FLAGS.iter().any(|flag| flag.name == table::DOWNSAMPLING && is_given(matches, flag));
         let mut flags = Self::from_texts(texts, FLAGS.iter().filter_map(|flag| warning(matches, flag)).collect())?;
-        flags.node.downsampling.yields_to_size = is_unsaid;
+        if is_unsaid {
+            let is_on = flags.node.has_bucket();
+            flags.node.downsampling.is_on = is_on;
+            flags.node.downsampling.yields_to_size = true;
+            flags.texts.insert(table::DOWNSAMPLING.to_owned(), is_on.to_string());
+        }
         Ok(flags)
     }
 

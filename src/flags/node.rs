@@ -9,9 +9,7 @@ use pharos_storage::record::StartTimestampMode;
 use super::FlagError;
 use super::cluster::read_cluster;
 use super::reader::FlagReader;
-use super::table::{DELETE_DELAY, RETENTION_TIME};
-
-pub(super) const DOWNSAMPLING: &str = "storage.downsampling";
+use super::table::{DELETE_DELAY, DOWNSAMPLING, RETENTION_TIME};
 
 /// What a query may take besides its timeout: its way to other nodes, and clocks that differ.
 const QUERY_MARGIN: Duration = Duration::from_secs(5 * 60);
@@ -47,10 +45,6 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         query_store_bytes_max: read.bytes_unless_zero("query.max-store-bytes")?,
         is_only_alertmanager: false,
     })
-}
-
-pub(super) fn is_bucket(object_store: &str) -> bool {
-    object_store.contains("://") && !object_store.starts_with("file:")
 }
 
 fn delete_delay(read: &FlagReader<'_>) -> Result<Duration, FlagError> {

@@ -19,7 +19,10 @@ fn used(flag: &Flag) -> Option<String> {
         Kind::Bool => String::new(),
     };
     let alias = flag.alias.map(|alias| format!(", `--{alias}`")).unwrap_or_default();
-    let default = if flag.default.is_empty() { String::new() } else { format!("`{}`", flag.default) };
+    let default = match flag.shown_default() {
+        "" => String::new(),
+        default => format!("`{default}`"),
+    };
     let help = flag.help.replace('|', "\\|");
     (flag.effect == Effect::Used).then(|| format!("| `--{}{value}`{alias} | {default} | {help} |\n", flag.name))
 }

@@ -34,6 +34,13 @@ pub(super) struct Flag {
     pub(super) help: &'static str,
 }
 
+impl Flag {
+    /// For the help and the manual. Empty where it depends on other flags: the flag's own help says how.
+    pub(super) fn shown_default(&self) -> &'static str {
+        if self.name == DOWNSAMPLING { "" } else { self.default }
+    }
+}
+
 pub(super) const fn text(name: &'static str, value: &'static str, default: &'static str, help: &'static str) -> Flag {
     Flag { name, alias: None, kind: Kind::Text(value), default, effect: Effect::Used, help }
 }
@@ -63,6 +70,7 @@ pub(super) const fn ignored_switch(name: &'static str, default: &'static str, wh
 }
 
 pub(super) const DELETE_DELAY: &str = "object-store.delete-delay";
+pub(super) const DOWNSAMPLING: &str = "storage.downsampling";
 pub(super) const RETENTION_TIME: &str = "storage.tsdb.retention.time";
 /// Turns Prometheus into an agent.
 pub(super) const AGENT: &str = "agent";
@@ -184,7 +192,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "Time range of a data file when samples move there from memory, as of Prometheus' blocks.",
     ),
     switch(
-        "storage.downsampling",
+        DOWNSAMPLING,
         "Make copies of compacted data files with a sample for each 5 minutes and for each hour, for queries of long times. On with a bucket, unless there is a retention by size.",
     ),
     text(

@@ -75,8 +75,8 @@ impl Annotations {
     }
 
     /// Adds what a function had to say; each note names the argument it is about.
-    pub fn add_function_annotations(&self, notes: FunctionAnnotations, arg_spans: &[Span]) {
-        for note in notes.into_vec() {
+    pub fn add_function_annotations(&self, annotations: FunctionAnnotations, arg_spans: &[Span]) {
+        for note in annotations.into_vec() {
             let span = arg_spans.get(usize::from(note.argument)).copied().unwrap_or_default();
             self.add(Annotation { note, span });
         }

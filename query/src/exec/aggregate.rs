@@ -71,11 +71,11 @@ fn run_with<A: Accumulator>(call: OperatorContext, rule: Rule) -> RowStream {
             }
             reservation.try_resize(groups.bytes())?;
         }
-        let (sent, notes) = match call.stage {
+        let (sent, annotations) = match call.stage {
             Stage::Partial | Stage::Combine => groups.into_states(&call.query)?,
             Stage::Whole | Stage::Final => groups.into_rows(&call.query)?,
         };
-        call.add_annotations(notes);
+        call.add_annotations(annotations);
         Ok(sent)
     })
 }
@@ -216,7 +216,7 @@ impl<A: Accumulator> Groups<A> {
             });
             let Ok(()) = written;
         }
-        Ok((output.finish()?, self.histograms.notes))
+        Ok((output.finish()?, self.histograms.annotations))
     }
 
     fn into_states(mut self, query: &QueryContext) -> Result<(Vec<RowBatch>, FunctionAnnotations)> {
@@ -234,7 +234,7 @@ impl<A: Accumulator> Groups<A> {
             });
             let Ok(()) = written;
         }
-        Ok((output.finish()?, self.histograms.notes))
+        Ok((output.finish()?, self.histograms.annotations))
     }
 }
 

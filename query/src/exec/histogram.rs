@@ -33,7 +33,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             params: &params,
             names: *names,
             rows: &input.rows,
-            notes: FunctionAnnotations::default(),
+            annotations: FunctionAnnotations::default(),
             output: RowMerger::new(call.grid.n),
         };
         evaluation.check_quantiles();
@@ -42,7 +42,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             evaluation.group(key, group)?;
             reservation.try_resize(evaluation.output.bytes())?;
         }
-        call.query.annotations.add_function_annotations(evaluation.notes.times(call.evaluations), arg_spans);
+        call.query.annotations.add_function_annotations(evaluation.annotations.times(call.evaluations), arg_spans);
         evaluation.output.finish(&call.query)
     }))
 }
@@ -53,7 +53,7 @@ struct Evaluation<'a> {
     params: &'a [ScalarArg],
     names: NameRule,
     rows: &'a RowBuffer,
-    notes: FunctionAnnotations,
+    annotations: FunctionAnnotations,
     output: RowMerger,
 }
 
@@ -104,7 +104,8 @@ impl Evaluation<'_> {
         for (i, param) in self.params.iter().enumerate() {
             for phi in scalar_values(param).iter().filter(|phi| !(0.0..=1.0).contains(*phi)) {
                 let note = annotations::invalid_quantile(*phi);
-                self.notes.add(crate::functions::FunctionAnnotation { argument: first_argument + i as u8, ..note });
+                self.annotations
+                    .add(crate::functions::FunctionAnnotation { argument: first_argument + i as u8, ..note });
             }
         }
     }
@@ -132,7 +133,7 @@ impl Evaluation<'_> {
                 }
                 Err(text) => {
                     let name = self.shown_name(row.labels);
-                    self.notes.add(annotations::bad_bucket_label(&name, text, self.vector_argument()));
+                    self.annotations.add(annotations::bad_bucket_label(&name, text, self.vector_argument()));
                 }
             }
         }
@@ -157,9 +158,10 @@ impl Evaluation<'_> {
                     texts.sort();
                     texts.dedup();
                     for text in texts {
-                        let answer = self.answer(key, group, |evaluation, step, found, notes| {
+                        let answer = self.answer(key, group, |evaluation, step, found, annotations| {
                             let phi = evaluation.params[i].at(step);
-                            (format_openmetrics(phi) == text).then(|| evaluation.quantile(phi, step, found, notes))
+                            (format_openmetrics(phi) == text)
+                                .then(|| evaluation.quantile(phi, step, found, annotations))
                         })?;
                         let mut labels = LabelSet::from_canonical_trusted(key).to_builder();
                         labels.set(label, &text);
@@ -169,15 +171,15 @@ impl Evaluation<'_> {
                 Ok(())
             }
             HistogramCall::Quantile => {
-                let answer = self.answer(key, group, |evaluation, step, found, notes| {
-                    Some(evaluation.quantile(evaluation.params[0].at(step), step, found, notes))
+                let answer = self.answer(key, group, |evaluation, step, found, annotations| {
+                    Some(evaluation.quantile(evaluation.params[0].at(step), step, found, annotations))
                 })?;
                 self.send(key, group.drop_name, &answer)
             }
             HistogramCall::Fraction => {
-                let answer = self.answer(key, group, |evaluation, step, found, notes| {
+                let answer = self.answer(key, group, |evaluation, step, found, annotations| {
                     let (lower, upper) = (evaluation.params[0].at(step), evaluation.params[1].at(step));
-                    Some(evaluation.fraction((lower, upper), found, notes))
+                    Some(evaluation.fraction((lower, upper), found, annotations))
                 })?;
                 self.send(key, group.drop_name, &answer)
             }
@@ -191,7 +193,7 @@ impl Evaluation<'_> {
         group: &Group,
         eval: impl Fn(&Self, usize, StepHistogram<'_>, &mut HistogramAnnotations<'_>) -> Option<f64>,
     ) -> Result<ResultRow> {
-        let mut notes = HistogramAnnotations { key, list: std::mem::take(&mut self.notes) };
+        let mut annotations = HistogramAnnotations { key, list: std::mem::take(&mut self.annotations) };
         let steps = self.call.grid.n;
         let mut answer = ResultRow { present: vec![0; steps.div_ceil(64)], values: vec![0.0; steps] };
         let mut found = Vec::with_capacity(group.buckets.len());
@@ -206,16 +208,16 @@ impl Evaluation<'_> {
                 (false, None) => StepHistogram::Classic(&mut found),
                 (false, Some(_)) => {
                     let name = self.shown_name(key);
-                    notes.list.add(annotations::mixed_classic_and_native(&name, self.vector_argument()));
+                    annotations.list.add(annotations::mixed_classic_and_native(&name, self.vector_argument()));
                     continue;
                 }
             };
-            if let Some(value) = eval(self, step, at_step, &mut notes) {
+            if let Some(value) = eval(self, step, at_step, &mut annotations) {
                 answer.present[step / 64] |= 1 << (step % 64);
                 answer.values[step] = value;
             }
         }
-        self.notes = notes.list;
+        self.annotations = annotations.list;
         Ok(answer)
     }
 
@@ -233,7 +235,7 @@ impl Evaluation<'_> {
         &self,
         (lower, upper): (f64, f64),
         found: StepHistogram<'_>,
-        notes: &mut HistogramAnnotations<'_>,
+        annotations: &mut HistogramAnnotations<'_>,
     ) -> f64 {
         let native = match found {
             StepHistogram::Classic(found) => return buckets::fraction(lower, upper, found),
@@ -241,31 +243,39 @@ impl Evaluation<'_> {
         };
         let fraction = native.fraction(lower, upper);
         if fraction.has_nan {
-            notes.list.add(annotations::nan_in_fraction(&self.shown_name(notes.key), self.vector_argument()));
+            annotations
+                .list
+                .add(annotations::nan_in_fraction(&self.shown_name(annotations.key), self.vector_argument()));
         }
         fraction.value
     }
 
-    fn quantile(&self, phi: f64, step: usize, found: StepHistogram<'_>, notes: &mut HistogramAnnotations<'_>) -> f64 {
+    fn quantile(
+        &self,
+        phi: f64,
+        step: usize,
+        found: StepHistogram<'_>,
+        annotations: &mut HistogramAnnotations<'_>,
+    ) -> f64 {
         let found = match found {
             StepHistogram::Classic(found) => found,
-            StepHistogram::Native(native) => return self.native_quantile(phi, native, notes),
+            StepHistogram::Native(native) => return self.native_quantile(phi, native, annotations),
         };
         let (value, raised) = buckets::quantile(phi, found);
         if let Some(raised) = raised {
             let ts: TimestampMs = self.call.grid.at(step);
             let details = Monotonicity::at(ts, raised.min_bucket, raised.max_bucket, raised.max_diff);
-            let name = self.shown_name(notes.key);
-            notes.list.add(annotations::forced_monotonicity(&name, details, self.vector_argument()));
+            let name = self.shown_name(annotations.key);
+            annotations.list.add(annotations::forced_monotonicity(&name, details, self.vector_argument()));
         }
         value
     }
 
-    fn native_quantile(&self, phi: f64, native: &FloatHistogram, notes: &mut HistogramAnnotations<'_>) -> f64 {
+    fn native_quantile(&self, phi: f64, native: &FloatHistogram, annotations: &mut HistogramAnnotations<'_>) -> f64 {
         let quantile = native.quantile(phi);
         if let Some(effect) = quantile.nan_effect {
-            let name = self.shown_name(notes.key);
-            notes.list.add(annotations::nan_in_quantile(&name, effect, self.vector_argument()));
+            let name = self.shown_name(annotations.key);
+            annotations.list.add(annotations::nan_in_quantile(&name, effect, self.vector_argument()));
         }
         quantile.value
     }

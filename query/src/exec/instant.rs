@@ -70,7 +70,7 @@ pub(super) fn eval(
     series: InstantSeries<'_>,
     times: ReferenceTimes<'_>,
     out: &mut PointsOut<'_>,
-    notes: &mut FunctionAnnotations,
+    annotations: &mut FunctionAnnotations,
 ) {
     let SeriesSamples { floats, float_start_ts, histograms, .. } = series.samples;
     match read {
@@ -99,7 +99,7 @@ pub(super) fn eval(
         InstantRead::Smoothed { lookback_ms } if histograms.is_empty() => {
             smoothed(floats, times, lookback_ms, out);
         }
-        InstantRead::Smoothed { lookback_ms } => smoothed_mixed(series, times, lookback_ms, out, notes),
+        InstantRead::Smoothed { lookback_ms } => smoothed_mixed(series, times, lookback_ms, out, annotations),
     }
 }
 
@@ -182,7 +182,7 @@ fn smoothed_mixed(
     times: ReferenceTimes<'_>,
     lookback_ms: i64,
     out: &mut PointsOut<'_>,
-    notes: &mut FunctionAnnotations,
+    annotations: &mut FunctionAnnotations,
 ) {
     let mut live = SampleColumns::default();
     let samples = without_stale(series.samples, &mut live);
@@ -197,12 +197,12 @@ fn smoothed_mixed(
             continue;
         }
         if !floats.is_empty() {
-            notes.add(annotations::mixed_kinds(series.metric_name));
+            annotations.add(annotations::mixed_kinds(series.metric_name));
             out.unset(step);
             continue;
         }
         let seen = samples.histograms.slice(histograms);
-        if let Some(histogram) = smoothed_histogram(seen, reference, series.metric_name, notes) {
+        if let Some(histogram) = smoothed_histogram(seen, reference, series.metric_name, annotations) {
             out.set(step, histogram);
         }
     }

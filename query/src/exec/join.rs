@@ -67,7 +67,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         if let Some(duplicate) = duplicate {
             return Err(fail(duplicate.error(matching)));
         }
-        call.add_annotations(join.points.notes);
+        call.add_annotations(join.points.annotations);
         join.output.finish(&call.query)
     }))
 }
@@ -136,7 +136,7 @@ impl Join<'_> {
         if has_histograms {
             self.points.compute([left, right], &mut bits, &mut self.values);
         } else if is_trim(self.op) {
-            self.points.notes.add(annotations::incompatible_types("float", self.op.as_str(), "float"));
+            self.points.annotations.add(annotations::incompatible_types("float", self.op.as_str(), "float"));
             return Ok(());
         }
         // A match without an answer takes nothing, one that a filter drops does.

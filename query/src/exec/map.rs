@@ -29,7 +29,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             names: *names,
             grid: call.grid,
             labels: Vec::new(),
-            notes: FunctionAnnotations::default(),
+            annotations: FunctionAnnotations::default(),
         };
         Ok::<_, DataFusionError>(rows.map(move |batch| mapper.map(&batch?, &call).map(batches)).try_flatten())
     };
@@ -42,7 +42,7 @@ struct Mapper {
     grid: Grid,
     labels: Vec<u8>,
     /// What an operator had to say.
-    notes: FunctionAnnotations,
+    annotations: FunctionAnnotations,
 }
 
 /// What happens to the values of a row.
@@ -80,13 +80,13 @@ impl Mapper {
         let mut output = BatchWriter::new(self.grid.n);
         for row in batch.rows() {
             let (labels, marked) = self.names.apply(row.labels, row.drop_name, &mut self.labels);
-            let (kernel, grid, notes) = (&self.kernel, &self.grid, &mut self.notes);
+            let (kernel, grid, annotations) = (&self.kernel, &self.grid, &mut self.annotations);
             let written = output.builder()?.push_points(labels, marked, |mut out: PointsOut<'_>| {
                 out.present.iter_mut().enumerate().for_each(|(at, word)| *word = row.float_word(at));
                 out.values.copy_from_slice(row.values);
-                apply(kernel, grid, out.floats(), notes);
+                apply(kernel, grid, out.floats(), annotations);
                 for (step, histogram) in row.histogram_steps() {
-                    if let Some(point) = apply_to_histogram(kernel, grid, step, histogram, notes) {
+                    if let Some(point) = apply_to_histogram(kernel, grid, step, histogram, annotations) {
                         out.set(step, point);
                     }
                 }
@@ -94,7 +94,7 @@ impl Mapper {
             });
             let Ok(()) = written;
         }
-        call.add_annotations(std::mem::take(&mut self.notes));
+        call.add_annotations(std::mem::take(&mut self.annotations));
         output.finish()
     }
 }
@@ -105,7 +105,7 @@ fn apply_to_histogram(
     grid: &Grid,
     step: usize,
     histogram: &Arc<FloatHistogram>,
-    notes: &mut FunctionAnnotations,
+    annotations: &mut FunctionAnnotations,
 ) -> Option<Point> {
     match kernel {
         Kernel::Negate => {
@@ -118,7 +118,7 @@ fn apply_to_histogram(
         Kernel::WithScalar { op, scalar_left, scalar, .. } => {
             let (own, scalar) = (Point::Histogram(Arc::clone(histogram)), Point::Float(scalar.at(step)));
             let (left, right) = if *scalar_left { (scalar, own) } else { (own, scalar) };
-            match binary::apply(*op, &left, &right, notes) {
+            match binary::apply(*op, &left, &right, annotations) {
                 Outcome::Value(point) => Some(point),
                 Outcome::Nothing => None,
                 Outcome::Holds(_) => unreachable!("histograms are not compared with floats"),
@@ -129,7 +129,7 @@ fn apply_to_histogram(
 }
 
 /// Changes the floats of a row in place.
-fn apply(kernel: &Kernel, grid: &Grid, row: StepWriter<'_>, notes: &mut FunctionAnnotations) {
+fn apply(kernel: &Kernel, grid: &Grid, row: StepWriter<'_>, annotations: &mut FunctionAnnotations) {
     let StepWriter { present, values } = row;
     match kernel {
         Kernel::Negate => values.iter_mut().for_each(|value| *value = -*value),
@@ -139,7 +139,7 @@ fn apply(kernel: &Kernel, grid: &Grid, row: StepWriter<'_>, notes: &mut Function
         Kernel::HistogramStat(_) => present.fill(0),
         Kernel::WithScalar { op, .. } if is_trim(*op) => {
             if present.iter().any(|word| *word != 0) {
-                notes.add(annotations::incompatible_types("float", op.as_str(), "float"));
+                annotations.add(annotations::incompatible_types("float", op.as_str(), "float"));
             }
             present.fill(0);
         }

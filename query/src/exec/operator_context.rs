@@ -67,12 +67,12 @@ impl OperatorContext {
     }
 
     /// Says what an operator has to say about itself.
-    pub(super) fn add_annotations(&self, notes: FunctionAnnotations) {
-        self.add_annotations_at(notes, self.span);
+    pub(super) fn add_annotations(&self, annotations: FunctionAnnotations) {
+        self.add_annotations_at(annotations, self.span);
     }
 
-    pub(super) fn add_annotations_at(&self, notes: FunctionAnnotations, span: Span) {
-        notes.into_vec().into_iter().for_each(|note| self.query.annotations.add(Annotation { note, span }));
+    pub(super) fn add_annotations_at(&self, annotations: FunctionAnnotations, span: Span) {
+        annotations.into_vec().into_iter().for_each(|note| self.query.annotations.add(Annotation { note, span }));
     }
 
     /// Counts samples that a selector read.

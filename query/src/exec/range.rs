@@ -49,19 +49,19 @@ impl RangeEval {
         call: &OperatorContext,
     ) -> Result<(), QueryError> {
         let query = &*call.query;
-        let mut notes = FunctionAnnotations::default();
+        let mut annotations = FunctionAnnotations::default();
         let PointsOut { present, values, histograms } = out;
         let points = PointsOut { present: &mut *present, values, histograms: &mut *histograms };
         let go_on =
             || query.check_deadline().map_err(|e| QueryError::from_datafusion(&e, query.limits.memory_bytes_max));
         let around = SeriesContext { metric_name: metric_name(labels), go_on: &go_on };
-        self.kernel.eval_series(samples, around, points, &mut notes)?;
+        self.kernel.eval_series(samples, around, points, &mut annotations)?;
         let has_floats = (0..present.len()).any(|at| present[at] & !histograms.word(at) != 0);
         if self.function.wants_counter() && has_floats {
             self.check_counter(labels, query);
         }
-        if !notes.is_empty() {
-            query.annotations.add_function_annotations(notes, &self.arg_spans);
+        if !annotations.is_empty() {
+            query.annotations.add_function_annotations(annotations, &self.arg_spans);
         }
         if self.kernel.window().selection == Selection::Plain && !query.counts_per_step() {
             call.count_read(self.kernel.samples_read());

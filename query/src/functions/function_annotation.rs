@@ -151,36 +151,36 @@ mod tests {
 
     #[test]
     fn notes_with_one_text_are_one_note() {
-        let mut notes = FunctionAnnotations::default();
+        let mut annotations = FunctionAnnotations::default();
         for text in ["a", "b", "a"] {
-            notes.add(note(text, None));
+            annotations.add(note(text, None));
         }
-        assert_eq!(notes.iter().map(FunctionAnnotation::to_text).collect::<Vec<_>>(), ["a", "b"]);
+        assert_eq!(annotations.iter().map(FunctionAnnotation::to_text).collect::<Vec<_>>(), ["a", "b"]);
     }
 
     #[test]
     fn details_grow_when_notes_meet() {
-        let mut notes = FunctionAnnotations::default();
+        let mut annotations = FunctionAnnotations::default();
         for (ts, min, max, diff) in [
             (1_735_084_800_000, 5.0, 50.0, 5.5),
             (1_703_462_400_000, 10.0, 100.0, 10.0),
             (1_733_011_200_000, 2.5, 75.0, 7.5),
         ] {
-            notes.add(note("fixed", Some(Monotonicity::at(ts, min, max, diff))));
+            annotations.add(note("fixed", Some(Monotonicity::at(ts, min, max, diff))));
         }
         assert_eq!(
-            notes.into_vec()[0].to_text(),
+            annotations.into_vec()[0].to_text(),
             "fixed, from buckets 2.5 to 100, with a max diff of 10, over 3 samples from 2023-12-25T00:00:00Z to 2024-12-25T00:00:00Z"
         );
     }
 
     #[test]
     fn only_samples_are_counted_again() {
-        let mut notes = FunctionAnnotations::default();
-        notes.add(note("fixed", Some(Monotonicity::at(1, 5.0, 50.0, 5.5))));
-        notes.add(note("plain", None));
+        let mut annotations = FunctionAnnotations::default();
+        annotations.add(note("fixed", Some(Monotonicity::at(1, 5.0, 50.0, 5.5))));
+        annotations.add(note("plain", None));
         let figures = |samples| Some(Monotonicity { samples, ..Monotonicity::at(1, 5.0, 50.0, 5.5) });
-        assert_eq!(notes.times(3).into_vec(), [note("fixed", figures(3)), note("plain", None)]);
+        assert_eq!(annotations.times(3).into_vec(), [note("fixed", figures(3)), note("plain", None)]);
     }
 
     #[test]

@@ -10,7 +10,7 @@
 //! - Math functions ([`MathKernel`]) change a row in place, dates ([`date::Civil`]) and buckets ([`buckets`]) take values one by
 //!   one, [`LabelKernel`] changes labels.
 //! - A scalar argument is a [`ScalarArg`]: the same at each step, or one value for each step.
-//! - What the user should know goes to [`Notes`] as a text that has the metric name but no position; the operator
+//! - What the user should know goes to [`FunctionAnnotations`] as a text that has the metric name but no position; the operator
 //!   adds the position of the argument that the note names. Notes of one call are already free of duplicates.
 //! - Values only. Dropping or keeping the metric name is the operator's business: [`RangeFunction::keeps_name`].
 //! - Most kernels see float samples only. What native histograms add is in [`histogram`], and a series that may hold both

@@ -53,7 +53,7 @@ pub(super) struct Histograms {
     bytes: usize,
     /// Of each group, a metric that has histograms: for what there is to say.
     metric_names: BTreeMap<usize, Box<str>>,
-    pub(super) notes: FunctionAnnotations,
+    pub(super) annotations: FunctionAnnotations,
 }
 
 #[derive(Debug)]
@@ -71,7 +71,7 @@ const NOT_RESET_SEEN: u32 = 2;
 impl Histograms {
     pub(super) fn new(rule: Rule, steps: usize) -> Self {
         let (states, metric_names) = (BTreeMap::new(), BTreeMap::new());
-        Self { rule, steps, states, bytes: 0, metric_names, notes: FunctionAnnotations::default() }
+        Self { rule, steps, states, bytes: 0, metric_names, annotations: FunctionAnnotations::default() }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -92,7 +92,7 @@ impl Histograms {
     /// Folds in the histograms of a series. The floats at its other steps are the caller's.
     pub(super) fn add(&mut self, group: usize, row: Row<'_>) {
         if let Rule::Ignored(name) = self.rule {
-            self.notes.add(annotations::ignored_in_aggregation(name));
+            self.annotations.add(annotations::ignored_in_aggregation(name));
             return;
         }
         for (step, histogram) in row.histogram_steps() {
@@ -118,12 +118,12 @@ impl Histograms {
     fn settle(&mut self, group: usize, step: usize, result: Result<Adjustments, IncompatibleSchemas>) {
         match result {
             Ok(settled) if settled.bounds_reconciled => {
-                self.notes.add(annotations::bounds_reconciled(Operation::Aggregation));
+                self.annotations.add(annotations::bounds_reconciled(Operation::Aggregation));
             }
             Ok(_) => {}
             Err(IncompatibleSchemas) => {
                 let note = annotations::mixed_schemas(self.name_of(group));
-                self.notes.add(note);
+                self.annotations.add(note);
                 self.states.insert((group, step), State::NoResult);
             }
         }
@@ -196,7 +196,7 @@ impl Histograms {
             let state = self.states.remove(&(at, step)).expect("just found");
             let mixed = is_set(present, step);
             if mixed {
-                self.notes.add(annotations::mixed_kinds_in_aggregation());
+                self.annotations.add(annotations::mixed_kinds_in_aggregation());
             }
             taken.push((step, if mixed { State::NoResult } else { state }));
         }
@@ -215,7 +215,7 @@ impl Histograms {
                 State::Mean(mean) => (mean.settled(), mean.finish()),
             };
             if settled.hints_collided {
-                self.notes.add(annotations::hints_collided(Operation::Aggregation));
+                self.annotations.add(annotations::hints_collided(Operation::Aggregation));
             }
             result.compact();
             out.set(step, result);
@@ -313,7 +313,7 @@ mod tests {
             0 => vec![None; STEPS],
             _ => (0..STEPS).map(|step| Some(batch.row(0).histograms?.get(step)?.count)).collect(),
         };
-        (counts, all.notes.iter().map(|note| note.text.clone()).collect())
+        (counts, all.annotations.iter().map(|note| note.text.clone()).collect())
     }
 
     #[test]

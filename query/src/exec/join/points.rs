@@ -17,7 +17,7 @@ pub(super) struct Points {
     /// Steps of the row under way at which a comparison does not hold.
     dropped: Vec<u64>,
     /// What there is to say about all rows.
-    pub notes: FunctionAnnotations,
+    pub annotations: FunctionAnnotations,
 }
 
 impl Points {
@@ -27,7 +27,7 @@ impl Points {
             return_bool,
             histograms: HistogramSteps::default(),
             dropped: Vec::new(),
-            notes: FunctionAnnotations::default(),
+            annotations: FunctionAnnotations::default(),
         }
     }
 
@@ -62,7 +62,7 @@ impl Points {
             (Point::Float(left), Point::Float(right)) if !is_trim(self.op) => {
                 Outcome::Value(Point::Float(scalar_op(self.op, *left, *right)))
             }
-            _ => binary::apply(self.op, &left, right, &mut self.notes),
+            _ => binary::apply(self.op, &left, right, &mut self.annotations),
         };
         match outcome {
             Outcome::Value(point) => Answer::Point(point),

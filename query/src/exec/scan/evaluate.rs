@@ -101,10 +101,10 @@ impl Evaluator {
         let (sent, marked) = self.names.apply(labels, false, &mut self.labels);
         let evaluated = match &mut self.kernel {
             Kernel::Instant { read, shift } => self.builder.push_points(sent, marked, |mut out: PointsOut<'_>| {
-                let mut notes = FunctionAnnotations::default();
+                let mut annotations = FunctionAnnotations::default();
                 let series = InstantSeries { samples, metric_name: metric_name(labels) };
-                instant::eval(*read, series, ReferenceTimes { grid, shift }, &mut out, &mut notes);
-                self.call.add_annotations(notes);
+                instant::eval(*read, series, ReferenceTimes { grid, shift }, &mut out, &mut annotations);
+                self.call.add_annotations(annotations);
                 count_instant(&self.call, &out);
                 Ok(())
             }),

@@ -22,45 +22,50 @@ pub enum Outcome {
 ///
 /// # Panics
 /// When both are floats and `op` is no trim operator, or when `op` is a set operator: neither comes here.
-pub fn apply(op: BinaryOp, left: &Point, right: &Point, notes: &mut FunctionAnnotations) -> Outcome {
+pub fn apply(op: BinaryOp, left: &Point, right: &Point, annotations: &mut FunctionAnnotations) -> Outcome {
     match (left, right) {
-        (Point::Histogram(left), Point::Histogram(right)) => histograms(op, left, right, notes),
-        (Point::Histogram(left), Point::Float(right)) => with_float(op, left, *right, notes),
+        (Point::Histogram(left), Point::Histogram(right)) => histograms(op, left, right, annotations),
+        (Point::Histogram(left), Point::Float(right)) => with_float(op, left, *right, annotations),
         (Point::Float(left), Point::Histogram(right)) if op == BinaryOp::Mul => scaled(right, |h| h.mul(*left)),
-        (Point::Float(_), Point::Histogram(_)) => incompatible("float", op, "histogram", notes),
+        (Point::Float(_), Point::Histogram(_)) => incompatible("float", op, "histogram", annotations),
         (Point::Float(_), Point::Float(_)) => {
             assert!(matches!(op, BinaryOp::TrimLower | BinaryOp::TrimUpper), "floats have a way of their own");
-            incompatible("float", op, "float", notes)
+            incompatible("float", op, "float", annotations)
         }
     }
 }
 
-fn with_float(op: BinaryOp, left: &FloatHistogram, right: f64, notes: &mut FunctionAnnotations) -> Outcome {
+fn with_float(op: BinaryOp, left: &FloatHistogram, right: f64, annotations: &mut FunctionAnnotations) -> Outcome {
     match op {
         BinaryOp::Mul => scaled(left, |h| h.mul(right)),
         BinaryOp::Div => scaled(left, |h| h.div(right)),
         BinaryOp::TrimUpper => changed(left, |h| h.trim_upper(right)),
         BinaryOp::TrimLower => changed(left, |h| h.trim_lower(right)),
-        _ => incompatible("histogram", op, "float", notes),
+        _ => incompatible("histogram", op, "float", annotations),
     }
 }
 
-fn histograms(op: BinaryOp, left: &FloatHistogram, right: &FloatHistogram, notes: &mut FunctionAnnotations) -> Outcome {
+fn histograms(
+    op: BinaryOp,
+    left: &FloatHistogram,
+    right: &FloatHistogram,
+    annotations: &mut FunctionAnnotations,
+) -> Outcome {
     match op {
         BinaryOp::Add => {
             let mut sum = left.clone();
             let settled = sum.add(right);
-            combined(op, sum, settled, Operation::Addition, notes)
+            combined(op, sum, settled, Operation::Addition, annotations)
         }
         BinaryOp::Sub => {
             let mut difference = left.clone();
             let settled = difference.sub(right);
             difference.counter_reset_hint = CounterResetHint::Gauge;
-            combined(op, difference, settled, Operation::Subtraction, notes)
+            combined(op, difference, settled, Operation::Subtraction, annotations)
         }
         BinaryOp::Eq => Outcome::Holds(left.has_same_data(right)),
         BinaryOp::NotEq => Outcome::Holds(!left.has_same_data(right)),
-        _ => incompatible("histogram", op, "histogram", notes),
+        _ => incompatible("histogram", op, "histogram", annotations),
     }
 }
 
@@ -70,20 +75,20 @@ fn combined(
     mut result: FloatHistogram,
     settled: Result<Adjustments, IncompatibleSchemas>,
     operation: Operation,
-    notes: &mut FunctionAnnotations,
+    annotations: &mut FunctionAnnotations,
 ) -> Outcome {
     match settled {
         Err(IncompatibleSchemas) => {
-            notes.add(annotations::incompatible_buckets(op.as_str()));
+            annotations.add(annotations::incompatible_buckets(op.as_str()));
             Outcome::Nothing
         }
         Ok(Adjustments { hints_collided: true, .. }) => {
-            notes.add(annotations::hints_collided(operation));
+            annotations.add(annotations::hints_collided(operation));
             Outcome::Nothing
         }
         Ok(Adjustments { bounds_reconciled, .. }) => {
             if bounds_reconciled {
-                notes.add(annotations::bounds_reconciled(operation));
+                annotations.add(annotations::bounds_reconciled(operation));
             }
             result.compact();
             Outcome::Value(result.into())
@@ -104,8 +109,8 @@ fn changed(histogram: &FloatHistogram, change: impl FnOnce(&mut FloatHistogram))
     Outcome::Value(copy.into())
 }
 
-fn incompatible(left: &str, op: BinaryOp, right: &str, notes: &mut FunctionAnnotations) -> Outcome {
-    notes.add(annotations::incompatible_types(left, op.as_str(), right));
+fn incompatible(left: &str, op: BinaryOp, right: &str, annotations: &mut FunctionAnnotations) -> Outcome {
+    annotations.add(annotations::incompatible_types(left, op.as_str(), right));
     Outcome::Nothing
 }
 
@@ -129,9 +134,9 @@ mod tests {
     }
 
     fn check(op: BinaryOp, left: impl Into<Point>, right: impl Into<Point>) -> (Outcome, Vec<String>) {
-        let mut notes = FunctionAnnotations::default();
-        let outcome = apply(op, &left.into(), &right.into(), &mut notes);
-        (outcome, notes.iter().map(crate::functions::FunctionAnnotation::to_text).collect())
+        let mut annotations = FunctionAnnotations::default();
+        let outcome = apply(op, &left.into(), &right.into(), &mut annotations);
+        (outcome, annotations.iter().map(crate::functions::FunctionAnnotation::to_text).collect())
     }
 
     fn value(outcome: Outcome) -> String {
@@ -155,8 +160,8 @@ mod tests {
             (BinaryOp::Eq, Point::from(histogram(3.0)), "Holds(true)"),
             (BinaryOp::NotEq, Point::from(histogram(3.0)), "Holds(false)"),
         ] {
-            let (outcome, notes) = check(op, histogram(3.0), right);
-            assert_eq!((value(outcome).as_str(), notes.len()), (expected, 0), "{op:?}");
+            let (outcome, annotations) = check(op, histogram(3.0), right);
+            assert_eq!((value(outcome).as_str(), annotations.len()), (expected, 0), "{op:?}");
         }
         assert_eq!(value(check(BinaryOp::Mul, 2.0, histogram(1.0)).0), "{count:2, sum:2, (0.5,1]:2} Unknown");
     }
@@ -164,9 +169,9 @@ mod tests {
     #[test]
     fn what_cannot_be_computed_is_said() {
         let text = |left: Point, op: BinaryOp, right: Point| {
-            let (outcome, notes) = check(op, left, right);
-            assert_eq!((outcome, notes.len()), (Outcome::Nothing, 1));
-            notes[0].clone()
+            let (outcome, annotations) = check(op, left, right);
+            assert_eq!((outcome, annotations.len()), (Outcome::Nothing, 1));
+            annotations[0].clone()
         };
         let info = "PromQL info: incompatible sample types encountered for binary operator";
         assert_eq!(text(1.0.into(), BinaryOp::Div, histogram(1.0).into()), format!(r#"{info} "/": float / histogram"#));

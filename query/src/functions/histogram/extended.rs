@@ -37,7 +37,7 @@ pub(in crate::functions) fn between_ends(
     let is_gauge = |histogram: &FloatHistogram| histogram.counter_reset_hint == CounterResetHint::Gauge;
     let are_gauges = is_gauge(&left) && is_gauge(&right);
     if !rate.counter && !are_gauges {
-        report.notes.add(annotations::not_a_gauge(report.metric_name));
+        report.annotations.add(annotations::not_a_gauge(report.metric_name));
     }
     let mut difference = right.clone();
     let subtracted = difference.sub(&left);
@@ -63,7 +63,7 @@ fn is_of_one_kind(counter: bool, seen: HistogramSamples<'_>, report: &mut Report
             return false;
         }
         if counter && histogram.counter_reset_hint == CounterResetHint::Gauge {
-            report.notes.add(annotations::not_a_counter(report.metric_name));
+            report.annotations.add(annotations::not_a_counter(report.metric_name));
         }
     }
     true

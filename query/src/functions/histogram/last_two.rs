@@ -60,10 +60,10 @@ fn histogram_difference(
 ) -> Option<FloatHistogram> {
     let is_gauge = [from, to].map(|histogram| histogram.counter_reset_hint == CounterResetHint::Gauge);
     if rate && is_gauge.contains(&true) {
-        report.notes.add(annotations::not_a_counter(report.metric_name));
+        report.annotations.add(annotations::not_a_counter(report.metric_name));
     }
     if !rate && is_gauge.contains(&false) {
-        report.notes.add(annotations::not_a_gauge(report.metric_name));
+        report.annotations.add(annotations::not_a_gauge(report.metric_name));
     }
     let mut difference = to.clone();
     if !rate || !(by_start || to.detect_reset(from)) {
@@ -116,13 +116,13 @@ mod tests {
             left_out: &[],
             histograms: HistogramSamples { ts: &histogram_ts, list: &list, start_ts: &[] },
         };
-        let mut notes = FunctionAnnotations::default();
-        let found = between_last_two(true, seen, &mut Report { notes: &mut notes, metric_name: "m" });
+        let mut annotations = FunctionAnnotations::default();
+        let found = between_last_two(true, seen, &mut Report { annotations: &mut annotations, metric_name: "m" });
         let value = found.map(|point| match point {
             Point::Float(value) => value,
             Point::Histogram(histogram) => histogram.count,
         });
-        (value, !notes.is_empty())
+        (value, !annotations.is_empty())
     }
 
     #[test]

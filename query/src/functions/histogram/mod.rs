@@ -26,7 +26,7 @@ use pharos_model::histogram::add::{Adjustments, IncompatibleSchemas};
 
 /// What is said about the histograms of one series, to whom the metric name belongs.
 pub(super) struct Report<'a> {
-    pub(super) notes: &'a mut FunctionAnnotations,
+    pub(super) annotations: &'a mut FunctionAnnotations,
     pub(super) metric_name: &'a str,
 }
 
@@ -37,7 +37,7 @@ impl Report<'_> {
         match result {
             Ok(settled) => {
                 if settled.bounds_reconciled {
-                    self.notes.add(annotations::bounds_reconciled(operation));
+                    self.annotations.add(annotations::bounds_reconciled(operation));
                 }
                 true
             }
@@ -49,10 +49,10 @@ impl Report<'_> {
     }
 
     fn mixed_schemas(&mut self) {
-        self.notes.add(annotations::mixed_schemas(self.metric_name));
+        self.annotations.add(annotations::mixed_schemas(self.metric_name));
     }
 
     pub(super) fn mixed_kinds(&mut self) {
-        self.notes.add(annotations::mixed_kinds(self.metric_name));
+        self.annotations.add(annotations::mixed_kinds(self.metric_name));
     }
 }

@@ -27,7 +27,7 @@ pub(in crate::functions) fn mean(list: &[Arc<FloatHistogram>], report: &mut Repo
 
 fn settled(result: Result<Adjustments, IncompatibleSchemas>, report: &mut Report<'_>) -> bool {
     if result.is_ok_and(|settled| settled.hints_collided) {
-        report.notes.add(annotations::hints_collided(Operation::Aggregation));
+        report.annotations.add(annotations::hints_collided(Operation::Aggregation));
     }
     report.combined(result, Operation::Aggregation)
 }

@@ -88,7 +88,7 @@ fn increase(
     let (first, last) = (&*seen.list[0], &*seen.list[seen.list.len() - 1]);
     let is_gauge = |histogram: &FloatHistogram| histogram.counter_reset_hint == CounterResetHint::Gauge;
     if counter && seen.list.iter().any(|histogram| is_gauge(histogram)) {
-        report.notes.add(annotations::not_a_counter(report.metric_name));
+        report.annotations.add(annotations::not_a_counter(report.metric_name));
     }
     // What was before a reset does not matter, whatever its layout.
     let second = &seen.list[1];
@@ -120,7 +120,7 @@ fn increase(
             }
         }
     } else if !is_gauge(first) || !is_gauge(last) {
-        report.notes.add(annotations::not_a_gauge(report.metric_name));
+        report.annotations.add(annotations::not_a_gauge(report.metric_name));
     }
     increase.counter_reset_hint = CounterResetHint::Gauge;
     increase.compact();
@@ -130,7 +130,7 @@ fn increase(
 fn warn_of_overlap(seen: HistogramSamples<'_>, report: &mut Report<'_>) {
     let start = |at| start_of(seen.start_ts, at);
     if (1..seen.ts.len()).any(|at| is_start_overlap((start(at - 1), seen.ts[at - 1]), start(at))) {
-        report.notes.add(annotations::overlapping_start(report.metric_name));
+        report.annotations.add(annotations::overlapping_start(report.metric_name));
     }
 }
 
@@ -168,10 +168,10 @@ mod tests {
         let series = HistogramSamples { ts: &ts, list: &list, start_ts };
         let mut known = Vec::new();
         resets(series, &mut known);
-        let mut notes = FunctionAnnotations::default();
-        let mut report = Report { notes: &mut notes, metric_name: "m" };
+        let mut annotations = FunctionAnnotations::default();
+        let mut report = Report { annotations: &mut annotations, metric_name: "m" };
         let result = rate(Rate { counter, per_secs: None }, BOUNDS, series, &known, &mut report);
-        let texts = notes.iter().map(|note| note.text.clone()).collect();
+        let texts = annotations.iter().map(|note| note.text.clone()).collect();
         (result.map(|result| result.count), texts)
     }
 

@@ -14,7 +14,7 @@ pub fn at(
     seen: HistogramSamples<'_>,
     time_ms: TimestampMs,
     metric_name: &str,
-    notes: &mut FunctionAnnotations,
+    annotations: &mut FunctionAnnotations,
 ) -> Option<Arc<FloatHistogram>> {
     let next = seen.ts.partition_point(|ts| *ts < time_ms);
     if seen.ts.get(next) == Some(&time_ms) {
@@ -26,7 +26,7 @@ pub fn at(
         let carried = FloatHistogram { counter_reset_hint: CounterResetHint::Unknown, ..(*seen.list[before]).clone() };
         return Some(Arc::new(carried));
     }
-    let mut report = Report { notes, metric_name };
+    let mut report = Report { annotations, metric_name };
     let around = [&seen.list[before], &seen.list[next]];
     if around[0].uses_custom_buckets() != around[1].uses_custom_buckets() {
         report.mixed_schemas();

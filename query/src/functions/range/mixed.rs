@@ -37,15 +37,15 @@ impl RangeKernel {
         series: SeriesSamples<'_>,
         around: SeriesContext<'_, E>,
         mut out: PointsOut<'_>,
-        notes: &mut FunctionAnnotations,
+        annotations: &mut FunctionAnnotations,
     ) -> Result<(), E> {
-        let mut report = Report { notes, metric_name: around.metric_name };
+        let mut report = Report { annotations, metric_name: around.metric_name };
         if !series.left_out.is_empty() && left_out::counts(self.function) {
             self.samples_read = 0;
             let windows = Windows::new(series.floats.ts, &self.grid, &self.window, &mut self.samples_read);
             left_out::eval(self.function, windows, series.floats, series.left_out, &mut out.floats());
         } else if series.float_start_ts.is_empty() || !self.function.knows_start_timestamps() {
-            self.eval(series.floats, out.floats(), report.notes)?;
+            self.eval(series.floats, out.floats(), report.annotations)?;
         } else {
             self.eval_started(series, &mut out, &mut report)?;
         }
@@ -83,7 +83,7 @@ impl RangeKernel {
                 start_timestamps::count_resets(started, &mut self.scratch.counts);
                 counts::in_windows(windows, series.floats, selection, &self.scratch.counts, &mut floats);
             }
-            _ => return self.eval(series.floats, floats, report.notes),
+            _ => return self.eval(series.floats, floats, report.annotations),
         }
         Ok(())
     }
@@ -168,7 +168,7 @@ impl RangeKernel {
             | F::PredictLinear
             | F::DoubleExponentialSmoothing => {
                 if first_float.is_some() {
-                    report.notes.add(annotations::ignored_in_mixed_window(report.metric_name));
+                    report.annotations.add(annotations::ignored_in_mixed_window(report.metric_name));
                 }
                 StepOutcome::Floats
             }

@@ -175,7 +175,7 @@ impl RangeKernel {
         &mut self,
         samples: Samples<'_>,
         mut out: StepWriter<'_>,
-        notes: &mut FunctionAnnotations,
+        annotations: &mut FunctionAnnotations,
     ) -> Result<(), FunctionError> {
         use RangeFunction as F;
         self.samples_read = 0;
@@ -245,7 +245,7 @@ impl RangeKernel {
             (F::QuantileOverTime, _) => each(windows, samples, out, |window, seen| {
                 let phi = self.parameters[0].at(window.step);
                 if !(0.0..=1.0).contains(&phi) {
-                    notes.add(annotations::invalid_quantile(phi));
+                    annotations.add(annotations::invalid_quantile(phi));
                 }
                 Some(quantile(phi, copied(seen.values, values)))
             }),
@@ -255,7 +255,7 @@ impl RangeKernel {
             (F::Integral, _) => each(windows, samples, out, |window, seen| {
                 let parameter = self.parameters[0].at(window.step);
                 let rule = Rule::of(parameter).unwrap_or_else(|| {
-                    notes.add(annotations::invalid_integral_rule(parameter));
+                    annotations.add(annotations::invalid_integral_rule(parameter));
                     Rule::Trapezoidal
                 });
                 Some(integral(seen, rule))

@@ -48,7 +48,7 @@ pub(super) fn extrapolated(
             out.set(window.step, per_secs.map_or(increase, |secs| increase / secs));
         }
         if (window.first + 1..window.end).any(|at| is_start_overlap(series.at(at - 1), series.start_ts[at])) {
-            report.notes.add(annotations::overlapping_start(report.metric_name));
+            report.annotations.add(annotations::overlapping_start(report.metric_name));
         }
     }
 }

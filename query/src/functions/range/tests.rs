@@ -58,15 +58,15 @@ fn run(
 ) -> Result<(Vec<Option<f64>>, FunctionAnnotations), FunctionError> {
     let (ts, values): (Vec<i64>, Vec<f64>) = samples.iter().copied().unzip();
     let (mut present, mut row) = (vec![0; grid.words()], vec![0.0; grid.n]);
-    let mut notes = FunctionAnnotations::default();
+    let mut annotations = FunctionAnnotations::default();
     let mut kernel = RangeKernel::new(function, grid, window, parameters);
     // A second series must not see what the first left behind.
     for _ in 0..2 {
         present.fill(0);
         let out = StepWriter { present: &mut present, values: &mut row };
-        kernel.eval(Samples { ts: &ts, values: &values }, out, &mut notes)?;
+        kernel.eval(Samples { ts: &ts, values: &values }, out, &mut annotations)?;
     }
-    Ok(((0..grid.n).map(|i| is_set(&present, i).then_some(row[i])).collect(), notes))
+    Ok(((0..grid.n).map(|i| is_set(&present, i).then_some(row[i])).collect(), annotations))
 }
 
 /// The value at one evaluation time.
@@ -337,15 +337,15 @@ fn sums_and_means_do_not_lose_small_terms_or_overflow() {
 fn a_quantile_outside_of_its_range_is_worth_a_warning() {
     let samples = minutes(&[0.0, 1.0, 2.0]);
     for (phi, result, shown) in [(-1.0, -INF, "-1"), (2.0, INF, "2"), (NAN, NAN, "NaN")] {
-        let (row, notes) =
+        let (row, annotations) =
             run(F::QuantileOverTime, Grid::instant(180_000), plain(600_000), constants(&[phi]), &samples).unwrap();
         assert_near(row[0], Some(result), "quantile");
-        let texts: Vec<_> = notes.iter().map(|note| note.to_text()).collect();
+        let texts: Vec<_> = annotations.iter().map(|note| note.to_text()).collect();
         assert_eq!(texts, [format!("PromQL warning: quantile value should be between 0 and 1, got {shown}")]);
     }
-    let (_, notes) =
+    let (_, annotations) =
         run(F::QuantileOverTime, Grid::instant(180_000), plain(600_000), constants(&[1.0]), &samples).unwrap();
-    assert!(notes.is_empty());
+    assert!(annotations.is_empty());
 }
 
 #[test]

@@ -59,6 +59,9 @@ export function AlertsPage() {
   </>;
 }
 
+/** A line may break between the words of a NameLikeThis. */
+const breakable = (name: string) => name.split(/(?<=[a-z])(?=[A-Z])/).flatMap((word, index) => [word, <wbr key={index} />]);
+
 function RuleCard({ rule, muted }: { rule: Placed; muted: Muted[] }) {
   const { state = "unknown", alerts = [] } = rule;
   // Rules that fire are open until somebody closes them.
@@ -69,8 +72,8 @@ function RuleCard({ rule, muted }: { rule: Placed; muted: Muted[] }) {
       event.preventDefault();
       setChosen(!isOpen);
     }}>
-      <Pill tone={TONES[state]}>{state}</Pill> <b>{rule.name}</b>
-      {alerts.length > 0 && <span> {many(alerts.length, "alert")}</span>} <span class="soft">{rule.place}</span>
+      <Pill tone={TONES[state]}>{state}</Pill> <b>{breakable(rule.name)}</b>
+      {alerts.length > 0 && <span> {many(alerts.length, "alert")}</span>} <span class="soft place">{rule.place}</span>
     </summary>
     {rule.lastError && <Note kind="error">{rule.lastError}</Note>}
     <div class="rule-line"><ExpressionLink expr={rule.query} /> <span class="soft">{waits(rule)}</span></div>

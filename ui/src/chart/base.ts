@@ -59,6 +59,11 @@ export function timeLabels(splits: number[], increment: number): string[] {
   });
 }
 
+/** Pixels between labels of the time axis. A narrow chart has few, so they stand closer unless they may have seconds. */
+function timeSpace(_chart: uPlot, _axis: number, start: number, end: number, width: number): number {
+  return width < NARROW && end - start >= 240 ? 42 : 70;
+}
+
 export function drawChart(parent: HTMLElement, parts: ChartParts): Drawn {
   const { grid, onSpan, hint } = parts;
   const soft = themeColor("--soft");
@@ -76,11 +81,13 @@ export function drawChart(parent: HTMLElement, parts: ChartParts): Drawn {
   const chart = new uPlot({
     ...size(parent),
     legend: { show: false },
+    // Half of the last time reaches beyond the right edge.
+    padding: [null, 28, null, null],
     // Where days begin on the axis.
     ...(isUtc() && { tzDate: (at: number) => uPlot.tzDate(new Date(at * 1000), "UTC") }),
     scales: { x: { time: true, range: (_, min, max) => [min, max] }, y: parts.y },
     axes: [
-      { ...axis, space: 70, values: (_, splits, _axis, _space, increment) => timeLabels(splits, increment) },
+      { ...axis, space: timeSpace, values: (_, splits, _axis, _space, increment) => timeLabels(splits, increment) },
       { ...axis, size: (_, values) => 16 + 7 * Math.max(2, ...(values ?? []).map((value) => value?.length ?? 0)), values: (_, splits) => splits.map(short), ...parts.yAxis },
     ],
     series: [{}, ...parts.series],

@@ -50,7 +50,7 @@ export function drawHeatmap(parent: HTMLElement, { grid, heat, onSpan }: HeatSpe
     return bounds.flatMap((_, at) => (at % every === 0 ? [at] : []));
   };
   const all = times(grid);
-  return drawChart(parent, {
+  const { chart: drawn, destroy } = drawChart(parent, {
     grid, onSpan,
     columns: [all, all.map(() => null)],
     series: [{ paths: () => null, points: { show: false } }],
@@ -67,4 +67,20 @@ export function drawHeatmap(parent: HTMLElement, { grid, heat, onSpan }: HeatSpe
       };
     },
   });
+  const scale = parent.appendChild(scaleElement(highest, isDark));
+  return { chart: drawn, destroy: () => {
+    destroy();
+    scale.remove();
+  } };
+}
+
+/** What the colours stand for. */
+function scaleElement(highest: number, isDark: boolean): HTMLElement {
+  const box = document.createElement("div");
+  const bar = document.createElement("span");
+  const stops = Array.from({ length: 21 }, (_, at) => heatColor(at / 20, isDark));
+  box.className = "heat-scale soft";
+  bar.style.background = `linear-gradient(to right, ${stops.join()})`;
+  box.append("0", bar, short(highest));
+  return box;
 }

@@ -1,3 +1,4 @@
+import type { ComponentChildren } from "preact";
 import { usePolled } from "../api/polled";
 import { bytes, short as shortNumber } from "../lib/numbers";
 import { Pill } from "../parts/pill";
@@ -16,10 +17,9 @@ function heard(ms: number | null | undefined): string {
 }
 
 /** What the node that was asked hears of another in gossip. */
-function Gossip({ of }: { of: Node["gossip"] }) {
-  if (!of) return <td>–</td>;
+function Gossip({ of }: { of: NonNullable<Node["gossip"]> }) {
   const title = [of.refused, of.version && `version ${of.version}`, of.config && `configuration ${of.config}`].filter(Boolean).join("\n");
-  return <td title={title}>{of.refused ? "refused" : heard(of.heard_ms)}</td>;
+  return <span title={title}>{of.refused ? "refused" : heard(of.heard_ms)}</span>;
 }
 
 /** A node that is alone does not gossip. */
@@ -28,31 +28,38 @@ function OwnFreeDisk() {
   return <>{data ? bytes(sumOf(data, "pharos_storage_disk_free_bytes")) : "–"}</>;
 }
 
-export function Nodes({ status, short }: { status: Cluster; short: (id: string) => string }) {
-  return <Wide label="Nodes"><table>
-    <thead><tr>
-      {["Node", "State", "Zone", "HTTP", "Peers", "Configuration", "Last heard", "Gossip"].map((head) => <th key={head}>{head}</th>)}
-      {["Leaders", "Replicas", "Moving in", "CPU", "Samples/s", "Series", "Free disk"].map((head) => <th key={head} class="value">{head}</th>)}
-    </tr></thead>
-    <tbody>{status.nodes.map((node) => {
-      const load = node.gossip?.load;
-      return <tr key={node.id} class="nowrap">
-        <td class="mono" title={node.id}>{short(node.id)}</td>
-        <td><Pill tone={!node.alive ? "bad" : node.state === "active" ? "good" : "warn"}>{node.alive ? node.state : "silent"}</Pill></td>
-        <td>{node.zone || "–"}</td>
-        <td>{node.http || "–"}</td>
-        <td>{node.peer || "–"}</td>
-        <td>{configText(node.config)}</td>
-        <td>{heard(node.silence_ms)}</td>
-        <Gossip of={node.gossip} />
-        <td class="value">{node.leaders}</td>
-        <td class="value">{node.replicas}</td>
-        <td class="value">{node.coming}</td>
-        <td class="value">{load ? load.cpu.toFixed(2) : "–"}</td>
-        <td class="value">{load ? shortNumber(Math.round(load.samples)) : "–"}</td>
-        <td class="value">{load ? shortNumber(load.series) : "–"}</td>
-        <td class="value">{load?.free_bytes !== undefined ? bytes(load.free_bytes) : status.nodes.length === 1 ? <OwnFreeDisk /> : "–"}</td>
-      </tr>;
-    })}</tbody>
+interface Column {
+  head: string;
+  isNumber?: boolean;
+  /** Nothing where the node has no such thing. */
+  cell: (node: Node, isAlone: boolean) => ComponentChildren;
+}
+
+const COLUMNS: Column[] = [
+  { head: "Zone", cell: (node) => node.zone },
+  { head: "HTTP", cell: (node) => node.http },
+  { head: "Peers", cell: (node) => node.peer },
+  { head: "Configuration", cell: (node) => configText(node.config) },
+  { head: "Last heard", cell: (node) => heard(node.silence_ms) },
+  { head: "Gossip", cell: ({ gossip }) => gossip && <Gossip of={gossip} /> },
+  { head: "Leaders", isNumber: true, cell: (node) => String(node.leaders) },
+  { head: "Replicas", isNumber: true, cell: (node) => String(node.replicas) },
+  { head: "Moving in", isNumber: true, cell: (node) => String(node.coming) },
+  { head: "CPU", isNumber: true, cell: ({ gossip }) => gossip?.load?.cpu.toFixed(2) },
+  { head: "Samples/s", isNumber: true, cell: ({ gossip }) => gossip?.load && shortNumber(Math.round(gossip.load.samples)) },
+  { head: "Series", isNumber: true, cell: ({ gossip }) => gossip?.load && shortNumber(gossip.load.series) },
+  { head: "Free disk", isNumber: true, cell: ({ gossip }, isAlone) => (gossip?.load?.free_bytes !== undefined ? bytes(gossip.load.free_bytes) : isAlone && <OwnFreeDisk />) },
+];
+
+export function Nodes({ status: { nodes }, short }: { status: Cluster; short: (id: string) => string }) {
+  const isAlone = nodes.length === 1;
+  const columns = COLUMNS.filter(({ cell }) => nodes.some((node) => cell(node, isAlone)));
+  return <Wide label="Nodes"><table class="stacked">
+    <thead><tr><th>Node</th><th>State</th>{columns.map(({ head, isNumber }) => <th key={head} class={isNumber ? "value" : ""}>{head}</th>)}</tr></thead>
+    <tbody>{nodes.map((node) => <tr key={node.id} class="nowrap">
+      <td class="mono" title={node.id}>{short(node.id)}</td>
+      <td><Pill tone={!node.alive ? "bad" : node.state === "active" ? "good" : "warn"}>{node.alive ? node.state : "silent"}</Pill></td>
+      {columns.map(({ head, isNumber, cell }) => <td key={head} class={isNumber ? "value" : ""} data-head={head}>{cell(node, isAlone) || "–"}</td>)}
+    </tr>)}</tbody>
   </table></Wide>;
 }

@@ -1,4 +1,4 @@
-/** A table that may be wider than the screen: it scrolls for itself, by keyboard too. */
+/** A table or text that may be wider than the screen: it scrolls for itself, by keyboard too. */
 import type { ComponentChildren } from "preact";
 
 export function Wide({ label, children }: { label: string; children: ComponentChildren }) {

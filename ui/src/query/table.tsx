@@ -8,13 +8,17 @@ import { hasSeries, type InstantData, type InstantSeries } from "./ask";
 const ROWS = 500;
 const ORDERS = ["as it came", "by value", "by name"] as const;
 
+/** Four digits tell the finest buckets apart; bounds that somebody has chosen stay as they are. */
+const rounded = (bound: string) => (bound.length > 12 ? String(Number(Number(bound).toPrecision(4))) : bound);
+
 function Buckets({ histogram: { count, sum, buckets = [] } }: { histogram: Histogram }) {
   const most = Math.max(...buckets.map((bucket) => parseValue(bucket[3])));
   return <div class="buckets">
     <div><span class="soft">count</span> {count} <span class="soft">sum</span> {sum}</div>
     <table><tbody>{buckets.map((bucket) => <tr key={bucket[1]}>
-      <td>{bucketText(bucket)}</td>
-      <td class="value"><meter min={0} max={most || 1} value={parseValue(bucket[3])} aria-hidden="true" /> {bucket[3]}</td>
+      <td title={bucketText(bucket)}>{bucketText([bucket[0], rounded(bucket[1]), rounded(bucket[2]), bucket[3]])}</td>
+      <td><meter min={0} max={most || 1} value={parseValue(bucket[3])} aria-hidden="true" /></td>
+      <td class="value">{bucket[3]}</td>
     </tr>)}</tbody></table>
   </div>;
 }

@@ -5,6 +5,7 @@ import { usePolled } from "../api/polled";
 import { bytes } from "../lib/numbers";
 import { ago } from "../lib/time";
 import { PageHead } from "../parts/page";
+import { Wide } from "../parts/wide";
 import { WithoutEffect } from "./without_effect";
 
 interface Document {
@@ -44,7 +45,7 @@ function Text({ title, text }: { title: string; text: string }) {
     <div class="text">
       {/* Browsers have a clipboard only where the page came over TLS or from this machine. */}
       {navigator.clipboard && <button type="button" onClick={() => navigator.clipboard.writeText(text).then(() => setCopied(true))}>{isCopied ? "Copied" : "Copy"}</button>}
-      <pre>{text}</pre>
+      <Wide label={title}><pre>{text}</pre></Wide>
     </div>
   </details>;
 }

@@ -91,7 +91,7 @@ function TargetRow({ target }: { target: Target }) {
     <td><Pill tone={HEALTH[target.health]}>{target.health}</Pill></td>
     <td><LabelBoxes labels={target.labels} /></td>
     <td class="value">
-      {ago(target.lastScrape)} <span class="soft">in {formatElapsed(target.lastScrapeDuration)}</span>
+      {ago(target.lastScrape)}<span class="soft">, took {formatElapsed(target.lastScrapeDuration)}</span>
       <div class="soft">every {target.scrapeInterval}, timeout {target.scrapeTimeout}</div>
       <a href={queryAddress({ expr: selector({ job, instance }), tab: "table" })}>series</a>
     </td>

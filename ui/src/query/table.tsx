@@ -1,6 +1,7 @@
 /** The answer of an instant query. */
 import { useState } from "preact/hooks";
 import { SeriesName } from "../parts/series";
+import { Wide } from "../parts/wide";
 import { many } from "../lib/numbers";
 import { bucketText, histogramText, parseValue, seriesName, type Histogram } from "../lib/series";
 import { hasSeries, type InstantData, type InstantSeries } from "./ask";
@@ -15,11 +16,11 @@ function Buckets({ histogram: { count, sum, buckets = [] } }: { histogram: Histo
   const most = Math.max(...buckets.map((bucket) => parseValue(bucket[3])));
   return <div class="buckets">
     <div><span class="soft">count</span> {count} <span class="soft">sum</span> {sum}</div>
-    <table><tbody>{buckets.map((bucket) => <tr key={bucket[1]}>
+    <Wide label="Buckets"><table><tbody>{buckets.map((bucket) => <tr key={bucket[1]}>
       <td title={bucketText(bucket)}>{bucketText([bucket[0], rounded(bucket[1]), rounded(bucket[2]), bucket[3]])}</td>
-      <td><meter min={0} max={most || 1} value={parseValue(bucket[3])} aria-hidden="true" /></td>
+      <td><meter min={0} max={most || 1} value={parseValue(bucket[3])} aria-label="share" /></td>
       <td class="value">{bucket[3]}</td>
-    </tr>)}</tbody></table>
+    </tr>)}</tbody></table></Wide>
   </div>;
 }
 

@@ -9,8 +9,8 @@ import { chromium } from "playwright-core";
 const [node, only = ""] = process.argv.slice(2);
 // Machines are slow and shared.
 const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 60_000);
-/** Would take an hour: each of 10,800 steps sorts 600,000 samples. */
-const ENDLESS = "quantile_over_time(0.5, sin(vector(time()))[7d:1s])";
+/** Takes many minutes: each of 10,800 steps looks for the median of five million samples. */
+const ENDLESS = "quantile_over_time(0.5, sin(vector(time()))[60d:1s])";
 
 const open = (page, path) => page.goto(new URL(path, node).href);
 const editor = (page) => page.getByRole("textbox", { name: "Expression" });

@@ -20,8 +20,8 @@ pub async fn output_of(mut program: Command) -> Result<Vec<u8>, String> {
     let output = output.map_err(|error| format!("cannot be read: {error}"))?;
     // What a program that has ended leaves running, such as an agent, is meant to stay.
     group.0 = None;
-    let said = String::from_utf8_lossy(&output.stderr);
-    match said.trim().lines().last() {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    match stderr.trim().lines().last() {
         _ if output.status.success() => Ok(output.stdout),
         Some(reason) => Err(format!("fails: {}: {reason}", output.status)),
         None => Err(format!("fails: {}", output.status)),

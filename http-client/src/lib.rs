@@ -48,7 +48,7 @@ use tls::TlsMaterial;
 pub use tls::tls_client;
 
 /// How long an unused connection is kept; longer than any sane scrape interval.
-const IDLE_CONNECTION_KEPT: Duration = Duration::from_secs(300);
+const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);
 /// A server that is silent for so long while an answer is under way is asked (by an HTTP/2 ping) whether it is there.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// How long it has for that.
@@ -248,7 +248,7 @@ impl Transport {
             .use_preconfigured_tls(tls.client_config(self.enable_http2)?)
             .http2_keep_alive_interval(SILENCE_MAX)
             .http2_keep_alive_timeout(PING_ANSWER_MAX)
-            .pool_idle_timeout(IDLE_CONNECTION_KEPT)
+            .pool_idle_timeout(IDLE_CONNECTION_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_HOST_MAX);
         if !self.enable_http2 {
             builder = builder.http1_only();

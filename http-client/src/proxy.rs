@@ -92,7 +92,7 @@ impl Rule<'_> {
     }
 
     /// Where a SOCKS5 proxy is, and who we are there.
-    pub(super) fn place(&self) -> Option<Intercept> {
+    pub(super) fn socks_server(&self) -> Option<Intercept> {
         // Without the exceptions, which may be for all hosts.
         Matcher::builder().all(self.url.expose().as_str()).build().intercept(&Uri::from_static("http://any/"))
     }

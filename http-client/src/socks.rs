@@ -15,7 +15,7 @@ use rustls::ClientConfig;
 
 use super::error::SendError;
 use super::proxy::Rule;
-use super::{ClientError, IDLE_CONNECTION_KEPT, IDLE_CONNECTIONS_PER_HOST_MAX};
+use super::{ClientError, IDLE_CONNECTION_TIMEOUT, IDLE_CONNECTIONS_PER_HOST_MAX};
 
 /// Of a proxy whose URL names none.
 const DEFAULT_PORT: u16 = 1080;
@@ -30,7 +30,7 @@ pub(super) struct SocksClient {
 impl SocksClient {
     pub(super) fn new(rule: &Rule<'_>, tls: ClientConfig) -> Result<Self, ClientError> {
         let unusable = || ClientError::Proxy("the URL cannot be used");
-        let proxy = rule.place().ok_or_else(unusable)?;
+        let proxy = rule.socks_server().ok_or_else(unusable)?;
         let address = with_port(proxy.uri(), Scheme::HTTP, DEFAULT_PORT).ok_or_else(unusable)?;
         let mut connector = SocksV5::new(address, HttpConnector::new());
         if let Some((user, password)) = proxy.raw_auth() {
@@ -38,7 +38,7 @@ impl SocksClient {
         }
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_CONNECTION_KEPT)
+            .pool_idle_timeout(IDLE_CONNECTION_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_HOST_MAX)
             .build(HttpsConnector::from((connector, tls)));
         Ok(Self { matcher: rule.matcher(), client })

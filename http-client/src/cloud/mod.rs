@@ -77,7 +77,7 @@ const METADATA_TIME_MAX: Duration = Duration::from_secs(2);
 #[derive(Clone, Debug, Default)]
 pub struct Clouds {
     variables: Arc<BTreeMap<&'static str, String>>,
-    place: MetadataLocation,
+    location: MetadataLocation,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -94,17 +94,17 @@ enum MetadataLocation {
 impl Clouds {
     /// As a process finds them.
     pub fn of_process(variable: impl Fn(&str) -> Option<String>) -> Self {
-        Self { place: MetadataLocation::Public, ..Self::with_variables(variable) }
+        Self { location: MetadataLocation::Public, ..Self::with_variables(variable) }
     }
 
     /// All services at one server: `https://HOST/PATH` is `server/HOST/PATH` there.
     pub fn at(server: Url, variable: impl Fn(&str) -> Option<String>) -> Self {
-        Self { place: MetadataLocation::Server(server), ..Self::with_variables(variable) }
+        Self { location: MetadataLocation::Server(server), ..Self::with_variables(variable) }
     }
 
     fn with_variables(variable: impl Fn(&str) -> Option<String>) -> Self {
         let set = VARIABLES.iter().filter_map(|name| Some((*name, variable(name).filter(|value| !value.is_empty())?)));
-        Self { variables: Arc::new(set.collect()), place: MetadataLocation::Nowhere }
+        Self { variables: Arc::new(set.collect()), location: MetadataLocation::Nowhere }
     }
 
     /// An environment variable; empty if it is not set.
@@ -117,7 +117,7 @@ impl Clouds {
     pub fn url(&self, known: &str) -> Result<Url, CloudError> {
         let invalid = || CloudError::Url(known.to_owned());
         let url = Url::parse(known).map_err(|_| invalid())?;
-        match &self.place {
+        match &self.location {
             _ if is_own_machine(&url) => Ok(url),
             MetadataLocation::Nowhere => Err(CloudError::Nowhere(known.to_owned())),
             MetadataLocation::Public => Ok(url),
@@ -172,10 +172,10 @@ pub enum CloudError {
     Client(#[from] ClientError),
     #[error(transparent)]
     Request(#[from] RequestError),
-    #[error("{who} refused with HTTP status {status}: {message}")]
-    Refused { who: &'static str, status: StatusCode, message: String },
-    #[error("broken answer of {who}: {problem}")]
-    Broken { who: &'static str, problem: String },
+    #[error("{issuer} refused with HTTP status {status}: {message}")]
+    Rejected { issuer: &'static str, status: StatusCode, message: String },
+    #[error("broken answer of {issuer}: {problem}")]
+    Broken { issuer: &'static str, problem: String },
     #[error("invalid URL {0:?}")]
     Url(String),
     #[error("no clouds are known here, and so not {0}")]
@@ -199,12 +199,12 @@ impl TokenClient {
     }
 
     /// An answer that is no refusal.
-    async fn ask(&self, who: &'static str, request: TokenRequest<'_>) -> Result<String, CloudError> {
+    async fn ask(&self, issuer: &'static str, request: TokenRequest<'_>) -> Result<String, CloudError> {
         let TokenRequest { method, url, headers, body, time_max } = request;
         let asked = async {
             let mut response = self.0.send(method, url, &headers, body).await?;
             let mut read = Vec::new();
-            let broken = |problem| CloudError::Broken { who, problem };
+            let broken = |problem| CloudError::Broken { issuer, problem };
             while let Some(chunk) = response.chunk().await.map_err(|error| broken(body_problem(&error)))? {
                 read.extend_from_slice(&chunk);
                 if read.len() > ANSWER_BYTES_MAX {
@@ -215,7 +215,7 @@ impl TokenClient {
             if status.is_success() {
                 return Ok(text);
             }
-            Err(CloudError::Refused { who, status, message: text.chars().take(300).collect() })
+            Err(CloudError::Rejected { issuer, status, message: text.chars().take(300).collect() })
         };
         tokio::time::timeout(time_max, asked).await.unwrap_or_else(|_| Err(RequestError::timeout(url).into()))
     }

@@ -33,12 +33,12 @@ pub(super) struct TokenAnswer {
 impl TokenAnswer {
     pub(super) async fn ask(
         client: &TokenClient,
-        who: &'static str,
+        issuer: &'static str,
         request: TokenRequest<'_>,
     ) -> Result<Self, CloudError> {
-        let text = client.ask(who, request).await?;
+        let text = client.ask(issuer, request).await?;
         // The parser's message could repeat the token.
-        serde_json::from_str(&text).map_err(|_| CloudError::Broken { who, problem: "it has no token".into() })
+        serde_json::from_str(&text).map_err(|_| CloudError::Broken { issuer, problem: "it has no token".into() })
     }
 
     /// `now` is the monotonic time before it was asked for.

@@ -65,7 +65,8 @@ impl Signer {
                 "no region for AWS is configured, and the machine does not know one: {error}"
             ))
         })?;
-        let broken = |error: serde_json::Error| CloudError::Broken { who: "AWS metadata", problem: error.to_string() };
+        let broken =
+            |error: serde_json::Error| CloudError::Broken { issuer: "AWS metadata", problem: error.to_string() };
         serde_json::from_str::<Machine>(&document).map(|machine| machine.region).map_err(broken)
     }
 
@@ -106,7 +107,7 @@ impl Signer {
         match self.profile_keys(name, PROFILES_MAX).await? {
             Some(keys) => Ok(keys),
             None if !identity.profile.is_empty() => Err(CloudError::Credentials(format!("no profile {name:?} of AWS"))),
-            None => self.keys_of_place().await,
+            None => self.keys_of_host().await,
         }
     }
 
@@ -137,7 +138,7 @@ impl Signer {
                     let [id, secret, token] = names.map(|name| self.clouds.variable(name));
                     lasting(id, secret, token)
                 }
-                "EcsContainer" | "Ec2InstanceMetadata" => self.keys_of_place().await?,
+                "EcsContainer" | "Ec2InstanceMetadata" => self.keys_of_host().await?,
                 _ => return Err(failed("has an unknown credential_source")),
             }
         } else if !profile.get("credential_process").is_empty() {
@@ -171,7 +172,7 @@ impl Signer {
     }
 
     /// Those of the container, else of the machine.
-    async fn keys_of_place(&self) -> Result<Keys, CloudError> {
+    async fn keys_of_host(&self) -> Result<Keys, CloudError> {
         let variable = |name: &str| self.clouds.variable(name);
         let (relative, full) =
             (variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), variable("AWS_CONTAINER_CREDENTIALS_FULL_URI"));
@@ -273,7 +274,7 @@ impl Signer {
             let found = lasting(field("AccessKeyId")?, field("SecretAccessKey")?, field("SessionToken")?);
             Some(Keys { expires_at: Some(expires_at), ..found })
         };
-        found().ok_or_else(|| CloudError::Broken { who: "AWS STS", problem: "it has no credentials".into() })
+        found().ok_or_else(|| CloudError::Broken { issuer: "AWS STS", problem: "it has no credentials".into() })
     }
 }
 
@@ -289,9 +290,9 @@ fn form(action: &str, role: &str, session_name: &str) -> Vec<(String, String)> {
         .into()
 }
 
-fn given(who: &'static str, text: &str) -> Result<Keys, CloudError> {
+fn given(issuer: &'static str, text: &str) -> Result<Keys, CloudError> {
     // The parser's message could repeat a key.
-    let broken = || CloudError::Broken { who, problem: "it has no credentials".into() };
+    let broken = || CloudError::Broken { issuer, problem: "it has no credentials".into() };
     let given: IssuedKeys = serde_json::from_str(text).map_err(|_| broken())?;
     let end = given.expiration.as_deref().map(DateTime::parse_from_rfc3339).transpose().map_err(|_| broken())?;
     let token = given.token.unwrap_or_default();

@@ -20,8 +20,8 @@ const TIME_MIN: Duration = Duration::from_secs(10);
 /// Longest answer that is taken.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Longest text of a refusal that is read, and that is told.
-const REFUSAL_BYTES_MAX: usize = 64 << 10;
-const REFUSAL_CHARS_MAX: usize = 300;
+const ERROR_BYTES_MAX: usize = 64 << 10;
+const ERROR_CHARS_MAX: usize = 300;
 /// Times that a busy server is asked.
 const TRIES_MAX: u32 = 3;
 /// Pause before the second try, unless the server asks for another.
@@ -40,7 +40,7 @@ pub(super) enum ApiError {
     #[error(transparent)]
     Request(#[from] RequestError),
     #[error("server returned HTTP status {status}: {message}")]
-    Refused { status: StatusCode, message: String },
+    Rejected { status: StatusCode, message: String },
     #[error("broken answer of {at}: {problem}")]
     Broken { at: String, problem: String },
 }
@@ -116,7 +116,7 @@ impl ApiClient {
                     tokio::time::sleep(wait.unwrap_or(pause).min(RETRY_PAUSE_MAX)).await;
                     pause *= 2;
                 }
-                Err(ErrorResponse { status, message, .. }) => return Err(ApiError::Refused { status, message }),
+                Err(ErrorResponse { status, message, .. }) => return Err(ApiError::Rejected { status, message }),
             }
         }
         unreachable!("the last try returns")
@@ -138,8 +138,8 @@ impl ApiClient {
                 .map(|body| Ok(Answer { headers, body, at: at.clone() }))
                 .map_err(|problem| ApiError::Broken { at, problem });
         }
-        let body = read(&mut response, REFUSAL_BYTES_MAX).await.unwrap_or_default();
-        let message = String::from_utf8_lossy(&body).trim().chars().take(REFUSAL_CHARS_MAX).collect();
+        let body = read(&mut response, ERROR_BYTES_MAX).await.unwrap_or_default();
+        let message = String::from_utf8_lossy(&body).trim().chars().take(ERROR_CHARS_MAX).collect();
         let wait = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
         Ok(Err(ErrorResponse { status, message, wait: wait.map(Duration::from_secs) }))
     }

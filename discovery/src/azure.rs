@@ -28,8 +28,8 @@ const SCALE_SET_NETWORK: &str = "2018-10-01";
 /// Interfaces that are asked for at once.
 const REQUESTS_AT_ONCE_MAX: usize = 16;
 /// Refreshes that an interface is remembered for: ten and up to three more, so that they are not asked for all at once.
-const KEPT_FOR: u64 = 10;
-const KEPT_SPREAD: u64 = 3;
+const CACHED_REFRESHES: u64 = 10;
+const CACHED_REFRESHES_SPREAD: u64 = 3;
 
 fields! { "camelCase"
     struct Machine {
@@ -198,7 +198,7 @@ impl AzureDiscovery {
         let mut headers = HeaderMap::new();
         self.tokens.authorize(&mut headers).await?;
         let answer = self.client.get_json(url, &headers).await;
-        if let Err(ApiError::Refused { status: StatusCode::UNAUTHORIZED, .. }) = &answer {
+        if let Err(ApiError::Rejected { status: StatusCode::UNAUTHORIZED, .. }) = &answer {
             self.tokens.forget().await;
         }
         Ok(answer?)
@@ -216,7 +216,7 @@ impl AzureDiscovery {
         let found: Vec<_> = futures::stream::iter(requests).buffer_unordered(REQUESTS_AT_ONCE_MAX).collect().await;
         for (number, found) in (0..).zip(found) {
             if let Some((id, interface)) = found? {
-                self.interfaces.insert(id, (interface, now + KEPT_FOR + number % KEPT_SPREAD));
+                self.interfaces.insert(id, (interface, now + CACHED_REFRESHES + number % CACHED_REFRESHES_SPREAD));
             }
         }
         Ok(())
@@ -241,7 +241,7 @@ impl AzureDiscovery {
         url.query_pairs_mut().append_pair("$expand", "ipConfigurations/publicIPAddress");
         match self.get(&url).await {
             Ok(interface) => Ok(Some((id.to_owned(), interface))),
-            Err(RefreshError::Api(ApiError::Refused { status: StatusCode::NOT_FOUND, .. })) => {
+            Err(RefreshError::Api(ApiError::Rejected { status: StatusCode::NOT_FOUND, .. })) => {
                 warn!(id, "network interface does not exist");
                 Ok(None)
             }
@@ -294,9 +294,9 @@ mod tests {
     use pharos_config::load::parse;
     use pharos_test_server::TestServer;
 
-    use super::super::tests::answers::{Service, kept};
+    use super::super::tests::answers::{Service, recorded_answers};
     use super::super::tests::options;
-    use super::super::tests::promtool::assert_kept_labels;
+    use super::super::tests::promtool::assert_recorded_labels;
     use super::*;
 
     const ANSWERS: &str = include_str!("../testdata/azure/answers.json");
@@ -305,15 +305,15 @@ mod tests {
     /// `benches/alike/clouds.py` compares what is expected with promtool.
     #[tokio::test]
     async fn labels_are_those_of_prometheus() {
-        let server = TestServer::start(kept(ANSWERS)).await;
+        let server = TestServer::start(recorded_answers(ANSWERS)).await;
         let mut options = options().0;
         options.clouds = Clouds::at(server.url("/"), |_| None);
-        assert_kept_labels(options, "azure/machines", &format!("azure_sd_configs: [{{{ACCOUNT}}}]")).await;
+        assert_recorded_labels(options, "azure/machines", &format!("azure_sd_configs: [{{{ACCOUNT}}}]")).await;
     }
 
     #[tokio::test]
     async fn interfaces_are_asked_for_once_in_some_refreshes() {
-        let server = TestServer::start(kept(ANSWERS)).await;
+        let server = TestServer::start(recorded_answers(ANSWERS)).await;
         let mut options = options().0;
         options.clouds = Clouds::at(server.url("/"), |_| None);
         let config = parse(&format!("{{{ACCOUNT}}}")).unwrap().unwrap();

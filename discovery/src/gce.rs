@@ -80,7 +80,7 @@ impl Poll for GceDiscovery {
             let mut headers = HeaderMap::new();
             self.tokens.authorize(&mut headers).await?;
             let page = self.client.get_json::<Page>(&url, &headers).await;
-            if let Err(ApiError::Refused { status: StatusCode::UNAUTHORIZED, .. }) = &page {
+            if let Err(ApiError::Rejected { status: StatusCode::UNAUTHORIZED, .. }) = &page {
                 self.tokens.forget().await;
             }
             let page = page?;
@@ -123,19 +123,19 @@ fn target(instance: &Instance, config: &GceSdConfig) -> Option<(String, LabelSet
 mod tests {
     use pharos_test_server::TestServer;
 
-    use super::super::tests::answers::{Service, kept};
+    use super::super::tests::answers::{Service, recorded_answers};
     use super::super::tests::options;
-    use super::super::tests::promtool::assert_kept_labels;
+    use super::super::tests::promtool::assert_recorded_labels;
     use super::*;
 
     /// `benches/alike/clouds.py` compares what is expected with promtool.
     #[tokio::test]
     async fn labels_are_those_of_prometheus() {
-        let server = TestServer::start(kept(include_str!("../testdata/gce/answers.json"))).await;
+        let server = TestServer::start(recorded_answers(include_str!("../testdata/gce/answers.json"))).await;
         let mut options = options().0;
         options.clouds = Clouds::at(server.url("/"), |_| None);
         let config = "gce_sd_configs: [{project: p, zone: z, filter: 'status = RUNNING'}]";
-        assert_kept_labels(options, "gce/instances", config).await;
+        assert_recorded_labels(options, "gce/instances", config).await;
         assert_eq!(server.last_header("authorization"), "Bearer t");
         let queries = server.requests().into_iter().filter(|request| request.uri.path().ends_with("/instances"));
         let queries: Vec<_> = queries.map(|request| request.uri.query().unwrap_or_default().to_owned()).collect();

@@ -51,7 +51,7 @@ impl Poll for KumaDiscovery {
             "version_info": version, "response_nonce": nonce, "type_url": ASSIGNMENT, "node": { "id": self.config.client_id },
         });
         let answer = match self.client.post_json(&self.url, &request).await {
-            Err(ApiError::Refused { status: StatusCode::NOT_MODIFIED, .. }) => return Ok(self.groups.clone()),
+            Err(ApiError::Rejected { status: StatusCode::NOT_MODIFIED, .. }) => return Ok(self.groups.clone()),
             answer => answer?,
         };
         let found: Value = answer.json()?;

@@ -105,16 +105,16 @@ impl Service {
         let _permit = self.permits.acquire().await;
         self.signer.sign(&method, &url, &mut headers, &body).await?;
         let answer = self.client.send(method, &url, &headers, body).await;
-        if let Err(ApiError::Refused { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, .. }) = &answer {
+        if let Err(ApiError::Rejected { status: StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, .. }) = &answer {
             self.signer.forget_keys().await;
         }
         let answer = answer?;
         if !matches!(self.protocol, Protocol::Query(_)) {
             return Ok(answer.json()?);
         }
-        let mut found = answer.xml(&format!("{action}Response"), "")?;
+        let mut pointer = answer.xml(&format!("{action}Response"), "")?;
         // All services but EC2 have it one step further in.
-        Ok(found.get_mut(format!("{action}Result")).map(Value::take).unwrap_or(found))
+        Ok(pointer.get_mut(format!("{action}Result")).map(Value::take).unwrap_or(pointer))
     }
 
     /// All items of a list.
@@ -143,11 +143,11 @@ impl Service {
         action: &str,
         (ids, length): (&[String], usize),
         parameters: impl Fn(&[String]) -> Value,
-        found: &str,
+        pointer: &str,
     ) -> Result<Vec<Value>, RefreshError> {
         let requests: Vec<Value> = ids.chunks(length).map(parameters).collect();
         let answers: Vec<Value> = all(requests.iter().map(|parameters| self.ask(action, parameters)).collect()).await?;
-        Ok(answers.iter().flat_map(|answer| items(answer, found)).cloned().collect())
+        Ok(answers.iter().flat_map(|answer| items(answer, pointer)).cloned().collect())
     }
 }
 

@@ -16,7 +16,7 @@ const ZONES: &str = "<DescribeAvailabilityZonesResponse><availabilityZoneInfo>\
     <item><zoneName>eu-west-1a</zoneName><zoneId>euw1-az3</zoneId></item>\
     <item><zoneName>eu-west-1b</zoneName><zoneId>euw1-az1</zoneId></item>\
     </availabilityZoneInfo></DescribeAvailabilityZonesResponse>";
-const REFUSED: &str = "<Response><Errors><Error><Code>RequestLimitExceeded</Code></Error></Errors></Response>";
+const THROTTLED: &str = "<Response><Errors><Error><Code>RequestLimitExceeded</Code></Error></Errors></Response>";
 
 /// Answers the second page with a status.
 async fn ec2(second: Arc<AtomicU16>) -> TestServer {
@@ -29,7 +29,7 @@ async fn ec2(second: Arc<AtomicU16>) -> TestServer {
                 200 => (200, PAGES[1]),
                 // The connection's end does not show in a body without length.
                 206 => (200, &PAGES[1][..900]),
-                status => (status, REFUSED),
+                status => (status, THROTTLED),
             },
         };
         let mut response = respond(status, "text/xml", text);

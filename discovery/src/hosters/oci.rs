@@ -95,7 +95,7 @@ impl User<'_> {
                     return Ok(target(self.config, instance, &interface));
                 }
                 // It was detached meanwhile.
-                Ok(_) | Err(RefreshError::Api(ApiError::Refused { status: StatusCode::NOT_FOUND, .. })) => {}
+                Ok(_) | Err(RefreshError::Api(ApiError::Rejected { status: StatusCode::NOT_FOUND, .. })) => {}
                 Err(error) => return Err(error),
             }
         }

@@ -80,17 +80,20 @@ fn identity(config: &OpenStackSdConfig, api: &Api) -> OpenStackSdConfig {
 }
 
 /// The request for a token. What the identity service lacks in it, it says itself.
-fn credentials(who: &OpenStackSdConfig) -> Value {
-    let domain =
-        if who.domain_id.is_empty() { json!({ "name": who.domain_name }) } else { json!({ "id": who.domain_id }) };
-    let mut user = match &*who.userid {
-        "" => json!({ "name": who.username, "domain": domain }),
+fn credentials(account: &OpenStackSdConfig) -> Value {
+    let domain = if account.domain_id.is_empty() {
+        json!({ "name": account.domain_name })
+    } else {
+        json!({ "id": account.domain_id })
+    };
+    let mut user = match &*account.userid {
+        "" => json!({ "name": account.username, "domain": domain }),
         id => json!({ "id": id }),
     };
-    if who.password.is_empty() {
-        let secret = who.application_credential_secret.expose();
-        let credential = match &*who.application_credential_id {
-            "" => json!({ "name": who.application_credential_name, "user": user, "secret": secret }),
+    if account.password.is_empty() {
+        let secret = account.application_credential_secret.expose();
+        let credential = match &*account.application_credential_id {
+            "" => json!({ "name": account.application_credential_name, "user": user, "secret": secret }),
             id => json!({ "id": id, "secret": secret }),
         };
         // It belongs to a project already.
@@ -98,13 +101,13 @@ fn credentials(who: &OpenStackSdConfig) -> Value {
             "methods": ["application_credential"], "application_credential": credential,
         } } });
     }
-    user["password"] = who.password.expose().into();
+    user["password"] = account.password.expose().into();
     let mut auth = json!({ "identity": { "methods": ["password"], "password": { "user": user } } });
-    let has_domain = !who.domain_id.is_empty() || !who.domain_name.is_empty();
-    if !who.project_id.is_empty() {
-        auth["scope"] = json!({ "project": { "id": who.project_id } });
-    } else if !who.project_name.is_empty() {
-        auth["scope"] = json!({ "project": { "name": who.project_name, "domain": domain } });
+    let has_domain = !account.domain_id.is_empty() || !account.domain_name.is_empty();
+    if !account.project_id.is_empty() {
+        auth["scope"] = json!({ "project": { "id": account.project_id } });
+    } else if !account.project_name.is_empty() {
+        auth["scope"] = json!({ "project": { "name": account.project_name, "domain": domain } });
     } else if has_domain {
         auth["scope"] = json!({ "domain": domain });
     }
@@ -121,14 +124,14 @@ struct Session<'a> {
 
 impl<'a> Session<'a> {
     async fn log_in(config: &'a OpenStackSdConfig, api: &'a Api) -> Result<Self, RefreshError> {
-        let who = identity(config, api);
-        let endpoint = who.identity_endpoint.trim_end_matches('/');
+        let account = identity(config, api);
+        let endpoint = account.identity_endpoint.trim_end_matches('/');
         if endpoint.is_empty() {
             return Err(RefreshError::Http("neither identity_endpoint nor the variable OS_AUTH_URL is set".into()));
         }
         let endpoint = if endpoint.ends_with("/v3") { endpoint.to_owned() } else { format!("{endpoint}/v3") };
         let url = api.clouds.url(&format!("{endpoint}/auth/tokens"))?;
-        let answer = api.client.post_json(&url, &credentials(&who)).await?;
+        let answer = api.client.post_json(&url, &credentials(&account)).await?;
         let mut token = answer.headers.get(NEW_TOKEN).cloned().ok_or_else(|| answer.broken("it has no token"))?;
         token.set_sensitive(true);
         let catalog = items(&answer.json()?, "/token/catalog").to_vec();
@@ -242,7 +245,7 @@ mod tests {
 
     #[test]
     fn who_asks_is_told_as_keystone_wants_it() {
-        let who = |yaml: &str| {
+        let account = |yaml: &str| {
             let config = format!("{{role: instance, region: r, {yaml}}}");
             let config: OpenStackSdConfig = pharos_config::load::parse(&config).unwrap().unwrap();
             credentials(&config)["auth"].to_string()
@@ -271,7 +274,7 @@ mod tests {
                 } }),
             ),
         ] {
-            assert_eq!(who(yaml), expected.to_string(), "{yaml}");
+            assert_eq!(account(yaml), expected.to_string(), "{yaml}");
         }
     }
 }

@@ -107,7 +107,7 @@ impl Account<'_> {
         let found = futures::try_join!(self.get(&path), self.get(&ips));
         match found {
             Ok((machine, ips)) => Ok(target(&machine, &ips, kind == ["vps"])),
-            Err(RefreshError::Api(ApiError::Refused { status: StatusCode::NOT_FOUND, .. })) => Ok(None),
+            Err(RefreshError::Api(ApiError::Rejected { status: StatusCode::NOT_FOUND, .. })) => Ok(None),
             Err(error) => Err(error),
         }
     }

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use pharos_http_client::cloud::Clouds;
 use pharos_test_server::{TestServer, respond};
 
-use super::super::tests::answers::{Service, kept};
-use super::super::tests::promtool::{assert_kept_labels, assert_labels};
+use super::super::tests::answers::{Service, recorded_answers};
+use super::super::tests::promtool::{assert_labels, assert_recorded_labels};
 use super::super::tests::{await_failures, job, options};
 use super::super::{Discovery, TargetSets};
 
@@ -26,7 +26,7 @@ async fn labels_are_those_of_prometheus_and_failures_keep_the_targets() {
         ("linode", "linode_sd_configs: [{bearer_token: t, tag_separator: ';'}]"),
         ("ionos", "ionos_sd_configs: [{datacenter_id: dc, bearer_token: t}]"),
     ] {
-        assert_kept_labels(service.options().0, &format!("hosters/{name}"), config).await;
+        assert_recorded_labels(service.options().0, &format!("hosters/{name}"), config).await;
         service.assert_lasting(config).await;
     }
     assert!(service.server.requests().iter().all(|request| request.headers.contains_key("authorization")));
@@ -60,7 +60,7 @@ async fn some_are_asked_at_a_configured_address() {
 
 #[tokio::test]
 async fn a_service_account_of_stackit_gets_a_token() {
-    let server = TestServer::start(kept(ANSWERS)).await;
+    let server = TestServer::start(recorded_answers(ANSWERS)).await;
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, text: &str| {
         std::fs::write(folder.path().join(name), text).unwrap();
@@ -73,7 +73,7 @@ async fn a_service_account_of_stackit_gets_a_token() {
     let at = server.url("/stackit");
     let keys = format!("service_account_key_path: '{account}', private_key_path: '{key}'");
     let config = format!("stackit_sd_configs: [{{endpoint: '{at}', project: p1, {keys}}}]");
-    assert_kept_labels(options, "hosters/stackit", &config).await;
+    assert_recorded_labels(options, "hosters/stackit", &config).await;
     assert_eq!(server.last_header("authorization"), "Bearer of-account");
 }
 
@@ -83,7 +83,7 @@ async fn oracle_is_asked_by_the_key_of_a_user() {
     let key = concat!(env!("CARGO_MANIFEST_DIR"), "/../http-client/src/testdata/rsa.pem");
     let user = format!("tenancy: t, user: u, fingerprint: f, key_file: '{key}'");
     let config = format!("oci_sd_configs: [{{region: us-phoenix-1, {user}}}]");
-    assert_kept_labels(service.options().0, "hosters/oci", &config).await;
+    assert_recorded_labels(service.options().0, "hosters/oci", &config).await;
     service.assert_lasting(&config).await;
     assert!(service.server.last_header("authorization").starts_with("Signature version=\"1\",keyId=\"t/u/f\","));
 }
@@ -91,7 +91,7 @@ async fn oracle_is_asked_by_the_key_of_a_user() {
 #[tokio::test]
 async fn a_list_that_fails_keeps_its_machines_and_an_empty_one_has_none() {
     let status = Arc::new(AtomicU16::new(200));
-    let (state, answer) = (status.clone(), kept(ANSWERS));
+    let (state, answer) = (status.clone(), recorded_answers(ANSWERS));
     let server = TestServer::start(move |request| match (state.load(Ordering::SeqCst), request.uri.query()) {
         (200, _) => answer(request),
         (204, _) => respond(200, "application/json", r#"{"instances": [], "meta": {"links": {"next": ""}}}"#),

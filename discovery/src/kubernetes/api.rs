@@ -23,7 +23,7 @@ const PAGE_BYTES_MAX: usize = 128 << 20;
 /// Longest event that is taken: the API keeps objects of 1.5 MB at most.
 const EVENT_BYTES_MAX: usize = 16 << 20;
 /// Longest text of a refusal that is read.
-const REFUSAL_BYTES_MAX: usize = 64 << 10;
+const ERROR_BYTES_MAX: usize = 64 << 10;
 /// A page that is not there by then has failed.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(60);
 /// What a watch may take longer than was agreed with the server.
@@ -49,7 +49,7 @@ pub(super) enum ApiError {
     #[error("no answer within {} s", .0.as_secs())]
     Timeout(Duration),
     #[error("server returned HTTP status {status}: {message}")]
-    Refused { status: StatusCode, message: String, retry_after: Option<Duration> },
+    Rejected { status: StatusCode, message: String, retry_after: Option<Duration> },
     /// The version is too old, or not there yet: all has to be listed again.
     #[error("version expired: {0}")]
     Expired(String),
@@ -72,7 +72,7 @@ impl Status {
         if is_expired || self.message.contains("Too large resource version") {
             return ApiError::Expired(self.message);
         }
-        ApiError::Refused { status, message: self.message, retry_after }
+        ApiError::Rejected { status, message: self.message, retry_after }
     }
 }
 
@@ -169,12 +169,12 @@ impl Api {
         }
         let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
         let retry_after = retry_after.map(|seconds| Duration::from_secs(seconds).min(RETRY_AFTER_MAX));
-        let body = body(&mut response, REFUSAL_BYTES_MAX).await.unwrap_or_default();
-        let said: Status = serde_json::from_slice(&body).unwrap_or_else(|_| Status {
+        let body = body(&mut response, ERROR_BYTES_MAX).await.unwrap_or_default();
+        let details: Status = serde_json::from_slice(&body).unwrap_or_else(|_| Status {
             message: String::from_utf8_lossy(&body).trim().to_owned(),
             ..Status::default()
         });
-        Err(said.into_error(status, retry_after))
+        Err(details.into_error(status, retry_after))
     }
 }
 

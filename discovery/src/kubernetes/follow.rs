@@ -76,7 +76,7 @@ impl Follower {
             if matches!(error, ApiError::Expired(_)) {
                 version = None;
             }
-            let is_forbidden = matches!(error, ApiError::Refused { status: StatusCode::FORBIDDEN, .. });
+            let is_forbidden = matches!(error, ApiError::Rejected { status: StatusCode::FORBIDDEN, .. });
             let event = match self.watch.is_optional {
                 true => Some(Event::Unreadable),
                 false => is_forbidden.then_some(Event::Forbidden),
@@ -87,7 +87,7 @@ impl Follower {
                 return;
             }
             let asked = match error {
-                ApiError::Refused { retry_after, .. } => retry_after.unwrap_or_default(),
+                ApiError::Rejected { retry_after, .. } => retry_after.unwrap_or_default(),
                 _ => Duration::ZERO,
             };
             tokio::time::sleep(self.pace.retry(failures, number).max(asked)).await;
@@ -105,8 +105,8 @@ impl Follower {
             }
         };
         let mut stream = self.api.watch(&self.watch, from, lasts).await?;
-        while let Some(told) = stream.next().await? {
-            let (event, newer) = match told {
+        while let Some(watch_event) = stream.next().await? {
+            let (event, newer) = match watch_event {
                 WatchEvent::Changed(object, version) => (Some(Event::Changed(object)), version),
                 WatchEvent::Gone(object, version) => (Some(Event::Gone(object)), version),
                 WatchEvent::Bookmark(version) => (None, version),
@@ -129,7 +129,7 @@ impl Follower {
         let status = match error {
             // It happens after each long break, and the list that follows mends it.
             ApiError::Expired(_) => return,
-            ApiError::Refused { status, .. } => Some(*status),
+            ApiError::Rejected { status, .. } => Some(*status),
             _ => None,
         };
         let advice = match status {

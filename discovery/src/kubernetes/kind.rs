@@ -19,7 +19,7 @@ pub(super) enum Kind {
 
 impl Kind {
     /// The API group and its version, and the name of the kind there.
-    fn place(self) -> (&'static str, &'static str, &'static str) {
+    fn api_location(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Self::Node => ("", "v1", "nodes"),
             Self::Namespace => ("", "v1", "namespaces"),
@@ -35,7 +35,7 @@ impl Kind {
 
     /// The path of all objects of the kind, in one namespace or in all.
     pub(super) fn path(self, namespace: Option<&str>) -> String {
-        let (group, version, name) = self.place();
+        let (group, version, name) = self.api_location();
         let root = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
         match namespace {
             Some(namespace) => format!("{root}/namespaces/{namespace}/{name}"),
@@ -45,7 +45,7 @@ impl Kind {
 
     /// As rules of access name it: `endpointslices.discovery.k8s.io`.
     pub(super) fn resource(self) -> String {
-        match self.place() {
+        match self.api_location() {
             ("", _, name) => name.to_owned(),
             (group, _, name) => format!("{name}.{group}"),
         }
@@ -79,6 +79,6 @@ impl Kind {
 
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.place().2)
+        f.write_str(self.api_location().2)
     }
 }

@@ -17,7 +17,7 @@ use super::super::{Discovery, DiscoveryOptions, TargetSets};
 use super::{await_failures, await_refreshes, job, options};
 
 /// Answers with what is kept for a path, and 404 elsewhere.
-pub(crate) fn kept(answers: &str) -> impl Fn(&Parts) -> Response<Body> + Send + Sync + 'static {
+pub(crate) fn recorded_answers(answers: &str) -> impl Fn(&Parts) -> Response<Body> + Send + Sync + 'static {
     let answers: Value = serde_json::from_str(answers).unwrap();
     move |request| answer(&answers, State::Whole, request, &Bytes::new())
 }

@@ -20,8 +20,8 @@ pub(crate) async fn assert_labels(name: &str, config: &str) {
 }
 
 /// The same for services whose address promtool cannot be told: `benches/alike/clouds.py` compares these files with it.
-pub(crate) async fn assert_kept_labels(options: DiscoveryOptions, name: &str, config: &str) {
-    assert_found(options, name, config, kept(name)).await;
+pub(crate) async fn assert_recorded_labels(options: DiscoveryOptions, name: &str, config: &str) {
+    assert_found(options, name, config, recorded_labels(name)).await;
 }
 
 async fn assert_found(options: DiscoveryOptions, name: &str, config: &str, expected: Lines) {
@@ -44,13 +44,15 @@ fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("testdata/{name}.labels"))
 }
 
-fn kept(name: &str) -> Lines {
+fn recorded_labels(name: &str) -> Lines {
     std::fs::read_to_string(path(name)).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
 /// `None` if promtool does not know the configuration.
 pub(crate) async fn expected(name: &str, config: &str) -> Option<Lines> {
-    let Some(promtool) = std::env::var_os("PHAROS_PROMTOOL").map(PathBuf::from) else { return Some(kept(name)) };
+    let Some(promtool) = std::env::var_os("PHAROS_PROMTOOL").map(PathBuf::from) else {
+        return Some(recorded_labels(name));
+    };
     let found = ask(&promtool, config).await?;
     if std::env::var_os("PHAROS_PROMTOOL_RENEW").is_some() {
         std::fs::write(path(name), found.iter().map(|line| format!("{line}\n")).collect::<String>()).unwrap();

@@ -1,7 +1,7 @@
 //! What each mechanism finds, and that it keeps it while its service fails.
 
 use super::answers::Service;
-use super::promtool::{assert_kept_labels, assert_labels};
+use super::promtool::{assert_labels, assert_recorded_labels};
 
 const OPENSTACK: &str = "identity_endpoint: 'http://SERVER/v3', region: RegionOne, username: u, password: p, domain_name: d, project_name: t";
 const OVHCLOUD: &str = "endpoint: 'http://SERVER/ovh', application_key: a, application_secret: s, consumer_key: c";
@@ -10,7 +10,7 @@ const TRITON: &str = "account: a, dns_suffix: triton.example, endpoint: triton.e
 const AWS: &str = "endpoint: 'http://SERVER/', region: eu-west-1, access_key: a, secret_key: s";
 
 /// Mechanism, the file with what is expected, and the configuration: what several share, and the rest.
-const FOUND: &[(&str, &str, &str, &str)] = &[
+const MECHANISMS: &[(&str, &str, &str, &str)] = &[
     ("openstack", "instances", OPENSTACK, "role: instance, port: 9100, all_tenants: true"),
     ("openstack", "hypervisors", OPENSTACK, "role: hypervisor"),
     ("openstack", "loadbalancers", OPENSTACK, "role: loadbalancer"),
@@ -34,14 +34,14 @@ const FOUND: &[(&str, &str, &str, &str)] = &[
 
 #[tokio::test]
 async fn labels_are_those_of_prometheus_and_failures_keep_the_targets() {
-    for (mechanism, name, shared, own) in FOUND {
+    for (mechanism, name, shared, own) in MECHANISMS {
         let service = Service::start(mechanism).await;
         let config = format!("{mechanism}_sd_configs: [{{{shared}, {own}}}]");
         let config = config.replace("SERVER", &service.server.address.to_string());
         let name = format!("{mechanism}/{name}");
         // Others than these are asked where the configuration says, and promtool adds nothing to their labels.
         if matches!(*mechanism, "triton" | "ecs" | "kuma") {
-            assert_kept_labels(service.options().0, &name, &config).await;
+            assert_recorded_labels(service.options().0, &name, &config).await;
         } else {
             assert_labels(&name, &config).await;
         }

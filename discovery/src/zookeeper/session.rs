@@ -35,7 +35,7 @@ pub(super) enum SessionError {
     #[error("the server has ended the session")]
     Expired,
     #[error("the server refuses a request with error {0}")]
-    Refused(i32),
+    Rejected(i32),
     #[error("broken message of the server")]
     Malformed,
 }
@@ -180,7 +180,7 @@ impl Session {
                 let answer = match error {
                     0 => Ok(Some(message)),
                     NO_NODE => Ok(None),
-                    other => Err(SessionError::Refused(other)),
+                    other => Err(SessionError::Rejected(other)),
                 };
                 Ok(Some((xid, answer)))
             }

@@ -61,14 +61,14 @@ impl MonitorCluster {
     /// All of them as they are now, or an error.
     pub async fn objects(&self) -> Result<MonitorObjects, MonitorClusterError> {
         let mut objects = MonitorObjects::default();
-        let places: Vec<String> = match self.namespaces.as_slice() {
+        let scopes: Vec<String> = match self.namespaces.as_slice() {
             [] => vec![String::new()],
             namespaces => namespaces.iter().map(|namespace| format!("/namespaces/{namespace}")).collect(),
         };
         let mut is_installed = false;
         for resource in RESOURCES {
-            for place in &places {
-                is_installed |= self.list(resource, place, &mut objects).await?;
+            for scope in &scopes {
+                is_installed |= self.list(resource, scope, &mut objects).await?;
             }
         }
         if !is_installed {
@@ -87,7 +87,7 @@ impl MonitorCluster {
                 match self.api.read(&path, &[]).await {
                     Ok(object) => objects.add(object),
                     // The monitor is left out, and says why.
-                    Err(ApiError::Refused { status: StatusCode::NOT_FOUND | StatusCode::FORBIDDEN, .. }) => {}
+                    Err(ApiError::Rejected { status: StatusCode::NOT_FOUND | StatusCode::FORBIDDEN, .. }) => {}
                     Err(error) => return Err(Reason::Read(reference, error).into()),
                 }
                 asked.insert(reference);
@@ -96,13 +96,13 @@ impl MonitorCluster {
     }
 
     /// Answers whether the cluster has such objects at all.
-    async fn list(&self, resource: &'static str, place: &str, objects: &mut MonitorObjects) -> Result<bool, Reason> {
+    async fn list(&self, resource: &'static str, scope: &str, objects: &mut MonitorObjects) -> Result<bool, Reason> {
         let mut next = String::new();
         loop {
             let parameters =
                 [("limit", PAGE_OBJECTS_MAX), ("continue", &next), ("labelSelector", &self.label_selector)];
-            let page = match self.api.read(&format!("{GROUP}{place}/{resource}"), &parameters).await {
-                Err(ApiError::Refused { status: StatusCode::NOT_FOUND, .. }) => return Ok(false),
+            let page = match self.api.read(&format!("{GROUP}{scope}/{resource}"), &parameters).await {
+                Err(ApiError::Rejected { status: StatusCode::NOT_FOUND, .. }) => return Ok(false),
                 page => page.map_err(|error| Reason::List(resource, error))?,
             };
             next = page["metadata"]["continue"].as_str().unwrap_or_default().to_owned();

@@ -77,14 +77,14 @@ async fn bookmarks_are_where_a_watch_goes_on() {
     let cluster = Cluster::start().await;
     cluster.put(pod("a", 1));
     let mut running = Running::of(&cluster, "role: pod");
-    let found = running.next().await;
+    let reported = running.next().await;
     wait_for(|| cluster.watches() == 1).await;
     cluster.forget_events();
     cluster.bookmark();
     cluster.cut(Cut::Between);
     wait_for(|| cluster.watches() == 1).await;
     assert_eq!(cluster.asked("watch=true", false), 1, "it need not list again");
-    assert_eq!(lines(&running.found), found);
+    assert_eq!(lines(&running.reported), reported);
 }
 
 #[tokio::test]
@@ -92,7 +92,7 @@ async fn refusals_keep_what_is_known_and_are_counted() {
     let cluster = Cluster::start().await;
     cluster.put(pod("a", 1));
     let mut running = Running::of(&cluster, "role: pod");
-    let found = running.next().await;
+    let reported = running.next().await;
     wait_for(|| cluster.watches() == 1).await;
     for code in [403, 429, 500] {
         cluster.refuse(code, "no");
@@ -100,7 +100,7 @@ async fn refusals_keep_what_is_known_and_are_counted() {
     cluster.cut(Cut::Amid);
     wait_for(|| running.sample("prometheus_sd_kubernetes_failures_total 4")).await;
     wait_for(|| cluster.watches() == 1).await;
-    assert_eq!(lines(&running.found), found);
+    assert_eq!(lines(&running.reported), reported);
     cluster.put(pod("b", 2));
     assert_eq!(running.next().await.len(), 2);
 }

@@ -42,15 +42,15 @@ async fn labels_are_those_of_prometheus() {
     cluster.put_all(OBJECTS);
     let mut wrong = Vec::new();
     for (name, config) in CASES {
-        let found = Running::of(&cluster, config).next().await;
+        let reported = Running::of(&cluster, config).next().await;
         let server = cluster.server.url("");
         let config = format!("kubernetes_sd_configs: [{{api_server: '{server}', {config}}}]");
         let Some(expected) = expected(&format!("kubernetes/{name}"), &config).await else {
             println!("{name}: this promtool does not know the configuration");
             continue;
         };
-        wrong.extend(expected.difference(&found).map(|line| format!("{name}: missing {line}")));
-        wrong.extend(found.difference(&expected).map(|line| format!("{name}: not in Prometheus {line}")));
+        wrong.extend(expected.difference(&reported).map(|line| format!("{name}: missing {line}")));
+        wrong.extend(reported.difference(&expected).map(|line| format!("{name}: not in Prometheus {line}")));
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }

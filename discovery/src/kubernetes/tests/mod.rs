@@ -48,7 +48,7 @@ fn lines<'a>(groups: impl IntoIterator<Item = &'a Arc<TargetGroup>>) -> Lines {
 /// A running discovery and what it has reported.
 struct Running {
     reports: mpsc::Receiver<Command>,
-    found: Vec<Arc<TargetGroup>>,
+    reported: Vec<Arc<TargetGroup>>,
     registry: Registry,
     _queue: mpsc::Sender<Command>,
     _task: JoinSet<()>,
@@ -72,7 +72,7 @@ impl Running {
         let reporter = Reporter { job: "k".into(), provider: 0, queue: queue.downgrade(), options };
         let mut task = JoinSet::new();
         task.spawn(discovery.run(reporter));
-        Self { reports, found: Vec::new(), registry, _queue: queue, _task: task }
+        Self { reports, reported: Vec::new(), registry, _queue: queue, _task: task }
     }
 
     fn of(cluster: &Cluster, config: &str) -> Self {
@@ -82,13 +82,13 @@ impl Running {
     async fn next(&mut self) -> Lines {
         let report = tokio::time::timeout(WAIT_MAX, self.reports.recv()).await.expect("a report").expect("it runs");
         let Command::Report { groups, .. } = report else { panic!("only reports come") };
-        self.found = groups;
-        lines(&self.found)
+        self.reported = groups;
+        lines(&self.reported)
     }
 
     /// Waits until the targets are these.
     async fn until(&mut self, expected: &Lines) {
-        while lines(&self.found) != *expected {
+        while lines(&self.reported) != *expected {
             self.next().await;
         }
     }

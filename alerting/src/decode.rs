@@ -128,17 +128,17 @@ impl Decoder {
         self.errors.len()
     }
 
-    pub(crate) fn note_unknown(&mut self, pair: &Pair<'_, '_>, section: &str) {
+    pub(crate) fn report_unknown(&mut self, pair: &Pair<'_, '_>, section: &str) {
         if self.unknown == UnknownKeys::Rejected {
             self.errors.push((pair.line, format!("field {} not found in type {section}", pair.key)));
         }
     }
 
-    fn note_mismatch<T: Decode>(&mut self, node: &Node<'_>) -> Decoded<T> {
-        self.note_no(node, &T::type_name()).map(|()| None)
+    fn report_mismatch<T: Decode>(&mut self, node: &Node<'_>) -> Decoded<T> {
+        self.report_unexpected(node, &T::type_name()).map(|()| None)
     }
 
-    fn note_no(&mut self, node: &Node<'_>, wanted: &str) -> Result<(), Abort> {
+    fn report_unexpected(&mut self, node: &Node<'_>, wanted: &str) -> Result<(), Abort> {
         let found = match &node.content {
             Content::Sequence(_) => "!!seq".to_owned(),
             Content::Mapping(_) => "!!map".to_owned(),
@@ -157,7 +157,7 @@ impl Decoder {
     /// The pairs of a mapping, then those that `<<` merges into it, whose keys count only where it lacks them.
     pub(crate) fn pairs<'n, 't>(&mut self, node: &'n Node<'t>, wanted: &str) -> Decoded<Vec<Pair<'n, 't>>> {
         if !matches!(node.content, Content::Mapping(_)) {
-            return self.note_no(node, wanted).map(|()| None);
+            return self.report_unexpected(node, wanted).map(|()| None);
         }
         let mut pairs = Pairs { list: Vec::new(), known: HashSet::new(), of: wanted };
         let fits = self.add_pairs(node, false, &mut pairs)?;
@@ -180,7 +180,7 @@ impl Decoder {
             self.work.count(is_aliased).map_err(|message| Abort(format!("yaml: {message}")))?;
             let line = key.node.place.0;
             let Content::Scalar(scalar) = &key.node.content else {
-                self.note_no(&key.node, "string")?;
+                self.report_unexpected(&key.node, "string")?;
                 continue;
             };
             let name = scalar.text().map_err(Abort)?;
@@ -244,7 +244,7 @@ macro_rules! section {
                                 section.$field = value;
                             }
                         })*
-                        _ => decoder.note_unknown(&pair, $go),
+                        _ => decoder.report_unknown(&pair, $go),
                     }
                 }
                 Ok(Some(section))
@@ -258,7 +258,7 @@ pub(crate) use section;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Located<T> {
     pub(crate) value: T,
-    pub(crate) place: Position,
+    pub(crate) position: Position,
 }
 
 impl<T: Decode> Decode for Located<T> {
@@ -267,11 +267,11 @@ impl<T: Decode> Decode for Located<T> {
     }
 
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-        Ok(T::decode(decoder, node)?.map(|value| Self { value, place: node.place }))
+        Ok(T::decode(decoder, node)?.map(|value| Self { value, position: node.place }))
     }
 
     fn null(node: &Node<'_>) -> Option<Self> {
-        T::null(node).map(|value| Self { value, place: node.place })
+        T::null(node).map(|value| Self { value, position: node.place })
     }
 }
 
@@ -284,7 +284,7 @@ impl Decode for String {
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
         match &node.content {
             Content::Scalar(scalar) => Ok(Some(scalar.text().map_err(Abort)?.into_owned())),
-            _ => decoder.note_mismatch::<Self>(node),
+            _ => decoder.report_mismatch::<Self>(node),
         }
     }
 
@@ -306,7 +306,7 @@ impl Decode for i64 {
                 _ => {}
             }
         }
-        decoder.note_mismatch::<Self>(node)
+        decoder.report_mismatch::<Self>(node)
     }
 }
 
@@ -323,7 +323,7 @@ impl Decode for u64 {
                 _ => {}
             }
         }
-        decoder.note_mismatch::<Self>(node)
+        decoder.report_mismatch::<Self>(node)
     }
 }
 
@@ -341,7 +341,7 @@ impl Decode for f64 {
                 _ => {}
             }
         }
-        decoder.note_mismatch::<Self>(node)
+        decoder.report_mismatch::<Self>(node)
     }
 }
 
@@ -356,7 +356,7 @@ impl Decode for bool {
         {
             return Ok(Some(value));
         }
-        decoder.note_mismatch::<Self>(node)
+        decoder.report_mismatch::<Self>(node)
     }
 }
 
@@ -377,7 +377,7 @@ impl<T: Decode> Decode for Vec<T> {
 
     /// Items without a value are none.
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-        let Content::Sequence(items) = &node.content else { return decoder.note_mismatch::<Self>(node) };
+        let Content::Sequence(items) = &node.content else { return decoder.report_mismatch::<Self>(node) };
         let mut list = Self::with_capacity(items.len());
         for item in items {
             list.extend(decoder.value::<T>(item)?);

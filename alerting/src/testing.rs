@@ -106,13 +106,13 @@ impl Store for Metrics {
         }
         let mut all = self.series.lock().unwrap();
         let mut rejected = Vec::new();
-        for (place, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
+        for (position, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
             let series = all.entry(labels).or_default();
             let is_other = |there: &Point| !is_stale(there.float()) && there.float() != point.float();
             if series.last_key_value().is_some_and(|(newest, _)| *newest > ts) {
-                rejected.push(RejectedSample { place, reason: "out of order sample".to_owned() });
+                rejected.push(RejectedSample { position, reason: "out of order sample".to_owned() });
             } else if !is_stale(point.float()) && series.get(&ts).is_some_and(is_other) {
-                rejected.push(RejectedSample { place, reason: "duplicate sample for timestamp".to_owned() });
+                rejected.push(RejectedSample { position, reason: "duplicate sample for timestamp".to_owned() });
             } else {
                 series.insert(ts, point);
             }

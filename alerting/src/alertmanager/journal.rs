@@ -34,7 +34,7 @@ pub(super) struct Journal {
     /// After it was written anew.
     first_bytes: u64,
     /// Stays here where whoever waited for it has gone.
-    under_way: Option<JoinHandle<io::Result<Written>>>,
+    in_flight: Option<JoinHandle<io::Result<Written>>>,
     /// Monotonic.
     pub(super) backoff_until: Duration,
 }
@@ -65,9 +65,9 @@ impl Journal {
         let (records, damage) = read(&bytes)
             .map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {reason}", path.display())))?;
         if let Some(Damage { at, lost }) = damage {
-            let kept = dir.join(DAMAGED);
-            fs::copy(&path, &kept)?;
-            warn!(path = %path.display(), at, rows = lost, kept = %kept.display(), "the notification log is damaged: receivers may be told again what these rows said");
+            let copy_path = dir.join(DAMAGED);
+            fs::copy(&path, &copy_path)?;
+            warn!(path = %path.display(), at, rows = lost, copy_path = %copy_path.display(), "the notification log is damaged: receivers may be told again what these rows said");
         }
         let journal = Self {
             dir: dir.to_owned(),
@@ -75,7 +75,7 @@ impl Journal {
             bytes: 0,
             alerts: 0,
             first_bytes: 0,
-            under_way: None,
+            in_flight: None,
             backoff_until: Duration::ZERO,
         };
         Ok((journal, records))
@@ -94,7 +94,7 @@ impl Journal {
         if fresh.is_empty() && all.is_none() {
             return Ok(());
         }
-        if let Some(before) = &mut self.under_way {
+        if let Some(before) = &mut self.in_flight {
             // It would put what it has in the place of this.
             let _ = before.await;
         }
@@ -112,8 +112,8 @@ impl Journal {
                 Ok(Written { file, bytes, is_anew: true })
             }
         };
-        let written = self.under_way.insert(spawn_blocking(work)).await;
-        self.under_way = None;
+        let written = self.in_flight.insert(spawn_blocking(work)).await;
+        self.in_flight = None;
         let Written { file, bytes, is_anew } = written.map_err(io::Error::other)??;
         self.file = Some(file);
         self.bytes = if is_anew { bytes } else { self.bytes + bytes };

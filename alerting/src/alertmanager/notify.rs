@@ -67,8 +67,8 @@ impl Notifier for Alertmanager {
         let as_of = AsOfEvaluation { record: batch.record, slot: batch.slot };
         let commands = {
             let mut dispatcher = self.0.dispatcher.lock();
-            let say = if batch.is_newest { Dispatcher::evaluated } else { Dispatcher::repeated };
-            say(&mut dispatcher, &batch.group, as_of, alerts, &ctx)
+            let apply = if batch.is_newest { Dispatcher::evaluated } else { Dispatcher::repeated };
+            apply(&mut dispatcher, &batch.group, as_of, alerts, &ctx)
         };
         self.0.carry_out(commands);
         self.0.wake.notify_one();

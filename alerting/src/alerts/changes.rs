@@ -13,7 +13,7 @@ pub(super) struct Changes {
 
 impl Changes {
     /// An alert has changed, whose change before that had the number `last`.
-    pub(super) fn note(&mut self, labels: &LabelSet, last: Option<u64>) -> u64 {
+    pub(super) fn record_change(&mut self, labels: &LabelSet, last: Option<u64>) -> u64 {
         last.into_iter().for_each(|last| self.forget(last));
         self.newest += 1;
         self.by_number.insert(self.newest, labels.clone());

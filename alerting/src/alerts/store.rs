@@ -129,7 +129,7 @@ impl Store {
         // One that was over may have fired again without a word to this node, and is over anew.
         let is_transition = known.fires(as_of) != merged.fires(as_of) || merged.starts_at > known.starts_at;
         if !is_renewal(known, &merged, as_of) {
-            *change = self.changes.note(&merged.labels, Some(*change));
+            *change = self.changes.record_change(&merged.labels, Some(*change));
         }
         let version = if is_transition { (versioned.version + 1).max(clock) } else { versioned.version };
         *versioned = VersionedAlert { version, alert: Arc::new(merged) };
@@ -159,7 +159,7 @@ impl Store {
         let sources = named.entry(alert.labels.clone()).or_default();
         let change = match sources.posted.as_ref().map(|posted| posted.change) {
             Some(last) if !is_news => last,
-            last => self.changes.note(&alert.labels, last),
+            last => self.changes.record_change(&alert.labels, last),
         };
         let versioned = VersionedAlert { version, alert };
         sources.posted = Some(Posted { versioned: versioned.clone(), change });
@@ -251,7 +251,7 @@ impl Store {
     pub fn republish(&mut self, labels: &LabelSet) {
         let named = self.alerts.get_mut(labels.get_or_empty(ALERT_NAME));
         if let Some(posted) = named.and_then(|named| named.get_mut(labels)?.posted.as_mut()) {
-            posted.change = self.changes.note(labels, Some(posted.change));
+            posted.change = self.changes.record_change(labels, Some(posted.change));
         }
     }
 

@@ -13,7 +13,7 @@ const MODULE: &str = "github.com/prometheus/alertmanager@v0.34.0";
 
 /// Files that are refused, and a part of what is said of each. The first is an exception: upstream takes `foo` for the address of a
 /// proxy, through which no request could go.
-const REFUSED: [(&str, &str); 28] = [
+const REJECTED: [(&str, &str); 28] = [
     ("conf.http-config.good.yml", "line 11: parse URL: relative URL without a base"),
     ("conf.bad.yml", "cannot unmarshal !!str `BAD` into config.plain"),
     (
@@ -70,7 +70,7 @@ fn folder() -> Option<PathBuf> {
 
 fn problem(path: &Path, name: &str) -> Option<String> {
     let text = std::fs::read_to_string(path).unwrap();
-    let rejected = REFUSED.iter().find(|(rejected, _)| *rejected == name);
+    let rejected = REJECTED.iter().find(|(rejected, _)| *rejected == name);
     match (Config::parse(&text, path.parent()?, Grammar::Either), rejected) {
         (Ok(_), Some(_)) => Some(format!("{name} loads")),
         (Err(error), None) => Some(format!("{name} is refused: {error}")),

@@ -30,7 +30,7 @@ pub(super) fn decode<B: Block>(decoder: &mut Decoder, node: &Node<'_>) -> Decode
     let mut block = B::default();
     for pair in &pairs {
         if !block.take(decoder, pair)? {
-            decoder.note_unknown(pair, &name);
+            decoder.report_unknown(pair, &name);
         }
     }
     if decoder.mistakes() == mistakes {

@@ -45,7 +45,7 @@ impl RawConfig {
         for receiver in self.receivers {
             if !names.receivers.insert(receiver.name.clone()) {
                 let message = format!("notification config name {} is not unique", quote(&receiver.name));
-                return Err((receiver.place, message));
+                return Err((receiver.position, message));
             }
             receivers.push(receiver.complete(&global, dir)?);
         }
@@ -54,25 +54,25 @@ impl RawConfig {
         }
         let mut time_intervals = BTreeMap::new();
         for (kind, list) in [("mute time interval", self.mute_time_intervals), ("time interval", self.time_intervals)] {
-            for Located { value: RawTimeIntervals { name, entries }, place } in list {
+            for Located { value: RawTimeIntervals { name, entries }, position } in list {
                 if name.is_empty() {
-                    return Err((place, format!("missing name in {kind}")));
+                    return Err((position, format!("missing name in {kind}")));
                 }
                 if time_intervals.insert(name.clone(), entries).is_some() {
-                    return Err((place, format!("{kind} {} is not unique", quote(&name))));
+                    return Err((position, format!("{kind} {} is not unique", quote(&name))));
                 }
             }
         }
         names.intervals = time_intervals.keys().cloned().collect();
         let mut matcher_parser = MatcherParser { grammar, warnings: Vec::new() };
         let mut inhibit_rules = Vec::with_capacity(self.inhibit_rules.len());
-        for Located { value, place } in self.inhibit_rules {
-            inhibit_rules.push(value.compile(place, &mut matcher_parser)?);
+        for Located { value, position } in self.inhibit_rules {
+            inhibit_rules.push(value.compile(position, &mut matcher_parser)?);
         }
-        let Some(Located { value: root, place }) = self.route else {
+        let Some(Located { value: root, position }) = self.route else {
             return Err(((0, 0), "no route provided in config".to_owned()));
         };
-        let route = root.root(place, &mut matcher_parser, &names)?;
+        let route = root.root(position, &mut matcher_parser, &names)?;
         let mut templates = self.templates;
         templates.iter_mut().for_each(|pattern| join_dir(dir, pattern));
         let (tracing, warnings) = (self.tracing, matcher_parser.warnings);

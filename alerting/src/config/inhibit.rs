@@ -36,11 +36,11 @@ section! {
 impl RawInhibitRule {
     pub(super) fn compile(
         self,
-        place: Position,
+        position: Position,
         matcher_parser: &mut MatcherParser,
     ) -> Result<InhibitRule, (Position, String)> {
         if let Some(name) = self.equal.iter().find(|name| !is_label_name(name, matcher_parser.grammar)) {
-            return Err((place, format!("invalid label name {} in equal list", quote(name))));
+            return Err((position, format!("invalid label name {} in equal list", quote(name))));
         }
         let source =
             MatcherFields { equal: self.source_equal, regex: self.source_regex, matchers: self.source_matchers };
@@ -48,8 +48,8 @@ impl RawInhibitRule {
             MatcherFields { equal: self.target_equal, regex: self.target_regex, matchers: self.target_matchers };
         Ok(InhibitRule {
             name: self.name,
-            source_matchers: source.compile(place, matcher_parser)?,
-            target_matchers: target.compile(place, matcher_parser)?,
+            source_matchers: source.compile(position, matcher_parser)?,
+            target_matchers: target.compile(position, matcher_parser)?,
             equal: self.equal,
         })
     }

@@ -163,8 +163,8 @@ pub(super) struct Weekday;
 
 impl Kind for Weekday {
     fn number(text: &str) -> Result<i32, String> {
-        let place = WEEKDAYS.iter().position(|day| *day == text);
-        place.map(|day| day as i32).ok_or_else(|| format!("{text} is not a valid weekday"))
+        let position = WEEKDAYS.iter().position(|day| *day == text);
+        position.map(|day| day as i32).ok_or_else(|| format!("{text} is not a valid weekday"))
     }
 
     fn check(first: i32, last: i32, _: &str) -> Result<(), String> {
@@ -201,8 +201,8 @@ pub(super) struct Month;
 
 impl Kind for Month {
     fn number(text: &str) -> Result<i32, String> {
-        let place = MONTHS.iter().position(|month| *month == text).map(|month| month as i32 + 1);
-        place.or_else(|| text.parse().ok()).ok_or_else(|| format!("{text} is not a valid month"))
+        let position = MONTHS.iter().position(|month| *month == text).map(|month| month as i32 + 1);
+        position.or_else(|| text.parse().ok()).ok_or_else(|| format!("{text} is not a valid month"))
     }
 
     fn check(first: i32, last: i32, text: &str) -> Result<(), String> {

@@ -10,7 +10,7 @@ use crate::decode::{Decode, Decoded, Decoder};
 #[derive(Debug, Default)]
 pub(super) struct Item<T> {
     pub(super) value: Option<T>,
-    pub(super) place: Position,
+    pub(super) position: Position,
 }
 
 impl<T: Decode> Decode for Item<T> {
@@ -19,10 +19,10 @@ impl<T: Decode> Decode for Item<T> {
     }
 
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-        Ok(T::decode(decoder, node)?.map(|value| Self { value: Some(value), place: node.place }))
+        Ok(T::decode(decoder, node)?.map(|value| Self { value: Some(value), position: node.place }))
     }
 
     fn null(node: &Node<'_>) -> Option<Self> {
-        Some(Self { value: None, place: node.place })
+        Some(Self { value: None, position: node.place })
     }
 }

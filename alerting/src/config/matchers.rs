@@ -26,16 +26,16 @@ pub(super) struct MatcherFields {
 }
 
 impl MatcherFields {
-    /// `place` is that of the section, which is told for the older keys.
+    /// `position` is that of the section, which is told for the older keys.
     pub(super) fn compile(
         self,
-        place: Position,
+        position: Position,
         matcher_parser: &mut MatcherParser,
     ) -> Result<Vec<Matcher>, (Position, String)> {
         let mut compiled = Vec::new();
         let older = |name: &String| match is_legacy_label_name(name) {
             true => Ok(()),
-            false => Err((place, format!("invalid label name {}", quote(name)))),
+            false => Err((position, format!("invalid label name {}", quote(name)))),
         };
         for (name, value) in self.equal {
             older(&name)?;
@@ -43,15 +43,16 @@ impl MatcherFields {
         }
         for (name, value) in self.regex {
             older(&name)?;
-            let value = value.ok_or_else(|| (place, format!("invalid regexp value for {}", quote(&name))))?;
-            let mut regex = matcher(MatchOp::Regex, &name, &value).map_err(|error| (place, error.to_string()))?;
+            let value = value.ok_or_else(|| (position, format!("invalid regexp value for {}", quote(&name))))?;
+            let mut regex = matcher(MatchOp::Regex, &name, &value).map_err(|error| (position, error.to_string()))?;
             // Keys of groups have the pattern as upstream compiles it.
             regex.value = format!("^(?:{value})$");
             compiled.push(regex);
         }
-        for Located { value: text, place } in self.matchers {
-            let parsed = parse_matchers(&text, matcher_parser.grammar).map_err(|error| (place, error.to_string()))?;
-            matcher_parser.warnings.extend(parsed.warning.map(|warning| warning_for(&text, place, &warning)));
+        for Located { value: text, position } in self.matchers {
+            let parsed =
+                parse_matchers(&text, matcher_parser.grammar).map_err(|error| (position, error.to_string()))?;
+            matcher_parser.warnings.extend(parsed.warning.map(|warning| warning_for(&text, position, &warning)));
             compiled.extend(parsed.value);
         }
         sort(&mut compiled);

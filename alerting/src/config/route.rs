@@ -74,11 +74,11 @@ impl RawRoute {
     /// The tree below and with this node, which is the root.
     pub(super) fn root(
         self,
-        place: Position,
+        position: Position,
         matcher_parser: &mut MatcherParser,
         names: &Names,
     ) -> Result<Route, RouteError> {
-        let reject = |message: &str| Err((place, message.to_owned()));
+        let reject = |message: &str| Err((position, message.to_owned()));
         if self.receiver.value.is_empty() {
             return reject("root route must specify a default receiver");
         }
@@ -94,11 +94,11 @@ impl RawRoute {
         if self.continues {
             return reject("cannot have continue in root route");
         }
-        self.node(place, matcher_parser, names)
+        self.node(position, matcher_parser, names)
     }
 
-    fn node(self, place: Position, matcher_parser: &mut MatcherParser, names: &Names) -> Result<Route, RouteError> {
-        let here = |message: String| (place, message);
+    fn node(self, position: Position, matcher_parser: &mut MatcherParser, names: &Names) -> Result<Route, RouteError> {
+        let here = |message: String| (position, message);
         if self.group_interval.is_some_and(|interval| interval.is_zero()) {
             return Err(here("group_interval cannot be zero".to_owned()));
         }
@@ -111,23 +111,23 @@ impl RawRoute {
             }
             // Upstream finds out when it prints the label, and leaves it out.
             let warning =
-                check_template(text).err().map(|error| format!("line {}: route label {name}: {error}", place.0));
+                check_template(text).err().map(|error| format!("line {}: route label {name}: {error}", position.0));
             matcher_parser.warnings.extend(warning);
         }
         let group_by = self.group_by.map(|names| group_by(names, matcher_parser)).transpose().map_err(here)?;
         let mut routes = Vec::with_capacity(self.routes.len());
-        for Item { value, place } in self.routes {
-            let route = value.ok_or_else(|| (place, "missing route".to_owned()))?;
-            routes.push(route.node(place, matcher_parser, names)?);
+        for Item { value, position } in self.routes {
+            let route = value.ok_or_else(|| (position, "missing route".to_owned()))?;
+            routes.push(route.node(position, matcher_parser, names)?);
         }
-        let Located { value: receiver, place: named } = self.receiver;
+        let Located { value: receiver, position: named } = self.receiver;
         if !receiver.is_empty() && !names.receivers.contains(&receiver) {
             return Err((named, format!("undefined receiver {} used in route", quote(&receiver))));
         }
         let intervals = |list: Vec<Located<String>>| {
-            let known = |Located { value, place }: Located<String>| match names.intervals.contains(&value) {
+            let known = |Located { value, position }: Located<String>| match names.intervals.contains(&value) {
                 true => Ok(value),
-                false => Err((place, format!("undefined time interval {} used in route", quote(&value)))),
+                false => Err((position, format!("undefined time interval {} used in route", quote(&value)))),
             };
             list.into_iter().map(known).collect::<Result<Vec<_>, _>>()
         };
@@ -135,7 +135,7 @@ impl RawRoute {
         Ok(Route {
             receiver: Some(receiver).filter(|receiver| !receiver.is_empty()),
             group_by,
-            matchers: matching.compile(place, matcher_parser)?,
+            matchers: matching.compile(position, matcher_parser)?,
             active_time_intervals: intervals(self.active_time_intervals)?,
             mute_time_intervals: intervals(self.mute_time_intervals)?,
             continues: self.continues,

@@ -268,12 +268,12 @@ impl Dispatcher {
 
     /// How long from now [`Self::tick`] has nothing to do, unless something happens.
     pub fn wake_after(&self, ctx: &Context) -> Duration {
-        let said = self.gossiped_at.map_or(Duration::ZERO, |at| at + GOSSIP_INTERVAL);
+        let gossip_at = self.gossiped_at.map_or(Duration::ZERO, |at| at + GOSSIP_INTERVAL);
         let flush = self.flushes.first().map_or(GOSSIP_INTERVAL, |(at, _)| {
             let ms = if self.acquires_leases(ctx) { at.saturating_sub(ctx.now).max(0) } else { 1000 };
             Duration::from_millis(ms as u64)
         });
-        let monotonic = self.timers.first().map_or(said, |(at, _)| said.min(*at));
+        let monotonic = self.timers.first().map_or(gossip_at, |(at, _)| gossip_at.min(*at));
         flush.min(monotonic.saturating_sub(ctx.monotonic))
     }
 

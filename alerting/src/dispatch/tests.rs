@@ -108,7 +108,7 @@ impl SingleNode {
     }
 
     /// All notifications up to a time, as `SECOND RECEIVER/KIND: ALERTS firing, ALERTS resolved (REASON)`.
-    fn told_until(&mut self, end: i64) -> Vec<String> {
+    fn notified_until(&mut self, end: i64) -> Vec<String> {
         let mut notified = Vec::new();
         while self.now < end {
             self.now += 1;
@@ -165,7 +165,7 @@ fn each_integration_is_notified_of_each_group() {
     node.post("alertname=Down job=a", 100);
     node.post("alertname=Down job=b team=db", 100);
     assert_eq!(
-        node.told_until(200),
+        node.notified_until(200),
         [
             "10 all/pagerduty: a firing,  resolved (first notification)",
             "10 all/webhook: a firing,  resolved (first notification)",
@@ -185,41 +185,41 @@ fn what_fails_is_tried_again_and_what_is_refused_waits_for_the_next_flush() {
         failure: Failure { reason: FailureReason::Other, message: String::new() },
     };
     node.post("alertname=Down job=b team=db", 1000);
-    assert_eq!(node.told_until(60).len(), 3);
+    assert_eq!(node.notified_until(60).len(), 3);
     node.send_result = || SendResult::Rejected(Failure { reason: FailureReason::ClientError, message: String::new() });
-    assert_eq!(node.told_until(135).len(), 2);
+    assert_eq!(node.notified_until(135).len(), 2);
     node.send_result = accepted;
-    assert_eq!(node.told_until(800), ["190 db/webhook: b firing,  resolved (first notification)"]);
+    assert_eq!(node.notified_until(800), ["190 db/webhook: b firing,  resolved (first notification)"]);
 }
 
 #[test]
 fn a_restart_repeats_no_notification_and_omits_none() {
     let mut node = SingleNode::new();
     node.post("alertname=Down job=b", 100);
-    assert_eq!(node.told_until(20).len(), 2);
+    assert_eq!(node.notified_until(20).len(), 2);
     node.restart(500);
     // Its source has the time again that it had asked for.
-    assert_eq!(node.told_until(600), Vec::<String>::new());
+    assert_eq!(node.notified_until(600), Vec::<String>::new());
     assert_eq!(
-        node.told_until(700),
+        node.notified_until(700),
         [
             "670 all/pagerduty:  firing, b resolved (all alerts resolved)",
             "670 all/webhook:  firing, b resolved (all alerts resolved)",
         ]
     );
     node.restart(10);
-    assert_eq!(node.told_until(1000), Vec::<String>::new(), "it is over on disk, too");
+    assert_eq!(node.notified_until(1000), Vec::<String>::new(), "it is over on disk, too");
 }
 
 #[test]
 fn a_receiver_that_lost_its_route_still_gets_the_end() {
     let mut node = SingleNode::new();
     node.post("alertname=Down job=b", 100);
-    assert_eq!(node.told_until(20).len(), 2);
+    assert_eq!(node.notified_until(20).len(), 2);
     let changed = CONFIG.replace("receiver: all\n  group_by", "receiver: db\n  group_by");
     node.dispatcher.apply(active_config(&changed), &context(20));
     assert_eq!(
-        node.told_until(200),
+        node.notified_until(200),
         [
             "130 all/pagerduty:  firing, b resolved (all alerts resolved)",
             "130 all/webhook:  firing, b resolved (all alerts resolved)",
@@ -235,7 +235,7 @@ fn a_receiver_that_is_removed_or_moved_while_it_believes_that_alerts_fire_is_nam
     node.post("alertname=Slow job=b", 100);
     let without = active_config(&CONFIG.replace(", pagerduty_configs: [{routing_key: x}]", ""));
     assert_eq!(node.dispatcher.warnings_for(&without), Vec::<String>::new(), "it was not told yet");
-    assert_eq!(node.told_until(20).len(), 4);
+    assert_eq!(node.notified_until(20).len(), 4);
     let warning = "pagerduty[0] of receiver \"all\" is removed while 2 alerts fire that it was told of: it will not hear of their end";
     assert_eq!(node.dispatcher.warnings_for(&without), [warning]);
     assert_eq!(node.dispatcher.warnings_for(&active_config(CONFIG)), Vec::<String>::new());
@@ -267,7 +267,7 @@ fn silenced_and_inhibited_alerts_are_not_sent() {
     node.post("alertname=B job=x severity=page team=db", 1000);
     node.post("alertname=C job=x severity=info team=db", 1000);
     assert_eq!(
-        node.told_until(200),
+        node.notified_until(200),
         [
             "10 db/webhook: x firing,  resolved (first notification)",
             "130 db/webhook: quiet firing,  resolved (first notification)",
@@ -293,10 +293,10 @@ fn a_node_waits_for_the_alerts_of_all_rule_groups_before_it_notifies() {
     let group: Arc<str> = "rules.yml;g".into();
     node.dispatcher.set_rule_groups(&BTreeMap::from([(group.clone(), Duration::from_secs(15))]), &context(0));
     node.post("alertname=A job=x team=db", 1000);
-    assert_eq!(node.told_until(30), Vec::<String>::new());
+    assert_eq!(node.notified_until(30), Vec::<String>::new());
     node.dispatcher.evaluated(&group, at_slot(30_000), [of_rule(30)].into(), &context(30));
     assert_eq!(
-        node.told_until(50),
+        node.notified_until(50),
         [
             "31 db/webhook: r firing,  resolved (first notification)",
             "31 db/webhook: x firing,  resolved (first notification)",
@@ -314,8 +314,8 @@ fn a_rule_group_that_nobody_evaluates_raises_an_alert() {
         node.dispatcher.evaluated(&group, at_slot(now * 1000), [].into(), &context(now));
     };
     evaluated(&mut node);
-    assert_eq!(node.told_until(85), Vec::<String>::new());
-    let notified = node.told_until(120);
+    assert_eq!(node.notified_until(85), Vec::<String>::new());
+    let notified = node.notified_until(120);
     assert_eq!(notified.len(), 2, "both integrations: {notified:?}");
     let as_of = context(node.now).as_of();
     let alert = node.dispatcher.alerts().iter(as_of).next().unwrap();
@@ -325,7 +325,7 @@ fn a_rule_group_that_nobody_evaluates_raises_an_alert() {
     );
     assert_eq!(alert.starts_at, 90_000, "the same on all nodes");
     evaluated(&mut node);
-    let notified = node.told_until(200);
+    let notified = node.notified_until(200);
     assert!(
         notified.len() == 2 && notified.iter().all(|notified| notified.ends_with("(all alerts resolved)")),
         "{notified:?}"
@@ -343,12 +343,12 @@ fn a_node_that_started_resolves_no_alert_of_a_rule_that_has_not_come_yet() {
     };
     node.dispatcher.set_rule_groups(&groups, &context(0));
     evaluated(&mut node);
-    assert_eq!(node.told_until(40).len(), 1);
+    assert_eq!(node.notified_until(40).len(), 1);
     node.restart(5);
     node.dispatcher.set_rule_groups(&groups, &context(node.now));
-    assert_eq!(node.told_until(300), Vec::<String>::new());
+    assert_eq!(node.notified_until(300), Vec::<String>::new());
     evaluated(&mut node);
-    assert_eq!(node.told_until(500), Vec::<String>::new());
+    assert_eq!(node.notified_until(500), Vec::<String>::new());
 }
 
 #[test]
@@ -369,20 +369,20 @@ fn a_lone_node_that_stood_still_notifies_at_once() {
     let group: Arc<str> = "rules.yml;g".into();
     node.dispatcher.set_rule_groups(&BTreeMap::from([(group.clone(), Duration::from_secs(300))]), &context(0));
     node.dispatcher.evaluated(&group, at_slot(0), [].into(), &context(0));
-    assert_eq!(node.told_until(70), Vec::<String>::new());
+    assert_eq!(node.notified_until(70), Vec::<String>::new());
     node.now += 30;
     node.post("alertname=A job=x team=db", 1000);
-    assert_eq!(node.told_until(115), ["110 db/webhook: x firing,  resolved (first notification)"]);
+    assert_eq!(node.notified_until(115), ["110 db/webhook: x firing,  resolved (first notification)"]);
 }
 
 #[test]
 fn alerts_do_not_end_while_a_lone_node_stands_still() {
     let mut node = SingleNode::new();
     node.post("alertname=A job=x", 100);
-    assert_eq!(node.told_until(20).len(), 2);
+    assert_eq!(node.notified_until(20).len(), 2);
     node.now += 600;
-    assert_eq!(node.told_until(700), Vec::<String>::new(), "its source could not say that it still fires");
-    assert_eq!(node.told_until(800).len(), 2, "it has not said so since");
+    assert_eq!(node.notified_until(700), Vec::<String>::new(), "its source could not say that it still fires");
+    assert_eq!(node.notified_until(800).len(), 2, "it has not said so since");
 }
 
 #[test]
@@ -401,10 +401,10 @@ fn a_node_that_starts_where_nobody_evaluates_rules_is_sent_their_last_alerts() {
 fn an_alert_that_ended_and_fires_again_does_so_after_a_restart() {
     let mut node = SingleNode::new();
     node.post("alertname=Down job=a", 60);
-    assert_eq!(node.told_until(1300).len(), 4);
+    assert_eq!(node.notified_until(1300).len(), 4);
     node.dispatcher.forget_outdated(&context(node.now));
     node.post("alertname=Down job=a", 3000);
-    assert_eq!(node.told_until(1400).len(), 2);
+    assert_eq!(node.notified_until(1400).len(), 2);
     node.restart(5);
-    assert_eq!(node.told_until(1800), Vec::<String>::new());
+    assert_eq!(node.notified_until(1800), Vec::<String>::new());
 }

@@ -108,11 +108,11 @@ mod tests {
     use super::*;
 
     /// Alertmanager 0.25 of Debian has written it.
-    const KEPT: &[u8] = include_bytes!("../../testdata/alertmanager-0.25/nflog");
+    const FIXTURE: &[u8] = include_bytes!("../../testdata/alertmanager-0.25/nflog");
 
     #[test]
     fn notified_alerts_are_known_by_the_hash_of_their_labels() {
-        let Imported { items, left_out } = read(KEPT);
+        let Imported { items, left_out } = read(FIXTURE);
         assert_eq!((items.len(), left_out.len()), (5, 0));
         let slow = LabelSet::from_pairs([("alertname", "Slow"), ("severity", "warn"), ("team", "b")]);
         let of_slow = items.iter().find(|it| it.group_key.contains("Slow")).unwrap();
@@ -127,9 +127,9 @@ mod tests {
 
     #[test]
     fn a_file_that_is_cut_or_damaged_never_ends_the_program() {
-        for at in 0..KEPT.len() {
-            assert!(read(&KEPT[..at]).left_out.len() <= 1);
-            let mut bytes = KEPT.to_vec();
+        for at in 0..FIXTURE.len() {
+            assert!(read(&FIXTURE[..at]).left_out.len() <= 1);
+            let mut bytes = FIXTURE.to_vec();
             bytes[at] ^= 0xff;
             let _ = read(&bytes);
         }

@@ -70,9 +70,9 @@ struct SilenceMatcher {
 pub fn read(bytes: &[u8]) -> Imported<Silence> {
     let Imported { items, mut left_out } = rows::read::<MeshEntry>(bytes);
     let mut silences = Vec::with_capacity(items.len());
-    for kept in items.into_iter().map(|row| row.silence.unwrap_or_default()) {
-        let id = kept.id.clone();
-        match kept.read() {
+    for stored in items.into_iter().map(|row| row.silence.unwrap_or_default()) {
+        let id = stored.id.clone();
+        match stored.read() {
             Ok(silence) => silences.push(silence),
             Err(reason) => left_out.push(format!("silence {id:?}: {reason}")),
         }
@@ -135,12 +135,12 @@ mod tests {
     use crate::mute::silence::SilenceState;
 
     /// Alertmanager 0.25 of Debian has written it.
-    const KEPT: &[u8] = include_bytes!("../../testdata/alertmanager-0.25/silences");
+    const FIXTURE: &[u8] = include_bytes!("../../testdata/alertmanager-0.25/silences");
     const NOW: i64 = 1_798_084_000_000;
 
     #[test]
     fn silences_are_read_as_they_were() {
-        let Imported { items, left_out } = read(KEPT);
+        let Imported { items, left_out } = read(FIXTURE);
         assert_eq!((items.len(), left_out.len()), (3, 0), "{left_out:?}");
         let find = |id: &str| items.iter().find(|silence| silence.id.starts_with(id)).unwrap();
         let active = find("de9208af-ab6e-4016-b45f-c43e3a653dcc");
@@ -158,16 +158,16 @@ mod tests {
 
     #[test]
     fn a_file_that_is_cut_or_damaged_says_where_and_gives_the_rest() {
-        let whole = read(KEPT).items;
-        for end in 0..KEPT.len() {
-            let Imported { items, left_out } = read(&KEPT[..end]);
+        let whole = read(FIXTURE).items;
+        for end in 0..FIXTURE.len() {
+            let Imported { items, left_out } = read(&FIXTURE[..end]);
             assert_eq!(items[..], whole[..items.len()]);
             assert!(left_out.len() <= 1);
         }
-        let cut = read(&KEPT[..KEPT.len() - 1]);
+        let cut = read(&FIXTURE[..FIXTURE.len() - 1]);
         assert!(cut.left_out[0].starts_with("the file is cut off or damaged from byte "), "{:?}", cut.left_out);
-        for at in 0..KEPT.len() {
-            let mut bytes = KEPT.to_vec();
+        for at in 0..FIXTURE.len() {
+            let mut bytes = FIXTURE.to_vec();
             bytes[at] ^= 0xff;
             let _ = read(&bytes);
         }
@@ -179,7 +179,7 @@ mod tests {
         MeshEntry { silence: Some(silence) }.encode_length_delimited_to_vec()
     }
 
-    fn kept() -> MeshSilence {
+    fn stored() -> MeshSilence {
         let one = SilenceMatcher { kind: 0, name: "a".to_owned(), pattern: "b".to_owned() };
         let time = Some(Timestamp { seconds: 5, nanos: 7_000_000 });
         let (starts_at, ends_at, updated_at) = (time.clone(), time.clone(), time);
@@ -188,15 +188,15 @@ mod tests {
 
     #[test]
     fn what_has_no_counterpart_is_left_out_with_the_reason() {
-        let set = MatcherSet { matchers: kept().matchers };
+        let set = MatcherSet { matchers: stored().matchers };
         let matcher =
             |kind, pattern: &str| vec![SilenceMatcher { kind, name: "a".to_owned(), pattern: pattern.to_owned() }];
         for (silence, reason) in [
-            (MeshSilence { matcher_sets: vec![set.clone(), set.clone()], ..kept() }, "several sets of matchers"),
-            (MeshSilence { receiver_matcher_sets: vec![set.clone()], ..kept() }, "some receivers alone"),
-            (MeshSilence { ends_at: None, ..kept() }, "no end"),
-            (MeshSilence { matchers: matcher(1, "("), ..kept() }, "pattern \"(\""),
-            (MeshSilence { matchers: matcher(9, "b"), ..kept() }, "unknown kind 9"),
+            (MeshSilence { matcher_sets: vec![set.clone(), set.clone()], ..stored() }, "several sets of matchers"),
+            (MeshSilence { receiver_matcher_sets: vec![set.clone()], ..stored() }, "some receivers alone"),
+            (MeshSilence { ends_at: None, ..stored() }, "no end"),
+            (MeshSilence { matchers: matcher(1, "("), ..stored() }, "pattern \"(\""),
+            (MeshSilence { matchers: matcher(9, "b"), ..stored() }, "unknown kind 9"),
         ] {
             let found = read(&written(silence));
             assert_eq!(found.items, []);
@@ -205,10 +205,10 @@ mod tests {
                 "{found:?}"
             );
         }
-        let one = read(&written(MeshSilence { matcher_sets: vec![set], ..kept() }));
+        let one = read(&written(MeshSilence { matcher_sets: vec![set], ..stored() }));
         assert_eq!((one.items[0].matchers.len(), one.items[0].starts_at), (1, 5007));
         let comment = Comment { author: "ann".to_owned(), comment: "why".to_owned() };
-        let old = read(&written(MeshSilence { comments: vec![comment], ..kept() }));
+        let old = read(&written(MeshSilence { comments: vec![comment], ..stored() }));
         assert_eq!((&*old.items[0].created_by, &*old.items[0].comment), ("ann", "why"));
     }
 }

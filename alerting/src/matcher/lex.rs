@@ -71,8 +71,8 @@ impl<'t> Lexer<'t> {
             '=' => (Kind::Operator, if rest.starts_with("=~") { 2 } else { 1 }),
             '!' if rest.starts_with("!=") || rest.starts_with("!~") => (Kind::Operator, 2),
             '!' if rest.len() == 1 => {
-                let place = self.place(start..start + 1);
-                return Err(MatcherError(format!("{place}: unexpected end of input, expected one of '=~'")));
+                let position = self.position(start..start + 1);
+                return Err(MatcherError(format!("{position}: unexpected end of input, expected one of '=~'")));
             }
             '!' => return self.reject(start..start + 1, "expected one of '=~'"),
             '"' => match quoted_len(rest) {
@@ -86,12 +86,12 @@ impl<'t> Lexer<'t> {
         Ok(Some(Token { kind, text: &rest[..len], start: self.column_at(start) }))
     }
 
-    fn place(&self, bytes: Range<usize>) -> String {
+    fn position(&self, bytes: Range<usize>) -> String {
         format!("{}:{}", self.column_at(bytes.start), self.column_at(bytes.end))
     }
 
     fn reject<T>(&self, bytes: Range<usize>, reason: &str) -> Result<T, MatcherError> {
-        Err(MatcherError(format!("{}: {}: {reason}", self.place(bytes.clone()), &self.input[bytes])))
+        Err(MatcherError(format!("{}: {}: {reason}", self.position(bytes.clone()), &self.input[bytes])))
     }
 }
 

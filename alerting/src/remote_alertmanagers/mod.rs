@@ -107,8 +107,8 @@ impl NotifierManager {
                 if of_set.iter().any(|alertmanager| alertmanager.url() == url) {
                     continue;
                 }
-                let kept = known.get_mut(url.as_str()).and_then(Vec::pop);
-                of_set.push(match kept {
+                let existing = known.get_mut(url.as_str()).and_then(Vec::pop);
+                of_set.push(match existing {
                     Some(alertmanager) => {
                         alertmanager.set_transport(set.post.clone());
                         alertmanager.clone()

@@ -41,12 +41,12 @@ impl Queue {
 
     /// Takes out those that wait longest.
     pub(super) fn take(&mut self, most: usize) -> Vec<Arc<PostableAlert>> {
-        let taken: Vec<_> = self.waiting.drain(..most.min(self.waiting.len())).collect();
-        self.first += taken.len() as u64;
-        for alert in &taken {
+        let dequeued: Vec<_> = self.waiting.drain(..most.min(self.waiting.len())).collect();
+        self.first += dequeued.len() as u64;
+        for alert in &dequeued {
             self.numbers.remove(&alert.labels);
         }
-        taken
+        dequeued
     }
 
     /// Whether there is news of an alert that was taken out.
@@ -70,7 +70,7 @@ mod tests {
     }
 
     /// Takes all: names with their slots, those that are over with a `-`.
-    fn taken(queue: &mut Queue, most: usize) -> Vec<String> {
+    fn dequeued(queue: &mut Queue, most: usize) -> Vec<String> {
         let shown = |alert: Arc<PostableAlert>| {
             let name = alert.labels.get_or_empty("alertname");
             format!("{name}{}{}", alert.slot, if alert.is_resolved { "-" } else { "" })
@@ -84,9 +84,9 @@ mod tests {
         assert_eq!(queue.push(["A", "B"].map(|name| at(1, firing(name, &[])))), 0);
         assert_eq!(queue.push(["C", "D", "E"].map(|name| at(2, firing(name, &[])))), 2);
         assert_eq!(queue.len(), 3);
-        assert_eq!(taken(&mut queue, 2), ["C2", "D2"]);
+        assert_eq!(dequeued(&mut queue, 2), ["C2", "D2"]);
         assert_eq!(queue.push(["A", "B", "C", "D", "F"].map(|name| at(3, firing(name, &[])))), 3);
-        assert_eq!(taken(&mut queue, 9), ["C3", "D3", "F3"]);
+        assert_eq!(dequeued(&mut queue, 9), ["C3", "D3", "F3"]);
         assert_eq!(Queue::new(0).push([at(1, firing("A", &[]))]), 1);
     }
 
@@ -98,9 +98,9 @@ mod tests {
         // From a leader of before.
         queue.push([at(1, firing("A", &[]))]);
         assert!(queue.has(&firing("A", &[]).labels));
-        assert_eq!(taken(&mut queue, 1), ["A2-"]);
+        assert_eq!(dequeued(&mut queue, 1), ["A2-"]);
         assert!(!queue.has(&firing("A", &[]).labels));
         queue.push([at(3, firing("A", &[])), at(3, over("A", &[], 3))]);
-        assert_eq!(taken(&mut queue, 9), ["B1", "A3"]);
+        assert_eq!(dequeued(&mut queue, 9), ["B1", "A3"]);
     }
 }

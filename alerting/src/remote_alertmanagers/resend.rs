@@ -24,17 +24,17 @@ pub(super) struct ResendSchedule {
 #[derive(Debug)]
 struct Group {
     slot: TimestampMs,
-    sent: HashMap<LabelSet, Sent>,
+    sent: HashMap<LabelSet, SentAlert>,
 }
 
 #[derive(Debug)]
-struct Sent {
+struct SentAlert {
     at: TimestampMs,
     starts_at: TimestampMs,
     ends_at: Option<TimestampMs>,
 }
 
-impl Sent {
+impl SentAlert {
     fn is_news(&self, alert: &Alert) -> bool {
         (self.starts_at, self.ends_at) != (alert.starts_at, alert.ends_at)
     }
@@ -63,7 +63,7 @@ impl ResendSchedule {
             let sent = group.sent.get(labels);
             if sent.is_none_or(|sent| sent.is_news(alert) || slot - sent.at > delay) {
                 let Alert { starts_at, ends_at: over_at, .. } = **alert;
-                group.sent.insert(labels.clone(), Sent { at: slot, starts_at, ends_at: over_at });
+                group.sent.insert(labels.clone(), SentAlert { at: slot, starts_at, ends_at: over_at });
                 due.push(PostableAlert::new(labels.clone(), alert, slot, ends_at));
             }
         }

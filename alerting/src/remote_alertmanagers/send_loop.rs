@@ -176,12 +176,12 @@ impl SendLoop {
     fn next_batch(&self) -> Vec<Arc<PostableAlert>> {
         let mut state = self.state.lock();
         loop {
-            let taken = state.queue.take(self.options.batch_size);
+            let dequeued = state.queue.take(self.options.batch_size);
             self.metrics.queue_length.set(state.queue.len() as i64);
-            if taken.is_empty() {
-                return taken;
+            if dequeued.is_empty() {
+                return dequeued;
             }
-            let batch = self.without_outdated(taken);
+            let batch = self.without_outdated(dequeued);
             if !batch.is_empty() {
                 state.in_flight = batch.len();
                 return batch;

@@ -49,7 +49,7 @@ impl Checker<'_> {
     fn groups(&mut self, groups: Vec<Located<file::Group>>) -> Vec<Group> {
         let mut names = BTreeSet::new();
         let mut checked = Vec::with_capacity(groups.len());
-        for Located { value: group, place: (line, column) } in groups {
+        for Located { value: group, position: (line, column) } in groups {
             if group.name.is_empty() {
                 self.errors.push(format!("{line}:{column}: Groupname must not be empty"));
             }
@@ -84,10 +84,10 @@ impl Checker<'_> {
             rule_errors.check_recording(rule);
         }
         for name in rule.labels.keys().filter(|name| !is_label_name(name)) {
-            rule_errors.note(format_args!("invalid label name: {name}"));
+            rule_errors.report(format_args!("invalid label name: {name}"));
         }
         for name in rule.annotations.keys().filter(|name| name.is_empty()) {
-            rule_errors.note(format_args!("invalid annotation name: {name}"));
+            rule_errors.report(format_args!("invalid annotation name: {name}"));
         }
         let rule = match rule.alert.value.is_empty() {
             true => query.map(|query| Rule::Recording(recording(group, rule, query))),
@@ -130,11 +130,11 @@ struct RuleErrors {
 }
 
 impl RuleErrors {
-    fn note(&mut self, error: impl Display) {
+    fn report(&mut self, error: impl Display) {
         self.errors.push(format!("{}: {error}", self.prefix));
     }
 
-    fn note_at(&mut self, (line, column): Position, error: impl Display) {
+    fn report_at(&mut self, (line, column): Position, error: impl Display) {
         self.errors.push(format!("{line}:{column}: {}: {error}", self.prefix));
     }
 
@@ -144,37 +144,37 @@ impl RuleErrors {
             (true, true) => "one of 'record' or 'alert' must be set",
             _ => return,
         };
-        let ((line, column), (other_line, other_column)) = (rule.record.place, rule.alert.place);
+        let ((line, column), (other_line, other_column)) = (rule.record.position, rule.alert.position);
         self.errors.push(format!("{line}:{column}: {other_line}:{other_column}: {}: {error}", self.prefix));
     }
 
     /// The expression as the parser prints it, which is how everybody shows it.
     fn query(&mut self, expr: &Located<String>, parser: &ParserOptions) -> Option<String> {
         if expr.value.is_empty() {
-            self.note_at(expr.place, "field 'expr' must be set in rule");
+            self.report_at(expr.position, "field 'expr' must be set in rule");
             return None;
         }
         let parsed = parse_expr(&expr.value, parser);
         parsed
             .map(|parsed| parsed.to_string())
-            .map_err(|error| self.note_at(expr.place, format_args!("could not parse expression: {error}")))
+            .map_err(|error| self.report_at(expr.position, format_args!("could not parse expression: {error}")))
             .ok()
     }
 
     fn check_recording(&mut self, rule: &file::Rule) {
-        let (place, name) = (rule.record.place, &rule.record.value);
+        let (position, name) = (rule.record.position, &rule.record.value);
         for (field, is_given) in [
             ("annotations", !rule.annotations.is_empty()),
             ("for", rule.hold.0 != 0),
             ("keep_firing_for", rule.keep_firing_for.0 != 0),
         ] {
             if is_given {
-                self.note_at(place, format_args!("invalid field '{field}' in recording rule"));
+                self.report_at(position, format_args!("invalid field '{field}' in recording rule"));
             }
         }
         if name.contains(['{', '}']) {
             let why = "braces present in the recording rule name; should it be in expr?";
-            self.note_at(place, format_args!("{why}: {name}"));
+            self.report_at(position, format_args!("{why}: {name}"));
         }
     }
 
@@ -191,7 +191,7 @@ impl RuleErrors {
         for (name, text) in texts {
             let template = Template::new(&rule.alert.value, text);
             if let Some(syntax_error) = template.syntax_error() {
-                self.note(format_args!("{what} {}: {syntax_error}", quote(name)));
+                self.report(format_args!("{what} {}: {syntax_error}", quote(name)));
             }
             templates.insert(name.clone(), template);
         }

@@ -13,7 +13,7 @@ use super::check::{UnknownKeys, read_groups};
 const MODULE: &str = "github.com/prometheus/prometheus@v0.316.0";
 
 /// Files that are refused, and a part of what is said of each.
-const REFUSED: [(&str, &str); 14] = [
+const REJECTED: [(&str, &str); 14] = [
     ("bad_expr.bad.yaml", "parse error"),
     ("bad_field.bad.yaml", "field annotation not found in type rulefmt.Rule"),
     ("duplicate_grp.bad.yaml", "groupname: \"yolo\" is repeated in the same file"),
@@ -60,10 +60,10 @@ fn what_prometheus_loads_loads_and_what_it_refuses_is_refused() {
                 continue;
             }
             read += 1;
-            let rejected = REFUSED.iter().find(|(rejected, _)| *rejected == name).map(|(_, why)| *why);
+            let rejected = REJECTED.iter().find(|(rejected, _)| *rejected == name).map(|(_, reason)| *reason);
             match (read_groups(&text, UnknownKeys::Rejected, &ParserOptions::ALL), rejected) {
                 (Ok(_), None) => {}
-                (Err(errors), Some(why)) if errors.iter().any(|error| error.contains(why)) => {}
+                (Err(errors), Some(reason)) if errors.iter().any(|error| error.contains(reason)) => {}
                 (outcome, _) => wrong.push(format!("{part}/{name}: {:?}", outcome.map(|checked| checked.groups.len()))),
             }
         }

@@ -53,10 +53,10 @@ pub struct NewSample {
     pub point: Point,
 }
 
-/// A sample that was not written, by its place.
+/// A sample that was not written, by its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RejectedSample {
-    pub place: usize,
+    pub position: usize,
     /// In Prometheus' words.
     pub reason: String,
 }

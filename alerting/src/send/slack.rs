@@ -52,8 +52,8 @@ impl Service for Slack {
             let error = body["error"].as_str().unwrap_or_default();
             return if PASSING.contains(&error) { later(response, error) } else { rejected(error) };
         }
-        let kept = [(MESSAGE, "ts"), (CHANNEL, "channel")].map(|(key, name)| Some((key, body[name].as_str()?)));
-        let receiver_data = match kept {
+        let stored = [(MESSAGE, "ts"), (CHANNEL, "channel")].map(|(key, name)| Some((key, body[name].as_str()?)));
+        let receiver_data = match stored {
             [Some(message), Some(channel)] if self.update_message => {
                 [message, channel].map(|(key, value)| (key.to_owned(), value.to_owned())).into()
             }
@@ -94,8 +94,8 @@ impl Slack {
     /// The group's message and its channel, if it is to be changed. A group that begins anew gets a new one.
     fn sent_before<'a>(&self, renderer: &Renderer<'a>) -> Option<(&'a str, &'a str)> {
         let message = renderer.message;
-        let kept = |key| message.receiver_data.get(key).map(String::as_str).filter(|value| !value.is_empty());
-        (self.update_message && message.reason != Reason::First).then_some((kept(MESSAGE)?, kept(CHANNEL)?))
+        let stored = |key| message.receiver_data.get(key).map(String::as_str).filter(|value| !value.is_empty());
+        (self.update_message && message.reason != Reason::First).then_some((stored(MESSAGE)?, stored(CHANNEL)?))
     }
 
     fn request(&self, renderer: &Renderer<'_>, address: Option<&str>, body: &Value) -> Result<Request, SendResult> {

@@ -55,7 +55,7 @@ fn wrongly_ended(view: &View<'_>) -> Vec<String> {
             if goes_on && !is_of_earlier && holds_throughout(firing, notification.at - LAG, notification.at) {
                 violations.push(format!("{alert} fires, but was told to be over: {notification:?}"));
             }
-            if !view.may_have_heard_of(*alert, notification.begun_at) && !view.is_in_doubt(*alert, 0..notification.at) {
+            if !view.may_know_of(*alert, notification.begun_at) && !view.is_in_doubt(*alert, 0..notification.at) {
                 violations
                     .push(format!("{alert} was told to be over, but nobody had said that it fires: {notification:?}"));
             }

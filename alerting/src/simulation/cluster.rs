@@ -154,7 +154,7 @@ impl Cluster {
         while self.now < self.plan.until || self.now < self.plan.until + CONVERGENCE_MAX && !self.logs_are_equal() {
             self.now = self.next_step(events.peek().map(|(at, _)| *at));
             while let Some((_, event)) = events.next_if(|(at, _)| *at <= self.now) {
-                self.trace.note(self.now, || format!("{event:?}"));
+                self.trace.record(self.now, || format!("{event:?}"));
                 self.apply_event(event);
             }
             if self.now % SECOND == 0 {
@@ -253,13 +253,13 @@ impl Cluster {
             self.causes.push((self.now, self.now));
         }
         // If nobody else is there, all would be lost that was sent.
-        let disk = if self.nodes.is_empty() { Disk::Kept } else { disk };
-        self.trace.note(self.now, || format!("node {node} dies, disk {disk:?}, at work: {was_at_work}"));
-        let is_damaged = disk != Disk::Kept;
+        let disk = if self.nodes.is_empty() { Disk::Intact } else { disk };
+        self.trace.record(self.now, || format!("node {node} dies, disk {disk:?}, at work: {was_at_work}"));
+        let is_damaged = disk != Disk::Intact;
         let disk = gone.into_disk(disk, self.rng.f64());
         self.later(starts_at.max(self.now + 1), Scheduled::Starts { node, disk, was_at_work });
         if is_damaged {
-            self.note_losses();
+            self.record_losses();
         }
     }
 
@@ -267,7 +267,7 @@ impl Cluster {
         let clock = self.clock_of(node);
         let ctx = self.context(node, clock);
         self.quorum_at.remove(&node);
-        self.trace.note(self.now, || format!("node {node} starts"));
+        self.trace.record(self.now, || format!("node {node} starts"));
         self.nodes.insert(node, Node::new(node, clock, disk, self.active_config(), &ctx));
         *self.runs.entry(node).or_default() += 1;
         self.spread_silences();
@@ -404,7 +404,7 @@ impl Cluster {
                 self.send_attempts[attempt].has_failed =
                     matches!(send_result, SendResult::Later { .. } | SendResult::Rejected(_));
                 self.send_attempts[attempt].is_acknowledged = matches!(send_result, SendResult::Accepted { .. });
-                self.trace.note(self.now, || format!("node {node}: attempt {attempt} ends {send_result:?}"));
+                self.trace.record(self.now, || format!("node {node}: attempt {attempt} ends {send_result:?}"));
                 let jitter = self.rng.f64();
                 self.act(node, |it, ctx| it.dispatcher.attempted(&key, send_result, jitter, ctx));
                 self.plant_after_answer(node, &key);
@@ -432,7 +432,7 @@ impl Cluster {
                 }
             }
             Scheduled::Reloads(node) => {
-                self.trace.note(self.now, || format!("node {node} reloads"));
+                self.trace.record(self.now, || format!("node {node} reloads"));
                 let active_config = self.active_config();
                 self.act(node, |it, ctx| {
                     it.dispatcher.apply(active_config, ctx);
@@ -449,9 +449,9 @@ impl Cluster {
             if all_ends {
                 notification.firing.keys().for_each(|alert| self.end(*alert));
             }
-            self.stop(notification.node, (self.now + away).min(self.plan.quiet_from), Disk::Kept);
+            self.stop(notification.node, (self.now + away).min(self.plan.quiet_from), Disk::Intact);
         }
-        self.trace.note(self.now, || format!("{notification:?}"));
+        self.trace.record(self.now, || format!("{notification:?}"));
         self.notifications.push(notification);
     }
 

@@ -32,7 +32,7 @@ impl Cluster {
     }
 
     /// A disk is lost, or set back: the only copy of a notification, or of an alert's end, may have been on it.
-    pub(super) fn note_losses(&mut self) {
+    pub(super) fn record_losses(&mut self) {
         let mut records: Vec<_> = self.nodes.values().flat_map(|node: &Node| node.dispatcher.records()).collect();
         for due in self.due.values() {
             if let Scheduled::Starts { disk, .. } = due {

@@ -84,7 +84,7 @@ impl Node {
     /// What it finds later. `age` is from 0 to 1.
     pub(super) fn into_disk(mut self, disk: Disk, age: f64) -> Vec<Record> {
         match disk {
-            Disk::Kept => {}
+            Disk::Intact => {}
             Disk::Old => self.disk.truncate((self.disk.len() as f64 * age) as usize),
             Disk::Lost => self.disk.clear(),
         }

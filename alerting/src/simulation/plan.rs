@@ -48,7 +48,7 @@ pub(super) enum PlannedEvent {
 /// What a node finds when it starts again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Disk {
-    Kept,
+    Intact,
     /// As it was some time ago.
     Old,
     Lost,
@@ -63,7 +63,7 @@ pub(super) enum Receiver {
     /// 400.
     Rejects,
     /// The connection breaks before there is an answer. The request was noted, or not.
-    Breaks { is_noted: bool },
+    Breaks { is_recorded: bool },
     /// Takes it, and answers when nobody listens any more.
     Hangs,
     /// Can be reached from this node alone.
@@ -213,7 +213,7 @@ fn fault(rng: &mut Rng, nodes: &[NodeId], size: &Size) -> Vec<(Ms, PlannedEvent)
         |mode| vec![(at, PlannedEvent::Receiver(mode)), (over, PlannedEvent::Receiver(Receiver::Accepts(SECOND)))];
     match rng.u8(0..16) {
         0..=2 => {
-            let disk = *rng.choice(&[Disk::Kept, Disk::Old, Disk::Lost]).expect("one of three");
+            let disk = *rng.choice(&[Disk::Intact, Disk::Old, Disk::Lost]).expect("one of three");
             vec![(at, PlannedEvent::Dies { node, starts_at: over, disk })]
         }
         3 => {
@@ -222,7 +222,7 @@ fn fault(rng: &mut Rng, nodes: &[NodeId], size: &Size) -> Vec<(Ms, PlannedEvent)
         }
         4 => receiver(Receiver::Fails(rng.bool().then(|| rng.i64(0..=40 * SECOND)))),
         5 => receiver(Receiver::Rejects),
-        6 => receiver(Receiver::Breaks { is_noted: rng.bool() }),
+        6 => receiver(Receiver::Breaks { is_recorded: rng.bool() }),
         7 => receiver(Receiver::OnlyFrom(node)),
         8 => receiver(Receiver::Accepts(25 * SECOND)),
         9 => receiver(Receiver::Hangs),

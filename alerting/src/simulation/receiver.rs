@@ -73,7 +73,7 @@ impl Cluster {
             }
             Receiver::Fails(after) => (100, later(after), None),
             Receiver::Rejects => (100, SendResult::Rejected(failure()), None),
-            Receiver::Breaks { is_noted } => (100, SendResult::Unknown(failure()), is_noted.then_some(50)),
+            Receiver::Breaks { is_recorded } => (100, SendResult::Unknown(failure()), is_recorded.then_some(50)),
             Receiver::Hangs => (longest, SendResult::Unknown(failure()), Some(self.rng.i64(1..longest))),
             Receiver::OnlyFrom(only) if only == node => (100, accepted(), Some(50)),
             Receiver::OnlyFrom(_) => (longest, later(None), None),
@@ -83,7 +83,7 @@ impl Cluster {
         let firing: BTreeMap<_, _> =
             attempt.message.firing.iter().map(|it| (number(&it.labels), it.starts_at)).collect();
         let (attempt_number, over) = (self.send_attempts.len(), attempt.message.resolved.len());
-        self.trace.note(self.now, || {
+        self.trace.record(self.now, || {
             format!(
                 "node {node}: attempt {attempt_number} for receiver {receiver} group {group}: {firing:?}, {over} over"
             )

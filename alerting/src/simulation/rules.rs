@@ -13,7 +13,7 @@ use crate::dispatch::{Command, Context, Dispatcher};
 
 pub(super) const RULE_GROUPS: usize = 2;
 /// Alerts that are over are said to be so for this long.
-const OVER_KEPT: Ms = 15 * 60 * SECOND;
+const RESOLVED_RETENTION: Ms = 15 * 60 * SECOND;
 /// Longest evaluation where something is wrong.
 pub(super) const EVALUATION_MAX: Ms = 20 * SECOND;
 
@@ -112,7 +112,7 @@ impl Cluster {
             let starts_at = if self.fault == Some(Fault::AnotherStartMissed) { spans[0].0 } else { starts_at };
             let labels = self.plan.labels(alert);
             let end = if until > slot { End::Open } else { End::Resolved(until) };
-            if end != End::Open && (slot - until > OVER_KEPT || !known.contains(&labels)) {
+            if end != End::Open && (slot - until > RESOLVED_RETENTION || !known.contains(&labels)) {
                 return None;
             }
             let (annotations, generator_url) = Default::default();

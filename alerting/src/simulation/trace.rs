@@ -23,7 +23,7 @@ impl Trace {
         Self { text: Some(String::new()), ..Self::default() }
     }
 
-    pub(super) fn note(&mut self, at: Ms, line: impl FnOnce() -> String) {
+    pub(super) fn record(&mut self, at: Ms, line: impl FnOnce() -> String) {
         if let Some(text) = &mut self.text {
             _ = writeln!(text, "{at:>8} {}", line());
         }
@@ -44,7 +44,7 @@ impl Cluster {
             for (subject, state) in self.states_of(node, &self.context(*id, node.clock)) {
                 let known = self.trace.states.insert((*id, subject.clone()), state.clone());
                 if known.unwrap_or_default() != state {
-                    self.trace.note(self.now, || format!("    node {id} {subject}: {state}"));
+                    self.trace.record(self.now, || format!("    node {id} {subject}: {state}"));
                 }
             }
         }

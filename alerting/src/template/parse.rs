@@ -313,8 +313,8 @@ impl<'a> Parser<'a> {
         let (token, name) = self.name("block clause")?;
         let data = self.pipeline("block clause", Kind::Close)?;
         self.define(name.clone(), "block clause")?;
-        let place = self.place_of_call(token, &name, Some(&data));
-        Ok(Node::Template { place, name, data: Some(data) })
+        let position = self.position_of_call(token, &name, Some(&data));
+        Ok(Node::Template { position, name, data: Some(data) })
     }
 
     fn call(&mut self) -> Result<Node, String> {
@@ -326,13 +326,13 @@ impl<'a> Parser<'a> {
             }
             _ => Some(self.pipeline("template clause", Kind::Close)?),
         };
-        let place = self.place_of_call(token, &name, data.as_ref());
-        Ok(Node::Template { place, name, data })
+        let position = self.position_of_call(token, &name, data.as_ref());
+        Ok(Node::Template { position, name, data })
     }
 
     /// Errors show the call whole.
-    fn place_of_call(&self, token: Token, name: &str, data: Option<&Pipeline>) -> Position {
-        let data = data.map_or_else(String::new, |data| format!(" {}", &self.text[data.place.span.clone()]));
+    fn position_of_call(&self, token: Token, name: &str, data: Option<&Pipeline>) -> Position {
+        let data = data.map_or_else(String::new, |data| format!(" {}", &self.text[data.position.span.clone()]));
         Position { shown: Some(format!("{{{{template {}{data}}}}}", quote(name))), ..Position::of(token) }
     }
 
@@ -376,7 +376,7 @@ impl<'a> Parser<'a> {
         }
         let written = self.text[start..close.span.start].trim_end().len();
         Ok(Pipeline {
-            place: Position { at: start, span: start..start + written, shown: None },
+            position: Position { at: start, span: start..start + written, shown: None },
             variables,
             assigns,
             commands,
@@ -435,7 +435,7 @@ impl<'a> Parser<'a> {
             return Err("empty command".to_owned());
         }
         let written = self.text[start..end].trim_end().len();
-        Ok(Command { place: Position { at: start, span: start..start + written, shown: None }, operands })
+        Ok(Command { position: Position { at: start, span: start..start + written, shown: None }, operands })
     }
 
     /// `None` where something else stands.
@@ -461,7 +461,7 @@ impl<'a> Parser<'a> {
             fields.push(self.written(&token)[1..].to_owned());
         }
         let end = self.tokens[self.at - 1].span.end;
-        Ok(Some(Operand { place: Position { at, span: start..end, shown: None }, term, fields }))
+        Ok(Some(Operand { position: Position { at, span: start..end, shown: None }, term, fields }))
     }
 
     fn term(&mut self) -> Result<Option<(usize, Term)>, String> {

@@ -89,17 +89,17 @@ struct Runner<'a> {
 impl<'a> Runner<'a> {
     fn placed(&self, message: &str) -> String {
         let Source { name, text } = &*self.template.source;
-        let Some(place) = self.at else { return format!("template: {name}: {message}") };
-        let before = &text[..place.at];
+        let Some(position) = self.at else { return format!("template: {name}: {message}") };
+        let before = &text[..position.at];
         let (line, column) =
-            (super::parse::line_of(text, place.at), place.at - before.rfind('\n').map_or(0, |at| at + 1));
+            (super::parse::line_of(text, position.at), position.at - before.rfind('\n').map_or(0, |at| at + 1));
         let template = quote(&self.template.name);
-        let part = place.shown.as_deref().unwrap_or(&text[place.span.clone()]);
+        let part = position.shown.as_deref().unwrap_or(&text[position.span.clone()]);
         format!("template: {name}:{line}:{column}: executing {template} at <{part}>: {message}")
     }
 
-    fn written(&self, place: &Position) -> &'a str {
-        &self.template.source.text[place.span.clone()]
+    fn written(&self, position: &Position) -> &'a str {
+        &self.template.source.text[position.span.clone()]
     }
 
     fn step(&mut self) -> Result<(), Stop> {
@@ -162,7 +162,7 @@ impl<'a> Runner<'a> {
             Node::If(branch) => return self.scoped(|runner| runner.choose(branch, dot, false)),
             Node::With(branch) => return self.scoped(|runner| runner.choose(branch, dot, true)),
             Node::Range(branch) => return self.scoped(|runner| runner.range(branch, dot)),
-            Node::Template { place, name, data } => self.call(place, name, data.as_ref(), dot)?,
+            Node::Template { position, name, data } => self.call(position, name, data.as_ref(), dot)?,
             Node::Break => return Ok(Flow::Break),
             Node::Continue => return Ok(Flow::Continue),
         }
@@ -180,7 +180,7 @@ impl<'a> Runner<'a> {
             None => (self.pipeline(pipeline, dot)?, None),
             // The page does what it would do, at the right moment.
             Some((escaper, arguments)) => {
-                self.at = Some(&pipeline.place);
+                self.at = Some(&pipeline.position);
                 let piped = self.commands(before, dot)?;
                 let mut values = Vec::new();
                 for argument in arguments {
@@ -245,12 +245,12 @@ impl<'a> Runner<'a> {
 
     fn call(
         &mut self,
-        place: &'a Position,
+        position: &'a Position,
         name: &'a str,
         data: Option<&'a Pipeline>,
         dot: &Value,
     ) -> Result<(), Stop> {
-        self.at = Some(place);
+        self.at = Some(position);
         let Some(template) = self.job.library.get(name) else {
             return Err(Stop::failed(format!("template {} not defined", quote(name))));
         };

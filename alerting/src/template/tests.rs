@@ -177,7 +177,7 @@ fn a_template_stops_for_the_result_of_a_query() {
 #[test]
 fn errors_say_where_and_why_as_in_prometheus() {
     let at = |text: &str, part: &str| VARIABLES.len() + text.find(part).unwrap();
-    for (text, part, context, why) in [
+    for (text, part, context, reason) in [
         (
             "{{ humanize \"x\" }}",
             "humanize",
@@ -194,8 +194,11 @@ fn errors_say_where_and_why_as_in_prometheus() {
             "error calling gt: incompatible types for comparison: float64 and int",
         ),
     ] {
-        let place = at(text, part);
-        check_error(text, &format!("template: __alert_A:1:{place}: executing \"__alert_A\" at <{context}>: {why}"));
+        let position = at(text, part);
+        check_error(
+            text,
+            &format!("template: __alert_A:1:{position}: executing \"__alert_A\" at <{context}>: {reason}"),
+        );
     }
 }
 

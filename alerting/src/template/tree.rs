@@ -26,7 +26,7 @@ pub(super) enum Node {
     With(Branch),
     Range(Branch),
     Template {
-        place: Position,
+        position: Position,
         name: String,
         data: Option<Pipeline>,
     },
@@ -44,7 +44,7 @@ pub(super) struct Branch {
 /// Commands, each of which gets the value of the one before as its last argument.
 #[derive(Debug)]
 pub(super) struct Pipeline {
-    pub(super) place: Position,
+    pub(super) position: Position,
     /// Variables that take the value; two only in a `range`.
     pub(super) variables: Vec<String>,
     /// Whether they were there before.
@@ -55,14 +55,14 @@ pub(super) struct Pipeline {
 /// At least one operand; further ones are arguments of the first.
 #[derive(Debug)]
 pub(super) struct Command {
-    pub(super) place: Position,
+    pub(super) position: Position,
     pub(super) operands: Vec<Operand>,
 }
 
 /// A term, and the fields that are taken from it one after the other.
 #[derive(Debug)]
 pub(super) struct Operand {
-    pub(super) place: Position,
+    pub(super) position: Position,
     pub(super) term: Term,
     pub(super) fields: Vec<String>,
 }

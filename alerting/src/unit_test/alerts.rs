@@ -50,9 +50,9 @@ fn shown(alerts: &[LabelsAndAnnotations]) -> String {
     if alerts.is_empty() {
         return "[]".to_owned();
     }
-    let one = |(place, alert): (usize, &LabelsAndAnnotations)| {
+    let one = |(position, alert): (usize, &LabelsAndAnnotations)| {
         let (labels, annotations) = (shown_labels(&alert.labels), shown_labels(&alert.annotations));
-        format!("\n{place}:\n  Labels:{labels}\n  Annotations:{annotations}")
+        format!("\n{position}:\n  Labels:{labels}\n  Annotations:{annotations}")
     };
     format!("[{}\n]", alerts.iter().enumerate().map(one).collect::<Vec<_>>().join(","))
 }

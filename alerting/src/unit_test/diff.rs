@@ -46,7 +46,7 @@ impl Tree {
     fn entries(&self) -> BTreeMap<(usize, &str), &Self> {
         match self {
             Self::Text(_) => BTreeMap::new(),
-            Self::List(items) => items.iter().enumerate().map(|(place, item)| ((place, ""), item)).collect(),
+            Self::List(items) => items.iter().enumerate().map(|(position, item)| ((position, ""), item)).collect(),
             Self::Object(entries) => entries.iter().map(|(name, value)| ((0, &**name), value)).collect(),
         }
     }

@@ -76,15 +76,15 @@ struct ExpectedSample {
 }
 
 impl TestFile {
-    /// The place of groups that have one.
-    pub fn places(&self) -> Result<HashMap<&str, usize>, String> {
-        let mut places = HashMap::new();
-        for (place, name) in self.group_order.iter().enumerate() {
-            if places.insert(&**name, place).is_some() {
+    /// The position of groups that have one.
+    pub fn positions(&self) -> Result<HashMap<&str, usize>, String> {
+        let mut positions = HashMap::new();
+        for (position, name) in self.group_order.iter().enumerate() {
+            if positions.insert(&**name, position).is_some() {
                 return Err(format!("group name repeated in evaluation order: {name}"));
             }
         }
-        Ok(places)
+        Ok(positions)
     }
 }
 

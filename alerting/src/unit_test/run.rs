@@ -140,13 +140,13 @@ impl Input<'_> {
         let mut samples = Vec::new();
         for (series, written) in self.series.iter().zip(&mut self.written) {
             let end = due.min(series.values.len());
-            for place in *written..end {
-                let point = match &series.values[place] {
+            for position in *written..end {
+                let point = match &series.values[position] {
                     SequenceValue::Omitted => continue,
                     SequenceValue::Float(value) => Point::Float(*value),
                     SequenceValue::Histogram { histogram, .. } => Point::Histogram(Arc::clone(histogram)),
                 };
-                let ts = self.test.start + place as i64 * self.test.step_ms;
+                let ts = self.test.start + position as i64 * self.test.step_ms;
                 samples.push(NewSample { labels: series.labels.clone(), ts, point });
             }
             *written = end;

@@ -69,8 +69,8 @@ fn expected_labels_stand_alone_and_a_histogram_is_called_by_its_values() {
     assert_eq!(sample("labels: up 1"), "labels \"up 1\": 1:4: parse error: unexpected number \"1\"");
     assert_eq!(sample("labels: a b"), "labels \"a b\": 1:3: parse error: unexpected identifier \"b\"");
     for (histogram, found) in [("'1'", "1.000000"), ("_", "_"), ("Inf", "+Inf")] {
-        let said = sample(&format!("labels: up, histogram: {histogram}"));
-        assert_eq!(said, format!("labels \"up\": expected histogram, got {found}"));
+        let message = sample(&format!("labels: up, histogram: {histogram}"));
+        assert_eq!(message, format!("labels \"up\": expected histogram, got {found}"));
     }
 }
 
@@ -88,7 +88,7 @@ fn files_that_do_not_hold_say_where() {
         assert_eq!(read(text).unwrap_err(), error, "{text}");
     }
     let repeated = read("group_eval_order: [a, a]").unwrap();
-    assert_eq!(repeated.places().unwrap_err(), "group name repeated in evaluation order: a");
+    assert_eq!(repeated.positions().unwrap_err(), "group name repeated in evaluation order: a");
     let file = read("tests:\n- input_series: [{series: a, values: '1'}, {series: b, values: x}]\n");
     assert!(file.unwrap().tests[0].syntax_error().unwrap().starts_with("3:3: parse error: "));
 }

@@ -107,7 +107,7 @@ impl ClusterStore {
                     }
                     // A difference may have negative buckets.
                     Err(error) => {
-                        rejected.push(RejectedSample { place, reason: error.to_string() });
+                        rejected.push(RejectedSample { position: place, reason: error.to_string() });
                         continue;
                     }
                 },
@@ -117,7 +117,7 @@ impl ClusterStore {
         }
         let outcome = self.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
         rejected.extend(outcome.rejected.into_iter().filter_map(|(place, refusal)| match place {
-            SamplePlace::Fresh(place) => Some(RejectedSample { place: places[place], reason: refusal.to_string() }),
+            SamplePlace::Fresh(place) => Some(RejectedSample { position: places[place], reason: refusal.to_string() }),
             SamplePlace::Known(_) => None,
         }));
         Ok(rejected)

@@ -47,11 +47,11 @@ impl Store for MemoryStore {
             if let Point::Histogram(histogram) = &point
                 && let Err(error) = histogram.validate()
             {
-                rejected.push(RejectedSample { place, reason: error.to_string() });
+                rejected.push(RejectedSample { position: place, reason: error.to_string() });
                 continue;
             }
             if let Some(reason) = newest.get(&labels).and_then(|newest| conflict(newest, ts, &point)) {
-                rejected.push(RejectedSample { place, reason });
+                rejected.push(RejectedSample { position: place, reason });
                 continue;
             }
             let stored = match &point {

@@ -119,9 +119,9 @@ macro_rules! kinds {
             Ok(match &*pair.key {
                 $($key => {
                     let items: Vec<Item<$kind>> = decoder.value_of(pair)?.unwrap_or_default();
-                    let written = items.into_iter().map(|Item { value, place }| match value {
-                        Some(config) => Ok(Located { value: Integration::$kind(Box::new(config)), place }),
-                        None => Err(Abort(format!("line {}: missing {} config", place.0, $name))),
+                    let written = items.into_iter().map(|Item { value, position }| match value {
+                        Some(config) => Ok(Located { value: Integration::$kind(Box::new(config)), position }),
+                        None => Err(Abort(format!("line {}: missing {} config", position.0, $name))),
                     });
                     Some(written.collect::<Result<_, _>>()?)
                 })*
@@ -156,7 +156,7 @@ kinds! {
 #[derive(Debug, Default)]
 pub(super) struct RawReceiver {
     pub(super) name: String,
-    pub(super) place: Position,
+    pub(super) position: Position,
     labels: BTreeMap<String, String>,
     integrations: Vec<Located<Integration>>,
 }
@@ -169,14 +169,14 @@ impl Decode for RawReceiver {
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
         let Some(pairs) = decoder.pairs(node, &Self::type_name())? else { return Ok(None) };
         let mistakes = decoder.mistakes();
-        let mut receiver = Self { place: node.place, ..Self::default() };
+        let mut receiver = Self { position: node.place, ..Self::default() };
         for pair in &pairs {
             match &*pair.key {
                 "name" => receiver.name = decoder.value_of(pair)?.unwrap_or_default(),
                 "labels" => receiver.labels = decoder.value_of(pair)?.unwrap_or_default(),
                 _ => match integrations(decoder, pair)? {
                     Some(list) => receiver.integrations.extend(list),
-                    None => decoder.note_unknown(pair, &Self::type_name()),
+                    None => decoder.report_unknown(pair, &Self::type_name()),
                 },
             }
         }
@@ -206,8 +206,8 @@ impl RawReceiver {
     pub(super) fn complete(self, global: &Global, dir: &Path) -> Result<Receiver, (Position, String)> {
         let Self { name, labels, integrations, .. } = self;
         let mut complete = Vec::with_capacity(integrations.len());
-        for Located { value: mut integration, place } in integrations {
-            integration.inherit(global).map_err(|message| (place, message))?;
+        for Located { value: mut integration, position } in integrations {
+            integration.inherit(global).map_err(|message| (position, message))?;
             if let Some(http) = integration.http_mut() {
                 http.set_directory(dir);
             }

@@ -17,7 +17,7 @@ struct Cluster {
     post: VecDeque<(NodeId, NodeId, LeaseMessage)>,
     /// How long each attempt takes, and what becomes of it. Without any: sent at once.
     answers: VecDeque<(u64, Outcome)>,
-    under_way: Vec<(u64, NodeId, Outcome)>,
+    in_flight: Vec<(u64, NodeId, Outcome)>,
     /// `TIME NODE ATTEMPT`, in seconds.
     attempts: Vec<String>,
     messages: usize,
@@ -35,7 +35,7 @@ impl Cluster {
             ending: BTreeSet::new(),
             post: VecDeque::new(),
             answers: VecDeque::new(),
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             attempts: Vec::new(),
             messages: 0,
         }
@@ -59,12 +59,12 @@ impl Cluster {
         for command in self.leases.get_mut(&node).unwrap().handle(event, ctx) {
             match command {
                 Command::Send { to, message } => self.post.push_back((node, to, message)),
-                Command::Save => self.under_way.push((self.now_ms, node, Outcome::Notified)),
+                Command::Save => self.in_flight.push((self.now_ms, node, Outcome::Notified)),
                 Command::Attempt(claim) => {
                     let name = self.names.iter().position(|it| *it == node).unwrap() as u8 + b'A';
                     self.attempts.push(format!("{} {}{}", self.now_ms as f64 / 1000.0, name as char, claim.attempt));
                     let (takes_ms, outcome) = self.answers.pop_front().unwrap_or((0, Outcome::Notified));
-                    self.under_way.push((self.now_ms + takes_ms, node, outcome));
+                    self.in_flight.push((self.now_ms + takes_ms, node, outcome));
                 }
             }
         }
@@ -83,8 +83,8 @@ impl Cluster {
                 self.messages += 1;
                 self.give(to, Event::Message { from, message });
             }
-            let (due, later): (Vec<_>, Vec<_>) = self.under_way.drain(..).partition(|(at, ..)| *at < self.now_ms);
-            self.under_way = later;
+            let (due, later): (Vec<_>, Vec<_>) = self.in_flight.drain(..).partition(|(at, ..)| *at < self.now_ms);
+            self.in_flight = later;
             for (_, node, outcome) in due {
                 let saves = matches!(
                     &self.leases.get(&node),

@@ -42,11 +42,11 @@ fn of_all() -> Vec<NflogEntry> {
 fn an_imported_notification_is_not_repeated_before_the_end() {
     let mut node = heir(of_all());
     node.post("alertname=Down job=a", 300);
-    assert_eq!(node.told_until(390), Vec::<String>::new());
+    assert_eq!(node.notified_until(390), Vec::<String>::new());
     node.restart(1);
     // Its source has the time again that it had asked for.
     assert_eq!(
-        node.told_until(800),
+        node.notified_until(800),
         [
             "750 all/pagerduty:  firing, a resolved (all alerts resolved)",
             "750 all/webhook:  firing, a resolved (all alerts resolved)",
@@ -56,7 +56,7 @@ fn an_imported_notification_is_not_repeated_before_the_end() {
     node.restart(1);
     assert_eq!(node.dispatcher.import_log(of_all(), &context(node.now)).0, 0);
     node.post("alertname=Down job=a", 3000);
-    assert_eq!(node.told_until(900).len(), 2, "it fires anew");
+    assert_eq!(node.notified_until(900).len(), 2, "it fires anew");
 }
 
 /// Another node has taken it over, and its state comes only after the alert.
@@ -70,7 +70,7 @@ fn an_alert_of_a_rule_that_goes_on_is_recognized() {
         node.dispatcher.evaluated(&"g".into(), at_slot(second * 1000), [alert.clone()].into(), &context(second));
         node.dispatcher.import_log(of_all(), &context(second));
     }
-    assert_eq!(node.told_until(390), Vec::<String>::new());
+    assert_eq!(node.notified_until(390), Vec::<String>::new());
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn repeats_are_counted_from_the_imported_notification() {
     let mut node = heir(vec![notified(r#"{}/{team="db"}"#, ("db", "webhook"), "b")]);
     node.post("alertname=Down job=b team=db", 100_000);
     let repeat = "14490 db/webhook: b firing,  resolved (repeat interval elapsed)";
-    assert_eq!(node.told_until(15_000), [repeat]);
+    assert_eq!(node.notified_until(15_000), [repeat]);
 }
 
 #[test]
@@ -88,11 +88,11 @@ fn an_end_while_all_nodes_were_down_is_sent() {
     let (starts_at, ends_at) = (Some(50_000), Some(95_000));
     let ended = PostedAlert { labels: labels.into(), starts_at, ends_at, ..PostedAlert::default() };
     node.dispatcher.post(vec![ended.clone()], false, &context(101));
-    let notified = node.told_until(1000);
+    let notified = node.notified_until(1000);
     assert!(notified.len() == 2 && notified[0].ends_with("a resolved (all alerts resolved)"), "{notified:?}");
     // Prometheus says so for a quarter of an hour.
     node.dispatcher.post(vec![ended], false, &context(1000));
-    assert_eq!(node.told_until(2000), Vec::<String>::new());
+    assert_eq!(node.notified_until(2000), Vec::<String>::new());
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn an_alert_that_begins_long_after_is_another() {
     let mut node = heir(of_all());
     node.now = 2000;
     node.post("alertname=Down job=a", 3000);
-    let notified = node.told_until(2100);
+    let notified = node.notified_until(2100);
     assert!(notified.len() == 2 && notified[0].ends_with("(first notification)"), "{notified:?}");
 }
 

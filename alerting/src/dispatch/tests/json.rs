@@ -6,16 +6,16 @@ use super::{PeerMessage, SingleNode, context};
 
 #[test]
 fn messages_between_nodes_keep_their_names() {
-    let kept: Value = serde_json::from_str(include_str!("../../../testdata/peer-messages-6.json")).unwrap();
-    let messages: Vec<PeerMessage> = serde_json::from_value(kept.clone()).unwrap();
-    assert_eq!(serde_json::to_value(&messages).unwrap(), kept);
+    let fixture: Value = serde_json::from_str(include_str!("../../../testdata/peer-messages-6.json")).unwrap();
+    let messages: Vec<PeerMessage> = serde_json::from_value(fixture.clone()).unwrap();
+    assert_eq!(serde_json::to_value(&messages).unwrap(), fixture);
 }
 
 #[test]
 fn the_api_keeps_the_names_of_notifications() {
     let mut alone = SingleNode::new();
     alone.post("alertname=Down team=db", 600);
-    alone.told_until(10);
+    alone.notified_until(10);
     let groups = serde_json::to_value(alone.dispatcher.notifications(&context(alone.now))).unwrap();
     let notified = json!([{ "labels": { "alertname": "Down", "team": "db" }, "annotations": {}, "startsAt": "1970-01-01T00:00:00.000Z" }]);
     let receiver = json!({

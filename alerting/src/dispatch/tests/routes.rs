@@ -29,7 +29,7 @@ fn routes_with_one_key_that_group_by_other_labels_each_notify_their_receiver() {
     let mut node = SingleNode::with(SAME_KEY);
     node.post("alertname=Down team=db", 90);
     assert_eq!(
-        node.told_until(30),
+        node.notified_until(30),
         [
             "10 first/webhook:  firing,  resolved (first notification)",
             "20 second/webhook:  firing,  resolved (first notification)",
@@ -37,7 +37,7 @@ fn routes_with_one_key_that_group_by_other_labels_each_notify_their_receiver() {
     );
     node.restart(1);
     assert_eq!(
-        node.told_until(300),
+        node.notified_until(300),
         [
             "130 first/webhook:  firing,  resolved (all alerts resolved)",
             "140 second/webhook:  firing,  resolved (all alerts resolved)",
@@ -60,9 +60,9 @@ fn an_alert_of_a_rule_keeps_others_quiet_though_it_was_posted_too_and_that_is_ov
     evaluated(&mut node, 0);
     node.post("alertname=S job=x severity=page team=db", 5);
     node.post("alertname=I job=x severity=info team=db", 1000);
-    assert_eq!(node.told_until(6), Vec::<String>::new());
+    assert_eq!(node.notified_until(6), Vec::<String>::new());
     evaluated(&mut node, 6);
-    assert_eq!(node.told_until(100), ["10 db/webhook: x firing,  resolved (first notification)"]);
+    assert_eq!(node.notified_until(100), ["10 db/webhook: x firing,  resolved (first notification)"]);
 }
 
 #[test]
@@ -79,9 +79,9 @@ fn an_alert_whose_rule_group_is_gone_keeps_no_other_quiet() {
         node.dispatcher.set_rule_groups(&groups, &context(0));
         node.dispatcher.evaluated(&group, at_slot(0), [source()].into(), &context(0));
         node.post("alertname=I job=x severity=info team=db", 1000);
-        assert_eq!(node.told_until(30), ["10 db/webhook: x firing,  resolved (first notification)"]);
+        assert_eq!(node.notified_until(30), ["10 db/webhook: x firing,  resolved (first notification)"]);
         gone(&mut node);
-        assert_eq!(node.told_until(100), ["70 db/webhook: x firing,  resolved (first notification)"]);
+        assert_eq!(node.notified_until(100), ["70 db/webhook: x firing,  resolved (first notification)"]);
     }
 }
 
@@ -89,12 +89,12 @@ fn an_alert_whose_rule_group_is_gone_keeps_no_other_quiet() {
 fn a_group_that_no_route_leads_to_is_forgotten_though_its_alert_fires_again() {
     let mut node = SingleNode::new();
     node.post("alertname=Down job=b team=db", 60);
-    assert_eq!(node.told_until(200).len(), 1);
+    assert_eq!(node.notified_until(200).len(), 1);
     node.config = CONFIG.replace("receiver: db}", "receiver: all}").leak();
     node.dispatcher.apply(active_config(node.config), &context(node.now));
     node.post("alertname=Down job=b team=db", 3000);
-    assert_eq!(node.told_until(400).len(), 2);
+    assert_eq!(node.notified_until(400).len(), 2);
     node.restart(5);
-    assert_eq!(node.told_until(600), Vec::<String>::new());
+    assert_eq!(node.notified_until(600), Vec::<String>::new());
     assert_eq!(node.dispatcher.groups(), 1);
 }

@@ -95,13 +95,13 @@ impl StoredMatcher {
 mod tests {
     use super::*;
 
-    const KEPT: &str = include_str!("../../../testdata/silence-1.json");
+    const FIXTURE: &str = include_str!("../../../testdata/silence-1.json");
 
     #[test]
     fn a_kept_silence_is_read_and_written_as_it_is() {
-        let silence = Silence::from_stored("a", KEPT).unwrap();
+        let silence = Silence::from_stored("a", FIXTURE).unwrap();
         assert_eq!((silence.matchers.len(), silence.ends_at), (2, 1_790_007_200_000));
-        assert_eq!(silence.to_stored(), KEPT.trim_end());
+        assert_eq!(silence.to_stored(), FIXTURE.trim_end());
     }
 
     #[test]
@@ -112,7 +112,7 @@ mod tests {
             ("db-.+", "db-(", r#"pattern "db-(""#),
             (r#""comment""#, r#""remark""#, "missing field `comment`"),
         ] {
-            let error = Silence::from_stored("a", &KEPT.replace(from, to)).unwrap_err().to_string();
+            let error = Silence::from_stored("a", &FIXTURE.replace(from, to)).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
     }

@@ -158,10 +158,10 @@ fn assign_rejected(rejected: Vec<RejectedSample>, run: &mut [RuleWrite]) {
         })
         .collect();
     let mut of_rules: Vec<Vec<RejectedSample>> = vec![Vec::new(); run.len()];
-    for RejectedSample { place, reason } in rejected {
+    for RejectedSample { position, reason } in rejected {
         // Rules without samples begin where the next one does.
-        let of = starts.partition_point(|start| *start <= place) - 1;
-        of_rules[of].push(RejectedSample { place: place - starts[of], reason });
+        let of = starts.partition_point(|start| *start <= position) - 1;
+        of_rules[of].push(RejectedSample { position: position - starts[of], reason });
     }
     run.iter_mut().zip(of_rules).for_each(|(writing, rejected)| writing.rejected = Ok(rejected));
 }
@@ -179,12 +179,12 @@ impl RuleState {
             }
         };
         for rejected in &rejected {
-            names.remove(&samples[rejected.place].labels);
+            names.remove(&samples[rejected.position].labels);
         }
         self.written = Arc::new(names);
         self.error = rejected.last().map(|last| last.reason.clone());
         if let Some(reason) = &self.error {
-            let series = &samples[rejected[0].place].labels;
+            let series = &samples[rejected[0].position].labels;
             warn!(%series, reason, num_dropped = rejected.len(), "Samples of a rule's result were refused");
         }
         Ok(())

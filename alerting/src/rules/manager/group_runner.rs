@@ -121,7 +121,7 @@ impl GroupRunner {
         while !self.stop.is_cancelled() {
             changes.mark_unchanged();
             if self.is_leader() {
-                self.lead(&mut changes).await;
+                self.run_as_leader(&mut changes).await;
             } else {
                 *self.known.lock() = None;
                 self.wait(Duration::MAX, &mut changes).await;
@@ -134,7 +134,7 @@ impl GroupRunner {
     }
 
     /// Evaluates the group until it is another node's.
-    async fn lead(&self, changes: &mut watch::Receiver<u64>) {
+    async fn run_as_leader(&self, changes: &mut watch::Receiver<u64>) {
         let ConfiguredGroup { group, interval_ms, .. } = &*self.configured;
         let metrics = self.ports.metrics.of(self.configured.shown_key(), *interval_ms, group.rules.len());
         let mut state = match self.complete_state() {

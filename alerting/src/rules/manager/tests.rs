@@ -67,7 +67,7 @@ impl Notifier for NotifiedState {
 struct Bench {
     manager: RuleManager,
     store: Arc<Metrics>,
-    lead: Arc<TestLeadership>,
+    leadership: Arc<TestLeadership>,
     notified: Arc<NotifiedState>,
     registry: Registry,
     clock: Arc<RuntimeClock>,
@@ -83,24 +83,24 @@ impl Bench {
             (Arc::new(Metrics::default()), Arc::new(NotifiedState::default()), Registry::new());
         store.put("up", "1", 0, 1.0);
         let clock = Arc::new(RuntimeClock { started: Instant::now(), ahead_ms: AtomicI64::new(0) });
-        let lead = Arc::new(TestLeadership { is_leader: AtomicBool::new(true), changes: watch::Sender::new(0) });
+        let leadership = Arc::new(TestLeadership { is_leader: AtomicBool::new(true), changes: watch::Sender::new(0) });
         let ports = Ports {
             store: store.clone(),
             log,
-            leadership: lead.clone(),
+            leadership: leadership.clone(),
             notifiers: vec![notified.clone()],
             clock: clock.clone(),
             supervisor: Supervisor::register(&registry, clock.clone(), tokio::time::sleep).unwrap(),
             metrics: RuleMetrics::register(&registry).unwrap(),
             permits: Some(Arc::new(Semaphore::new(1))),
         };
-        Self { manager: RuleManager::new(ports), store, lead, notified, registry, clock }
+        Self { manager: RuleManager::new(ports), store, leadership, notified, registry, clock }
     }
 
     /// Has this node lead the group or not. One that leads again knows as much as any other.
-    fn lead(&self, is_leader: bool) {
-        self.lead.is_leader.store(is_leader, Ordering::SeqCst);
-        self.lead.changes.send_modify(|count| *count += 1);
+    fn set_leader(&self, is_leader: bool) {
+        self.leadership.is_leader.store(is_leader, Ordering::SeqCst);
+        self.leadership.changes.send_modify(|count| *count += 1);
     }
 
     /// Puts one group into force, or none.
@@ -153,8 +153,8 @@ async fn a_group_is_evaluated_at_each_slot_of_its_leader() {
     assert!(bench.store.written("r")[0].ends_with(&format!("{newest} 1")), "the samples have the slots' times");
     assert_eq!(bench.metric("prometheus_rule_group_iterations_total"), Some(bench.samples("r") as f64));
 
-    bench.lead.is_leader.store(false, Ordering::SeqCst);
-    bench.lead.changes.send_modify(|count| *count += 1);
+    bench.leadership.is_leader.store(false, Ordering::SeqCst);
+    bench.leadership.changes.send_modify(|count| *count += 1);
     bench.pass(30).await;
     let written = bench.samples("r");
     assert!(written <= 4 && !bench.has_ended("r"), "another node goes on with the series");
@@ -243,14 +243,14 @@ async fn another_node_goes_on_with_for_and_fills_what_is_missing() {
     let bench = Bench::new();
     bench.apply("{alert: A, expr: up, for: 55s}, {record: r, expr: up}").await;
     bench.pass(30).await;
-    let lead = |is_leader| {
-        bench.lead.is_leader.store(is_leader, Ordering::SeqCst);
-        bench.lead.changes.send_modify(|count| *count += 1);
+    let set_leader = |is_leader| {
+        bench.leadership.is_leader.store(is_leader, Ordering::SeqCst);
+        bench.leadership.changes.send_modify(|count| *count += 1);
     };
-    lead(false);
+    set_leader(false);
     bench.pass(25).await;
     let before = bench.samples("r");
-    lead(true);
+    set_leader(true);
     bench.pass(15).await;
     assert!(bench.samples("r") >= before + 3, "{:?}", bench.store.written("r"));
     assert_eq!(
@@ -268,8 +268,8 @@ async fn a_former_leader_sends_no_alerts_of_its_group() {
     bench.pass(10).await;
     bench.store.answer(Duration::from_secs(60), None);
     bench.pass(15).await;
-    bench.lead.is_leader.store(false, Ordering::SeqCst);
-    bench.lead.changes.send_modify(|count| *count += 1);
+    bench.leadership.is_leader.store(false, Ordering::SeqCst);
+    bench.leadership.changes.send_modify(|count| *count += 1);
     let notified = bench.notified.0.lock().len();
     bench.pass(90).await;
     assert!(notified > 0 && bench.notified.0.lock().len() == notified, "its evaluation went on meanwhile");
@@ -282,8 +282,8 @@ async fn another_node_ends_no_series_while_its_rules_fail() {
     bench.apply("{record: r, expr: up}, {record: r, expr: missing}").await;
     bench.pass(20).await;
     for is_leader in [false, true] {
-        bench.lead.is_leader.store(is_leader, Ordering::SeqCst);
-        bench.lead.changes.send_modify(|count| *count += 1);
+        bench.leadership.is_leader.store(is_leader, Ordering::SeqCst);
+        bench.leadership.changes.send_modify(|count| *count += 1);
         bench.store.answer(Duration::ZERO, Some("a node is lost"));
         bench.pass(15).await;
     }
@@ -327,10 +327,10 @@ async fn another_node_knows_all_alerts_before_it_evaluates() {
     let [replicated, over] = &before.alerts[..] else { panic!("{before:?}") };
     assert!(replicated.ends_at.is_none() && replicated.annotations["value"] == "1" && over.ends_at.is_some());
 
-    bench.lead(false);
+    bench.set_leader(false);
     bench.pass(1).await;
     assert!(bench.manager.evaluated_here().is_empty());
-    bench.lead(true);
+    bench.set_leader(true);
     bench.pass(1).await;
     assert_eq!(last(&bench), before, "the same is told, by another node");
     let evaluated_group = bench.manager.evaluated_here().remove(0).status;
@@ -405,11 +405,11 @@ async fn after_an_outage_alerts_fire_until_their_targets_were_scraped() {
     let bench = Bench::with(Some(log.clone()));
     bench.apply("{alert: A, expr: up}").await;
     pass_slot(&bench).await;
-    bench.lead(false);
+    bench.set_leader(false);
     bench.store.put("up", "1", bench.clock.now_ms(), pharos_model::sample::stale_nan());
     bench.pass(20 * 60).await;
     let notified = bench.notified.0.lock().len();
-    bench.lead(true);
+    bench.set_leader(true);
     bench.pass(25).await;
     assert!(bench.notified.0.lock().len() > notified + 2 && bench.notified()[0].1, "nothing was scraped yet");
     bench.pass(20).await;

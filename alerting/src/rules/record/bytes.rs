@@ -29,7 +29,7 @@ const FORGOTTEN: u8 = 15;
 
 /// Which times an alert has, beside the one since when it is there.
 const HAS_FIRED: u8 = 1;
-const IS_KEPT: u8 = 2;
+const KEEPS_FIRING: u8 = 2;
 const IS_RESOLVED: u8 = 4;
 
 /// A record on its way through the log.
@@ -166,31 +166,33 @@ impl Change {
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        const PLACE: &str = "rule of a change";
+        const RULE_POSITION: &str = "rule of a change";
         const SERIES: &str = "series";
         const LABELS: &str = "labels of an alert";
         const EXPRESSION: &str = "expression of a former rule";
         let change = match reader.u8("change")? {
             RULES => Self::Rules,
-            RULE => Self::Rule { from: reader.size(PLACE)?.checked_sub(1), identity: read_identity(reader)? },
+            RULE => Self::Rule { from: reader.size(RULE_POSITION)?.checked_sub(1), identity: read_identity(reader)? },
             ALERT => Self::Alert {
-                rule: reader.size(PLACE)?,
+                rule: reader.size(RULE_POSITION)?,
                 labels: reader.labels(LABELS)?,
                 alert: Some(read_alert(reader)?),
             },
-            ALERT_FORGOTTEN => Self::Alert { rule: reader.size(PLACE)?, labels: reader.labels(LABELS)?, alert: None },
+            ALERT_FORGOTTEN => {
+                Self::Alert { rule: reader.size(RULE_POSITION)?, labels: reader.labels(LABELS)?, alert: None }
+            }
             RESTORED => Self::RestoredAlert {
-                rule: reader.size(PLACE)?,
+                rule: reader.size(RULE_POSITION)?,
                 labels: reader.labels(LABELS)?,
                 alert: Some(RestoredAlert { active_at: reader.signed(LABELS)?, until: reader.signed(LABELS)? }),
             },
             NOT_RESTORED => {
-                Self::RestoredAlert { rule: reader.size(PLACE)?, labels: reader.labels(LABELS)?, alert: None }
+                Self::RestoredAlert { rule: reader.size(RULE_POSITION)?, labels: reader.labels(LABELS)?, alert: None }
             }
-            WRITTEN => Self::Written { rule: reader.size(PLACE)?, series: reader.labels(SERIES)? },
-            ENDED => Self::Ended { rule: reader.size(PLACE)?, series: reader.labels(SERIES)? },
-            UNLISTED => Self::Unlisted { rule: reader.size(PLACE)?, is_unlisted: true },
-            LISTED => Self::Unlisted { rule: reader.size(PLACE)?, is_unlisted: false },
+            WRITTEN => Self::Written { rule: reader.size(RULE_POSITION)?, series: reader.labels(SERIES)? },
+            ENDED => Self::Ended { rule: reader.size(RULE_POSITION)?, series: reader.labels(SERIES)? },
+            UNLISTED => Self::Unlisted { rule: reader.size(RULE_POSITION)?, is_unlisted: true },
+            LISTED => Self::Unlisted { rule: reader.size(RULE_POSITION)?, is_unlisted: false },
             STALE_SERIES => Self::StaleSeries { series: reader.labels(SERIES)?, is_stale_series: true },
             NOT_STALE_SERIES => Self::StaleSeries { series: reader.labels(SERIES)?, is_stale_series: false },
             ORPHAN => Self::Orphan {
@@ -234,7 +236,8 @@ fn put_alert(out: &mut Vec<u8>, alert: &Alert) {
         AlertState::Pending => 1,
         AlertState::Firing => 2,
     });
-    let times = [(HAS_FIRED, alert.fired_at), (IS_KEPT, alert.keep_firing_since), (IS_RESOLVED, alert.resolved_at)];
+    let times =
+        [(HAS_FIRED, alert.fired_at), (KEEPS_FIRING, alert.keep_firing_since), (IS_RESOLVED, alert.resolved_at)];
     out.push(times.iter().filter(|(_, time)| time.is_some()).map(|(bit, _)| bit).sum());
     put_signed(out, alert.active_at);
     times.into_iter().filter_map(|(_, time)| time).for_each(|time| put_signed(out, time));
@@ -251,12 +254,12 @@ fn read_alert(reader: &mut Reader<'_>) -> Result<Arc<Alert>, Malformed> {
         _ => return Err(Malformed(FIELD)),
     };
     let times = reader.u8(FIELD)?;
-    if times > HAS_FIRED | IS_KEPT | IS_RESOLVED {
+    if times > HAS_FIRED | KEEPS_FIRING | IS_RESOLVED {
         return Err(Malformed(FIELD));
     }
     let active_at = reader.signed(FIELD)?;
     let mut time = |bit: u8| (times & bit > 0).then(|| reader.signed(FIELD)).transpose();
-    let (fired_at, keep_firing_since, resolved_at) = (time(HAS_FIRED)?, time(IS_KEPT)?, time(IS_RESOLVED)?);
+    let (fired_at, keep_firing_since, resolved_at) = (time(HAS_FIRED)?, time(KEEPS_FIRING)?, time(IS_RESOLVED)?);
     let value = reader.f64(FIELD)?;
     let annotations = read_texts(reader, FIELD)?;
     Ok(Arc::new(Alert { state, annotations, value, active_at, fired_at, keep_firing_since, resolved_at }))

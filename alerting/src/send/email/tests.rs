@@ -59,8 +59,8 @@ async fn the_server_says_how_to_log_in() {
         (false, vec![], "require_tls: false", "EHLO localhost"),
     ] {
         let manners = Manners { has_implicit_tls, extensions, responses: vec![] };
-        let (said, send_result) = converse(manners, &format!("{USER}, {more}")).await;
-        assert_eq!(said, format!("{received}|MAIL FROM:<am@example.org>|RCPT TO:<a@example.org>|DATA"));
+        let (commands, send_result) = converse(manners, &format!("{USER}, {more}")).await;
+        assert_eq!(commands, format!("{received}|MAIL FROM:<am@example.org>|RCPT TO:<a@example.org>|DATA"));
         assert_eq!(send_result, SendResult::accepted());
     }
 }

@@ -65,17 +65,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if !mechanism.is_allowed(is_private) {
             return Err(SmtpError::NotEncrypted);
         }
-        let mut said = mechanism.command(credentials);
-        let mut reply = self.ask(&said).await?;
+        let mut client_line = mechanism.command(credentials);
+        let mut reply = self.ask(&client_line).await?;
         for number in 0.. {
             if reply.code != CONTINUE {
                 break;
             }
             // A lone star gives up.
-            said = mechanism.response(number, &reply.lines.join(""), credentials).unwrap_or_else(|| "*".to_owned());
-            reply = self.ask(&said).await?;
+            client_line =
+                mechanism.response(number, &reply.lines.join(""), credentials).unwrap_or_else(|| "*".to_owned());
+            reply = self.ask(&client_line).await?;
         }
-        if reply.is_positive() { Ok(()) } else { Err(SmtpError::Login(reply.without(&said))) }
+        if reply.is_positive() { Ok(()) } else { Err(SmtpError::Login(reply.without(&client_line))) }
     }
 
     /// `in_doubt` is true while the server has the whole letter and has not said whether it takes it.
@@ -114,15 +115,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
 
     /// Says good-bye and does not wait: what matters is over, and must not be lost to a time limit.
     pub(super) fn quit(mut self) {
-        let _ = self.say("QUIT").now_or_never();
+        let _ = self.send_line("QUIT").now_or_never();
     }
 
     async fn ask(&mut self, command: &str) -> Result<Reply, SmtpError> {
-        self.say(command).await?;
+        self.send_line(command).await?;
         self.read_reply().await
     }
 
-    async fn say(&mut self, command: &str) -> Result<(), SmtpError> {
+    async fn send_line(&mut self, command: &str) -> Result<(), SmtpError> {
         if command.contains(['\r', '\n']) {
             return Err(SmtpError::LineBreak);
         }

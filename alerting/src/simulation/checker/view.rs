@@ -56,7 +56,7 @@ impl<'a> View<'a> {
     }
 
     /// Somebody has tried to say that the alert fires, and does not know that this was in vain.
-    pub(super) fn may_have_heard_of(&self, alert: usize, before: Ms) -> bool {
+    pub(super) fn may_know_of(&self, alert: usize, before: Ms) -> bool {
         let send_attempts = self.cluster.send_attempts.iter().take_while(|it| it.begun_at < before);
         send_attempts.filter(|it| it.receiver == self.receiver && !it.has_failed).any(|it| it.firing.contains(&alert))
     }

@@ -12,12 +12,12 @@ use crate::template::value::collection::check_bytes;
 struct Call<'a> {
     function: &'static Function,
     arguments: &'a [Operand],
-    place: &'a Position,
+    position: &'a Position,
 }
 
 impl<'a> Runner<'a> {
     pub(super) fn pipeline(&mut self, pipeline: &'a Pipeline, dot: &Value) -> Result<Value, Stop> {
-        self.at = Some(&pipeline.place);
+        self.at = Some(&pipeline.position);
         let value = self.commands(&pipeline.commands, dot)?.expect("the parser wants a command");
         for name in &pipeline.variables {
             self.set(name, value.clone(), pipeline.assigns);
@@ -37,9 +37,9 @@ impl<'a> Runner<'a> {
     /// `piped` is the value of the command before.
     fn command(&mut self, command: &'a Command, dot: &Value, piped: Option<Value>) -> Result<Value, Stop> {
         let (first, arguments) = command.operands.split_first().expect("the parser wants an operand");
-        self.at = Some(&first.place);
+        self.at = Some(&first.position);
         if let (Term::Function(function), []) = (&first.term, &first.fields[..]) {
-            return self.function(Call { function, arguments, place: &command.place }, dot, piped);
+            return self.function(Call { function, arguments, position: &command.position }, dot, piped);
         }
         if !first.fields.is_empty() {
             let receiver = self.term(first, dot)?;
@@ -56,7 +56,7 @@ impl<'a> Runner<'a> {
             return receiver.field(last, &given).map_err(Stop::Failed);
         }
         if !arguments.is_empty() || piped.is_some() {
-            let part = self.written(&first.place);
+            let part = self.written(&first.position);
             return Err(Stop::failed(format!("can't give argument to non-function {part}")));
         }
         if matches!(first.term, Term::Nil) {
@@ -66,7 +66,7 @@ impl<'a> Runner<'a> {
     }
 
     fn function(&mut self, call: Call<'a>, dot: &Value, piped: Option<Value>) -> Result<Value, Stop> {
-        let Call { function, arguments, place } = call;
+        let Call { function, arguments, position } = call;
         let (name, given) = (function.name, arguments.len() + usize::from(piped.is_some()));
         let wanted = function.takes.len();
         if function.more.is_some() && given < wanted {
@@ -102,7 +102,7 @@ impl<'a> Runner<'a> {
         });
         result.map_err(|stop| match stop {
             Stop::Failed(message) => {
-                self.at = Some(place);
+                self.at = Some(position);
                 Stop::Failed(format!("error calling {name}: {message}"))
             }
             unanswered => unanswered,
@@ -112,7 +112,7 @@ impl<'a> Runner<'a> {
     fn argument(&mut self, argument: &'a Operand, dot: &Value, wanted: Type) -> Result<Value, Stop> {
         let value = self.operand(argument, dot)?;
         if argument.fields.is_empty() && !wanted.takes(&value) {
-            let part = self.written(&argument.place);
+            let part = self.written(&argument.position);
             match argument.term {
                 Term::Nil => return Err(Stop::failed(format!("cannot assign nil to {}", wanted.name()))),
                 Term::Bool(_) | Term::Number(_) | Term::Text(_) if wanted == Type::Text => {
@@ -128,7 +128,7 @@ impl<'a> Runner<'a> {
     }
 
     pub(super) fn operand(&mut self, operand: &'a Operand, dot: &Value) -> Result<Value, Stop> {
-        self.at = Some(&operand.place);
+        self.at = Some(&operand.position);
         let value = self.term(operand, dot)?;
         operand.fields.iter().try_fold(value, |value, field| value.field(field, &[])).map_err(Stop::Failed)
     }
@@ -148,7 +148,7 @@ impl<'a> Runner<'a> {
                     .ok_or_else(|| Stop::failed(format!("undefined variable: {name}")))?
             }
             Term::Function(function) => {
-                self.function(Call { function, arguments: &[], place: &operand.place }, dot, None)?
+                self.function(Call { function, arguments: &[], position: &operand.position }, dot, None)?
             }
             Term::Pipeline(pipeline) => self.nested(|runner| runner.pipeline(pipeline, dot))?,
         })

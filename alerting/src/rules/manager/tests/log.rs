@@ -7,9 +7,9 @@ use crate::rules::status::RuleStatus;
 
 /// Another node leads the group for a moment.
 async fn change_leader(bench: &Bench) {
-    bench.lead(false);
+    bench.set_leader(false);
     bench.pass(1).await;
-    bench.lead(true);
+    bench.set_leader(true);
     pass_slot(bench).await;
 }
 
@@ -18,10 +18,10 @@ async fn alerts_of_before_an_outage_outlive_a_change_of_leader_after_it() {
     let bench = Bench::with(Some(Arc::new(Agreed::default())));
     bench.apply("{alert: A, expr: up}, {alert: B, expr: up, for: 15m}").await;
     bench.pass(14 * 60).await;
-    bench.lead(false);
+    bench.set_leader(false);
     bench.store.put("up", "1", bench.clock.now_ms(), stale_nan());
     bench.pass(20 * 60).await;
-    bench.lead(true);
+    bench.set_leader(true);
     pass_slot(&bench).await;
     change_leader(&bench).await;
     let fires = r#"{a="1", alertname="A"}"#.to_owned();
@@ -78,10 +78,10 @@ async fn a_reload_while_a_group_is_restored_leaves_no_hole_in_its_series() {
     let bench = Bench::with(Some(Arc::new(Agreed::default())));
     bench.apply("{record: r, expr: up}").await;
     bench.pass(20).await;
-    bench.lead(false);
+    bench.set_leader(false);
     bench.pass(40).await;
     bench.store.answer(Duration::from_secs(30), None);
-    bench.lead(true);
+    bench.set_leader(true);
     bench.pass(1).await;
     bench.apply("{record: r, expr: up}, {record: s, expr: up}").await;
     bench.store.answer(Duration::ZERO, None);
@@ -131,13 +131,13 @@ async fn samples_of_a_slot_that_came_no_further_than_the_log_are_written_by_the_
     let bench = Bench::with(Some(log.clone()));
     bench.apply("{record: r, expr: up}").await;
     pass_slot(&bench).await;
-    bench.lead(false);
+    bench.set_leader(false);
     pass_slot(&bench).await;
     // The node that has evaluated it died before it wrote samples.
     let before = log.known("f.yml", "g").unwrap().record_id;
     let record = Record { before: Some(before), slot: before.slot + 10_000, part: Part::Whole, changes: Vec::new() };
     log.write("f.yml", "g", record).await.unwrap();
-    bench.lead(true);
+    bench.set_leader(true);
     bench.pass(1).await;
     assert_eq!(bench.samples("r"), 2, "{:?}", bench.store.written("r"));
     pass_slot(&bench).await;
@@ -151,9 +151,9 @@ async fn a_second_restart_soon_after_an_outage_ends_no_alert() {
     pass_slot(&bench).await;
     bench.store.put("up", "1", bench.clock.now_ms(), stale_nan());
     for minutes in [20, 1] {
-        bench.lead(false);
+        bench.set_leader(false);
         bench.pass(minutes * 60).await;
-        bench.lead(true);
+        bench.set_leader(true);
         pass_slot(&bench).await;
         assert!(bench.notified()[0].1, "after {minutes} minutes: its target was not scraped yet");
     }
@@ -166,11 +166,11 @@ async fn a_late_sample_makes_no_rule_fail_when_the_leader_changes() {
     let bench = Bench::with(Some(Arc::new(Agreed::default())));
     bench.apply("{record: r, expr: up}").await;
     pass_slot(&bench).await;
-    bench.lead(false);
+    bench.set_leader(false);
     bench.pass(1).await;
     // It belongs to the time before the slot.
     bench.store.put("up", "1", bench.clock.now_ms() - 1500, 2.0);
-    bench.lead(true);
+    bench.set_leader(true);
     bench.pass(1).await;
     let evaluated_group = bench.manager.evaluated_here().remove(0).status;
     let RuleStatus::Recording(rule) = &evaluated_group.rules[0] else { panic!("{evaluated_group:?}") };
@@ -185,11 +185,11 @@ async fn an_alert_that_fires_as_its_group_changes_leader_is_sent_at_once() {
     let bench = Bench::with(Some(Arc::new(Agreed::default())));
     bench.apply("{alert: A, expr: down}").await;
     pass_slot(&bench).await;
-    bench.lead(false);
+    bench.set_leader(false);
     bench.store.put("down", "1", bench.clock.now_ms(), 1.0);
     // The slot has begun when the next leader is there, and it says first what the last one said.
     bench.pass(10).await;
-    bench.lead(true);
+    bench.set_leader(true);
     bench.pass(1).await;
     assert_eq!(bench.notified(), [(r#"{a="1", alertname="A"}"#.to_owned(), true)]);
 }
@@ -199,12 +199,12 @@ async fn no_alert_is_resolved_before_the_first_evaluation_after_a_long_outage() 
     let bench = Bench::with(Some(Arc::new(Agreed::default())));
     bench.apply("{alert: A, expr: up}").await;
     pass_slot(&bench).await;
-    bench.lead(false);
+    bench.set_leader(false);
     bench.pass(2 * 3600).await;
     bench.store.put("up", "1", bench.clock.now_ms(), 1.0);
     let before = bench.notified.0.lock().len();
     bench.store.answer(Duration::from_secs(25), None);
-    bench.lead(true);
+    bench.set_leader(true);
     bench.pass(60).await;
     let notified = bench.notified.0.lock()[before..].to_vec();
     assert!(!notified.is_empty() && notified.iter().all(|batch| batch.alerts.len() == 1), "{notified:?}");
@@ -215,11 +215,11 @@ async fn notifiers_get_alerts_while_series_cannot_be_read() {
     let bench = Bench::with(Some(Arc::new(Agreed::default())));
     bench.apply("{alert: A, expr: up}, {record: r, expr: up}").await;
     pass_slot(&bench).await;
-    bench.lead(false);
+    bench.set_leader(false);
     pass_slot(&bench).await;
     bench.store.answer(Duration::from_secs(3600), None);
     let before = bench.notified.0.lock().len();
-    bench.lead(true);
+    bench.set_leader(true);
     bench.pass(100).await;
     let notified = bench.notified.0.lock()[before..].to_vec();
     assert!(notified.len() >= 10 && notified.iter().all(|batch| batch.alerts.len() == 1), "{notified:?}");
@@ -231,12 +231,12 @@ async fn a_slot_of_a_clock_that_was_ahead_does_not_stay_in_the_log() {
     let bench = Bench::with(Some(log.clone()));
     bench.apply("{record: r, expr: up}").await;
     pass_slot(&bench).await;
-    bench.lead(false);
+    bench.set_leader(false);
     bench.pass(1).await;
     let before = log.known("f.yml", "g").unwrap().record_id;
     let record = Record { before: Some(before), slot: before.slot + 7_200_000, part: Part::Whole, changes: Vec::new() };
     log.write("f.yml", "g", record).await.unwrap();
-    bench.lead(true);
+    bench.set_leader(true);
     bench.pass(20).await;
     let slot = log.known("f.yml", "g").unwrap().record_id.slot;
     assert!(slot <= bench.clock.now_ms(), "{slot}");

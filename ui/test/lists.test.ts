@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { seriesName } from "../src/lib/series";
 import { isAddress } from "../src/alerts/annotations";
 import { matcherText, parseMatchers } from "../src/alerts/matchers";
 import { mutedOf } from "../src/alerts/muted";
@@ -82,4 +83,9 @@ test("a clock that differs is told, and a slow answer is not", () => {
   assert.match(clockWarning(60_100, 0, 100) ?? "", /is 1m behind the node's/);
   assert.equal(clockWarning(20_000, 0, 100), undefined);
   assert.equal(clockWarning(50_000, 0, 100_000), undefined);
+});
+
+test("the name of a series is a selector, whatever its metric is called", () => {
+  assert.equal(seriesName({ __name__: "job:up", a: "b" }), 'job:up{a="b"}');
+  assert.equal(seriesName({ __name__: "http.requests", a: "b" }), '{__name__="http.requests", a="b"}');
 });

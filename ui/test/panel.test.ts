@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { panelsOf, searchOf, type Panel } from "../src/query/panel";
+import { panelsOf, searchOf, stepOf, type Panel } from "../src/query/panel";
 
 const shown = (search: string) => panelsOf(search).map((panel) => Object.fromEntries(Object.entries(panel).filter(([name]) => name !== "id")));
 const DEFAULT = { expr: "", tab: "table", display: "lines", range: 3600, end: undefined, step: undefined, low: undefined, hasExemplars: false };
@@ -23,6 +23,12 @@ test("links of Prometheus 1 and 2, and of our first release, still lead to their
     { ...DEFAULT, expr: "up", tab: "graph", range: 172_800, end: END, step: 60 },
   ]);
   assert.deepEqual(shown("?expr=up&time=1769860800"), [{ ...DEFAULT, expr: "up", end: END }]);
+});
+
+test("a low or high resolution follows the range", () => {
+  const link = "?g0.expr=up&g0.res_type=auto&g0.res_density=high";
+  assert.equal(searchOf(panelsOf(link)), link);
+  assert.deepEqual([stepOf({ range: 7500, step: "high" }), stepOf({ range: 7500, step: undefined }), stepOf({ range: 7500, step: "low" })], [10, 30, 75]);
 });
 
 test("the address holds everything that is shown", () => {

@@ -64,6 +64,6 @@ function RuleRow({ rule }: { rule: Rule }) {
       {rule.lastError && <Note kind="error">{rule.lastError} <a href={queryAddress({ expr: rule.query, tab: "plan" })}>Explain</a></Note>}
     </td>
     <td><Pill tone={tone}>{text}</Pill></td>
-    <td class="value" data-head="in">{formatElapsed(rule.evaluationTime)}</td>
+    <td class="value" data-head="in" title={`evaluated ${ago(rule.lastEvaluation)}`}>{formatElapsed(rule.evaluationTime)}</td>
   </tr>;
 }

@@ -4,15 +4,18 @@ export type Labels = Record<string, string>;
 
 const quoted = (name: string) => (/^[a-zA-Z_]\w*$/.test(name) ? name : JSON.stringify(name));
 
-/** `a="b"` of each label but the name. */
+/** The name where it can stand before the braces: `a.b` cannot. */
+export const bareName = ({ __name__: name = "" }: Labels) => (/^[a-zA-Z_:][\w:]*$/.test(name) ? name : "");
+
+/** `a="b"` of each label but a bare name. */
 export function labelPairs(metric: Labels): [name: string, value: string][] {
-  return Object.entries(metric).filter(([name]) => name !== "__name__").map(([name, value]) => [quoted(name), JSON.stringify(value)]);
+  return Object.entries(metric).filter(([name]) => name !== "__name__" || !bareName(metric)).map(([name, value]) => [quoted(name), JSON.stringify(value)]);
 }
 
 /** `name{a="b"}`. */
 export function seriesName(metric: Labels): string {
   const pairs = labelPairs(metric).map(([name, value]) => `${name}=${value}`);
-  const name = metric.__name__ ?? "";
+  const name = bareName(metric);
   return pairs.length || !name ? `${name}{${pairs.join(", ")}}` : name;
 }
 

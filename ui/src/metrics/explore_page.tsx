@@ -29,7 +29,7 @@ export function ExplorePage() {
     </PageHead>
     {polled.data && <div class="explore">
       <ul ref={list} class="card metric-list" aria-label="Metrics">{found.map((name) => <li key={name}>
-        <button type="button" aria-pressed={name === metric} onClick={() => setMetric(name)}>
+        <button type="button" aria-pressed={name === metric} title={metadataOf(name, metadata)?.help} onClick={() => setMetric(name)}>
           <span class="mono">{name}</span> <span class="soft">{metadataOf(name, metadata)?.type}</span>
         </button>
       </li>)}

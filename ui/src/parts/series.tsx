@@ -1,5 +1,5 @@
 /** Series and labels, with names and values told apart. */
-import { labelPairs, type Labels } from "../lib/series";
+import { bareName, labelPairs, type Labels } from "../lib/series";
 
 /** The selection shows what was copied, and serves where a page without TLS has no clipboard. */
 function copyMatcher({ currentTarget: matcher }: { currentTarget: HTMLElement }) {
@@ -10,8 +10,8 @@ function copyMatcher({ currentTarget: matcher }: { currentTarget: HTMLElement })
 export function SeriesName({ metric }: { metric: Labels }) {
   const pairs = labelPairs(metric);
   return <span class="mono series">
-    <b>{metric.__name__}</b>
-    {(pairs.length > 0 || !metric.__name__) && <>{"{"}{pairs.map(([name, value], index) =>
+    <b>{bareName(metric)}</b>
+    {(pairs.length > 0 || !bareName(metric)) && <>{"{"}{pairs.map(([name, value], index) =>
       <span key={name}>{index > 0 && " "}<span class="pair">
         <span title="A double click copies it" onDblClick={copyMatcher}><span class="label-name">{name}</span>=<span class="label-value">{value}</span></span>
         {index < pairs.length - 1 ? "," : "}"}

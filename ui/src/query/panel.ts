@@ -4,6 +4,8 @@ import { formatUtc, parseUtc } from "../lib/time";
 
 export const TABS = ["table", "graph", "plan"] as const;
 export const DISPLAYS = ["lines", "stacked", "heatmap"] as const;
+export const DENSITIES = ["low", "high"] as const;
+export type Density = (typeof DENSITIES)[number];
 export type Tab = (typeof TABS)[number];
 export type Display = (typeof DISPLAYS)[number];
 
@@ -16,15 +18,15 @@ export interface Panel {
   range: number;
   /** Unix seconds; undefined is now. */
   end: number | undefined;
-  /** Seconds between points; undefined fits the range. */
-  step: number | undefined;
+  /** Seconds between points, or how many fit the range; undefined is between low and high. */
+  step: number | Density | undefined;
   /** Where the vertical axis of a graph begins; undefined fits the values. */
   low: number | undefined;
   hasExemplars: boolean;
 }
 
 const RANGE = 3600;
-const POINTS = 250;
+const POINTS = { low: 100, medium: 250, high: 750 };
 
 let ids = 0;
 
@@ -33,7 +35,7 @@ export function newPanel(given: Partial<Panel> = {}): Panel {
 }
 
 export function stepOf({ range, step }: Pick<Panel, "range" | "step">): number {
-  return step ?? Math.max(1, Math.ceil(range / POINTS));
+  return typeof step === "number" ? step : Math.max(1, Math.ceil(range / POINTS[step ?? "medium"]));
 }
 
 const one = <T extends string>(known: readonly T[], text: string | null): T | undefined => known.find((name) => name === text);
@@ -61,7 +63,7 @@ function panelOf(get: (name: string) => string | null): Panel {
     display: one(DISPLAYS, get("display_mode")) ?? (get("stacked") === "1" ? "stacked" : "lines"),
     range: parseDuration(get("range_input") ?? "") || RANGE,
     end: end ? parseUtc(end) : undefined,
-    step: (step && parseDuration(step)) || undefined,
+    step: (step && parseDuration(step)) || one(DENSITIES, get("res_density")),
     low: parseLow(get("y_axis_min")),
     hasExemplars: get("show_exemplars") === "1",
   });
@@ -84,7 +86,10 @@ export function searchOf(panels: Panel[]): string {
       add("end_input", formatUtc(panel.end));
       add("moment_input", formatUtc(panel.end));
     }
-    if (panel.step !== undefined) {
+    if (typeof panel.step === "string") {
+      add("res_type", "auto");
+      add("res_density", panel.step);
+    } else if (panel.step !== undefined) {
       add("res_type", "fixed");
       add("res_step", String(panel.step));
     }

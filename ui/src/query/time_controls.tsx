@@ -2,21 +2,24 @@
 import { useEffect, useState } from "preact/hooks";
 import { formatDuration, parseDuration } from "../lib/duration";
 import { parseShown, shownTime } from "../lib/time";
-import { stepOf, type Panel } from "./panel";
+import { DENSITIES, stepOf, type Panel } from "./panel";
 
 type Change = (change: Partial<Panel>) => void;
 
 const RANGES = ["5m", "15m", "30m", "1h", "3h", "6h", "12h", "1d", "2d", "7d", "14d", "30d", "90d", "365d"];
+const STEPS = [...DENSITIES, "10s", "30s", "1m", "5m", "15m", "1h"];
 
 /** A text that takes effect when the field is left or Enter is pressed, and is marked while it says nothing. */
-function Field({ label, value, parse, onChange, ...more }: {
+function Field<T>({ label, value, parse, onChange, ...more }: {
   label: string;
   value: string;
   /** Undefined where the text means nothing. */
-  parse: (text: string) => number | undefined;
-  onChange: (value: number | undefined) => void;
+  parse: (text: string) => T | undefined;
+  onChange: (value: T | undefined) => void;
   placeholder: string;
   size: number;
+  /** The id of what is offered. */
+  list?: string;
 }) {
   const [text, setText] = useState(value);
   useEffect(() => setText(value), [value]);
@@ -39,6 +42,7 @@ export function EndControl({ panel, onChange }: { panel: Panel; onChange: Change
 }
 
 const positive = (text: string) => parseDuration(text) || undefined;
+const parseStep = (text: string) => DENSITIES.find((density) => density === text.trim()) ?? positive(text);
 
 /** The next longer or shorter of the usual ranges. */
 function nextRange(range: number, isLonger: boolean): number {
@@ -54,7 +58,8 @@ export function RangeControls({ panel, onChange }: { panel: Panel; onChange: Cha
       <button type="button" aria-label="Longer range" title="Longer range" onClick={() => onChange({ range: nextRange(panel.range, true) })}>+</button>
     </div>
     <EndControl panel={panel} onChange={onChange} />
-    <Field label="Resolution" placeholder={`step ${formatDuration(stepOf({ ...panel, step: undefined }))}`} size={11}
-      value={panel.step === undefined ? "" : formatDuration(panel.step)} parse={positive} onChange={(step) => onChange({ step })} />
+    <Field label="Resolution" placeholder={`step ${formatDuration(stepOf({ ...panel, step: undefined }))}`} size={11} list={`steps-${panel.id}`}
+      value={typeof panel.step === "number" ? formatDuration(panel.step) : panel.step ?? ""} parse={parseStep} onChange={(step) => onChange({ step })} />
+    <datalist id={`steps-${panel.id}`}>{STEPS.map((step) => <option key={step}>{step}</option>)}</datalist>
   </>;
 }

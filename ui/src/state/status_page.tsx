@@ -16,6 +16,7 @@ function nodeFields(runtime: Values): Values {
   return {
     Started: time("startTime"),
     "Configuration loaded": time("lastConfigTime"),
+    Clock: shownTime(Date.parse(String(runtime.serverTime)) / 1000),
     "Host name": runtime.hostname,
     "Working directory": runtime.CWD,
     Retention: runtime.storageRetention,

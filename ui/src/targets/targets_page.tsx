@@ -93,7 +93,8 @@ function TargetRow({ target }: { target: Target }) {
     <td class="value">
       {ago(target.lastScrape)}<span class="soft">, took {formatElapsed(target.lastScrapeDuration)}</span>
       <div class="soft">every {target.scrapeInterval}, timeout {target.scrapeTimeout}</div>
-      <a href={queryAddress({ expr: selector({ job, instance }), tab: "table" })}>series</a>
+      <a href={queryAddress({ expr: selector({ job, instance }), tab: "table" })}>series</a>{", "}
+      <a href={`service-discovery?${new URLSearchParams({ filter: `${target.scrapePool} ${target.discoveredLabels.__address__ ?? ""}` })}`}>discovered labels</a>
     </td>
   </tr>;
 }

@@ -96,7 +96,7 @@ impl Part {
     /// As the store takes it.
     pub fn into_import(self) -> ImportPart {
         let PartHeader { block, from, to, start_ms, end_ms, .. } = self.header.clone();
-        let has_starts =
+        let has_start_timestamps =
             (0..self.series.len()).any(|i| self.chunks(i).any(|raw| chunk::has_starts(raw.encoding, raw.data)));
         let window = BlockSpan { start_ms, end_ms };
         let labels = self.labels().cloned().collect();
@@ -109,7 +109,7 @@ impl Part {
             to: to.into(),
             window,
             labels,
-            has_starts,
+            has_start_timestamps,
             read: Box::new(read),
         }
     }

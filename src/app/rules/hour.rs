@@ -10,10 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pharos_alerting::rules::check::{UnknownKeys, read_groups};
-use pharos_alerting::rules::evaluate::{EvaluationContext, NewSample, Store as _};
+use pharos_alerting::rules::evaluate::EvaluationContext;
 use pharos_alerting::rules::group::Group;
 use pharos_alerting::rules::record::RuleIdentity;
 use pharos_alerting::rules::state::GroupState;
+use pharos_alerting::rules::store::{NewSample, Store as _};
 use pharos_alerting::sample::Point;
 use pharos_cluster::agreed_clock::{AgreedClock, ClockMetrics};
 use pharos_model::clock::ManualClock;
@@ -193,7 +194,7 @@ impl Bench {
             range: TimeRange { start_ms: 0, end_ms: TimestampMs::MAX },
             newest_only: false,
             totals_only: false,
-            starts: false,
+            start_timestamps: false,
             downsampling: None,
         };
         let (mut all, mut scratch) = (Samples::new(), SampleColumns::default());

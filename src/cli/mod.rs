@@ -24,6 +24,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::bail;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
 /// Exit code for wrong flags and for a configuration that does not load at start.
@@ -100,6 +101,18 @@ fn files_arg() -> Arg {
 /// Those that were given as [`files_arg`].
 fn files(matches: &ArgMatches) -> impl Iterator<Item = &PathBuf> {
     matches.get_many("file").into_iter().flatten()
+}
+
+/// Fails before anything is checked if a file is missing, most likely by a wrong command line.
+fn want_files(files: &[PathBuf]) -> anyhow::Result<()> {
+    for file in files {
+        match file.metadata() {
+            Ok(found) if found.is_dir() => bail!("'{}' is a directory", file.display()),
+            Ok(_) => {}
+            Err(_) => bail!("path '{}' does not exist", file.display()),
+        }
+    }
+    Ok(())
 }
 
 /// The name that the binary was called by.

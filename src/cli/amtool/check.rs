@@ -9,8 +9,7 @@ use pharos_alerting::matcher::Grammar;
 use pharos_alerting::template::notification::Templates;
 use pharos_config::fs::Disk;
 
-use super::super::check::rules::want_files;
-use super::super::{eprint_line, files, files_arg, print_line, print_text};
+use super::super::{eprint_line, files, files_arg, print_line, print_text, want_files};
 use super::{features, grammar, load};
 
 /// Read where no file is named.

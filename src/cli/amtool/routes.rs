@@ -11,8 +11,7 @@ use pharos_alerting::route::{Node, Tree};
 use pharos_model::matcher::{MatchOp, all_match};
 use pharos_model::{LabelSet, LabelSetBuilder};
 
-use super::super::check::rules::want_files;
-use super::super::{eprint_line, print_line};
+use super::super::{eprint_line, print_line, want_files};
 use super::session::{self, Session, wait_for};
 use super::tree::Branch;
 use super::{config_file, grammar, load};

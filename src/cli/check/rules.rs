@@ -5,7 +5,6 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use anyhow::bail;
 use clap::{Arg, ArgMatches, Command};
 use pharos_alerting::rules::check::{Checked, UnknownKeys, duplicates, read_groups};
 use pharos_config::fs::{Disk, read_text};
@@ -13,7 +12,7 @@ use pharos_model::labels::quote;
 use pharos_model::text;
 use pharos_promql::ParserOptions;
 
-use super::super::{eprint_line, features, files, files_arg, print_line};
+use super::super::{eprint_line, features, files, files_arg, print_line, want_files};
 use super::{EXIT_LINT, flag};
 
 pub fn command() -> Command {
@@ -76,18 +75,6 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     want_files(&files)?;
     let outcome = if files.is_empty() { checks.standard_input()? } else { checks.files(&files)? };
     Ok(outcome.exit_code(matches.get_flag("lint-fatal")))
-}
-
-/// Fails before anything is checked if a file is missing, most likely by a wrong command line.
-pub fn want_files(files: &[PathBuf]) -> anyhow::Result<()> {
-    for file in files {
-        match file.metadata() {
-            Ok(found) if found.is_dir() => bail!("'{}' is a directory", file.display()),
-            Ok(_) => {}
-            Err(_) => bail!("path '{}' does not exist", file.display()),
-        }
-    }
-    Ok(())
 }
 
 /// How rule files are checked.

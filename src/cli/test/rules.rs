@@ -19,7 +19,7 @@ use pharos_model::regex::SearchRegex;
 use pharos_query::EngineOptions;
 
 use super::super::check::{flag, rules as check};
-use super::super::{eprint_line, features, files, files_arg, print_line};
+use super::super::{eprint_line, features, files, files_arg, print_line, want_files};
 use super::junit::{self, Suite};
 use super::store::MemoryStore;
 use super::{dump, runtime};
@@ -61,7 +61,7 @@ struct Settings {
 
 pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let files: Vec<PathBuf> = files(matches).cloned().collect();
-    check::want_files(&files)?;
+    want_files(&files)?;
     let patterns: Vec<&str> = matches.get_many::<String>("run").into_iter().flatten().map(String::as_str).collect();
     let settings = Arc::new(Settings {
         run: if patterns.is_empty() { None } else { Some(SearchRegex::new(&patterns.join("|"))?) },
@@ -117,7 +117,7 @@ impl Settings {
         };
         let now = DateTime::from_timestamp_millis(SystemClock::default().now_ms()).unwrap_or_default();
         suite.timestamp = now.format("%Y-%m-%dT%H:%M:%S").to_string();
-        let groups = match file.places() {
+        let groups = match file.positions() {
             Ok(places) => self.groups(&rule_files, &places),
             Err(error) => {
                 suite.abort(error);

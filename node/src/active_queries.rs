@@ -67,14 +67,14 @@ impl Node {
         let memory = self.memory.account(MemoryKind::Metadata);
         let own = self.peer_api.active_queries(request).map_err(|error| error.to_string());
         let others = self.ask_others(method::ACTIVE_QUERIES, &request, &memory).await;
-        let mut told = ClusterAnswer { merged: Vec::new(), warnings: Vec::new() };
+        let mut gathered = ClusterAnswer { merged: Vec::new(), warnings: Vec::new() };
         for (node, answer) in std::iter::once((self.id(), own)).chain(others) {
             match answer {
-                Ok(response) => told.merged.extend(pick(response).into_iter().map(|query| (node, query))),
-                Err(reason) => told.warnings.push(format!("no list of queries from node {node}: {reason}")),
+                Ok(response) => gathered.merged.extend(pick(response).into_iter().map(|query| (node, query))),
+                Err(reason) => gathered.warnings.push(format!("no list of queries from node {node}: {reason}")),
             }
         }
-        told
+        gathered
     }
 
     /// Ends a query on a node. Whether it was still there.

@@ -15,7 +15,7 @@ use tracing::warn;
 
 use super::Node;
 use super::partition_locator::PartitionLocator;
-use super::peer_client::{ANSWER_MAX, method, refused};
+use super::peer_client::{ANSWER_MAX, method, rejected};
 
 /// Since when nodes know how to take turns.
 const PROTOCOL: u32 = 4;
@@ -28,7 +28,7 @@ const PIECE_BYTES: usize = 128 << 10;
 const MESSAGES_BYTES_MAX: usize = 256 << 20;
 
 /// A node that starts refuses messages for a moment. After so many in a row, which takes about a minute, somebody has to do something.
-const REFUSALS_MAX: u32 = 12;
+const REJECTIONS_MAX: u32 = 12;
 
 /// Refused messages in a row, of each node.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ pub(super) struct RejectionCounts(Mutex<BTreeMap<NodeId, u32>>);
 struct ClusterPeers {
     cluster: Arc<cluster::RaftNode>,
     locator: PartitionLocator,
-    refusals: RejectionCounts,
+    rejections: RejectionCounts,
 }
 
 impl Node {
@@ -47,7 +47,7 @@ impl Node {
         Arc::new(ClusterPeers {
             cluster: Arc::clone(&self.cluster),
             locator: self.locator.clone(),
-            refusals: RejectionCounts::default(),
+            rejections: RejectionCounts::default(),
         })
     }
 
@@ -63,10 +63,10 @@ impl Node {
 impl RejectionCounts {
     /// Counts one more. True once, when it is no passing thing.
     pub(super) fn should_warn(&self, node: NodeId) -> bool {
-        let mut refusals = self.0.lock();
-        let in_a_row = refusals.entry(node).or_default();
+        let mut rejections = self.0.lock();
+        let in_a_row = rejections.entry(node).or_default();
         *in_a_row = in_a_row.saturating_add(1);
-        *in_a_row == REFUSALS_MAX
+        *in_a_row == REJECTIONS_MAX
     }
 
     fn end(&self, node: NodeId) {
@@ -105,8 +105,8 @@ impl Peers for ClusterPeers {
             peers.upload(to, method::ALERTS, Bytes::new(), stream::iter(pieces).boxed()).await
         };
         match &sent {
-            Ok(_) => self.refusals.end(to),
-            Err(CallError::Rejected { reason }) if self.refusals.should_warn(to) => {
+            Ok(_) => self.rejections.end(to),
+            Err(CallError::Rejected { reason }) if self.rejections.should_warn(to) => {
                 warn!(node = %to, reason, "another node takes no part in telling receivers of alerts");
             }
             Err(_) => {}
@@ -120,7 +120,7 @@ pub(super) async fn whole(mut pieces: ByteStream) -> Result<Vec<u8>, CallError> 
     let mut messages = Vec::new();
     while let Some(piece) = pieces.try_next().await? {
         if messages.len() + piece.len() > MESSAGES_BYTES_MAX {
-            return Err(refused(format!("letters of more than {MESSAGES_BYTES_MAX} bytes")));
+            return Err(rejected(format!("letters of more than {MESSAGES_BYTES_MAX} bytes")));
         }
         messages.extend_from_slice(&piece);
     }
@@ -133,10 +133,10 @@ mod tests {
 
     #[test]
     fn refusals_are_told_once_when_they_last() {
-        let refusals = RejectionCounts::default();
-        let told = |count: u32| (0..count).filter(|_| refusals.should_warn(NodeId(1))).count();
-        assert_eq!(told(REFUSALS_MAX - 1), 0);
-        refusals.end(NodeId(1));
-        assert_eq!((told(REFUSALS_MAX - 1), told(100)), (0, 1));
+        let rejections = RejectionCounts::default();
+        let warnings = |count: u32| (0..count).filter(|_| rejections.should_warn(NodeId(1))).count();
+        assert_eq!(warnings(REJECTIONS_MAX - 1), 0);
+        rejections.end(NodeId(1));
+        assert_eq!((warnings(REJECTIONS_MAX - 1), warnings(100)), (0, 1));
     }
 }

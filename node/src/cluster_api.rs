@@ -78,8 +78,8 @@ impl Node {
         let peers = self.locator.peers();
         let topology = self.meta().topology().borrow().clone();
         let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
-        let heard = self.locator.liveness.filter_alive(others);
-        let asked: Vec<_> = heard
+        let alive = self.locator.liveness.filter_alive(others);
+        let asked: Vec<_> = alive
             .into_iter()
             .map(|node| async move {
                 let answer = peers.call(node, method::CONFIG, Bytes::new(), CONFIG_ANSWER_MAX).await.ok()?;

@@ -24,7 +24,7 @@ impl DiskSpace {
     }
 
     /// Free bytes, but for a tenth of the disk, which is left for what comes in.
-    pub(crate) fn room(self) -> u64 {
+    pub(crate) fn available_bytes(self) -> u64 {
         self.free_bytes.saturating_sub(self.size_bytes / 10)
     }
 }

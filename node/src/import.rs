@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Node;
 use super::local_partitions::LocalPartitions;
-use super::peer_client::{self, method, refused};
+use super::peer_client::{self, method, rejected};
 use crate::import_part::{PART_BYTES_MAX, Part, PartError, PartHeader, ResumePosition};
 
 /// Longest search for a partition's leader.
@@ -138,7 +138,7 @@ impl Node {
             match answer {
                 ImportAnswer::Done { samples } => Some(Ok(samples)),
                 ImportAnswer::Elsewhere => None,
-                ImportAnswer::Failed(refused) => Some(Err(refused)),
+                ImportAnswer::Failed(rejected) => Some(Err(rejected)),
             }
         };
         if usize::from(partition) >= self.local.catalogs.len() {
@@ -210,7 +210,7 @@ pub(super) async fn answer(
     let mut part = Vec::new();
     while let Some(piece) = pieces.try_next().await? {
         if part.len() + piece.len() > PART_BYTES_MAX {
-            return Err(refused(format!("a part of a block of more than {PART_BYTES_MAX} bytes")));
+            return Err(rejected(format!("a part of a block of more than {PART_BYTES_MAX} bytes")));
         }
         part.extend_from_slice(&piece);
     }

@@ -39,8 +39,8 @@ impl PartitionLocator {
     /// By node, the partitions that it is to be asked for. This node is before all others, then the preferred leader.
     pub(crate) fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
         let topology = Arc::clone(&self.topology.borrow());
-        let heard = self.liveness.filter_alive(topology.current_members().map(|member| member.spec.id));
-        shares(&topology, self.own, lost, |node| heard.contains(&node))
+        let alive = self.liveness.filter_alive(topology.current_members().map(|member| member.spec.id));
+        shares(&topology, self.own, lost, |node| alive.contains(&node))
     }
 
     /// The way to other nodes.

@@ -26,7 +26,7 @@ use super::deletion::{self, DeleteQuestion};
 use super::import;
 use super::index_query::{self, WireRequest};
 use super::local_partitions::LocalPartitions;
-use super::peer_client::{decode, encode, method, refused, to_stream};
+use super::peer_client::{decode, encode, method, rejected, to_stream};
 use super::pushed;
 use super::repair;
 use super::targets::{LocalScrapes, TargetAnswer, TargetQuestion};
@@ -43,7 +43,7 @@ pub(crate) struct PeerApi {
     engine: OnceLock<Arc<Engine>>,
     alertmanager: OnceLock<Alertmanager>,
     /// Letters that came while there was none.
-    refusals: RejectionCounts,
+    rejections: RejectionCounts,
     /// What this node says of its configuration; the node does not know what that means.
     config: RwLock<Option<Bytes>>,
 }
@@ -92,15 +92,15 @@ impl PeerApi {
 
     fn receive(&self, from: NodeId, messages: &[u8]) -> Result<Bytes, CallError> {
         let Some(alertmanager) = self.alertmanager.get() else {
-            if self.refusals.should_warn(from) {
+            if self.rejections.should_warn(from) {
                 warn!(
                     "this node has no alertmanager.yml, and others of the cluster have: nobody is told of the alerts of rules that are evaluated here. \
                      Give it --alertmanager.config.file, or all nodes the same with `pharos cluster config push alertmanager.yml FILE`"
                 );
             }
-            return Err(refused("it has no alertmanager.yml"));
+            return Err(rejected("it has no alertmanager.yml"));
         };
-        alertmanager.receive(from.0, messages).map_err(|error| refused(error.to_string()))?;
+        alertmanager.receive(from.0, messages).map_err(|error| rejected(error.to_string()))?;
         Ok(Bytes::new())
     }
 
@@ -111,7 +111,7 @@ impl PeerApi {
 
     /// Lists the queries that clients have sent to this node, or ends one.
     pub(crate) fn active_queries(&self, request: ActiveQueriesRequest) -> Result<ActiveQueriesResponse, CallError> {
-        let engine = self.engine.get().ok_or_else(|| refused("it takes no queries yet"))?;
+        let engine = self.engine.get().ok_or_else(|| rejected("it takes no queries yet"))?;
         Ok(active_queries::respond(engine, request))
     }
 
@@ -129,11 +129,11 @@ impl PeerApi {
     }
 
     fn config(&self) -> Result<Bytes, CallError> {
-        self.config.read().clone().ok_or_else(|| refused("this node has no configuration in force yet"))
+        self.config.read().clone().ok_or_else(|| rejected("this node has no configuration in force yet"))
     }
 
     fn serving(&self) -> Result<&PeerApiState, CallError> {
-        self.open.get().ok_or_else(|| refused("this node is not open yet"))
+        self.open.get().ok_or_else(|| rejected("this node is not open yet"))
     }
 }
 
@@ -151,7 +151,7 @@ impl Service for PeerApi {
             method::QUERY_QUESTION => {
                 let worker = serving.worker.clone();
                 let answer = AbortOnDropHandle::new(serving.threads.spawn(async move { worker.answer(&body).await }));
-                answer.await.map(Bytes::from).map_err(|panicked| refused(panicked.to_string()))
+                answer.await.map(Bytes::from).map_err(|panicked| rejected(panicked.to_string()))
             }
             method::DELETE => {
                 let question: DeleteQuestion = decode(&body)?;
@@ -191,7 +191,7 @@ impl Service for PeerApi {
             }
             method::TARGETS => Ok(to_stream(encode(&self.targets(decode(&header)?)))),
             method::PUSHED => {
-                let groups = pushed::current(&serving.local).await.map_err(refused)?;
+                let groups = pushed::current(&serving.local).await.map_err(rejected)?;
                 Ok(to_stream(groups.encode().into()))
             }
             method::RULES => Ok(to_stream(encode(&self.rules()))),
@@ -209,10 +209,10 @@ impl PeerApiState {
         let work = self.threads.spawn(async move {
             let mut pieces = match worker.serve(&request).await {
                 Ok(pieces) => pieces,
-                Err(reason) => return drop(sender.send(Err(refused(reason))).await),
+                Err(reason) => return drop(sender.send(Err(rejected(reason))).await),
             };
             while let Some(piece) = pieces.next().await {
-                if sender.send(piece.map_err(refused)).await.is_err() {
+                if sender.send(piece.map_err(rejected)).await.is_err() {
                     return;
                 }
             }
@@ -226,5 +226,5 @@ impl PeerApiState {
 }
 
 fn unknown(method: Method) -> CallError {
-    refused(format!("method {:#x} is not known to this version", method.0))
+    rejected(format!("method {:#x} is not known to this version", method.0))
 }

@@ -75,7 +75,7 @@ pub(crate) async fn download<T: DeserializeOwned>(
     let mut text = PaidText { bytes: Vec::new(), memory };
     while let Some(piece) = pieces.try_next().await? {
         if text.bytes.len() + piece.len() > FOUND_BYTES_MAX {
-            return Err(refused(format!("node {node} answers with more than {FOUND_BYTES_MAX} bytes")).into());
+            return Err(rejected(format!("node {node} answers with more than {FOUND_BYTES_MAX} bytes")).into());
         }
         text.add(&piece)?;
     }
@@ -117,9 +117,9 @@ pub(super) fn encode(message: &impl Serialize) -> Bytes {
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> {
-    serde_json::from_slice(bytes).map_err(|error| refused(format!("a message cannot be read: {error}")))
+    serde_json::from_slice(bytes).map_err(|error| rejected(format!("a message cannot be read: {error}")))
 }
 
-pub(super) fn refused(reason: impl Into<String>) -> CallError {
+pub(super) fn rejected(reason: impl Into<String>) -> CallError {
     CallError::Rejected { reason: reason.into() }
 }

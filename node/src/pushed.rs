@@ -17,7 +17,7 @@ use prometheus::{IntGauge, Registry};
 
 use super::Node;
 use super::local_partitions::LocalPartitions;
-use super::peer_client::{method, refused};
+use super::peer_client::{method, rejected};
 use super::stores::Stores;
 
 /// The protocol between nodes since which logs have pushed metrics.
@@ -76,10 +76,10 @@ impl Node {
             bytes.extend_from_slice(&piece);
             // Labels of groups and lengths come on top.
             if bytes.len() > 2 * GROUPS_BYTES_MAX {
-                return Err(refused(format!("node {node} answers with more than was ever pushed")));
+                return Err(rejected(format!("node {node} answers with more than was ever pushed")));
             }
         }
-        Groups::decode(&bytes).map_err(|error| refused(error.to_string()))
+        Groups::decode(&bytes).map_err(|error| rejected(error.to_string()))
     }
 }
 

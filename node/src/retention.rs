@@ -54,8 +54,8 @@ impl Retention {
     pub fn apply(&self, config: &Config) {
         let file = config.storage.tsdb.as_ref().and_then(|tsdb| tsdb.retention.as_ref());
         let limits = file.unwrap_or(&self.flags).clone();
-        for remark in remarks(&self.flags, &limits, self.capacity().is_some()) {
-            warn!("{remark}");
+        for warning in warnings(&self.flags, &limits, self.capacity().is_some()) {
+            warn!("{warning}");
         }
         let old = std::mem::replace(&mut *self.limits.lock(), limits);
         if old != *self.limits.lock() {
@@ -86,8 +86,8 @@ impl Retention {
     }
 
     /// Bytes that may still be used of the disk where data files are; `None` where that is not known.
-    pub fn room(&self) -> Option<u64> {
-        self.folder.as_deref().and_then(DiskSpace::of).map(DiskSpace::room)
+    pub fn available_bytes(&self) -> Option<u64> {
+        self.folder.as_deref().and_then(DiskSpace::of).map(DiskSpace::available_bytes)
     }
 
     /// As Prometheus words it: `15d or 10GiB`.
@@ -120,7 +120,7 @@ fn of_flags(time: Option<Duration>, bytes: Option<u64>) -> RetentionConfig {
 }
 
 /// What may surprise whoever set the limits.
-fn remarks(flags: &RetentionConfig, limits: &RetentionConfig, knows_capacity: bool) -> Vec<&'static str> {
+fn warnings(flags: &RetentionConfig, limits: &RetentionConfig, knows_capacity: bool) -> Vec<&'static str> {
     let has_flags = *flags != of_flags(None, None);
     let by_percentage = limits.percentage > 0.0;
     [
@@ -139,7 +139,7 @@ fn remarks(flags: &RetentionConfig, limits: &RetentionConfig, knows_capacity: bo
         ),
     ]
     .into_iter()
-    .filter_map(|(applies, remark)| applies.then_some(remark))
+    .filter_map(|(applies, warning)| applies.then_some(warning))
     .collect()
 }
 
@@ -207,7 +207,7 @@ mod tests {
     fn what_may_surprise_is_said() {
         let texts = |flags: &RetentionConfig, section: &str, knows_capacity| {
             let limits = file(section).storage.tsdb.unwrap().retention.unwrap_or(flags.clone());
-            remarks(flags, &limits, knows_capacity).join("\n")
+            warnings(flags, &limits, knows_capacity).join("\n")
         };
         let (none, week) = (of_flags(None, None), of_flags(Some(WEEK), None));
         assert_eq!(texts(&week, "", true) + &texts(&none, "", true) + &texts(&none, "retention: {time: 3d}", true), "");

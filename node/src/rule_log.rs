@@ -72,7 +72,7 @@ impl StateLog for RuleLog {
             let sending = SendOptions { linger: Duration::ZERO, timeout, repeat: OnUnknownOutcome::Report };
             self.local.cluster.propose(self.partition(file_key, group), command.clone(), sending)
         };
-        let answer = when_there_is_room(WRITE_MAX, propose).await.map_err(|error| match error {
+        let answer = retry_while_overloaded(WRITE_MAX, propose).await.map_err(|error| match error {
             ProposeError::DiskFull { .. } => WriteError::DiskFull(error.to_string()),
             _ => WriteError::Unanswered(error.to_string()),
         })?;
@@ -86,7 +86,7 @@ fn has_rule_records(protocol: u32) -> bool {
 }
 
 /// Proposes again while queues are full: they empty within a moment, and a group would lose all samples of its slot.
-async fn when_there_is_room<F>(time_left: Duration, propose: impl Fn(Duration) -> F) -> Result<Bytes, ProposeError>
+async fn retry_while_overloaded<F>(time_left: Duration, propose: impl Fn(Duration) -> F) -> Result<Bytes, ProposeError>
 where
     F: Future<Output = Result<Bytes, ProposeError>>,
 {
@@ -111,7 +111,7 @@ mod tests {
     /// Proposes to a queue that is full for a time. Returns what came of it, and after how long.
     async fn propose(full_for: Duration, error: ProposeError) -> (Result<Bytes, ProposeError>, Duration) {
         let (begun, last_timeout) = (Instant::now(), Cell::new(WRITE_MAX + QUEUE_PAUSE));
-        let answer = when_there_is_room(WRITE_MAX, |time_left| {
+        let answer = retry_while_overloaded(WRITE_MAX, |time_left| {
             assert!(time_left < last_timeout.replace(time_left), "all attempts share one time");
             let answer = if begun.elapsed() < full_for { Err(error.clone()) } else { Ok(Bytes::new()) };
             async { answer }

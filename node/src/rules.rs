@@ -46,8 +46,8 @@ impl Node {
     ) -> Result<Vec<GroupStatus>, UnreportedGroup> {
         let until = Instant::now() + LEADER_WAIT_MAX;
         loop {
-            let (told, silent) = self.ask_for_rules(memory).await;
-            match merge(&rules.configured(), told) {
+            let (evaluated, silent) = self.ask_for_rules(memory).await;
+            match merge(&rules.configured(), evaluated) {
                 Ok(groups) => return Ok(groups),
                 Err(untold) if Instant::now() > until => {
                     let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
@@ -64,24 +64,24 @@ impl Node {
 
     /// What all nodes tell, and who does not.
     async fn ask_for_rules(&self, memory: &Account) -> (Vec<EvaluatedGroup>, Vec<String>) {
-        let (mut told, mut silent) = (self.peer_api.rules(), Vec::new());
+        let (mut evaluated, mut silent) = (self.peer_api.rules(), Vec::new());
         for (node, answer) in self.ask_others::<Vec<EvaluatedGroup>>(method::RULES, &(), memory).await {
             match answer {
-                Ok(groups) => told.extend(groups),
+                Ok(groups) => evaluated.extend(groups),
                 Err(reason) => silent.push(format!("node {} does not: {reason}", worker_of(node))),
             }
         }
-        (told, silent)
+        (evaluated, silent)
     }
 }
 
 /// Each group as it was evaluated last, or one that nobody evaluates.
 fn merge(
     configured: &[Arc<ConfiguredGroup>],
-    told: Vec<EvaluatedGroup>,
+    evaluated: Vec<EvaluatedGroup>,
 ) -> Result<Vec<GroupStatus>, Arc<ConfiguredGroup>> {
     let mut newest: BTreeMap<(String, String), GroupStatus> = BTreeMap::new();
-    for EvaluatedGroup { file_key, status } in told {
+    for EvaluatedGroup { file_key, status } in evaluated {
         let known = newest.entry((file_key, status.name.clone())).or_insert_with(|| status.clone());
         // Times of one form: their texts are in their order.
         if known.last_evaluation < status.last_evaluation {
@@ -121,9 +121,9 @@ mod tests {
     #[test]
     fn groups_are_shown_as_they_were_evaluated_last() {
         let configured = [group("b", "x"), group("a", "y")];
-        let told =
+        let evaluated =
             vec![seen("b", "x", None), seen("b", "x", Some(2000)), seen("b", "x", Some(1000)), seen("a", "y", None)];
-        let merged = merge(&configured, told).unwrap();
+        let merged = merge(&configured, evaluated).unwrap();
         let shown: Vec<_> = merged.iter().map(|group| (group.file.as_str(), group.last_evaluation.as_str())).collect();
         assert_eq!(shown, [("/here/a", "0001-01-01T00:00:00Z"), ("/here/b", "1970-01-01T00:00:02.000Z")]);
         assert_eq!(merge(&configured, vec![seen("b", "x", None)]).unwrap_err().file, "/here/a");

@@ -34,7 +34,7 @@ pub enum WriteError {
 /// What became of silences of another Alertmanager.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub struct TakenOver {
+pub struct ImportedSilences {
     pub silences: usize,
     /// New ones, and those that were changed there later than here.
     pub written: usize,
@@ -82,8 +82,9 @@ impl ClusterSilences {
     }
 
     /// Writes silences of another Alertmanager as they are. What is known already, or need not be shown any more, changes nothing.
-    pub async fn take_over(&self, silences: Vec<Silence>) -> Result<TakenOver, WriteError> {
-        let (mut fit, mut taken) = (Vec::new(), TakenOver { silences: silences.len(), ..TakenOver::default() });
+    pub async fn take_over(&self, silences: Vec<Silence>) -> Result<ImportedSilences, WriteError> {
+        let (mut fit, mut taken) =
+            (Vec::new(), ImportedSilences { silences: silences.len(), ..ImportedSilences::default() });
         for silence in silences {
             match problem(&silence) {
                 None => fit.push(silence),

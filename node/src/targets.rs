@@ -74,8 +74,9 @@ impl LocalScrapes {
                     Err(error) => return TargetAnswer::Failed(error.to_string()),
                 };
                 let is_asked = |labels: &LabelSet| all_match(&matchers, labels);
-                let told = target_report::metadata_of(&self.status.pools(), is_asked, family.as_deref(), families_max);
-                TargetAnswer::Metadata(told)
+                let gathered =
+                    target_report::metadata_of(&self.status.pools(), is_asked, family.as_deref(), families_max);
+                TargetAnswer::Metadata(gathered)
             }
             TargetQuestion::Families { tenant, family } => match TenantId::new(&tenant) {
                 Ok(tenant) => TargetAnswer::Families(self.families(&tenant, family.as_deref())),
@@ -107,12 +108,12 @@ impl Node {
 
     /// Targets of all nodes.
     pub async fn targets(&self, choice: &TargetFilter) -> ClusterAnswer<PoolSnapshots> {
-        let told = self.ask_all(&TargetQuestion::Targets(choice.clone())).await;
-        let pools = told.merged.into_iter().filter_map(|answer| match answer {
+        let gathered = self.ask_all(&TargetQuestion::Targets(choice.clone())).await;
+        let pools = gathered.merged.into_iter().filter_map(|answer| match answer {
             TargetAnswer::Targets(pools) => Some(pools),
             _ => None,
         });
-        ClusterAnswer { merged: target_report::merge(pools), warnings: told.warnings }
+        ClusterAnswer { merged: target_report::merge(pools), warnings: gathered.warnings }
     }
 
     /// Metadata of the targets with labels that match, of one family or all, at most so many families.
@@ -124,39 +125,40 @@ impl Node {
     ) -> ClusterAnswer<Vec<TargetMetadata>> {
         let matchers = matchers.iter().map(MatcherText::from).collect();
         let question = TargetQuestion::Metadata { matchers, family: family.map(str::to_owned), families_max };
-        let told = self.ask_all(&question).await;
-        let answers = told.merged.into_iter().filter_map(|answer| match answer {
+        let gathered = self.ask_all(&question).await;
+        let answers = gathered.merged.into_iter().filter_map(|answer| match answer {
             TargetAnswer::Metadata(metadata) => Some(metadata),
             _ => None,
         });
-        ClusterAnswer { merged: target_report::merge_metadata(answers, families_max), warnings: told.warnings }
+        ClusterAnswer { merged: target_report::merge_metadata(answers, families_max), warnings: gathered.warnings }
     }
 
     /// Metadata of all targets, and of what came by remote write from a tenant.
     pub async fn families(&self, tenant: &TenantId, family: Option<&str>) -> ClusterAnswer<BTreeSet<Family>> {
         let question =
             TargetQuestion::Families { tenant: tenant.as_str().to_owned(), family: family.map(str::to_owned) };
-        let told = self.ask_all(&question).await;
-        let families = told.merged.into_iter().filter_map(|answer| match answer {
+        let gathered = self.ask_all(&question).await;
+        let families = gathered.merged.into_iter().filter_map(|answer| match answer {
             TargetAnswer::Families(families) => Some(families),
             _ => None,
         });
-        ClusterAnswer { merged: families.flatten().collect(), warnings: told.warnings }
+        ClusterAnswer { merged: families.flatten().collect(), warnings: gathered.warnings }
     }
 
     /// Asks every node of the cluster. One that does not answer is named in a warning: its targets are soon another's.
     async fn ask_all(&self, question: &TargetQuestion) -> ClusterAnswer<Vec<TargetAnswer>> {
         let memory = self.memory.account(MemoryKind::Metadata);
-        let mut told = ClusterAnswer { merged: vec![self.peer_api.targets(question.clone())], warnings: Vec::new() };
+        let mut gathered =
+            ClusterAnswer { merged: vec![self.peer_api.targets(question.clone())], warnings: Vec::new() };
         for (node, answer) in self.ask_others(method::TARGETS, question, &memory).await {
             match answer {
                 Ok(TargetAnswer::Failed(reason)) | Err(reason) => {
                     warn!(node = %worker_of(node), reason, "no targets from another node, the answer lacks them");
-                    told.warnings.push(format!("the targets of node {} are missing: {reason}", worker_of(node)));
+                    gathered.warnings.push(format!("the targets of node {} are missing: {reason}", worker_of(node)));
                 }
-                Ok(answer) => told.merged.push(answer),
+                Ok(answer) => gathered.merged.push(answer),
             }
         }
-        told
+        gathered
     }
 }

@@ -55,25 +55,25 @@ pub(crate) enum FindFailure {
 pub(crate) enum WireIndexResult {
     Texts(Vec<String>),
     Series(Vec<WireLabels>),
-    Exemplars(Vec<(WireLabels, Vec<SentExemplar>)>),
+    Exemplars(Vec<(WireLabels, Vec<WireExemplar>)>),
     HeadStats(WireStats),
-    Newest(Vec<(WireLabels, i64, SentValue)>),
+    Newest(Vec<(WireLabels, i64, WireValue)>),
 }
 
 type WireLabels = Vec<(String, String)>;
-type SentCounts = Vec<(String, u64)>;
+type WireCounts = Vec<(String, u64)>;
 /// Labels, value, time.
-type SentExemplar = (WireLabels, u64, i64);
+type WireExemplar = (WireLabels, u64, i64);
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum SentValue {
+pub enum WireValue {
     Float(u64),
-    Histogram(SentHistogram),
+    Histogram(WireHistogram),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub struct SentHistogram {
+pub struct WireHistogram {
     hint: u8,
     schema: i32,
     /// Zero threshold, zero count, count, sum.
@@ -99,10 +99,10 @@ pub(crate) struct WireStats {
     chunks: usize,
     min_ts: Option<i64>,
     max_ts: Option<i64>,
-    series_by_metric: SentCounts,
-    values_by_label: SentCounts,
-    value_bytes_by_label: SentCounts,
-    series_by_pair: SentCounts,
+    series_by_metric: WireCounts,
+    values_by_label: WireCounts,
+    value_bytes_by_label: WireCounts,
+    series_by_pair: WireCounts,
     /// Name, number of values, hashes of some. Nodes before version 6 have none.
     #[serde(default)]
     label_values: Vec<(String, u64, Vec<u64>)>,
@@ -143,13 +143,13 @@ pub(crate) async fn answer(local: &LocalPartitions, question: WireRequest, memor
         return Err(FindFailure::Words(format!("there is no partition {unknown}")));
     }
     let found = run_index_query(local, &what, &asked, &partitions).await;
-    let found = found.map_err(|error| FindFailure::said(error, local.cluster.protocol()))?;
+    let found = found.map_err(|error| FindFailure::for_protocol(error, local.cluster.protocol()))?;
     Ok(found.into_iter().map(WireIndexResult::from).collect())
 }
 
 impl FindFailure {
     /// An error for nodes that read this version of the protocol.
-    fn said(error: QueryError, protocol: u32) -> Self {
+    fn for_protocol(error: QueryError, protocol: u32) -> Self {
         match error {
             QueryError::Memory(error) if protocol >= MEMORY_SINCE => match error {
                 MemoryError::Busy { limit_bytes } => Self::Busy { memory_busy: limit_bytes },
@@ -219,7 +219,7 @@ impl From<WireIndexResult> for IndexResult {
             WireIndexResult::Texts(texts) => Self::Texts(texts.iter().map(String::as_str).collect()),
             WireIndexResult::Series(series) => Self::Series(series.iter().map(labels).collect()),
             WireIndexResult::Exemplars(found) => {
-                let exemplar = |(of, value, ts): &SentExemplar| Exemplar {
+                let exemplar = |(of, value, ts): &WireExemplar| Exemplar {
                     labels: labels(of),
                     value: f64::from_bits(*value),
                     ts: *ts,
@@ -249,7 +249,7 @@ impl From<WireIndexResult> for IndexResult {
                 max_ts: sent.max_ts,
             }),
             WireIndexResult::Newest(found) => {
-                let of_series = |(of, ts, value): &(WireLabels, i64, SentValue)| {
+                let of_series = |(of, ts, value): &(WireLabels, i64, WireValue)| {
                     (labels(of), Newest { ts: *ts, value: value.into() })
                 };
                 Self::Newest(found.iter().map(of_series).collect())
@@ -274,13 +274,13 @@ fn spans(sent: &[(i32, u32)]) -> Vec<Span> {
     sent.iter().map(|&(offset, length)| Span { offset, length }).collect()
 }
 
-impl From<&NewestValue> for SentValue {
+impl From<&NewestValue> for WireValue {
     fn from(value: &NewestValue) -> Self {
         let of = match value {
             NewestValue::Float(value) => return Self::Float(value.to_bits()),
             NewestValue::Histogram(of) => of,
         };
-        Self::Histogram(SentHistogram {
+        Self::Histogram(WireHistogram {
             hint: HINTS.iter().position(|hint| *hint == of.counter_reset_hint).unwrap_or_default() as u8,
             schema: of.schema,
             numbers: [of.zero_threshold, of.zero_count, of.count, of.sum].map(f64::to_bits),
@@ -293,11 +293,11 @@ impl From<&NewestValue> for SentValue {
     }
 }
 
-impl From<&SentValue> for NewestValue {
-    fn from(sent: &SentValue) -> Self {
+impl From<&WireValue> for NewestValue {
+    fn from(sent: &WireValue) -> Self {
         let of = match sent {
-            SentValue::Float(value) => return Self::Float(f64::from_bits(*value)),
-            SentValue::Histogram(of) => of,
+            WireValue::Float(value) => return Self::Float(f64::from_bits(*value)),
+            WireValue::Histogram(of) => of,
         };
         let [zero_threshold, zero_count, count, sum] = of.numbers.map(f64::from_bits);
         Self::Histogram(Arc::new(FloatHistogram {
@@ -331,7 +331,7 @@ mod tests {
     #[test]
     fn a_failure_is_words_as_ever_but_for_memory() {
         let failed_for = |protocol, error: QueryError| {
-            serde_json::to_string(&FindAnswer::Err(FindFailure::said(error, protocol))).unwrap()
+            serde_json::to_string(&FindAnswer::Err(FindFailure::for_protocol(error, protocol))).unwrap()
         };
         let failed = |error| failed_for(MEMORY_SINCE, error);
         assert_eq!(failed(QueryError::Internal("x".into())), r#"{"Err":"unexpected error: x"}"#);

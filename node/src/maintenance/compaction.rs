@@ -23,7 +23,7 @@ const DOWNSAMPLED_FILES_SINCE: u32 = 6;
 const RETENTION_PARTS: i64 = 10;
 
 /// What is compacted is there twice until no query reads it any more, and so is what was compacted just before.
-const ROOM_PARTS: u64 = 4;
+const SPACE_PARTS: u64 = 4;
 
 /// Whether all nodes that speak this version of the protocol know downsampled files.
 pub(crate) fn has_downsampled(protocol: u32) -> bool {
@@ -34,17 +34,17 @@ pub(crate) fn has_downsampled(protocol: u32) -> bool {
 pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
     let pause = look_pause(maintenance.slice);
     let work = async {
-        let mut had_room = true;
+        let mut had_space = true;
         loop {
             tokio::time::sleep(pause).await;
-            let has_room = maintenance.retention.room() != Some(0);
-            maintenance.metrics.compaction_paused.set(i64::from(!has_room));
-            if had_room && !has_room {
+            let has_space = maintenance.retention.available_bytes() != Some(0);
+            maintenance.metrics.compaction_paused.set(i64::from(!has_space));
+            if had_space && !has_space {
                 warn!(
                     "compaction is paused: less than a tenth of the disk with the data files is free. Nothing is lost, make room or shorten retention"
                 );
             }
-            had_room = has_room;
+            had_space = has_space;
             maintenance.compact().await;
         }
     };
@@ -54,14 +54,15 @@ pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: Cancellati
     }
 }
 
-/// `shares` is how many lists of files there are: retention by size takes the oldest of all of them at once. `room` is what is free on the disk.
-fn merge_rule(slice_ms: i64, retention: &RetentionRule, shares: u64, room: Option<u64>) -> MergeRule {
+/// `shares` is how many lists of files there are: retention by size takes the oldest of all of them at once. `available_bytes` is what is free on the disk.
+fn merge_rule(slice_ms: i64, retention: &RetentionRule, shares: u64, available_bytes: Option<u64>) -> MergeRule {
     let parts = RETENTION_PARTS.unsigned_abs() * shares.max(1);
     let of_retention = retention.bytes.map_or(u64::MAX, |bytes| bytes / parts);
     MergeRule {
         block_ms: slice_ms,
         span_ms_max: retention.time_ms.map_or(i64::MAX, |time_ms| time_ms / RETENTION_PARTS),
-        bytes_max: room.map_or(of_retention, |room| of_retention.min(room / ROOM_PARTS)),
+        bytes_max: available_bytes
+            .map_or(of_retention, |available_bytes| of_retention.min(available_bytes / SPACE_PARTS)),
     }
 }
 
@@ -118,7 +119,7 @@ impl Maintenance {
             cache: self.local.cache.clone(),
             metrics: self.metrics.clone(),
             clock: self.clock.clone(),
-            rule: merge_rule(slice_ms, &retention, shares, self.retention.room()),
+            rule: merge_rule(slice_ms, &retention, shares, self.retention.available_bytes()),
             retention: left_out,
             resolutions_ms: match makes_copies && has_downsampled(self.local.cluster.protocol()) {
                 true => RESOLUTIONS_MS.to_vec(),
@@ -181,8 +182,10 @@ mod tests {
         assert_eq!(rule(None, None), MergeRule { block_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX });
         assert_eq!(rule(Some(15 * day_ms), None).span_ms_max, 36 * HOUR_MS);
         assert_eq!(rule(None, Some(240 << 30)).bytes_max, 1 << 30);
-        let room = |room| merge_rule(1, &RetentionRule { time_ms: None, bytes: Some(240 << 30) }, 24, Some(room));
-        assert_eq!((room(400).bytes_max, room(1 << 40).bytes_max), (100, 1 << 30));
+        let available_bytes = |available_bytes| {
+            merge_rule(1, &RetentionRule { time_ms: None, bytes: Some(240 << 30) }, 24, Some(available_bytes))
+        };
+        assert_eq!((available_bytes(400).bytes_max, available_bytes(1 << 40).bytes_max), (100, 1 << 30));
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -24,11 +24,11 @@ impl TenantLimit {
             return true;
         }
         let mut tenants = self.tenants.write();
-        let has_room = tenants.len() < self.tenants_max;
-        if has_room {
+        let is_below_limit = tenants.len() < self.tenants_max;
+        if is_below_limit {
             tenants.insert(tenant.clone());
         }
-        has_room || tenants.contains(tenant)
+        is_below_limit || tenants.contains(tenant)
     }
 }
 

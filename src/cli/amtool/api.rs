@@ -4,7 +4,7 @@ use bytes::Bytes;
 use clap::ArgMatches;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use pharos_alerting::api::GettableSilence;
-use pharos_node::silences::TakenOver;
+use pharos_node::silences::ImportedSilences;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -78,7 +78,7 @@ impl Api {
     }
 
     /// Only a Pharos takes them.
-    pub async fn take_over_silences(&self, silences: &[GettableSilence]) -> Result<TakenOver, ApiError> {
+    pub async fn take_over_silences(&self, silences: &[GettableSilence]) -> Result<ImportedSilences, ApiError> {
         let (url, text) = self.send(Method::POST, "silences/import", Some(silences)).await?;
         read(url, &text)
     }

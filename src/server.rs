@@ -75,11 +75,11 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
         gate.open(http::router(HttpState::new(app.clone())?));
         info!("Server is ready to receive web requests.");
         let ended = app::run_until_stopped(&app, &mut signals).await;
-        let told = Instant::now();
+        let signalled = Instant::now();
         app::stop_accepting(&app).await;
         // A node that was told to end is waited for; one that has to end is not.
         if let (Ok(()), Some(delay)) = (&ended, app.flags.web_shutdown_delay) {
-            serve_until(told + delay, &mut signals).await;
+            serve_until(signalled + delay, &mut signals).await;
         }
         Ok(ended?)
     }

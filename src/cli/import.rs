@@ -100,14 +100,14 @@ async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize) -> anyh
             Ok(BlockOutcome::Imported { samples, refused: None }) => {
                 print_line(format_args!("{name}: {samples} samples"))?
             }
-            Ok(BlockOutcome::Imported { samples, refused: Some(why) }) => {
+            Ok(BlockOutcome::Imported { samples, refused: Some(reason) }) => {
                 failed += 1;
-                print_line(format_args!("{name}: {samples} samples; {why}"))?;
+                print_line(format_args!("{name}: {samples} samples; {reason}"))?;
             }
             Ok(BlockOutcome::ThereAlready) => print_line(format_args!("{name}: imported already"))?,
-            Ok(BlockOutcome::Refused(why)) => {
+            Ok(BlockOutcome::Refused(reason)) => {
                 failed += 1;
-                print_line(format_args!("{name}: not imported: {why}"))?;
+                print_line(format_args!("{name}: not imported: {reason}"))?;
             }
             // The others may be whole.
             Err(TransferError::Block(error)) => {
@@ -151,14 +151,14 @@ fn list(blocks: &[Block]) -> std::io::Result<()> {
         "block", "from", "to", "series", "samples", "size"
     ))?;
     for Block { meta, bytes: size, .. } in blocks {
-        let remark = match meta.resolution_ms() {
+        let annotation = match meta.resolution_ms() {
             0 => String::new(),
             _ => "  downsampled: is left out".to_owned(),
         };
         let (from, to, stats) = (time(meta.min_time), time(meta.max_time), meta.stats);
         let (count, size_text) = (stats.num_samples, megabytes(*size));
         print_line(format_args!(
-            "{}  {from}  {to}  {:>9}  {count:>13}  {size_text:>8}{remark}",
+            "{}  {from}  {to}  {:>9}  {count:>13}  {size_text:>8}{annotation}",
             meta.ulid, stats.num_series
         ))?;
         (series, samples, bytes) = (series.max(stats.num_series), samples + count, bytes + size);

@@ -186,7 +186,7 @@ mod tests {
     fn what_cannot_be_meant_is_said() {
         assert_eq!(read(&[]), Ok(None));
         let (name, store) = (("cluster.name", "a"), ("object-store", "s3://bucket"));
-        for (given, said) in [
+        for (given, expected) in [
             (vec![name], "--cluster.name=a: needs --cluster.listen-address"),
             (vec![("cluster.allow-plaintext", "true")], "--cluster.allow-plaintext=true: needs"),
             (vec![(LISTEN, ":1"), name, store], "--cluster.listen-address=:1: names no host"),
@@ -201,7 +201,7 @@ mod tests {
             (vec![(LISTEN, "a:1"), name, store, (SNAPSHOT_RATE, "x")], "--cluster.snapshot-rate=x: "),
         ] {
             let error = read(&given).unwrap_err();
-            assert!(error.starts_with(said), "{error}");
+            assert!(error.starts_with(expected), "{error}");
         }
     }
 }

@@ -88,8 +88,8 @@ pub(super) fn choose(text: &str) -> ParsedFeatures {
             chosen.features.push(name.to_owned());
         } else if ALWAYS_ON.contains(&name) {
             chosen.warnings.push(format!("--enable-feature={name} has no effect: it is always on"));
-        } else if let Some((_, why)) = without_effect {
-            chosen.warnings.push(format!("--enable-feature={name} has no effect: {why}"));
+        } else if let Some((_, reason)) = without_effect {
+            chosen.warnings.push(format!("--enable-feature={name} has no effect: {reason}"));
         } else {
             chosen.unknown.push(name.to_owned());
         }

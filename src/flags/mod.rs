@@ -127,7 +127,7 @@ fn args_of(flag: &'static Flag) -> Vec<Arg> {
     arg = match (flag.effect, flag.shown_default()) {
         (Effect::Used, "") => arg.help(flag.help),
         (Effect::Used, default) => arg.help(format!("{} Default {default}.", flag.help)),
-        (Effect::Ignored(why), _) => arg.help(format!("No effect: {why}.")).help_heading(WITHOUT_EFFECT),
+        (Effect::Ignored(reason), _) => arg.help(format!("No effect: {reason}.")).help_heading(WITHOUT_EFFECT),
         (Effect::OldNameOf(new), _) => arg.help(format!("Deprecated, use --{new}.")).help_heading(WITHOUT_EFFECT),
         (Effect::Agent, _) => arg.hide(true),
     };
@@ -150,7 +150,7 @@ fn args_of(flag: &'static Flag) -> Vec<Arg> {
 impl ServerFlags {
     /// Reads what the parser matched.
     pub fn from_matches(matches: &ArgMatches) -> Result<Self, FlagError> {
-        refuse_agent(matches)?;
+        reject_agent(matches)?;
         let mut texts: BTreeMap<String, String> = FLAGS
             .iter()
             .filter(|flag| flag.effect != Effect::Agent)
@@ -282,7 +282,7 @@ fn is_given(matches: &ArgMatches, flag: &Flag) -> bool {
 fn warning(matches: &ArgMatches, flag: &Flag) -> Option<String> {
     let text = match flag.effect {
         Effect::Used | Effect::Agent => return None,
-        Effect::Ignored(why) => format!("--{} has no effect: {why}", flag.name),
+        Effect::Ignored(reason) => format!("--{} has no effect: {reason}", flag.name),
         Effect::OldNameOf(new) => format!("--{} is deprecated, use --{new}", flag.name),
     };
     is_given(matches, flag).then_some(text)
@@ -298,7 +298,7 @@ fn take_old_names(texts: &mut BTreeMap<String, String>) {
     }
 }
 
-fn refuse_agent(matches: &ArgMatches) -> Result<(), FlagError> {
+fn reject_agent(matches: &ArgMatches) -> Result<(), FlagError> {
     if matches.get_flag(AGENT) {
         return Err(FlagError::Agent);
     }

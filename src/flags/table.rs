@@ -49,8 +49,8 @@ pub(super) const fn switch(name: &'static str, help: &'static str) -> Flag {
     Flag { name, alias: None, kind: Kind::Bool, default: "false", effect: Effect::Used, help }
 }
 
-pub(super) const fn ignored(name: &'static str, default: &'static str, why: &'static str) -> Flag {
-    Flag { name, alias: None, kind: Kind::Text("VALUE"), default, effect: Effect::Ignored(why), help: "" }
+pub(super) const fn ignored(name: &'static str, default: &'static str, reason: &'static str) -> Flag {
+    Flag { name, alias: None, kind: Kind::Text("VALUE"), default, effect: Effect::Ignored(reason), help: "" }
 }
 
 const fn old_name(name: &'static str, new: &'static str) -> Flag {
@@ -65,8 +65,8 @@ const fn agent_switch(name: &'static str) -> Flag {
     Flag { name, alias: None, kind: Kind::Bool, default: "false", effect: Effect::Agent, help: "" }
 }
 
-pub(super) const fn ignored_switch(name: &'static str, default: &'static str, why: &'static str) -> Flag {
-    Flag { name, alias: None, kind: Kind::Bool, default, effect: Effect::Ignored(why), help: "" }
+pub(super) const fn ignored_switch(name: &'static str, default: &'static str, reason: &'static str) -> Flag {
+    Flag { name, alias: None, kind: Kind::Bool, default, effect: Effect::Ignored(reason), help: "" }
 }
 
 pub(super) const DELETE_DELAY: &str = "object-store.delete-delay";

@@ -21,7 +21,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct BodyReader {
     /// A permit is a byte.
-    room: Arc<Semaphore>,
+    budget: Arc<Semaphore>,
     timeout: Duration,
     refused: IntCounter,
 }
@@ -30,7 +30,7 @@ pub struct BodyReader {
 #[derive(Debug)]
 pub struct Buffered {
     pub bytes: Bytes,
-    _room: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 /// Why a body was not read.
@@ -69,7 +69,7 @@ impl BodyReader {
             "Requests rejected because the memory for request bodies was in use.",
         )?;
         registry.register(Box::new(refused.clone()))?;
-        Ok(Self { room: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX)), timeout, refused })
+        Ok(Self { budget: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX)), timeout, refused })
     }
 
     /// Reads a body of at most `bytes_max` bytes.
@@ -85,28 +85,28 @@ impl BodyReader {
         if body.size_hint().lower() > bytes_max as u64 {
             return Err(too_large);
         }
-        let (mut bytes, mut room) = (BytesMut::new(), None);
+        let (mut bytes, mut permit) = (BytesMut::new(), None);
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame.map_err(BodyError::Broken)?.into_data() else { continue };
             if bytes.len() + data.len() > bytes_max {
                 return Err(too_large);
             }
             // For bytes that are here, not for those that are announced: nobody gets room for a promise.
-            self.take_room(data.len(), &mut room)?;
+            self.reserve(data.len(), &mut permit)?;
             bytes.extend_from_slice(&data);
         }
-        Ok(Buffered { bytes: bytes.freeze(), _room: room })
+        Ok(Buffered { bytes: bytes.freeze(), _permit: permit })
     }
 
-    fn take_room(&self, bytes: usize, room: &mut Option<OwnedSemaphorePermit>) -> Result<(), BodyError> {
-        let taken = u32::try_from(bytes).ok().and_then(|bytes| self.room.clone().try_acquire_many_owned(bytes).ok());
+    fn reserve(&self, bytes: usize, permit: &mut Option<OwnedSemaphorePermit>) -> Result<(), BodyError> {
+        let taken = u32::try_from(bytes).ok().and_then(|bytes| self.budget.clone().try_acquire_many_owned(bytes).ok());
         let Some(taken) = taken else {
             self.refused.inc();
             return Err(BodyError::Full { max: BUFFERED_BYTES_MAX });
         };
-        match room {
-            Some(room) => room.merge(taken),
-            None => *room = Some(taken),
+        match permit {
+            Some(permit) => permit.merge(taken),
+            None => *permit = Some(taken),
         }
         Ok(())
     }
@@ -131,9 +131,9 @@ mod tests {
         let reader = reader(Duration::from_secs(60));
         let read = reader.read(pieces(&[3, 4]), 7).await.unwrap();
         assert_eq!(read.bytes.len(), 7);
-        assert_eq!(reader.room.available_permits(), BUFFERED_BYTES_MAX - 7);
+        assert_eq!(reader.budget.available_permits(), BUFFERED_BYTES_MAX - 7);
         drop(read);
-        assert_eq!(reader.room.available_permits(), BUFFERED_BYTES_MAX);
+        assert_eq!(reader.budget.available_permits(), BUFFERED_BYTES_MAX);
     }
 
     #[tokio::test]
@@ -143,17 +143,17 @@ mod tests {
             let refused = reader.read(body, 7).await.unwrap_err();
             assert_eq!(refused.status(), StatusCode::PAYLOAD_TOO_LARGE);
         }
-        assert_eq!(reader.room.available_permits(), BUFFERED_BYTES_MAX);
+        assert_eq!(reader.budget.available_permits(), BUFFERED_BYTES_MAX);
     }
 
     #[tokio::test]
     async fn without_room_a_client_is_told_to_come_again() {
         let reader = reader(Duration::from_secs(60));
-        let _taken = reader.room.clone().try_acquire_many_owned(BUFFERED_BYTES_MAX as u32 - 5).unwrap();
+        let _taken = reader.budget.clone().try_acquire_many_owned(BUFFERED_BYTES_MAX as u32 - 5).unwrap();
         let refused = reader.read(pieces(&[3, 3]), 100).await.unwrap_err();
         assert_eq!((refused.status(), refused.retry_after()), (StatusCode::SERVICE_UNAVAILABLE, Some(RETRY_AFTER)));
         assert_eq!(reader.refused.get(), 1);
-        assert_eq!(reader.room.available_permits(), 5);
+        assert_eq!(reader.budget.available_permits(), 5);
     }
 
     #[tokio::test]

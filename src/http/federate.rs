@@ -101,10 +101,10 @@ fn exposition(found: BTreeMap<LabelSet, Newest>, external: &LabelSet, names: Nam
             NewestValue::Histogram(_) => continue,
         };
         let metric_type = if samples.len() == 1 { "untyped" } else { "histogram" };
-        let told = format!("# TYPE {} {metric_type}\n", name_text(&name));
-        if last_type != told {
-            out.push_str(&told);
-            last_type = told;
+        let type_line = format!("# TYPE {} {metric_type}\n", name_text(&name));
+        if last_type != type_line {
+            out.push_str(&type_line);
+            last_type = type_line;
         }
         for (suffix, bound, value) in samples {
             write_series(&mut out, &format!("{name}{suffix}"), bound, merged_labels(labels, external), names);

@@ -62,17 +62,17 @@ pub async fn count(
     let elapsed = app.clock.monotonic().saturating_sub(started);
     metrics.duration.with_label_values(&[&handler]).observe(elapsed.as_secs_f64());
     metrics.requests.with_label_values(&[handler.as_str(), response.status().as_str()]).inc();
-    let sent = Sent { size: metrics.size.with_label_values(&[&handler]), bytes: 0 };
+    let sent = ResponseSize { size: metrics.size.with_label_values(&[&handler]), bytes: 0 };
     observed_until_sent(response, sent, |sent, bytes| sent.bytes += bytes)
 }
 
 /// The size of an answer before compression. Observed when the answer is dropped: sent whole, or given up.
-struct Sent {
+struct ResponseSize {
     size: Histogram,
     bytes: usize,
 }
 
-impl Drop for Sent {
+impl Drop for ResponseSize {
     fn drop(&mut self) {
         self.size.observe(self.bytes as f64);
     }

@@ -18,7 +18,7 @@ pub async fn export(State(state): State<HttpState>, headers: HeaderMap, body: Bo
     }
     match store(&state, &headers, body).await {
         Ok(format) => success(format),
-        Err(refusal) => refusal.into_response(),
+        Err(rejection) => rejection.into_response(),
     }
 }
 

@@ -164,8 +164,8 @@ struct Headers {
 
 impl Headers {
     fn pass(&mut self, piece: &[u8]) {
-        let room = HEADER_BYTES_MAX - self.line.len();
-        self.line.extend_from_slice(&piece[..piece.len().min(room)]);
+        let bytes_left = HEADER_BYTES_MAX - self.line.len();
+        self.line.extend_from_slice(&piece[..piece.len().min(bytes_left)]);
     }
 
     fn next(mut self) -> ParseState {

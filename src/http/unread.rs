@@ -24,7 +24,7 @@ const PIECE_BYTES: usize = 16 << 10;
 
 tokio::task_local! {
     /// Of the answer that the current task sends.
-    static WAITING: Arc<Waiting>;
+    static BLOCKED_SINCE: Arc<BlockedSince>;
 }
 
 /// When a client that takes nothing is given up, and what counts that.
@@ -72,10 +72,10 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Watch {
     fn execute(&self, answer: F) {
         let watch = self.clone();
         tokio::spawn(async move {
-            let waiting = Arc::new(Waiting::default());
+            let blocked_since = Arc::new(BlockedSince::default());
             tokio::select! {
-                () = WAITING.scope(waiting.clone(), answer) => {}
-                () = waiting.longer_than(watch.limit()) => watch.give_up(),
+                () = BLOCKED_SINCE.scope(blocked_since.clone(), answer) => {}
+                () = blocked_since.longer_than(watch.limit()) => watch.give_up(),
             }
         });
     }
@@ -83,9 +83,9 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Watch {
 
 /// Since when a piece waits for the client to make room.
 #[derive(Debug, Default)]
-struct Waiting(Mutex<Option<Instant>>);
+struct BlockedSince(Mutex<Option<Instant>>);
 
-impl Waiting {
+impl BlockedSince {
     async fn longer_than(&self, limit: Duration) {
         loop {
             let until = self.0.lock().unwrap_or_else(Instant::now) + limit;
@@ -99,8 +99,8 @@ impl Waiting {
 
 /// The response in pieces that are watched, if it is sent by a [`Watch`].
 pub fn watched(response: Response) -> Response {
-    match WAITING.try_with(Arc::clone) {
-        Ok(waiting) => response.map(|body| Body::new(Pieces { body, rest: Bytes::new(), waiting })),
+    match BLOCKED_SINCE.try_with(Arc::clone) {
+        Ok(blocked_since) => response.map(|body| Body::new(Pieces { body, rest: Bytes::new(), blocked_since })),
         Err(_) => response,
     }
 }
@@ -108,7 +108,7 @@ pub fn watched(response: Response) -> Response {
 struct Pieces {
     body: Body,
     rest: Bytes,
-    waiting: Arc<Waiting>,
+    blocked_since: Arc<BlockedSince>,
 }
 
 impl http_body::Body for Pieces {
@@ -120,7 +120,7 @@ impl http_body::Body for Pieces {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         // Who asks for more has got rid of what it had.
-        *self.waiting.0.lock() = None;
+        *self.blocked_since.0.lock() = None;
         if self.rest.is_empty() {
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {
                 Some(Ok(frame)) => match frame.into_data() {
@@ -130,7 +130,7 @@ impl http_body::Body for Pieces {
                 end => return Poll::Ready(end),
             }
         }
-        *self.waiting.0.lock() = Some(Instant::now());
+        *self.blocked_since.0.lock() = Some(Instant::now());
         Poll::Ready(Some(Ok(Frame::data(next_piece(&mut self.rest)))))
     }
 

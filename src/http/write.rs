@@ -29,7 +29,7 @@ pub async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, bo
     };
     let mut response = match written {
         Ok(_) => StatusCode::NO_CONTENT.into_response(),
-        Err(refusal) => refusal.into_response(),
+        Err(rejection) => rejection.into_response(),
     };
     if version == Some(Version::Two) {
         put_counts(response.headers_mut(), stored);
@@ -63,7 +63,7 @@ async fn write(
 ) -> (Option<Version>, Result<WriteSummary, WriteRejection>) {
     match admit(&state.app, headers) {
         Ok((tenant, admission)) => (Some(admission.version()), receive(state, &tenant, admission, body).await),
-        Err(refusal) => (None, Err(refusal)),
+        Err(rejection) => (None, Err(rejection)),
     }
 }
 

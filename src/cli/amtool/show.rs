@@ -141,16 +141,16 @@ fn pairs(labels: &Labels) -> String {
     pairs.join(" ")
 }
 
-fn shown(said: &Matcher) -> String {
-    let op = match (said.is_regex, said.is_equal.unwrap_or(true)) {
+fn shown(api_matcher: &Matcher) -> String {
+    let op = match (api_matcher.is_regex, api_matcher.is_equal.unwrap_or(true)) {
         (false, true) => MatchOp::Equal,
         (false, false) => MatchOp::NotEqual,
         (true, true) => MatchOp::Regex,
         (true, false) => MatchOp::NotRegex,
     };
-    match matcher(op, &said.name, &said.value) {
+    match matcher(op, &api_matcher.name, &api_matcher.value) {
         Ok(matcher) => DisplayMatcher(&matcher).to_string(),
         // Another server may know expressions that do not compile here.
-        Err(_) => format!("{}{}{}", said.name, op.as_str(), quote(&said.value)),
+        Err(_) => format!("{}{}{}", api_matcher.name, op.as_str(), quote(&api_matcher.value)),
     }
 }

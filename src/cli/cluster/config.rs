@@ -174,7 +174,9 @@ async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyho
     };
     let after = "the nodes apply it all the same: pharos cluster status shows which use another one".to_owned();
     let timeout = matches.get_one::<Duration>("timeout").copied();
-    Wait { client, timeout, revision: 0, after }.until_done(|status, said| uptake(status, said, wanted)).await
+    Wait { client, timeout, revision: 0, after }
+        .until_done(|status, status_json| uptake(status, status_json, wanted))
+        .await
 }
 
 async fn diff(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {

@@ -68,10 +68,10 @@ impl Wait<'_> {
         loop {
             match self.client.get("status/cluster").await {
                 Ok(mut answer) => {
-                    let said = answer["data"].take();
-                    let status = read(said.clone())?;
+                    let status_json = answer["data"].take();
+                    let status = read(status_json.clone())?;
                     if status.revision >= self.revision {
-                        match look(&status, &said) {
+                        match look(&status, &status_json) {
                             WaitState::Done(text) => return Ok(Ok(text)),
                             WaitState::Failed(text) => return Ok(Err(text)),
                             WaitState::Waits { left, details } => line.show(&left, &details, began.elapsed())?,

@@ -121,7 +121,7 @@ fn nodes(status: &ClusterStatus) -> String {
             state.to_owned(),
             or_dash(&node.zone),
             address.map_or_else(|| "-".to_owned(), Clone::clone),
-            heard(node),
+            last_contact(node),
             node.leaders.to_string(),
             node.replicas.to_string(),
             node.coming.to_string(),
@@ -164,7 +164,7 @@ fn gossip(status: &ClusterStatus) -> Option<String> {
     Some(format!("{}{refused}", text(&table)))
 }
 
-fn heard(node: &NodeStatus) -> String {
+fn last_contact(node: &NodeStatus) -> String {
     ago(node.silence_ms)
 }
 

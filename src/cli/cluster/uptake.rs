@@ -15,12 +15,12 @@ pub enum ExpectedConfig {
     Files,
 }
 
-/// Nodes that are silent are not waited for: they take the newest version when they are back. `said` is the status as the server said it.
-pub fn uptake(status: &ClusterStatus, said: &Value, wanted: ExpectedConfig) -> WaitState {
+/// Nodes that are silent are not waited for: they take the newest version when they are back. `status_json` is the status as the server said it.
+pub fn uptake(status: &ClusterStatus, status_json: &Value, wanted: ExpectedConfig) -> WaitState {
     let (mut waited_for, mut refusing, mut silent) = (Vec::new(), Vec::new(), Vec::new());
     for (at, node) in status.nodes.iter().enumerate() {
         let name = node.id.short(status.nodes.iter().map(|node| &node.id));
-        let report = serde_json::from_value::<ConfigReport>(said["nodes"][at]["config"].clone());
+        let report = serde_json::from_value::<ConfigReport>(status_json["nodes"][at]["config"].clone());
         match (report, wanted) {
             _ if !node.alive => silent.push(name),
             (Ok(ConfigReport { origin: Origin::Document { version }, .. }), ExpectedConfig::Document(wanted))
@@ -69,12 +69,12 @@ mod tests {
                 "alive": !config.is_null(), "silence_ms": 0, "leaders": 0, "replicas": 0, "coming": 0, "config": config,
             })
         };
-        let said = json!({
+        let status_json = json!({
             "cluster": null, "revision": 1, "metadata": {"leader": null, "voters": []},
             "nodes": configs.iter().enumerate().map(node).collect::<Vec<_>>(), "nodes_removed": 0, "partitions": [], "drains": [],
             "left": {"replicas": 0, "leaders": 0},
         });
-        uptake(&serde_json::from_value(said.clone()).unwrap(), &said, wanted)
+        uptake(&serde_json::from_value(status_json.clone()).unwrap(), &status_json, wanted)
     }
 
     fn document(version: u64) -> Value {

@@ -64,8 +64,8 @@ pub fn removal(status: &ClusterStatus, node: &NodeName) -> WaitState {
         };
     }
     let vote = if votes { ", and its vote on metadata" } else { "" };
-    let under_way = on_it.iter().filter(|partition| partition.moving.is_some()).count();
-    let left = format!("{}{vote} to be replaced, {under_way} moving", count(on_it.len() - lost, "replica"));
+    let in_flight = on_it.iter().filter(|partition| partition.moving.is_some()).count();
+    let left = format!("{}{vote} to be replaced, {in_flight} moving", count(on_it.len() - lost, "replica"));
     waits(left, moves(on_it.into_iter()), status)
 }
 
@@ -77,10 +77,10 @@ fn names(partition: &PartitionStatus, node: &NodeName) -> bool {
 /// Whether all is where it should be.
 pub fn rebalance(status: &ClusterStatus) -> WaitState {
     let moving = status.partitions.iter().filter(|partition| partition.moving.is_some());
-    let (under_way, left) = (moving.clone().count(), status.left);
+    let (in_flight, left) = (moving.clone().count(), status.left);
     let draining = status.drains.iter().filter(|drain| !drain.done).count();
     let leaderless = leaderless(status);
-    if under_way + left.replicas + left.leaders + draining + leaderless == 0 {
+    if in_flight + left.replicas + left.leaders + draining + leaderless == 0 {
         let held: Vec<usize> = status.nodes.iter().map(|node| node.replicas).collect();
         let (fewest, most) =
             (held.iter().min().copied().unwrap_or_default(), held.iter().max().copied().unwrap_or_default());
@@ -91,7 +91,7 @@ pub fn rebalance(status: &ClusterStatus) -> WaitState {
         ));
     }
     let text =
-        format!("{} and {} left, {under_way} moving", count(left.replicas, "replica"), count(left.leaders, "leader"));
+        format!("{} and {} left, {in_flight} moving", count(left.replicas, "replica"), count(left.leaders, "leader"));
     waits(text, moves(moving), status)
 }
 

@@ -13,7 +13,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Progress {
     began: Instant,
-    told: Mutex<Instant>,
+    printed_at: Mutex<Instant>,
     /// Of all blocks, and of those that are done.
     bytes: u64,
     bytes_done: AtomicU64,
@@ -23,15 +23,15 @@ pub struct Progress {
 impl Progress {
     pub fn new(bytes: u64) -> Self {
         let (began, none) = (Instant::now(), AtomicU64::default);
-        Self { began, told: Mutex::new(began), bytes, bytes_done: none(), samples: none() }
+        Self { began, printed_at: Mutex::new(began), bytes, bytes_done: none(), samples: none() }
     }
 
     /// Counts samples that came in just now, and tells of them now and then. `sent` are bytes of the current block.
     pub fn add(&self, samples: u64, sent: u64) {
         let all = self.samples.fetch_add(samples, Ordering::Relaxed) + samples;
-        let mut told = self.told.lock();
-        if told.elapsed() >= INTERVAL {
-            *told = Instant::now();
+        let mut printed_at = self.printed_at.lock();
+        if printed_at.elapsed() >= INTERVAL {
+            *printed_at = Instant::now();
             let done = self.bytes_done.load(Ordering::Relaxed) + sent;
             let percent = (100 * done / self.bytes.max(1)).min(99);
             eprint_line(format_args!("{percent} %, {all} samples"));

@@ -89,7 +89,7 @@ pub async fn post(
     let metrics = &metrics.alertmanager;
     metrics.received(&alerts, app.clock.now_ms());
     let posted = alertmanager.post(alerts, app.flags.alertmanager.grammar == Grammar::Classic).await;
-    metrics.refused(posted.invalid.len(), posted.limited.len());
+    metrics.rejected(posted.invalid.len(), posted.limited.len());
     for limit in &posted.limited {
         warn!(error = %limit, "an alert is dropped");
     }

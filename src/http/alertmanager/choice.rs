@@ -48,6 +48,6 @@ fn matchers(params: &Params, name: &str, grammar: Grammar) -> Result<Vec<Matcher
 /// On unless it is said otherwise, and off whatever is said that does not mean yes.
 fn is_on(params: &Params, name: &str) -> bool {
     const YES: [&str; 10] = ["true", "1", "yes", "ok", "y", "on", "selected", "checked", "t", "enabled"];
-    let said = params.all(name).last().filter(|text| !text.is_empty());
-    said.is_none_or(|text| YES.contains(&&*text.to_ascii_lowercase()))
+    let given = params.all(name).last().filter(|text| !text.is_empty());
+    given.is_none_or(|text| YES.contains(&&*text.to_ascii_lowercase()))
 }

@@ -42,8 +42,8 @@ fn cluster(app: &App, view: &View<'_>) -> Value {
     }
     let topology = app.node.meta().topology().borrow().clone();
     let own = app.node.id();
-    let is_heard = |id: NodeId| id == own || view.ctx.alive_peers.contains(&id.0);
-    let members = topology.current_members().filter(|member| is_heard(member.spec.id));
+    let is_alive = |id: NodeId| id == own || view.ctx.alive_peers.contains(&id.0);
+    let members = topology.current_members().filter(|member| is_alive(member.spec.id));
     let peers: Vec<Value> =
         members.map(|member| json!({"address": member.spec.peer, "name": member.spec.id.to_string()})).collect();
     let status = if view.dispatcher.has_settled(view.ctx) { "ready" } else { "settling" };

@@ -14,8 +14,8 @@ use super::import::KnownSilence;
 use super::silences::PostableSilence;
 use super::{body, choice};
 
-async fn shown(refusal: Rejection) -> (u16, Value) {
-    let response = refusal.into_response();
+async fn shown(rejection: Rejection) -> (u16, Value) {
+    let response = rejection.into_response();
     let status = response.status().as_u16();
     let body = response.into_body().collect().await.unwrap().to_bytes();
     (status, serde_json::from_slice(&body).unwrap_or_default())
@@ -60,11 +60,11 @@ async fn silences_to_be_taken_over_have_an_id_and_a_time() {
         let mut lacking = whole.clone();
         lacking.as_object_mut().unwrap().remove(field);
         let message = format!("{field} in body is required");
-        assert_eq!(shown_refusal(read(&lacking)).await, (422, json!({"code": 602, "message": message})));
+        assert_eq!(shown_rejection(read(&lacking)).await, (422, json!({"code": 602, "message": message})));
     }
 }
 
-async fn shown_refusal<T: std::fmt::Debug>(result: Result<T, Rejection>) -> (u16, Value) {
+async fn shown_rejection<T: std::fmt::Debug>(result: Result<T, Rejection>) -> (u16, Value) {
     shown(result.unwrap_err()).await
 }
 

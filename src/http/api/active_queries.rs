@@ -62,9 +62,9 @@ fn parse_id(id: &str) -> Option<(NodeId, u64)> {
 }
 
 pub async fn list(State(app): State<Arc<App>>) -> Response {
-    let told = app.node.active_queries().await;
-    let listed: Vec<_> = told.merged.into_iter().map(Listed::of).collect();
-    warned(&listed, &told.warnings)
+    let gathered = app.node.active_queries().await;
+    let listed: Vec<_> = gathered.merged.into_iter().map(Listed::of).collect();
+    warned(&listed, &gathered.warnings)
 }
 
 /// The newest first.
@@ -77,14 +77,14 @@ pub async fn slow(State(app): State<Arc<App>>) -> Response {
         #[serde(skip_serializing_if = "Option::is_none")]
         error: Option<String>,
     }
-    let told = app.node.slow_queries().await;
+    let gathered = app.node.slow_queries().await;
     let listed = |(node, SlowQuery { query, ended_ms, error })| {
         let (state, samples) = if error.is_some() { ("failed", None) } else { ("done", Some(query.samples)) };
         Slow { query: Listed { state, samples, ..Listed::of((node, query)) }, ended: ended_ms, error }
     };
-    let mut listed: Vec<_> = told.merged.into_iter().map(listed).collect();
+    let mut listed: Vec<_> = gathered.merged.into_iter().map(listed).collect();
     listed.sort_by_key(|slow| std::cmp::Reverse(slow.ended));
-    warned(&listed, &told.warnings)
+    warned(&listed, &gathered.warnings)
 }
 
 /// Whoever waits for the query gets an error that says so.

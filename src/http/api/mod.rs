@@ -55,7 +55,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/rules", get(rules::rules))
         .route("/alerts", get(rules::alerts))
         .route("/alertmanagers", get(rules::alertmanagers))
-        .route("/status/notifications", get(notifications::told))
+        .route("/status/notifications", get(notifications::notifications))
         .route("/status/config", get(status::config))
         .route("/status/flags", get(status::flags))
         .route("/status/warnings", get(status::warnings))

@@ -10,7 +10,7 @@ use super::success;
 use crate::app::App;
 
 /// `configured` is false while the cluster notifies nobody itself.
-pub async fn told(State(app): State<Arc<App>>) -> Response {
+pub async fn notifications(State(app): State<Arc<App>>) -> Response {
     let alertmanager = app.alertmanager.get();
     let groups = alertmanager.map(|alertmanager| alertmanager.notifications()).unwrap_or_default();
     success(&json!({"configured": alertmanager.is_some(), "groups": groups}))

@@ -18,7 +18,7 @@ use super::super::guarded_body::until_sent;
 use super::super::json;
 use super::super::params::Params;
 use super::super::request_origin::RequestOrigin;
-use super::tenants::{remark_on_nothing, remarked};
+use super::tenants::{annotated, empty_tenant_annotation};
 use super::{json_response, success, tenant_of};
 use crate::app::{App, look_up};
 use crate::json::StatsDetail;
@@ -39,7 +39,7 @@ pub async fn instant(
     let query = params.get("query").unwrap_or_default();
     let options = QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options };
     let outcome = app.engine.instant(&tenant, query, ts, options).await?;
-    Ok(json_response(json::query_answer(remarked(&app, &tenant, limited(outcome, limit)), stats)))
+    Ok(json_response(json::query_answer(annotated(&app, &tenant, limited(outcome, limit)), stats)))
 }
 
 pub async fn range(
@@ -55,7 +55,7 @@ pub async fn range(
     let query = params.get("query").unwrap_or_default();
     let options = QueryOptions { origin: Some(origin), resolution: resolution(&app, &params)?, ..options };
     let outcome = app.engine.range(&tenant, query, range, options).await?;
-    Ok(json_response(json::query_answer(remarked(&app, &tenant, limited(outcome, limit)), stats)))
+    Ok(json_response(json::query_answer(annotated(&app, &tenant, limited(outcome, limit)), stats)))
 }
 
 /// When a range query is evaluated.
@@ -162,8 +162,8 @@ pub async fn exemplars(State(app): State<Arc<App>>, headers: HeaderMap, params: 
         IndexRequest { tenant, matcher_sets, range, limit: usize::MAX, memory }
     };
     let (found, memory) = look_up(&app, |memory| app.node.exemplars(asked(memory))).await?;
-    let remark = if found.is_empty() { remark_on_nothing(&app, &tenant) } else { None };
-    let infos: Vec<String> = remark.into_iter().collect();
+    let annotation = if found.is_empty() { empty_tenant_annotation(&app, &tenant) } else { None };
+    let infos: Vec<String> = annotation.into_iter().collect();
     Ok(until_sent(json_response(json::exemplars_body(&found, &infos)), memory))
 }
 

@@ -76,9 +76,9 @@ mod tests {
         let rules = [rule("replace", "b"), rule("drop", "''"), rule("replace", "c")];
         let labels = BTreeMap::from([("a".to_owned(), "x".to_owned())]);
         let steps = steps(&rules, NameValidation::Utf8, &labels);
-        let told = |step: &Value| (step["output"].clone(), step["keep"] == true);
-        assert_eq!(told(&steps[0]), (json!({"a": "x", "b": "x"}), true));
-        assert_eq!((told(&steps[1]), told(&steps[2])), ((json!({}), false), (json!({}), false)));
+        let outcome = |step: &Value| (step["output"].clone(), step["keep"] == true);
+        assert_eq!(outcome(&steps[0]), (json!({"a": "x", "b": "x"}), true));
+        assert_eq!((outcome(&steps[1]), outcome(&steps[2])), ((json!({}), false), (json!({}), false)));
         assert_eq!(
             steps[0]["rule"],
             json!({

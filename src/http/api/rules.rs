@@ -44,8 +44,8 @@ pub async fn alertmanagers(State(app): State<Arc<App>>) -> Response {
 /// All groups, with what pays for them.
 async fn groups(app: &App) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
     let look = |memory: Arc<Account>| async move { Ok(app.node.rule_groups(app.rules.manager(), &memory).await) };
-    let (told, memory) = look_up(app, look).await?;
-    Ok((told.map_err(|untold| ApiError::temporary(untold.to_string()))?, memory))
+    let (gathered, memory) = look_up(app, look).await?;
+    Ok((gathered.map_err(|untold| ApiError::temporary(untold.to_string()))?, memory))
 }
 
 /// Which rules are asked for.
@@ -156,8 +156,8 @@ impl Choice {
 fn groups_max(text: &str) -> Result<usize, ApiError> {
     let refused = |reason: String| ApiError::invalid_parameter("group_limit", reason);
     let limit: i32 = text.parse().map_err(|_| {
-        let why = format!("strconv.ParseInt: parsing {}: invalid syntax", quote(text));
-        refused(format!("group_limit needs to be a valid number: {why}"))
+        let reason = format!("strconv.ParseInt: parsing {}: invalid syntax", quote(text));
+        refused(format!("group_limit needs to be a valid number: {reason}"))
     })?;
     match usize::try_from(limit) {
         Ok(limit) if limit > 0 => Ok(limit),

@@ -16,7 +16,7 @@ use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
 use super::super::json::{self, List};
 use super::super::params::Params;
-use super::tenants::remark_on_nothing;
+use super::tenants::empty_tenant_annotation;
 use super::{json_response, tenant_of, truncate};
 use crate::app::{App, look_up};
 
@@ -96,8 +96,8 @@ impl SeriesRequest {
 
     /// The answer, with the memory that pays for it.
     fn answer(&self, app: &App, list: impl List, (warnings, memory): (Vec<String>, Arc<Account>)) -> Response {
-        let remark = if list.len() == 0 { remark_on_nothing(app, &self.tenant) } else { None };
-        until_sent(json_response(json::list_answer(list, warnings, remark.into_iter().collect())), memory)
+        let annotation = if list.len() == 0 { empty_tenant_annotation(app, &self.tenant) } else { None };
+        until_sent(json_response(json::list_answer(list, warnings, annotation.into_iter().collect())), memory)
     }
 
     fn paid_by(&self, memory: Arc<Account>) -> IndexRequest {

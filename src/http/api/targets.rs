@@ -29,8 +29,8 @@ pub async fn targets(State(app): State<Arc<App>>, params: Params) -> Result<Resp
         _ => (false, false),
     };
     let choice = TargetFilter { pool: params.get("scrapePool").map(str::to_owned), active, dropped };
-    let (told, _) = look_up(&app, |_| async { Ok(app.node.targets(&choice).await) }).await?;
-    Ok(warned(&targets_data(&told.merged, &choice), &told.warnings))
+    let (gathered, _) = look_up(&app, |_| async { Ok(app.node.targets(&choice).await) }).await?;
+    Ok(warned(&targets_data(&gathered.merged, &choice), &gathered.warnings))
 }
 
 /// The data of `targets`, from what was chosen of the pools.
@@ -83,13 +83,14 @@ pub async fn target_metadata(State(app): State<Arc<App>>, params: Params) -> Res
         None => Vec::new(),
     };
     let metric = params.get("metric");
-    let (told, _) = look_up(&app, |_| async { Ok(app.node.target_metadata(&matchers, metric, limit).await) }).await?;
-    Ok(warned(&target_metadata_data(&told.merged, metric.is_none()), &told.warnings))
+    let (gathered, _) =
+        look_up(&app, |_| async { Ok(app.node.target_metadata(&matchers, metric, limit).await) }).await?;
+    Ok(warned(&target_metadata_data(&gathered.merged, metric.is_none()), &gathered.warnings))
 }
 
 /// The data of `targets/metadata`; a question about one metric is not answered with its name.
-fn target_metadata_data(told: &[TargetMetadata], with_names: bool) -> Vec<Value> {
-    let families = told.iter().flat_map(|target| target.families.iter().map(move |family| (target, family)));
+fn target_metadata_data(gathered: &[TargetMetadata], with_names: bool) -> Vec<Value> {
+    let families = gathered.iter().flat_map(|target| target.families.iter().map(move |family| (target, family)));
     let entry = |(target, family): (&TargetMetadata, &Family)| {
         let mut entry = json!({"target": label_map(&target.labels)});
         if with_names {
@@ -107,8 +108,8 @@ pub async fn metadata(State(app): State<Arc<App>>, headers: HeaderMap, params: P
     let metric = params.get("metric");
     let mut families: BTreeMap<String, BTreeSet<Metadata>> = BTreeMap::new();
     let tenant = tenant_of(&headers)?;
-    let (told, _) = look_up(&app, |_| async { Ok(app.node.families(&tenant, metric).await) }).await?;
-    for Family { name, metadata } in told.merged {
+    let (gathered, _) = look_up(&app, |_| async { Ok(app.node.families(&tenant, metric).await) }).await?;
+    for Family { name, metadata } in gathered.merged {
         families.entry(name).or_default().insert(metadata);
     }
     let data: Map<String, Value> = families
@@ -123,7 +124,7 @@ pub async fn metadata(State(app): State<Arc<App>>, headers: HeaderMap, params: P
             (family, entries.collect())
         })
         .collect();
-    Ok(warned(&data, &told.warnings))
+    Ok(warned(&data, &gathered.warnings))
 }
 
 fn fill(entry: &mut Value, metadata: &Metadata) {
@@ -199,7 +200,7 @@ mod tests {
     #[test]
     fn a_question_about_one_metric_is_answered_without_its_name() {
         let metadata = Metadata { metric_type: MetricType::Counter, help: "Help.".into(), unit: "s".into() };
-        let told = TargetMetadata {
+        let gathered = TargetMetadata {
             pool: "j".into(),
             labels: LabelSet::from_pairs([("job", "j")]),
             url: "http://h/metrics".into(),
@@ -207,8 +208,8 @@ mod tests {
             families: vec![Family { name: "a_total".into(), metadata }],
         };
         let mut entry = json!({"target": {"job": "j"}, "type": "counter", "help": "Help.", "unit": "s"});
-        assert_eq!(target_metadata_data(std::slice::from_ref(&told), false), [entry.clone()]);
+        assert_eq!(target_metadata_data(std::slice::from_ref(&gathered), false), [entry.clone()]);
         entry["metric"] = "a_total".into();
-        assert_eq!(target_metadata_data(&[told], true), [entry]);
+        assert_eq!(target_metadata_data(&[gathered], true), [entry]);
     }
 }

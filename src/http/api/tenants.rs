@@ -9,24 +9,24 @@ use pharos_query::{QueryOutcome, Value};
 use crate::app::App;
 
 /// The outcome, with a remark if it is empty and the tenant has no series while others have.
-pub fn remarked(app: &App, tenant: &TenantId, mut outcome: QueryOutcome) -> QueryOutcome {
+pub fn annotated(app: &App, tenant: &TenantId, mut outcome: QueryOutcome) -> QueryOutcome {
     let is_empty = match &outcome.value {
         Value::Vector(elements) => elements.is_empty(),
         Value::Matrix(series) => series.is_empty(),
         Value::Scalar(_) | Value::String { .. } => false,
     };
     if is_empty {
-        outcome.infos.extend(remark_on_nothing(app, tenant));
+        outcome.infos.extend(empty_tenant_annotation(app, tenant));
     }
     outcome
 }
 
 /// What to say beside an empty answer.
-pub fn remark_on_nothing(app: &App, tenant: &TenantId) -> Option<String> {
-    if app.node.has_series(tenant) { None } else { remark(tenant, &app.node.current_tenants()) }
+pub fn empty_tenant_annotation(app: &App, tenant: &TenantId) -> Option<String> {
+    if app.node.has_series(tenant) { None } else { annotation(tenant, &app.node.current_tenants()) }
 }
 
-fn remark(tenant: &TenantId, current: &BTreeSet<TenantId>) -> Option<String> {
+fn annotation(tenant: &TenantId, current: &BTreeSet<TenantId>) -> Option<String> {
     let others_have_series = !current.is_empty() && !current.contains(tenant);
     others_have_series.then(|| {
         format!(
@@ -43,8 +43,8 @@ mod tests {
     #[test]
     fn only_a_tenant_without_series_among_others_is_remarked_on() {
         let [a, b] = ["a", "b"].map(|name| TenantId::new(name).unwrap());
-        assert_eq!(remark(&a, &BTreeSet::new()), None);
-        assert_eq!(remark(&a, &BTreeSet::from([a.clone(), b.clone()])), None);
-        assert!(remark(&a, &BTreeSet::from([b])).unwrap().starts_with("tenant \"a\" has no current series"));
+        assert_eq!(annotation(&a, &BTreeSet::new()), None);
+        assert_eq!(annotation(&a, &BTreeSet::from([a.clone(), b.clone()])), None);
+        assert!(annotation(&a, &BTreeSet::from([b])).unwrap().starts_with("tenant \"a\" has no current series"));
     }
 }

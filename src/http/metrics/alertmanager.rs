@@ -75,7 +75,7 @@ impl Metrics {
         self.received.with_label_values(&["firing"]).inc_by((alerts.len() - resolved) as u64);
     }
 
-    pub fn refused(&self, invalid: usize, limited: usize) {
+    pub fn rejected(&self, invalid: usize, limited: usize) {
         self.invalid.inc_by(invalid as u64);
         self.limited.inc_by(limited as u64);
     }

@@ -57,7 +57,7 @@ pub async fn read(State(state): State<HttpState>, headers: HeaderMap, body: Body
     let turn = state.reads.enter().await;
     match answer(&state, &headers, body).await {
         Ok(response) => until_sent(response, turn),
-        Err(refusal) => refusal.into_response(),
+        Err(rejection) => rejection.into_response(),
     }
 }
 

@@ -17,7 +17,7 @@ const DURATION: &str = "1h";
 
 pub async fn add(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
     let texts = values::matcher_texts(matches, "matchers", session.grammar);
-    let matchers: Vec<Matcher> = values::matchers(&texts, session.grammar)?.iter().map(said).collect();
+    let matchers: Vec<Matcher> = values::matchers(&texts, session.grammar)?.iter().map(to_api_matcher).collect();
     if matchers.is_empty() {
         bail!("no matchers specified");
     }
@@ -85,7 +85,7 @@ fn ids(matches: &ArgMatches) -> anyhow::Result<Vec<String>> {
     if ids.is_empty() { bail!("no silence IDs specified") } else { Ok(ids) }
 }
 
-fn said(matcher: &pharos_model::matcher::Matcher) -> Matcher {
+fn to_api_matcher(matcher: &pharos_model::matcher::Matcher) -> Matcher {
     Matcher {
         is_equal: Some(matches!(matcher.op, MatchOp::Equal | MatchOp::Regex)),
         is_regex: matches!(matcher.op, MatchOp::Regex | MatchOp::NotRegex),

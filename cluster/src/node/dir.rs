@@ -45,7 +45,7 @@ const VERSIONS: [u32; 2] = [1, 2];
 
 /// Who this node is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Identity {
+struct NodeIdentity {
     version: u32,
     node_id: NodeId,
     /// All groups have existed; the log can no longer be empty.
@@ -71,7 +71,7 @@ struct Identity {
     protocol: Option<u32>,
 }
 
-impl Identity {
+impl NodeIdentity {
     fn fresh(node_id: NodeId) -> Self {
         Self {
             version: VERSIONS[0],
@@ -106,7 +106,7 @@ impl ClusterIdentity {
 pub struct NodeDir {
     fs: Arc<dyn FileSystem>,
     path: PathBuf,
-    identity: Option<Identity>,
+    identity: Option<NodeIdentity>,
     _lock: LockGuard,
 }
 
@@ -170,7 +170,7 @@ impl NodeDir {
         match &self.identity {
             Some(identity) => Ok(identity.node_id),
             None => {
-                self.write(Identity::fresh(fresh))?;
+                self.write(NodeIdentity::fresh(fresh))?;
                 Ok(fresh)
             }
         }
@@ -192,7 +192,7 @@ impl NodeDir {
         self.remove_old_files()?;
         let cluster = Some(ClusterIdentity::of(cluster));
         match &self.identity {
-            Some(identity) if identity.cluster != cluster => self.write(Identity { cluster, ..identity.clone() }),
+            Some(identity) if identity.cluster != cluster => self.write(NodeIdentity { cluster, ..identity.clone() }),
             _ => Ok(()),
         }
     }
@@ -201,9 +201,12 @@ impl NodeDir {
     pub(crate) fn record(&mut self, cluster: &Cluster) -> Result<(), DirError> {
         let cluster = Some(ClusterIdentity::of(cluster));
         match &self.identity {
-            Some(identity) if !identity.initialized || identity.cluster != cluster => {
-                self.write(Identity { initialized: true, cluster, rejoin_addresses: Vec::new(), ..identity.clone() })
-            }
+            Some(identity) if !identity.initialized || identity.cluster != cluster => self.write(NodeIdentity {
+                initialized: true,
+                cluster,
+                rejoin_addresses: Vec::new(),
+                ..identity.clone()
+            }),
             _ => Ok(()),
         }
     }
@@ -216,7 +219,7 @@ impl NodeDir {
     pub(crate) fn note_others(&mut self) -> Result<(), DirError> {
         match &self.identity {
             Some(identity) if !identity.had_other_members => {
-                self.write(Identity { had_other_members: true, ..identity.clone() })
+                self.write(NodeIdentity { had_other_members: true, ..identity.clone() })
             }
             _ => Ok(()),
         }
@@ -226,7 +229,7 @@ impl NodeDir {
     pub(crate) fn note_protocol(&mut self, protocol: u32) -> Result<(), DirError> {
         match &self.identity {
             Some(identity) if protocol > identity.protocol.unwrap_or(PROTOCOL_OLDEST) => {
-                self.write(Identity { version: VERSIONS[1], protocol: Some(protocol), ..identity.clone() })
+                self.write(NodeIdentity { version: VERSIONS[1], protocol: Some(protocol), ..identity.clone() })
             }
             _ => Ok(()),
         }
@@ -235,7 +238,7 @@ impl NodeDir {
     /// Gives the node's name up, for what is on disk is not what others count on: it is a fresh node from now on, which joins its
     /// cluster through these addresses. Until it is taken in, what it had stays.
     pub(crate) fn reset_identity(&mut self, fresh: NodeId, through: Vec<String>) -> Result<(), DirError> {
-        self.write(Identity { rejoin_addresses: through, has_old_files: true, ..Identity::fresh(fresh) })
+        self.write(NodeIdentity { rejoin_addresses: through, has_old_files: true, ..NodeIdentity::fresh(fresh) })
     }
 
     /// Whether what the directory has is from a name that was given up.
@@ -256,10 +259,10 @@ impl NodeDir {
         {
             remove_files(&*self.fs, &dir, is_old).map_err(|source| DirError::Io { path: dir, source })?;
         }
-        self.write(Identity { has_old_files: false, ..identity })
+        self.write(NodeIdentity { has_old_files: false, ..identity })
     }
 
-    fn write(&mut self, identity: Identity) -> Result<(), DirError> {
+    fn write(&mut self, identity: NodeIdentity) -> Result<(), DirError> {
         // The copy first: it is never older than what it stands in for.
         self.write_file(COPY_FILE, &identity)?;
         self.write_file(NAME_FILE, &identity)?;
@@ -267,7 +270,7 @@ impl NodeDir {
         Ok(())
     }
 
-    fn write_file(&self, name: &str, identity: &Identity) -> Result<(), DirError> {
+    fn write_file(&self, name: &str, identity: &NodeIdentity) -> Result<(), DirError> {
         let path = self.path.join(name);
         let json = serde_json::to_vec(identity).map_err(io::Error::other);
         json.and_then(|json| replace(&*self.fs, &path, &json)).map_err(|source| DirError::Io { path, source })
@@ -285,7 +288,7 @@ fn remove_files(fs: &dyn FileSystem, dir: &Path, which: fn(&str) -> bool) -> io:
     fs.sync_dir(dir)
 }
 
-fn read_identity(fs: &dyn FileSystem, path: &Path) -> Result<Option<Identity>, DirError> {
+fn read_identity(fs: &dyn FileSystem, path: &Path) -> Result<Option<NodeIdentity>, DirError> {
     let damaged =
         |error: &dyn std::error::Error| DirError::Damaged { path: path.to_owned(), reason: error.to_string() };
     let bytes = match fs.open(path).and_then(|file| read_all(&*file)) {
@@ -294,7 +297,7 @@ fn read_identity(fs: &dyn FileSystem, path: &Path) -> Result<Option<Identity>, D
         Err(error) if is_lost(&error) => return Err(damaged(&error)),
         Err(source) => return Err(DirError::Io { path: path.to_owned(), source }),
     };
-    let identity: Identity = serde_json::from_slice(&bytes).map_err(|error| damaged(&error))?;
+    let identity: NodeIdentity = serde_json::from_slice(&bytes).map_err(|error| damaged(&error))?;
     if !VERSIONS.contains(&identity.version) {
         return Err(DirError::Version { path: path.to_owned(), version: identity.version });
     }

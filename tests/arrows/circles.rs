@@ -1,6 +1,6 @@
-//! Modules that use each other: nobody can read one without the other.
+//! Modules of one folder that use each other, directly or by way of others: nobody can read one without the rest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 
 /// A source file without comments and without its inline tests.
@@ -68,20 +68,25 @@ fn names_after<'a>(code: &'a str, prefix: &str) -> BTreeSet<&'a str> {
     names
 }
 
-/// Which top modules a module uses, its parts included. `depth` is how far it lies below the root.
-fn uses(path: &Path, depth: usize, found: &mut BTreeSet<String>) {
-    let (file, folder) = (path.with_extension("rs"), path.join("mod.rs"));
-    let text = std::fs::read_to_string(&file).or_else(|_| std::fs::read_to_string(&folder));
-    let code = code(&text.unwrap_or_else(|error| panic!("{}: {error}", file.display())));
-    for prefix in ["crate::".to_owned(), "super::".repeat(depth)] {
+/// The code of a module, or of the crate whose sources are there.
+fn read(path: &Path) -> String {
+    let files = [path.with_extension("rs"), path.join("mod.rs"), path.join("lib.rs"), path.join("main.rs")];
+    let text = files.iter().find_map(|file| std::fs::read_to_string(file).ok());
+    code(&text.unwrap_or_else(|| panic!("{} is no module", path.display())))
+}
+
+/// Which names of the module `parent`, as in `crate::a::`, a module uses, its parts included. `depth` is how far it lies below that.
+fn uses(path: &Path, parent: &str, depth: usize, found: &mut BTreeSet<String>) {
+    let code = read(path);
+    for prefix in [parent.to_owned(), "super::".repeat(depth)] {
         found.extend(names_after(&code, &prefix).into_iter().map(str::to_owned));
     }
     for part in modules(&code) {
-        uses(&path.join(part), depth + 1, found);
+        uses(&path.join(part), parent, depth + 1, found);
     }
 }
 
-/// Where names come from that the root hands on: of `pub use a::{B, C}` B and C are `a`'s.
+/// Where names come from that a module hands on: of `pub use a::{B, C}` B and C are `a`'s.
 fn handed_on<'a>(root: &'a str, modules: &BTreeSet<&'a str>) -> BTreeMap<&'a str, &'a str> {
     let statements = root.split(';').filter_map(|text| text.rsplit_once("use ").map(|(_, path)| path));
     let of_modules = statements.filter_map(|path| Some((modules.get(ident(path))?, path.split_once("::")?.1)));
@@ -90,34 +95,69 @@ fn handed_on<'a>(root: &'a str, modules: &BTreeSet<&'a str>) -> BTreeMap<&'a str
         .collect()
 }
 
-/// Pairs in alphabetical order.
-fn circles(source: &Path) -> BTreeSet<(String, String)> {
-    let root = ["lib.rs", "main.rs"].iter().find_map(|name| std::fs::read_to_string(source.join(name)).ok());
-    let root = code(&root.expect("a crate has a root"));
-    let modules = modules(&root);
-    let handed_on = handed_on(&root, &modules);
-    let mut arrows: BTreeSet<(&str, &str)> = BTreeSet::new();
-    for module in &modules {
-        let mut found = BTreeSet::new();
-        uses(&source.join(module), 1, &mut found);
-        let used = found.iter().filter_map(|name| modules.get(name.as_str()).or_else(|| handed_on.get(name.as_str())));
-        arrows.extend(used.filter(|other| *other != module).map(|other| (*module, *other)));
+type Arrows<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
+
+/// The shortest way from a module back to it.
+fn circle_through<'a>(arrows: &Arrows<'a>, start: &'a str) -> Option<Vec<&'a str>> {
+    let (mut ways, mut seen) = (VecDeque::from([vec![start]]), BTreeSet::new());
+    while let Some(way) = ways.pop_front() {
+        for next in &arrows[way[way.len() - 1]] {
+            let longer = [&way[..], &[*next]].concat();
+            if *next == start {
+                return Some(longer);
+            }
+            ways.extend(seen.insert(*next).then_some(longer));
+        }
     }
-    let both = arrows.iter().filter(|(one, other)| one < other && arrows.contains(&(other, one)));
-    both.map(|(one, other)| (one.to_string(), other.to_string())).collect()
+    None
+}
+
+/// Those among the parts of a module, and among their parts.
+fn circles(path: &Path, name: &str, found: &mut Vec<String>) {
+    let own = read(path);
+    let modules = modules(&own);
+    let handed_on = handed_on(&own, &modules);
+    let mut arrows = Arrows::new();
+    for module in &modules {
+        let mut names = BTreeSet::new();
+        uses(&path.join(module), name, 1, &mut names);
+        let used = names.iter().filter_map(|name| modules.get(name.as_str()).or_else(|| handed_on.get(name.as_str())));
+        arrows.insert(module, used.copied().filter(|other| other != module).collect());
+        circles(&path.join(module), &format!("{name}{module}::"), found);
+    }
+    let mut named = BTreeSet::new();
+    for circle in modules.iter().filter_map(|module| circle_through(&arrows, module)) {
+        if named.insert(circle.iter().copied().collect::<BTreeSet<_>>()) {
+            found.push(format!("{}: {}", path.display(), circle.join(" -> ")));
+        }
+    }
 }
 
 #[test]
-fn no_two_modules_of_a_crate_use_each_other() {
+fn modules_use_each_other_in_no_circle() {
     let top = Path::new(env!("CARGO_MANIFEST_DIR"));
     let folders = std::fs::read_dir(top).expect("the workspace").map(|entry| entry.expect("an entry").path());
-    let crates = folders.filter(|path| path.join("src/lib.rs").exists());
-    let crates =
-        crates.map(|path| (path.file_name().expect("a name").to_string_lossy().into_owned(), path.join("src")));
-    let mut wrong = Vec::new();
-    for (name, source) in crates.chain([("src".to_owned(), top.join("src"))]) {
-        let pairs = circles(&source).into_iter();
-        wrong.extend(pairs.map(|(one, other)| format!("{name}: `{one}` and `{other}` use each other")));
+    let sources = folders.map(|path| path.join("src")).filter(|path| path.join("lib.rs").exists());
+    let mut found = Vec::new();
+    sources.chain([top.join("src")]).for_each(|source| circles(&source, "crate::", &mut found));
+    assert!(found.is_empty(), "move what they share to where all can use it:\n{}", found.join("\n"));
+}
+
+#[test]
+fn a_circle_is_found_however_long_and_deep_it_is() {
+    let source = tempfile::tempdir().unwrap();
+    std::fs::create_dir(source.path().join("a")).unwrap();
+    for (file, text) in [
+        ("lib.rs", "mod a;\nmod b;"),
+        ("b.rs", "use crate::a::Z;"),
+        ("a.rs", "mod x;\nmod y;\nmod z;\npub use z::Z;"),
+        ("a/x.rs", "use super::y::Y;"),
+        ("a/y.rs", "use super::{A, Z};"),
+        ("a/z.rs", "use crate::a::x::X;"),
+    ] {
+        std::fs::write(source.path().join(file), text).unwrap();
     }
-    assert!(wrong.is_empty(), "move what both need to where both can use it:\n{}", wrong.join("\n"));
+    let mut found = Vec::new();
+    circles(source.path(), "crate::", &mut found);
+    assert_eq!(found, [format!("{}/a: x -> y -> z -> x", source.path().display())]);
 }

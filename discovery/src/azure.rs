@@ -19,6 +19,7 @@ use super::DiscoveryOptions;
 use super::api::{ApiClient, ApiError};
 use super::discoverer::{DiscovererError, Poll, RefreshError};
 use super::fields::fields;
+use super::inventory::{PAGES_MAX, endless};
 use super::labels::{MetaLabels, address, group};
 
 const COMPUTE: &str = "2024-07-01";
@@ -176,7 +177,7 @@ impl AzureDiscovery {
     async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, RefreshError> {
         let mut url = self.url(path, COMPUTE)?;
         let mut all = Vec::new();
-        loop {
+        for _ in 0..PAGES_MAX {
             let page: Page<T> = self.get(&url).await?;
             all.extend(page.value);
             let Some(next) = page.next_link.filter(|next| !next.is_empty()) else { return Ok(all) };
@@ -186,6 +187,7 @@ impl AzureDiscovery {
             }
             url = self.clouds.url(&next)?;
         }
+        Err(endless(path))
     }
 
     fn url(&self, path: &str, version: &str) -> Result<Url, CloudError> {

@@ -14,6 +14,7 @@ use super::DiscoveryOptions;
 use super::api::{ApiClient, ApiError};
 use super::discoverer::{DiscovererError, Poll, RefreshError};
 use super::fields::fields;
+use super::inventory::{PAGES_MAX, endless};
 use super::labels::{MetaLabels, group};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
@@ -74,7 +75,7 @@ impl Poll for GceDiscovery {
         let mut url = self.clouds.url("https://compute.googleapis.com/compute/v1/projects")?;
         url.path_segments_mut().expect("it has a path").extend([project, "zones", zone, "instances"]);
         let (mut targets, mut token) = (Vec::new(), String::new());
-        loop {
+        for _ in 0..PAGES_MAX {
             let given = [("filter", filter), ("pageToken", &token)].into_iter().filter(|(_, value)| !value.is_empty());
             url.query_pairs_mut().clear().extend_pairs(given);
             let mut headers = HeaderMap::new();
@@ -90,6 +91,7 @@ impl Poll for GceDiscovery {
                 return Ok(vec![group(&format!("GCE_{project}_{zone}"), targets)]);
             }
         }
+        Err(endless(url.path()))
     }
 
     fn interval(&self) -> Duration {
@@ -121,7 +123,8 @@ fn target(instance: &Instance, config: &GceSdConfig) -> Option<(String, LabelSet
 
 #[cfg(test)]
 mod tests {
-    use pharos_test_server::TestServer;
+    use pharos_config::load::parse;
+    use pharos_test_server::{TestServer, respond};
 
     use super::super::tests::answers::{Service, recorded_answers};
     use super::super::tests::options;
@@ -140,6 +143,17 @@ mod tests {
         let queries = server.requests().into_iter().filter(|request| request.uri.path().ends_with("/instances"));
         let queries: Vec<_> = queries.map(|request| request.uri.query().unwrap_or_default().to_owned()).collect();
         assert_eq!(queries, ["filter=status+%3D+RUNNING", "filter=status+%3D+RUNNING&pageToken=n2"]);
+    }
+
+    #[tokio::test]
+    async fn a_list_without_an_end_is_an_error() {
+        let page = r#"{"access_token": "t", "expires_in": 3599, "nextPageToken": "again"}"#;
+        let server = TestServer::start(move |_| respond(200, "application/json", page)).await;
+        let mut options = options().0;
+        options.clouds = Clouds::at(server.url("/"), |_| None);
+        let mut discovery = GceDiscovery::new(parse("{project: p, zone: z}").unwrap().unwrap(), &options).unwrap();
+        let error = discovery.refresh().await.unwrap_err().to_string();
+        assert!(error.contains("the list has more than 10000 pages"), "{error}");
     }
 
     #[tokio::test]

@@ -6,12 +6,12 @@ use pharos_model::TimestampMs;
 use super::RangeWindow;
 use super::extended::{self, Ends};
 use super::start_timestamps::SamplesWithStart;
-use super::windows::Windows;
+use super::windows::{IsOver, Windows};
 use crate::functions::grid::{Grid, Samples, StepWriter};
 
 pub(super) fn between_ends(
-    grid: &Grid,
-    window: &RangeWindow,
+    (grid, window): (&Grid, &RangeWindow),
+    is_over: IsOver<'_>,
     series: SamplesWithStart<'_>,
     ends: Ends,
     out: &mut StepWriter<'_>,
@@ -19,7 +19,7 @@ pub(super) fn between_ends(
     let begun = ZeroedSamples::new(series);
     // What is read is the samples alone.
     let mut ignored = 0;
-    let windows = Windows::new(&begun.ts, grid, window, &mut ignored).map(|mut window| {
+    let windows = Windows::new(&begun.ts, grid, window, &mut ignored).until(is_over).map(|mut window| {
         // A beginning is known from the sample behind it, and this window does not see that.
         window.end -= usize::from(!window.is_empty() && begun.is_beginning[window.end - 1]);
         window

@@ -3,11 +3,12 @@
 //! Floats go the way of all floats first, as if there were no histograms. Then each step that sees histograms is decided
 //! by what the function makes of both kinds: a warning and no result, a result over both, or the floats with an info.
 
+use std::cell::Cell;
 use std::fmt;
 
 use super::extended::Ends;
 use super::start_timestamps::{self, SamplesWithStart};
-use super::windows::{Window, Windows};
+use super::windows::{IsOver, Window, Windows};
 use super::{RangeFunction, RangeKernel, Selection, begun, counts, factors, left_out};
 use crate::functions::annotations;
 use crate::functions::error::FunctionError;
@@ -20,13 +21,13 @@ use crate::point::Point;
 pub struct SeriesContext<'a, E> {
     /// For what there is to say.
     pub metric_name: &'a str,
-    /// Asked before each window of histograms, which take their time. An error ends the evaluation.
+    /// Asked before each window of histograms, which take their time, and now and then between those of floats. An error ends the evaluation.
     pub go_on: &'a dyn Fn() -> Result<(), E>,
 }
 
 impl<E> fmt::Debug for SeriesContext<'_, E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Surroundings").field("metric_name", &self.metric_name).finish_non_exhaustive()
+        f.debug_struct("SeriesContext").field("metric_name", &self.metric_name).finish_non_exhaustive()
     }
 }
 
@@ -40,15 +41,18 @@ impl RangeKernel {
         annotations: &mut FunctionAnnotations,
     ) -> Result<(), E> {
         let mut report = Report { annotations, metric_name: around.metric_name };
+        let ended = Cell::new(None);
+        let is_over = || (around.go_on)().map_err(|error| ended.set(Some(error))).is_err();
         if !series.left_out.is_empty() && left_out::counts(self.function) {
             self.samples_read = 0;
             let windows = Windows::new(series.floats.ts, &self.grid, &self.window, &mut self.samples_read);
-            left_out::eval(self.function, windows, series.floats, series.left_out, &mut out.floats());
+            left_out::eval(self.function, windows.until(&is_over), series.floats, series.left_out, &mut out.floats());
         } else if series.float_start_ts.is_empty() || !self.function.knows_start_timestamps() {
-            self.eval(series.floats, out.floats(), report.annotations)?;
+            self.eval_until(&is_over, series.floats, out.floats(), report.annotations)?;
         } else {
-            self.eval_started(series, &mut out, &mut report)?;
+            self.eval_started(&is_over, series, &mut out, &mut report)?;
         }
+        ended.take().map_or(Ok(()), Err)?;
         if !series.histograms.is_empty() {
             self.eval_histograms(series, &mut out, &mut report, around.go_on)?;
         }
@@ -57,13 +61,14 @@ impl RangeKernel {
 
     fn eval_started(
         &mut self,
+        is_over: IsOver<'_>,
         series: SeriesSamples<'_>,
         out: &mut PointsOut<'_>,
         report: &mut Report<'_>,
     ) -> Result<(), FunctionError> {
         self.samples_read = 0;
         let started = SamplesWithStart { samples: series.floats, start_ts: series.float_start_ts };
-        let windows = Windows::new(series.floats.ts, &self.grid, &self.window, &mut self.samples_read);
+        let windows = Windows::new(series.floats.ts, &self.grid, &self.window, &mut self.samples_read).until(is_over);
         let range_secs = self.window.range_secs();
         let mut floats = out.floats();
         match (self.function, self.window.selection) {
@@ -76,14 +81,14 @@ impl RangeKernel {
                 let ends = Ends { smoothed: selection == Selection::Smoothed, counter: true, per_secs };
                 // Counts what is read.
                 windows.for_each(drop);
-                begun::between_ends(&self.grid, &self.window, started, ends, &mut floats);
+                begun::between_ends((&self.grid, &self.window), is_over, started, ends, &mut floats);
             }
             (RangeFunction::Irate, _) => start_timestamps::irate(windows, started, &mut floats),
             (RangeFunction::Resets, selection) => {
                 start_timestamps::count_resets(started, &mut self.scratch.counts);
                 counts::in_windows(windows, series.floats, selection, &self.scratch.counts, &mut floats);
             }
-            _ => return self.eval(series.floats, floats, report.annotations),
+            _ => return self.eval_until(is_over, series.floats, floats, report.annotations),
         }
         Ok(())
     }
@@ -253,7 +258,7 @@ mod tests {
             left_out: &[],
             histograms: HistogramSamples { ts: &[0], list: &list, start_ts: &[] },
         };
-        let asked = std::cell::Cell::new(0);
+        let asked = Cell::new(0);
         let go_on = || {
             asked.set(asked.get() + 1);
             if asked.get() > 3 { Err(FunctionError::SmoothingFactor(0.0)) } else { Ok(()) }
@@ -263,5 +268,36 @@ mod tests {
         let around = SeriesContext { metric_name: "m", go_on: &go_on };
         assert!(kernel.eval_series(series, around, out, &mut FunctionAnnotations::default()).is_err());
         assert_eq!((asked.get(), present[0]), (4, 0b111));
+    }
+
+    #[test]
+    fn an_evaluation_of_long_windows_of_floats_ends_with_the_query() {
+        const SAMPLES: i64 = 400_000;
+        let ts: Vec<i64> = (1..=SAMPLES).collect();
+        // With resets, for which a counter's window is read sample by sample.
+        let floats: Vec<f64> = ts.iter().map(|ts| (ts % 7) as f64).collect();
+        let starts = vec![0; ts.len()];
+        for (function, selection, float_start_ts) in [
+            (RangeFunction::MadOverTime, Selection::Plain, &[][..]),
+            (RangeFunction::Rate, Selection::Plain, &[]),
+            (RangeFunction::Rate, Selection::Anchored, &[]),
+            (RangeFunction::Rate, Selection::Plain, &starts),
+            (RangeFunction::Rate, Selection::Anchored, &starts),
+        ] {
+            let window = RangeWindow { range_ms: SAMPLES, offset_ms: 0, at_ms: None, selection, lookback_ms: 10 };
+            let mut kernel =
+                RangeKernel::new(function, Grid { start_ms: SAMPLES, step_ms: 1, n: 64 }, window, Vec::new());
+            let series = SeriesSamples {
+                floats: Samples { ts: &ts, values: &floats },
+                float_start_ts,
+                left_out: &[],
+                histograms: HistogramSamples { ts: &[], list: &[], start_ts: &[] },
+            };
+            let (mut present, mut values, mut histograms) = ([0], [0.0; 64], HistogramSteps::default());
+            let out = PointsOut { present: &mut present, values: &mut values, histograms: &mut histograms };
+            let around = SeriesContext { metric_name: "m", go_on: &|| Err(FunctionError::SmoothingFactor(0.0)) };
+            let ended = kernel.eval_series(series, around, out, &mut FunctionAnnotations::default());
+            assert!(ended.is_err() && present[0] <= 0b111, "{function:?} of {selection:?}: {:b}", present[0]);
+        }
     }
 }

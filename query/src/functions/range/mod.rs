@@ -28,7 +28,7 @@ use self::integral::{Rule, integral};
 pub use self::mixed::SeriesContext;
 use self::smoothing::Factors;
 pub use self::table::{Accuracy, RangeFunction};
-use self::windows::{Window, Windows};
+use self::windows::{IsOver, Window, Windows};
 use crate::functions::annotations;
 use crate::functions::error::FunctionError;
 use crate::functions::function_annotation::FunctionAnnotations;
@@ -174,12 +174,23 @@ impl RangeKernel {
     pub fn eval(
         &mut self,
         samples: Samples<'_>,
+        out: StepWriter<'_>,
+        annotations: &mut FunctionAnnotations,
+    ) -> Result<(), FunctionError> {
+        self.eval_until(&|| false, samples, out, annotations)
+    }
+
+    /// Leaves out the steps that are left when the query is over.
+    fn eval_until(
+        &mut self,
+        is_over: IsOver<'_>,
+        samples: Samples<'_>,
         mut out: StepWriter<'_>,
         annotations: &mut FunctionAnnotations,
     ) -> Result<(), FunctionError> {
         use RangeFunction as F;
         self.samples_read = 0;
-        let windows = Windows::new(samples.ts, &self.grid, &self.window, &mut self.samples_read);
+        let windows = Windows::new(samples.ts, &self.grid, &self.window, &mut self.samples_read).until(is_over);
         let Scratch { rate, counts, values, queue } = &mut self.scratch;
         let range_secs = self.window.range_secs();
         let selection = self.window.selection;

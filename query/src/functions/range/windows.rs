@@ -1,11 +1,18 @@
 //! Which samples each step sees: two indices that only move forward.
 
+use std::fmt;
 use std::ops::Range;
 
 use pharos_model::TimestampMs;
 
 use super::{RangeWindow, Selection};
 use crate::functions::grid::Grid;
+
+/// Samples in windows between two looks at whether the query is over: some milliseconds for the slowest function.
+const SAMPLES_PER_CHECK: u64 = 1 << 20;
+
+/// Whether the query is canceled or out of time.
+pub(super) type IsOver<'a> = &'a dyn Fn() -> bool;
 
 /// The samples of one step: `first..end`, with `first <= end`.
 #[derive(Clone, Copy, Debug)]
@@ -33,11 +40,12 @@ impl Window {
 }
 
 /// The windows of a series, step by step.
-#[derive(Debug)]
 pub(super) struct Windows<'a> {
     ts: &'a [TimestampMs],
     /// Counts the samples of all windows that were handed out.
     samples_read: &'a mut u64,
+    is_over: IsOver<'a>,
+    check_at: u64,
     steps: usize,
     step_ms: i64,
     range_ms: i64,
@@ -56,6 +64,8 @@ impl<'a> Windows<'a> {
         Self {
             ts,
             samples_read,
+            is_over: &|| false,
+            check_at: SAMPLES_PER_CHECK,
             steps: grid.n,
             step_ms: if window.at_ms.is_some() { 0 } else { grid.step_ms },
             range_ms: window.range_ms,
@@ -66,6 +76,25 @@ impl<'a> Windows<'a> {
             first: 0,
             end: 0,
         }
+    }
+
+    /// Ends early once the query is over: many steps that each see millions of samples take hours.
+    pub(super) fn until(self, is_over: IsOver<'a>) -> Self {
+        Self { is_over, ..self }
+    }
+
+    #[cold]
+    fn check(&mut self) {
+        self.check_at = *self.samples_read + SAMPLES_PER_CHECK;
+        if (self.is_over)() {
+            self.steps = self.next_step;
+        }
+    }
+}
+
+impl fmt::Debug for Windows<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Windows").field("next_step", &self.next_step).finish_non_exhaustive()
     }
 }
 
@@ -84,12 +113,14 @@ impl Iterator for Windows<'_> {
         self.end = advance(self.ts, self.end, end_ms.saturating_add(self.after_ms));
         self.first = advance(self.ts, self.first, start_ms.saturating_sub(self.before_ms));
         *self.samples_read += (self.end - self.first) as u64;
+        if *self.samples_read >= self.check_at {
+            self.check();
+        }
         Some(Window { step, start_ms, end_ms, first: self.first, end: self.end })
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        let left = self.steps - self.next_step;
-        (left, Some(left))
+        (0, Some(self.steps - self.next_step))
     }
 }
 

@@ -11,6 +11,7 @@ mod command_line;
 mod crash;
 mod data_folder;
 mod documents;
+mod downsampling;
 mod features;
 mod full_disk;
 mod grafana;

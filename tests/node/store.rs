@@ -62,6 +62,9 @@ fn data_files_are_listed_measured_checked_and_repaired() {
     assert_eq!(broken.status.code(), Some(1), "{broken:?}");
     assert!(table.contains("index missing") && table.contains("DATA MISSING"), "{table}");
 
+    let (status, answer) = node.get(&format!("/api/v1/query?query={{job=%22a%22}}[1d]&time={DAY}"));
+    assert!(status >= 500 && answer.contains("does not exist"), "{status}: {answer}");
+
     let asked = store(&["repair", &url]);
     assert!(asked.status.code() == Some(1) && text(&asked.stderr).contains("--yes"), "{asked:?}");
     let repaired = store(&["repair", &url, "--yes"]);

@@ -1,0 +1,53 @@
+//! Downsampled copies as the API has them, and the limit on what a query reads from the store.
+
+use serde_json::Value;
+
+use crate::harness::{NO_SCRAPES, Node, eventually, now_ms};
+
+const MINUTE_MS: i64 = 60_000;
+
+/// With a counter whose first 24 minutes are sealed, compacted and copied. Also answers when it begins, in seconds.
+fn node_with_copies(flags: &[&str]) -> (Node, i64) {
+    let node = Node::start(NO_SCRAPES, &[&["--storage.seal-interval=1m", "--storage.downsampling"], flags].concat());
+    let start_ms = (now_ms() / (60 * MINUTE_MS) - 3) * 60 * MINUTE_MS;
+    let labels = [("__name__", "m_total"), ("instance", "a"), ("job", "b")];
+    // A slice is sealed once the newest sample is 65 minutes later.
+    let samples: Vec<_> = (0..95 * 6).map(|at| (start_ms + at * 10_000, (at * at) as f64)).collect();
+    assert_eq!(node.write(&[(&labels, &samples)]), (204, String::new()));
+    eventually("there are copies", || {
+        node.get("/metrics").1.contains("pharos_storage_downsampled_files{resolution=\"5m\"} 2\n")
+    });
+    (node, start_ms / 1000)
+}
+
+fn path(query: &str, start: i64, more: &str) -> String {
+    format!("/api/v1/query_range?query={query}&start={}&end={}&step=10m&{more}", start + 600, start + 1800)
+}
+
+#[test]
+fn the_answer_names_the_resolution_that_was_read() {
+    let (node, start) = node_with_copies(&[]);
+    let (exact, near) = ("max_over_time(m_total[10m])", "rate(m_total[30m])");
+    for (query, asked, read) in [
+        (exact, "", Some("5m")),
+        (exact, "resolution=raw", None),
+        (near, "", None),
+        (near, "resolution=step", Some("5m")),
+        (near, "resolution=1h", Some("1h")),
+        (near, "max_source_resolution=5m", Some("5m")),
+    ] {
+        let data = node.data(&path(query, start, asked));
+        assert_eq!(data.get("resolution").and_then(Value::as_str), read, "{query} with {asked}");
+    }
+    let result = |asked| node.data(&path(exact, start, asked))["result"].take();
+    assert_eq!(result("resolution=auto"), result("resolution=raw"));
+    let (status, answer) = node.get(&path(near, start, "resolution=fine"));
+    assert!(status == 400 && answer.contains("must be raw, auto, step, 5m or 1h"), "{answer}");
+}
+
+#[test]
+fn a_query_that_reads_too_much_from_the_store_is_told_what_to_do() {
+    let (node, start) = node_with_copies(&["--query.max-store-bytes=10B"]);
+    let (status, answer) = node.get(&path("rate(m_total[30m])", start, ""));
+    assert!(status == 422 && answer.contains("--query.max-store-bytes"), "{status}: {answer}");
+}

@@ -48,7 +48,7 @@ pub(crate) fn decode<T: Decode>(text: &str, dialect: Dialect, unknown: UnknownKe
 
 /// A message with its line, and with what may be overlooked there.
 fn at_line(text: &str, line: usize, message: &str) -> String {
-    let overlooked = unseen::remark(text, line).map(|remark| format!(" ({remark})"));
+    let overlooked = unseen::hint(text, line).map(|hint| format!(" ({hint})"));
     format!("line {line}: {message}{}", overlooked.unwrap_or_default())
 }
 

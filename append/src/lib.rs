@@ -72,7 +72,7 @@ pub struct SampleBatch {
 
 /// A sample of a [`SampleBatch`], or of a record that is made from one, by its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum SamplePlace {
+pub enum SamplePosition {
     Known(usize),
     Fresh(usize),
 }
@@ -120,7 +120,7 @@ pub struct AppendOutcome {
     pub handles: Vec<Option<SeriesHandle>>,
     /// Places in `known` whose handle is stale: not stored, send them again with labels.
     pub unknown_handles: Vec<usize>,
-    pub rejected: Vec<(SamplePlace, RejectReason)>,
+    pub rejected: Vec<(SamplePosition, RejectReason)>,
     /// Samples that were there already with the same value; they count as stored.
     pub duplicates: usize,
 }

@@ -48,8 +48,8 @@ pub struct ParseError {
 impl ParseError {
     /// Cuts the excerpt from the text, and says what may be overlooked there.
     pub fn new(place: Option<(usize, usize)>, mut message: String, text: &str) -> Self {
-        if let Some(remark) = place.and_then(|(line, _)| unseen::remark(text, line)) {
-            message = format!("{message} ({remark})");
+        if let Some(hint) = place.and_then(|(line, _)| unseen::hint(text, line)) {
+            message = format!("{message} ({hint})");
         }
         let excerpt = place.map(|(line, _)| masked_line(text, line)).unwrap_or_default();
         Self { place, message, excerpt }

@@ -215,7 +215,7 @@ pub fn is_reserved_header(name: &str) -> bool {
 }
 
 /// A secret or certificate may be given in one way only, and not as `_ref`: that asks for a secret manager.
-fn check_ways(text: bool, file: &str, reference: &str, problem: &str) -> Result<(), Invalid> {
+fn check_one_source(text: bool, file: &str, reference: &str, problem: &str) -> Result<(), Invalid> {
     let ways = [text, !file.is_empty(), !reference.is_empty()].into_iter().filter(|given| *given).count();
     refuse(ways > 1, problem)?;
     refuse(!reference.is_empty(), "cannot use secret ref without manager")
@@ -226,9 +226,9 @@ impl Validate for HttpClientConfig {
         self.check_bearer_token()?;
         if let Some(basic) = &self.basic_auth {
             let text = "at most one of basic_auth username, username_file & username_ref must be configured";
-            check_ways(!basic.username.is_empty(), &basic.username_file, &basic.username_ref, text)?;
+            check_one_source(!basic.username.is_empty(), &basic.username_file, &basic.username_ref, text)?;
             let text = "at most one of basic_auth password, password_file & password_ref must be configured";
-            check_ways(!basic.password.is_empty(), &basic.password_file, &basic.password_ref, text)?;
+            check_one_source(!basic.password.is_empty(), &basic.password_file, &basic.password_ref, text)?;
         }
         self.check_authorization()?;
         if let Some(oauth2) = &self.oauth2 {
@@ -276,7 +276,7 @@ impl HttpClientConfig {
         if let Some(authorization) = &mut self.authorization {
             let text = "at most one of authorization credentials & credentials_file must be configured";
             let (file, reference) = (&authorization.credentials_file, &authorization.credentials_ref);
-            check_ways(!authorization.credentials.is_empty(), file, reference, text)?;
+            check_one_source(!authorization.credentials.is_empty(), file, reference, text)?;
             authorization.auth_type = authorization.auth_type.trim().to_owned();
             if authorization.auth_type.is_empty() {
                 authorization.auth_type = "Bearer".into();
@@ -310,12 +310,17 @@ impl OAuth2 {
         if self.grant_type != JWT_BEARER {
             let text = "at most one of oauth2 client_secret, client_secret_file & client_secret_ref must be configured \
                         using grant-type=client_credentials";
-            return check_ways(!self.client_secret.is_empty(), &self.client_secret_file, &self.client_secret_ref, text);
+            return check_one_source(
+                !self.client_secret.is_empty(),
+                &self.client_secret_file,
+                &self.client_secret_ref,
+                text,
+            );
         }
         let text = "at most one of oauth2 client_certificate_key, client_certificate_key_file & \
                     client_certificate_key_ref must be configured using grant-type=urn:ietf:params:oauth:grant-type:jwt-bearer";
         let (file, reference) = (&self.client_certificate_key_file, &self.client_certificate_key_ref);
-        check_ways(!self.client_certificate_key.is_empty(), file, reference, text)?;
+        check_one_source(!self.client_certificate_key.is_empty(), file, reference, text)?;
         let is_known = matches!(self.signature_algorithm.as_str(), "" | "RS256" | "RS384" | "RS512");
         refuse(!is_known, "valid signature algorithms are RS256, RS384 and RS512")
     }
@@ -325,10 +330,10 @@ impl Validate for TlsConfig {
     fn check(&mut self) -> Result<(), Invalid> {
         let (cert, key) = (!self.cert.is_empty(), !self.key.is_empty());
         let text = "at most one of ca, ca_file & ca_ref must be configured";
-        check_ways(!self.ca.is_empty(), &self.ca_file, &self.ca_ref, text)?;
+        check_one_source(!self.ca.is_empty(), &self.ca_file, &self.ca_ref, text)?;
         let text = "at most one of cert, cert_file & cert_ref must be configured";
-        check_ways(cert, &self.cert_file, &self.cert_ref, text)?;
-        check_ways(key, &self.key_file, &self.key_ref, "at most one of key and key_file must be configured")?;
+        check_one_source(cert, &self.cert_file, &self.cert_ref, text)?;
+        check_one_source(key, &self.key_file, &self.key_ref, "at most one of key and key_file must be configured")?;
         let (cert, key) = (cert || !self.cert_file.is_empty(), key || !self.key_file.is_empty());
         let text = "exactly one of key or key_file must be configured when a client certificate is configured";
         refuse(cert && !key, text)?;

@@ -8,7 +8,7 @@ use std::sync::{Arc, LazyLock};
 
 use arbitrary::Arbitrary;
 use libfuzzer_sys::fuzz_target;
-use pharos_append::SamplePlace;
+use pharos_append::SamplePosition;
 use pharos_model::{LabelSet, MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 use pharos_fs::Disk;
 use pharos_storage::partition::{Metrics, Partition, PartitionOptions};
@@ -230,12 +230,12 @@ impl World {
         self.learn(&answer, &fresh);
         let refused = |place| answer.rejected.iter().any(|refused| refused.place == place);
         for (at, sent) in (0..).zip(&known) {
-            if !answer.unknown_refs.contains(&at) && !refused(SamplePlace::Known(at as usize)) {
+            if !answer.unknown_refs.contains(&at) && !refused(SamplePosition::Known(at as usize)) {
                 self.take(sent);
             }
         }
         for (at, sent) in (0..).zip(&fresh) {
-            if !refused(SamplePlace::Fresh(at)) {
+            if !refused(SamplePosition::Fresh(at)) {
                 self.take(sent);
             }
         }

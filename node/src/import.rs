@@ -76,7 +76,8 @@ impl Node {
     ) -> Result<ImportState, ImportRefused> {
         self.check_others_know_imports().await?;
         let manifests = self.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
-        let places = manifests.iter().map(|manifest| manifest.import_place(block).map(ResumePosition::from)).collect();
+        let places =
+            manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
         let keep_from_ms = self.kept_from(tenant, &manifests, (newest_ms, bytes)).await;
         let keep_from_ms = keep_from_ms.map_err(|error| temporary(with_causes(&error)))?;
         Ok(ImportState { places, keep_from_ms, retention: self.retention.text() })

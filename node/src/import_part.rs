@@ -10,7 +10,7 @@ pub use decode::{Part, PartError};
 pub use encode::PartBuilder;
 
 use pharos_model::{BlockSpan, TimestampMs};
-use pharos_storage::manifest::ImportPlace;
+use pharos_storage::manifest::ImportPosition;
 use serde::{Deserialize, Serialize};
 
 /// The layout that this version writes, and the only one it reads.
@@ -35,24 +35,29 @@ pub struct PartHeader {
     pub end_ms: TimestampMs,
 }
 
-/// [`ImportPlace`] as a message has it.
+/// [`ImportPosition`] as a message has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResumePosition(TimestampMs, u64);
 
-impl From<ImportPlace> for ResumePosition {
-    fn from(place: ImportPlace) -> Self {
+impl From<ImportPosition> for ResumePosition {
+    fn from(place: ImportPosition) -> Self {
         Self(place.until_ms, place.series)
     }
 }
 
-impl From<ResumePosition> for ImportPlace {
+impl From<ResumePosition> for ImportPosition {
     fn from(ResumePosition(until_ms, series): ResumePosition) -> Self {
         Self { until_ms, series }
     }
 }
 
 impl PartHeader {
-    pub fn new(block: &str, partition: u16, window: BlockSpan, (from, to): (Option<ImportPlace>, ImportPlace)) -> Self {
+    pub fn new(
+        block: &str,
+        partition: u16,
+        window: BlockSpan,
+        (from, to): (Option<ImportPosition>, ImportPosition),
+    ) -> Self {
         Self {
             format: FORMAT,
             block: block.to_owned(),

@@ -148,7 +148,7 @@ async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
             () = tokio::time::sleep(pause) => {}
         }
         maintenance.resign();
-        let after_ms = maintenance.room_from().await;
+        let after_ms = maintenance.expired_by_size_until().await;
         maintenance.local.report_damage();
         for (reader, owner) in maintenance.local.led_partitions() {
             if stop.is_cancelled() {
@@ -215,7 +215,7 @@ impl Maintenance {
 
     /// Up to which time data files have to go, because together with heads and log they are larger than is kept. Nothing goes where
     /// that cannot be told.
-    async fn room_from(&self) -> Option<TimestampMs> {
+    async fn expired_by_size_until(&self) -> Option<TimestampMs> {
         let Some(bytes_max) = self.retention.rule().bytes else {
             // Whoever sets a size again has a day again.
             *self.notice.lock() = Notice::default();
@@ -339,10 +339,10 @@ mod tests {
         cluster.pass(6 * HOUR_MS).await;
         for bytes in [Some(1), None, Some(1)] {
             cluster.first.retention = Retention::of(None, bytes);
-            assert_eq!(cluster.first.room_from().await, None, "{bytes:?}");
+            assert_eq!(cluster.first.expired_by_size_until().await, None, "{bytes:?}");
             cluster.clocks[0].0.advance(Duration::from_secs(24 * 3600));
         }
-        assert!(cluster.first.room_from().await.is_some());
+        assert!(cluster.first.expired_by_size_until().await.is_some());
     }
 
     #[test]

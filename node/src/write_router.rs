@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt, stream};
-use pharos_append::{AppendError, AppendOutcome, SampleBatch, SamplePlace, SeriesHandle, Sink};
+use pharos_append::{AppendError, AppendOutcome, SampleBatch, SamplePosition, SeriesHandle, Sink};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::node as cluster;
 use pharos_cluster::proposer::ProposeError;
@@ -211,8 +211,8 @@ fn merge(
     outcome.unknown_handles.extend(answer.unknown_refs.iter().map(|&position| known[position as usize]));
     outcome.rejected.extend(answer.rejected.iter().map(|refused| {
         let place = match refused.place {
-            SamplePlace::Known(position) => SamplePlace::Known(known[position]),
-            SamplePlace::Fresh(position) => SamplePlace::Fresh(fresh[position]),
+            SamplePosition::Known(position) => SamplePosition::Known(known[position]),
+            SamplePosition::Fresh(position) => SamplePosition::Fresh(fresh[position]),
         };
         (place, refused.reason)
     }));

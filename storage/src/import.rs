@@ -11,7 +11,7 @@ use tracing::debug;
 
 use crate::datafile::{FileColumns, FileSummary, LabelFrequency, UploadWriter, WriteError, Writer, write_objects};
 use crate::keys::imported_key;
-use crate::manifest::{Catalog, CommitError, Edit, ImportPlace, WriterTerm, imported_span};
+use crate::manifest::{Catalog, CommitError, Edit, ImportPosition, WriterTerm, imported_span};
 use crate::metrics::StorageMetrics;
 use crate::object::ObjectError;
 use crate::read::{CancelCheck, ReadError, SampleColumns};
@@ -60,8 +60,8 @@ pub struct ImportPart {
     /// The block's name: letters, digits and underscores.
     pub block: String,
     /// Up to where the block has to be imported already, and is then.
-    pub from: Option<ImportPlace>,
-    pub to: ImportPlace,
+    pub from: Option<ImportPosition>,
+    pub to: ImportPosition,
     /// All samples lie in it.
     pub window: BlockSpan,
     /// Ascending.
@@ -104,7 +104,7 @@ impl Importer {
         let change = self.catalog.begin_change(tenant).await;
         let manifest = self.catalog.current(tenant).await?;
         self.catalog.record_importing(now_ms);
-        let place = manifest.import_place(&part.block);
+        let place = manifest.import_position(&part.block);
         if place == Some(part.to) {
             return Ok(0);
         }
@@ -127,7 +127,7 @@ impl Importer {
             };
             let edit = Edit::Import { file: written.as_ref().map(entry), block: block.clone(), from, to };
             let done = change.commit(&edit, owner, now_ms).await?;
-            if done.import_place(&block) != Some(to) {
+            if done.import_position(&block) != Some(to) {
                 return Err(ImportError::Elsewhere { block: block.clone() });
             }
             self.metrics.observe(tenant, partition, done.totals());

@@ -15,7 +15,7 @@ mod totals;
 
 pub use crate::keys::{WriterTerm, data_key, index_key};
 pub use catalog::{COMMIT_ATTEMPTS_MAX, Catalog, Change, CommitError};
-pub use imports::ImportPlace;
+pub use imports::ImportPosition;
 pub(crate) use imports::imported_span;
 pub use lost::LostSamples;
 pub use pointer::{ManifestPointer, MemoryPointers, PointerError, PointerStore, SwapOutcome};
@@ -142,8 +142,8 @@ pub enum Edit {
         /// None where the part has no sample.
         file: Option<FileEntry>,
         block: String,
-        from: Option<ImportPlace>,
-        to: ImportPlace,
+        from: Option<ImportPosition>,
+        to: ImportPosition,
     },
     Delete {
         matchers: Vec<Matcher>,
@@ -226,7 +226,7 @@ impl Manifest {
                 by.iter().chain(downsampled).for_each(|file| next.insert(file));
             }
             Edit::Import { file, block, from, to } => {
-                if self.import_place(block) != *from {
+                if self.import_position(block) != *from {
                     return None;
                 }
                 file.iter().for_each(|file| next.insert(file));

@@ -1,7 +1,7 @@
 //! What people overlook in a line that cannot be read: spaces and quotes that are others than they look like, and fences of Markdown.
 
 /// What is odd about a line or the one before it, where a parser may notice it first. Lines count from 1.
-pub fn remark(text: &str, line: usize) -> Option<String> {
+pub fn hint(text: &str, line: usize) -> Option<String> {
     let lines = text.lines().enumerate().take(line).skip(line.saturating_sub(2));
     lines.filter_map(|(i, shown)| of_line(shown).map(|odd| format!("line {}, {odd}", i + 1))).last()
 }
@@ -40,7 +40,7 @@ fn looks_like_space(c: char) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{odd_quote, remark};
+    use super::{hint, odd_quote};
 
     #[test]
     fn typographic_quotes_of_values_are_told_and_those_of_texts_are_not() {
@@ -59,7 +59,7 @@ mod tests {
             ("a:\u{a0}1\nb\nc", 3, None),
             ("", 1, None),
         ] {
-            assert_eq!(remark(text, line).as_deref(), expected, "{text}");
+            assert_eq!(hint(text, line).as_deref(), expected, "{text}");
         }
     }
 }

@@ -189,9 +189,9 @@ impl<'d, 't> At<'d, 't> {
     fn mapping<'de, V: Visitor<'de>>(self, duplicates: Duplicates, visitor: V) -> Result<V::Value, DecodeError> {
         let mut pairs = Pairs::default();
         pairs.add(self, duplicates)?;
-        let key_place = Cell::new(self.node.place);
-        let entries = Entries { rest: pairs.list.into_iter(), value: None, key_place: &key_place };
-        visitor.visit_map(entries).map_err(|error| if error.is_of_key { error.at(key_place.get()) } else { error })
+        let key_position = Cell::new(self.node.place);
+        let entries = Entries { rest: pairs.list.into_iter(), value: None, key_position: &key_position };
+        visitor.visit_map(entries).map_err(|error| if error.is_of_key { error.at(key_position.get()) } else { error })
     }
 }
 
@@ -276,7 +276,7 @@ impl<'de> SeqAccess<'de> for Items<'_, '_> {
 struct Entries<'d, 't> {
     rest: std::vec::IntoIter<(&'d Node<'t>, At<'d, 't>)>,
     value: Option<At<'d, 't>>,
-    key_place: &'d Cell<Position>,
+    key_position: &'d Cell<Position>,
 }
 
 impl<'de> MapAccess<'de> for Entries<'_, '_> {
@@ -285,7 +285,7 @@ impl<'de> MapAccess<'de> for Entries<'_, '_> {
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, DecodeError> {
         let Some((key, value)) = self.rest.next() else { return Ok(None) };
         self.value = Some(value);
-        self.key_place.set(key.place);
+        self.key_position.set(key.place);
         At { node: key, ..value }.decode(seed).map(Some)
     }
 

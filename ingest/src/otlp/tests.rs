@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePlace, SeriesHandle, Sink};
+use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesHandle, Sink};
 use pharos_config::server::{OtlpConfig, TranslationStrategy};
 use pharos_model::clock::ManualClock;
 use pharos_model::sample::is_stale;
@@ -41,11 +41,11 @@ impl Sink for Store {
         state.appends += 1;
         let known = batch.known.iter().enumerate().map(|(at, sample)| {
             let labels = state.series[sample.series.0 as usize].clone();
-            (SamplePlace::Known(at), labels, sample.ts, sample.value)
+            (SamplePosition::Known(at), labels, sample.ts, sample.value)
         });
         let fresh = batch.fresh.iter().enumerate();
         let fresh =
-            fresh.map(|(at, new)| (SamplePlace::Fresh(at), new.labels.clone(), new.sample.ts, new.sample.value));
+            fresh.map(|(at, new)| (SamplePosition::Fresh(at), new.labels.clone(), new.sample.ts, new.sample.value));
         let samples: Vec<_> = known.collect::<Vec<_>>().into_iter().chain(fresh).collect();
         for (place, labels, ts, value) in samples {
             let is_refused = state.refused == Some(value);
@@ -56,7 +56,7 @@ impl Sink for Store {
                 let text = if batch.is_delta { format!("+{text}") } else { text };
                 state.lines.push(format!("{labels} {}{} @{}", text, beside(&batch, place), ts - NOW_MS));
             }
-            if let SamplePlace::Fresh(_) = place {
+            if let SamplePosition::Fresh(_) = place {
                 state.series.push(labels);
                 outcome.handles.push((!is_refused).then(|| SeriesHandle(state.series.len() as u64 - 1)));
             }
@@ -72,10 +72,10 @@ impl Sink for Store {
 }
 
 /// The histogram of a sample, and when its counter began.
-fn beside(batch: &SampleBatch, place: SamplePlace) -> String {
+fn beside(batch: &SampleBatch, place: SamplePosition) -> String {
     let (histograms, starts, at) = match place {
-        SamplePlace::Known(at) => (&batch.histograms.known, &batch.start_timestamps.known, at),
-        SamplePlace::Fresh(at) => (&batch.histograms.fresh, &batch.start_timestamps.fresh, at),
+        SamplePosition::Known(at) => (&batch.histograms.known, &batch.start_timestamps.known, at),
+        SamplePosition::Fresh(at) => (&batch.histograms.fresh, &batch.start_timestamps.fresh, at),
     };
     let histogram = histograms.iter().find(|(place, _)| *place == at).map(|(_, histogram)| histogram);
     let start = starts.iter().find(|(place, _)| *place == at).map(|(_, start)| start - NOW_MS);

@@ -7,7 +7,7 @@ mod build_batch;
 
 use std::sync::Arc;
 
-use pharos_append::{AppendOutcome, FreshSample, SampleBatch, SamplePlace, SeriesHandle};
+use pharos_append::{AppendOutcome, FreshSample, SampleBatch, SamplePosition, SeriesHandle};
 use pharos_config::label_limits::LabelLimits;
 use pharos_model::{LabelSet, Metadata, Sample, TenantId, TimestampMs};
 
@@ -119,10 +119,10 @@ pub struct Decoded {
 }
 
 impl SampleOrigins {
-    fn origin(&self, place: SamplePlace) -> Origin {
+    fn origin(&self, place: SamplePosition) -> Origin {
         match place {
-            SamplePlace::Known(at) => self.known[at],
-            SamplePlace::Fresh(at) => self.fresh[at],
+            SamplePosition::Known(at) => self.known[at],
+            SamplePosition::Fresh(at) => self.fresh[at],
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePlace, SeriesHandle, Sink};
+use pharos_append::{AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesHandle, Sink};
 use pharos_config::label_limits::LabelLimits;
 use pharos_model::clock::ManualClock;
 use pharos_model::histogram::packed::PackedHistogram;
@@ -62,14 +62,14 @@ impl Sink for Store {
             let histogram = text_at(&batch.histograms.known, at) + &start_at(&batch.start_timestamps.known, at);
             let series = format!("{} {}{histogram}", batch.tenant, state.series[sample.series.0 as usize]);
             let refused = state.keep(series, sample.ts, sample.value, &mut outcome);
-            outcome.rejected.extend(refused.map(|rejection| (SamplePlace::Known(at), rejection)));
+            outcome.rejected.extend(refused.map(|rejection| (SamplePosition::Known(at), rejection)));
         }
         for (at, fresh) in batch.fresh.iter().enumerate() {
             let (ts, value) = (fresh.sample.ts, fresh.sample.value);
             let histogram = text_at(&batch.histograms.fresh, at) + &start_at(&batch.start_timestamps.fresh, at);
             let series = format!("{} {}{histogram}", batch.tenant, fresh.labels);
             let refused = state.keep(series, ts, value, &mut outcome);
-            outcome.rejected.extend(refused.map(|rejection| (SamplePlace::Fresh(at), rejection)));
+            outcome.rejected.extend(refused.map(|rejection| (SamplePosition::Fresh(at), rejection)));
             state.series.push(fresh.labels.clone());
             outcome.handles.push(refused.is_none().then(|| SeriesHandle(state.series.len() as u64 - 1)));
         }

@@ -9,7 +9,7 @@ mod dropped_samples;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_append::{AppendError, AppendOutcome, KnownSample, SampleBatch, SamplePlace, SeriesHandle, Sink};
+use pharos_append::{AppendError, AppendOutcome, KnownSample, SampleBatch, SamplePosition, SeriesHandle, Sink};
 use pharos_model::sample::stale_nan;
 use pharos_model::{TenantId, TimestampMs};
 use tokio::time::Instant;
@@ -87,8 +87,8 @@ impl Appender {
         let outcome = self.send(batch, deadline).await?;
         self.take_handles(&reading.fresh_slots, &outcome);
         refusals.add(&outcome, |place| match place {
-            SamplePlace::Known(at) => at < lines,
-            SamplePlace::Fresh(at) => at < reading.fresh_slots.len(),
+            SamplePosition::Known(at) => at < lines,
+            SamplePosition::Fresh(at) => at < reading.fresh_slots.len(),
         });
         let stale_lines = outcome.unknown_handles.iter().filter(|place| **place < lines);
         stale_lines.clone().for_each(|place| self.cache.forget(reading.slots[*place]));
@@ -137,7 +137,7 @@ impl Appender {
         if let Some(placed) = placed {
             self.report.take_handles(placed, &outcome.handles, &outcome.unknown_handles);
         }
-        refusals.add(&outcome, |place| matches!(place, SamplePlace::Fresh(at) if at < reading.fresh_slots.len()));
+        refusals.add(&outcome, |place| matches!(place, SamplePosition::Fresh(at) if at < reading.fresh_slots.len()));
         Ok(())
     }
 

@@ -115,7 +115,7 @@ async fn late_samples_are_refused_where_the_batch_says_so() {
         let known = vec![KnownSample { series: handle, ts: NOW_MS - 1_000, value: 2.0 }];
         bench.router.append(Arc::new(SampleBatch { known, in_order_only, ..SampleBatch::default() }))
     };
-    assert_eq!(late(true).await.unwrap().rejected, [(SamplePlace::Known(0), RejectReason::OutOfOrder)]);
+    assert_eq!(late(true).await.unwrap().rejected, [(SamplePosition::Known(0), RejectReason::OutOfOrder)]);
     assert_eq!(late(false).await.unwrap().rejected, []);
     bench.cluster.shutdown().await;
 }

@@ -96,7 +96,7 @@ impl OperatorExec {
     }
 
     /// One of the places that use the same rows.
-    pub(crate) fn at_place(self, shared: Option<Arc<share::SharedRows>>) -> Self {
+    pub(crate) fn at_position(self, shared: Option<Arc<share::SharedRows>>) -> Self {
         Self { shared, ..self }
     }
 

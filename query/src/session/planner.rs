@@ -96,7 +96,7 @@ impl QueryNodePlanner {
         let over = |stage, rows: Input| -> Input {
             let inputs: Vec<_> = std::iter::once(rows).chain(scalars.iter().cloned()).collect();
             let operator = Operator::over(node, stage, &inputs);
-            Arc::new(OperatorExec::new(operator, inputs).sharing(Arc::clone(&shared)).at_place(node.shared.clone()))
+            Arc::new(OperatorExec::new(operator, inputs).sharing(Arc::clone(&shared)).at_position(node.shared.clone()))
         };
         // What is too large to be sent is cut in two: the upper part runs here.
         let rows =

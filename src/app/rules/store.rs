@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use pharos_alerting::rules::group::{Group, Rule};
 use pharos_alerting::rules::store::{NewSample, RejectedSample, Store, markers};
 use pharos_alerting::sample::{Element, Point};
-use pharos_append::{FreshSample, SampleBatch, SamplePlace, Sink};
+use pharos_append::{FreshSample, SampleBatch, SamplePosition, Sink};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{LabelSet, Matcher, Sample, TenantId, TimeRange, TimestampMs};
 use pharos_node::{IndexRequest, Newest, NewestValue, Node};
@@ -117,8 +117,10 @@ impl ClusterStore {
         }
         let outcome = self.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
         rejected.extend(outcome.rejected.into_iter().filter_map(|(place, refusal)| match place {
-            SamplePlace::Fresh(place) => Some(RejectedSample { position: places[place], reason: refusal.to_string() }),
-            SamplePlace::Known(_) => None,
+            SamplePosition::Fresh(place) => {
+                Some(RejectedSample { position: places[place], reason: refusal.to_string() })
+            }
+            SamplePosition::Known(_) => None,
         }));
         Ok(rejected)
     }

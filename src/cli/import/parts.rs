@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs, partition};
 use pharos_node::import_part::{PartBuilder, PartHeader};
-use pharos_storage::manifest::ImportPlace;
+use pharos_storage::manifest::ImportPosition;
 use pharos_tsdb_block::{BlockError, BlockFiles, Segments, SeriesRef};
 
 /// Time of a data file, as of those that the cluster joins first.
@@ -75,9 +75,9 @@ pub struct Parts {
     partition: u16,
     series: Vec<SeriesRef>,
     /// Up to where the cluster has them.
-    imported: Option<ImportPlace>,
+    imported: Option<ImportPosition>,
     /// Where the next part begins.
-    next: ImportPlace,
+    next: ImportPosition,
 }
 
 impl Parts {
@@ -85,9 +85,9 @@ impl Parts {
         source: Arc<PartSource>,
         segments: Segments<File>,
         (partition, series): (u16, Vec<SeriesRef>),
-        imported: Option<ImportPlace>,
+        imported: Option<ImportPosition>,
     ) -> Self {
-        let start = ImportPlace { until_ms: source.span.start_ms, series: 0 };
+        let start = ImportPosition { until_ms: source.span.start_ms, series: 0 };
         // What is out of retention by now is not made good.
         let next = imported.map_or(start, |place| place.max(start));
         Self { source, segments, partition, series, imported, next }
@@ -111,7 +111,7 @@ impl Parts {
     }
 
     /// Puts series into a part from the current place on, and says where the next one begins.
-    fn fill(&mut self, window: BlockSpan, part: &mut PartBuilder) -> Result<ImportPlace, BlockError> {
+    fn fill(&mut self, window: BlockSpan, part: &mut PartBuilder) -> Result<ImportPosition, BlockError> {
         let PartSource { files, external_labels, .. } = &*self.source;
         let mut reader = files.index.series();
         let mut last = None;
@@ -126,7 +126,7 @@ impl Parts {
             // Two series that differ in an external label only are one.
             if last.as_ref() != Some(&labels) {
                 if part.bytes() >= PART_BYTES {
-                    return Ok(ImportPlace { until_ms: window.start_ms, series: i as u64 });
+                    return Ok(ImportPosition { until_ms: window.start_ms, series: i as u64 });
                 }
                 part.begin_series(&labels, files.tombstones.of(*place));
                 last = Some(labels);
@@ -135,6 +135,6 @@ impl Parts {
                 part.push_chunk(&self.segments.read(chunk)?);
             }
         }
-        Ok(ImportPlace { until_ms: window.end_ms, series: 0 })
+        Ok(ImportPosition { until_ms: window.end_ms, series: 0 })
     }
 }

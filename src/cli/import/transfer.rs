@@ -10,7 +10,7 @@ use pharos_model::causes::with_causes;
 use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs};
 use pharos_node::ImportState;
 use pharos_node::import_part::block_name;
-use pharos_storage::manifest::ImportPlace;
+use pharos_storage::manifest::ImportPosition;
 use pharos_tsdb_block::{Block, BlockError};
 use serde_json::Value;
 
@@ -82,7 +82,8 @@ impl Transfer {
         }
         let refused = (meta.min_time < keep_from_ms)
             .then(|| format!("samples before {} are not imported, they are {retention}", time(keep_from_ms)));
-        let is_done = |place: &Option<_>| place.is_some_and(|place| ImportPlace::from(place).until_ms >= meta.max_time);
+        let is_done =
+            |place: &Option<_>| place.is_some_and(|place| ImportPosition::from(place).until_ms >= meta.max_time);
         if refused.is_none() && state.places.iter().all(is_done) {
             return Ok(BlockOutcome::ThereAlready);
         }
@@ -99,7 +100,7 @@ impl Transfer {
         let (sent, samples) = (AtomicU64::default(), AtomicU64::default());
         let parts = state.places.into_iter().zip(series.0).enumerate().map(|(partition, (place, series))| {
             let segments = block.segments()?;
-            let place = place.map(ImportPlace::from);
+            let place = place.map(ImportPosition::from);
             Ok::<_, BlockError>(Parts::new(Arc::clone(&source), segments, (partition as u16, series), place))
         });
         let (all_sent, all_samples) = (&sent, &samples);

@@ -44,8 +44,8 @@ impl ChunkFileList {
     }
 
     /// Looks for whole chunks. Reads everything.
-    pub(crate) fn scan(&self) -> FoundChunks {
-        let mut found = FoundChunks::default();
+    pub(crate) fn scan(&self) -> RecoveredChunks {
+        let mut found = RecoveredChunks::default();
         self.iter().for_each(|segment| segment.scan(|series, at| found.0.entry(series).or_default().push(at)));
         found
     }
@@ -64,9 +64,9 @@ impl ChunkFileList {
 
 /// Where the chunks of each series are, found by looking at everything: for series whose chunks do not lead to one another any more.
 #[derive(Debug, Default)]
-pub(crate) struct FoundChunks(HashMap<SeriesRef, Vec<ChunkPtr>>);
+pub(crate) struct RecoveredChunks(HashMap<SeriesRef, Vec<ChunkPtr>>);
 
-impl FoundChunks {
+impl RecoveredChunks {
     /// Those of a series up to `last`, the one that was cut last first. Later ones were cut after the series was selected, of samples that
     /// the selection has already.
     pub(crate) fn of(&self, series: SeriesRef, last: ChunkPtr) -> impl Iterator<Item = ChunkPtr> + '_ {

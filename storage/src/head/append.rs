@@ -3,7 +3,7 @@
 //! The verdict is a function of the head and the record alone. Bounds come from the head as it was before the record,
 //! so that a batch of history is not refused because of its own newest samples.
 
-use pharos_append::{RejectReason, SamplePlace};
+use pharos_append::{RejectReason, SamplePosition};
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{LabelSet, TimestampMs};
 
@@ -189,7 +189,7 @@ impl Head {
                 self.take_zero(slot, start, sample, &mut round);
             }
             let taken = self.store_sample(slot, sample, &mut round);
-            note(taken, SamplePlace::Known(at), &mut answer, &mut round.counts);
+            note(taken, SamplePosition::Known(at), &mut answer, &mut round.counts);
         }
         let mut last: Option<(&LabelSet, Slot)> = None;
         for (at, fresh) in record.fresh.iter().enumerate() {
@@ -213,7 +213,7 @@ impl Head {
                     Err(reason)
                 }
             };
-            note(taken, SamplePlace::Fresh(at), &mut answer, &mut round.counts);
+            note(taken, SamplePosition::Fresh(at), &mut answer, &mut round.counts);
         }
         for exemplar in &record.exemplars {
             match self.append_exemplar(exemplar) {
@@ -243,12 +243,12 @@ impl Head {
             self.index.remove(slot);
             return Err(RejectReason::SeriesLimit);
         };
-        self.place_series(slot, Series { chunk: OpenChunk::EMPTY, last_chunk: ChunkPtr::NONE, series });
+        self.register_series(slot, Series { chunk: OpenChunk::EMPTY, last_chunk: ChunkPtr::NONE, series });
         round.counts.series_created += 1;
         Ok(slot)
     }
 
-    pub(super) fn place_series(&mut self, slot: Slot, series: Series) {
+    pub(super) fn register_series(&mut self, slot: Slot, series: Series) {
         if slot.0 as usize == self.series.len() {
             push_tight(&mut self.series, series);
         } else {
@@ -411,7 +411,7 @@ impl Head {
 #[inline]
 fn note(
     taken: Result<StoredAs, RejectReason>,
-    place: SamplePlace,
+    place: SamplePosition,
     answer: &mut AppendResponse,
     counts: &mut AppendCounts,
 ) {

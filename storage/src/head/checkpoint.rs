@@ -189,7 +189,7 @@ impl Head {
         let chunk = decode_open_chunk(reader, &mut self.pool)?;
         self.open_chunks += usize::from(chunk.count() > 0);
         let slot = self.index.insert_pairs(&scratch.pairs, &mut scratch.labels);
-        self.place_series(slot, Series { chunk, last_chunk, series });
+        self.register_series(slot, Series { chunk, last_chunk, series });
         if refs.set_slot(self.place, series, slot) { Ok(()) } else { Err(Malformed("series reference")) }
     }
 

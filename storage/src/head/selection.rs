@@ -16,7 +16,7 @@ use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use super::histograms::OutOfOrderHistograms;
 use super::lookup::{ChunkWalk, first_ts};
 use crate::chunk::chunk_file::{ChunkBytes, ChunkDamage, ChunkHeader, ChunkKind, ChunkPtr};
-use crate::chunk::files::{ChunkFileList, FoundChunks};
+use crate::chunk::files::{ChunkFileList, RecoveredChunks};
 use crate::read::histograms::{self, HistogramDetail, HistogramRequest};
 use crate::read::{Estimate, ReadError, SampleColumns, share_within};
 use crate::record::SeriesRef;
@@ -51,7 +51,7 @@ pub struct HeadSelection {
     has_start_timestamps: bool,
     tombstones: HashMap<SeriesRef, Vec<TimeRange>>,
     /// Looked for only where chunks are damaged.
-    found: OnceLock<FoundChunks>,
+    found: OnceLock<RecoveredChunks>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -194,7 +194,7 @@ impl HeadSelection {
         &self,
         i: usize,
         range: TimeRange,
-        found: Option<&FoundChunks>,
+        found: Option<&RecoveredChunks>,
         out: &mut SampleColumns,
     ) -> Result<(), ReadError> {
         out.clear();
@@ -277,7 +277,7 @@ impl HeadSelection {
         &self,
         series: &SelectedSeries,
         range: TimeRange,
-        found: Option<&FoundChunks>,
+        found: Option<&RecoveredChunks>,
         out: &mut SampleColumns,
     ) -> Result<NeedsSort, ChunkDamage> {
         let mut out_of_order = NeedsSort::default();

@@ -15,12 +15,12 @@ fn series(name: &str) -> LabelSet {
     labels(&[("__name__", name), ("job", "a")])
 }
 
-fn place(until_ms: i64, series: u64) -> ImportPlace {
-    ImportPlace { until_ms, series }
+fn place(until_ms: i64, series: u64) -> ImportPosition {
+    ImportPosition { until_ms, series }
 }
 
 /// A part with two series that have a sample each 10 s.
-fn part(window: BlockSpan, from: Option<ImportPlace>, to: ImportPlace) -> ImportPart {
+fn part(window: BlockSpan, from: Option<ImportPosition>, to: ImportPosition) -> ImportPart {
     let read = move |i: usize, samples: &mut SampleColumns| {
         samples.ts = (window.start_ms..window.end_ms).step_by(10_000).collect();
         samples.values = samples.ts.iter().map(|ts| value(i, *ts)).collect();
@@ -70,14 +70,14 @@ async fn a_block_is_imported_once() {
     assert_eq!(import(&node, second_day(), owner(1)).await.unwrap(), 2 * 120);
     assert_eq!(node.dump().await, expected(2 * DAY_MS));
     let manifest = node.manifest().await;
-    assert_eq!((manifest.files.len(), manifest.import_place(BLOCK)), (2, Some(place(2 * DAY_MS, 0))));
-    assert_eq!(manifest.import_place("01HF8Q2ZZZ000000000000TEST_1"), None);
+    assert_eq!((manifest.files.len(), manifest.import_position(BLOCK)), (2, Some(place(2 * DAY_MS, 0))));
+    assert_eq!(manifest.import_position("01HF8Q2ZZZ000000000000TEST_1"), None);
     assert_eq!(node.metrics.samples_imported.get(), 4 * 120);
     // The note outlives garbage collection and the files.
     node.catalog.collect_garbage(&tenant(), 10 * GRACE_MS).await.unwrap();
     let keys = manifest.files.iter().map(|file| file.key.clone()).collect();
     let gone = node.catalog.begin_change(&tenant()).await.commit(&Edit::RemoveFiles(keys), owner(1), 0).await.unwrap();
-    assert_eq!(gone.import_place(BLOCK), Some(place(2 * DAY_MS, 0)));
+    assert_eq!(gone.import_position(BLOCK), Some(place(2 * DAY_MS, 0)));
 }
 
 /// A slice that the head has yet is not taken for sealed because an imported file is of the same time.

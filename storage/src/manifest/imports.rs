@@ -12,21 +12,21 @@ use crate::keys::{ROOT, is_imported};
 /// Up to where the series of a partition in a block are imported: their samples before a time, and those of the first few series in the part that
 /// begins there. Whoever imports says what a part is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ImportPlace {
+pub struct ImportPosition {
     pub until_ms: TimestampMs,
     pub series: u64,
 }
 
 impl Manifest {
     /// How far a block has come; `None` before its first part.
-    pub fn import_place(&self, block: &str) -> Option<ImportPlace> {
+    pub fn import_position(&self, block: &str) -> Option<ImportPosition> {
         let prefix = self.note_prefix(block);
         let place = self.retired.iter().find_map(|retired| retired.key.strip_prefix(&prefix))?;
         let (until_ms, series) = place.rsplit_once('_')?;
-        Some(ImportPlace { until_ms: until_ms.parse().ok()?, series: series.parse().ok()? })
+        Some(ImportPosition { until_ms: until_ms.parse().ok()?, series: series.parse().ok()? })
     }
 
-    pub(super) fn record_imported(&mut self, block: &str, place: ImportPlace) {
+    pub(super) fn record_imported(&mut self, block: &str, place: ImportPosition) {
         let prefix = self.note_prefix(block);
         self.retired.retain(|retired| !retired.key.starts_with(&prefix));
         let key = format!("{prefix}{}_{}", place.until_ms, place.series);

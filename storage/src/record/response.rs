@@ -1,6 +1,6 @@
 //! What applying a command says back: the verdict on each sample that did not simply go in.
 
-use pharos_append::{RejectReason, SamplePlace};
+use pharos_append::{RejectReason, SamplePosition};
 use pharos_model::binary::{Malformed, Reader, put_signed, put_varint};
 
 use super::{RecordError, SeriesRef};
@@ -8,7 +8,7 @@ use super::{RecordError, SeriesRef};
 /// One refused sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RejectedSample {
-    pub place: SamplePlace,
+    pub place: SamplePosition,
     pub reason: RejectReason,
 }
 
@@ -54,8 +54,8 @@ impl AppendResponse {
         put_varint(&mut out, self.rejected.len() as u64);
         for RejectedSample { place, reason } in &self.rejected {
             let (position, list) = match *place {
-                SamplePlace::Known(position) => (position, 0),
-                SamplePlace::Fresh(position) => (position, 1),
+                SamplePosition::Known(position) => (position, 0),
+                SamplePosition::Fresh(position) => (position, 1),
             };
             put_varint(&mut out, (position as u64) << 1 | list);
             out.push(number(*reason));
@@ -136,7 +136,7 @@ fn decode_stale(reader: &mut Reader<'_>) -> Result<Vec<u32>, Malformed> {
 fn decode_rejected(reader: &mut Reader<'_>) -> Result<RejectedSample, Malformed> {
     let place = reader.varint("place of a refused sample")?;
     let position = u32::try_from(place >> 1).map_err(|_| Malformed("place of a refused sample"))? as usize;
-    let place = if place & 1 == 0 { SamplePlace::Known(position) } else { SamplePlace::Fresh(position) };
+    let place = if place & 1 == 0 { SamplePosition::Known(position) } else { SamplePosition::Fresh(position) };
     let number = usize::from(reader.u8("refusal")?);
     let reason = *REJECT_REASONS.get(number).ok_or(Malformed("refusal"))?;
     Ok(RejectedSample { place, reason })

@@ -1,4 +1,4 @@
-use pharos_append::{RejectReason, SamplePlace};
+use pharos_append::{RejectReason, SamplePosition};
 use pharos_model::{Exemplar, LabelSet, MatchOp, Matcher, TenantId, TimeRange};
 use proptest::prelude::*;
 
@@ -125,7 +125,7 @@ proptest! {
         let rejected = rejected
             .into_iter()
             .map(|(at, known, code)| RejectedSample {
-                place: if known { SamplePlace::Known(at as usize) } else { SamplePlace::Fresh(at as usize) },
+                place: if known { SamplePosition::Known(at as usize) } else { SamplePosition::Fresh(at as usize) },
                 reason: [
                     RejectReason::OutOfOrder,
                     RejectReason::TooOld,
@@ -177,7 +177,7 @@ fn reject_reasons_keep_their_numbers() {
         RejectReason::SeriesLimit,
     ];
     let rejected =
-        (1..).zip(rejections).map(|(at, reason)| RejectedSample { place: SamplePlace::Fresh(at), reason }).collect();
+        (1..).zip(rejections).map(|(at, reason)| RejectedSample { place: SamplePosition::Fresh(at), reason }).collect();
     let answer = AppendResponse { rejected, ..AppendResponse::default() };
     assert_eq!(answer.encode(), [1, 0, 0, 0, 5, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4]);
 }

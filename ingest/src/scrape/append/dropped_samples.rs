@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use pharos_append::{AppendOutcome, RejectReason, SamplePlace};
+use pharos_append::{AppendOutcome, RejectReason, SamplePosition};
 use pharos_config::label_limits::LabelLimitError;
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -60,7 +60,7 @@ impl DroppedSamples {
         }
     }
 
-    pub(super) fn add(&mut self, outcome: &AppendOutcome, is_line: impl Fn(SamplePlace) -> bool) {
+    pub(super) fn add(&mut self, outcome: &AppendOutcome, is_line: impl Fn(SamplePosition) -> bool) {
         for (place, refusal) in &outcome.rejected {
             if is_line(*place) {
                 *self.by_store.entry(*refusal).or_default() += 1;
@@ -142,10 +142,11 @@ mod tests {
             (vec![(0, RejectReason::OutOfOrder), (1, RejectReason::OutOfOrder)], true, 1),
             (vec![(0, RejectReason::TooOld), (1, RejectReason::TooOld)], false, 1),
         ] {
-            let rejected = places.into_iter().map(|(at, refusal)| (SamplePlace::Known(at), refusal)).collect();
+            let rejected = places.into_iter().map(|(at, refusal)| (SamplePosition::Known(at), refusal)).collect();
             let mut refusals = DroppedSamples::default();
-            refusals
-                .add(&AppendOutcome { rejected, ..AppendOutcome::default() }, |place| place == SamplePlace::Known(0));
+            refusals.add(&AppendOutcome { rejected, ..AppendOutcome::default() }, |place| {
+                place == SamplePosition::Known(0)
+            });
             assert_eq!((refusals.has_rival, refusals.by_store.values().sum::<usize>()), (rival, lines));
         }
     }

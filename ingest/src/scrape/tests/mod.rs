@@ -21,7 +21,7 @@ use bytes::Bytes;
 use http::HeaderValue;
 use parking_lot::Mutex;
 use pharos_append::{
-    AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePlace, SeriesExemplar, SeriesHandle, Sink,
+    AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesExemplar, SeriesHandle, Sink,
 };
 use pharos_config::fs::InMemory;
 use pharos_config::{ScrapeConfig, TargetGroup};
@@ -110,7 +110,7 @@ impl StoredSample {
             }
             self.keep_histogram(known.series, &batch.histograms.known, i);
             let sample = Sample { ts: known.ts, value: known.value };
-            self.store(known.series, sample, SamplePlace::Known(i), &mut outcome);
+            self.store(known.series, sample, SamplePosition::Known(i), &mut outcome);
         }
         self.fresh.push(batch.fresh.len());
         for (i, fresh) in batch.fresh.into_iter().enumerate() {
@@ -120,7 +120,7 @@ impl StoredSample {
                 self.series.push((fresh.labels, Vec::new()));
             }
             self.keep_histogram(series, &batch.histograms.fresh, i);
-            let taken = self.store(series, fresh.sample, SamplePlace::Fresh(i), &mut outcome);
+            let taken = self.store(series, fresh.sample, SamplePosition::Fresh(i), &mut outcome);
             outcome.handles.push(taken.then_some(series));
         }
         self.exemplars.extend(batch.exemplars);
@@ -133,7 +133,13 @@ impl StoredSample {
         self.histograms.extend(found.map(|(_, histogram)| format!("{labels} {}", histogram.to_float())));
     }
 
-    fn store(&mut self, series: SeriesHandle, sample: Sample, place: SamplePlace, outcome: &mut AppendOutcome) -> bool {
+    fn store(
+        &mut self,
+        series: SeriesHandle,
+        sample: Sample,
+        place: SamplePosition,
+        outcome: &mut AppendOutcome,
+    ) -> bool {
         let (labels, samples) = &mut self.series[series.0 as usize];
         match self.refuse.iter().find(|(name, _)| labels.metric_name() == Some(name)) {
             Some((_, refusal)) => {

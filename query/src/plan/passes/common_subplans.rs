@@ -128,12 +128,12 @@ struct Shared {
 
 impl Rewrite<'_> {
     fn part(&mut self, tagged: &Tagged<'_>) -> Plan {
-        let Some(share) = self.next_place(tagged) else { return self.node(tagged) };
+        let Some(share) = self.next_position(tagged) else { return self.node(tagged) };
         let plan = self.shares[&tagged.part].plan.clone();
         Plan { shape: plan.shape, span: plan.span, op: Op::Share(share), inputs: vec![plan] }
     }
 
-    fn next_place(&mut self, tagged: &Tagged<'_>) -> Option<SharedPlan> {
+    fn next_position(&mut self, tagged: &Tagged<'_>) -> Option<SharedPlan> {
         let places = self.places[tagged.part];
         if places < 2 || !self.known.can_share(tagged) {
             return None;

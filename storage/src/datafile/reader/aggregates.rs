@@ -26,7 +26,7 @@ impl AggregatePages {
 }
 
 /// The place of an aggregate in [`AGGREGATES`].
-fn place_of(aggregate: Aggregate) -> Option<usize> {
+fn position_of(aggregate: Aggregate) -> Option<usize> {
     match aggregate {
         Aggregate::Last => None,
         Aggregate::Sum => Some(0),
@@ -39,7 +39,7 @@ impl RowReader {
     /// The columns that are read besides those of the samples: none of a row with histograms, which has all of its floats.
     pub(super) fn aggregate_columns(&self, row: u32) -> Vec<SampleColumn> {
         let index = self.file.index();
-        match place_of(self.aggregate).filter(|_| index.is_downsampled() && !index.row_layout(row).histograms) {
+        match position_of(self.aggregate).filter(|_| index.is_downsampled() && !index.row_layout(row).histograms) {
             Some(place) => std::iter::once(SampleColumn::Counts).chain(AGGREGATES[place]).collect(),
             None => Vec::new(),
         }
@@ -53,7 +53,7 @@ impl RowReader {
         floats: usize,
         out: &mut SampleColumns,
     ) -> Result<(), String> {
-        let place = place_of(aggregate).expect("there are columns to read");
+        let place = position_of(aggregate).expect("there are columns to read");
         let [distances_of, doubles_of] = AGGREGATES[place];
         let scale = self.file.index().row_layout(row).scale;
         let AggregatePages { counts, distances, doubles } = std::mem::take(&mut self.aggregates);

@@ -7,7 +7,7 @@ use pharos_model::{TimeRange, TimestampMs};
 
 use super::{HeadSelection, SelectedSeries};
 use crate::chunk::chunk_file::{ChunkBytes, ChunkPtr};
-use crate::chunk::files::FoundChunks;
+use crate::chunk::files::RecoveredChunks;
 use crate::head::lookup::first_ts;
 use crate::read::{ReadError, SampleColumns};
 
@@ -39,7 +39,7 @@ impl HeadSelection {
     }
 
     /// The times between whole chunks that do not lead to one another, within `range`.
-    fn lost(&self, series: &SelectedSeries, found: &FoundChunks, range: TimeRange) -> TimeRange {
+    fn lost(&self, series: &SelectedSeries, found: &RecoveredChunks, range: TimeRange) -> TimeRange {
         let open = &self.streams[series.stream_at..][..usize::from(series.stream_len)];
         let mut newer_ts = first_ts(open).unwrap_or(range.end_ms);
         let mut expected = series.last_chunk;

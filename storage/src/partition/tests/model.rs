@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use pharos_append::SamplePlace;
+use pharos_append::SamplePosition;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -133,7 +133,7 @@ enum Verdict {
 /// The newest time of the head before the record, the out-of-order window, and the record's time.
 type Bounds = (Option<i64>, i64, Option<i64>);
 
-fn note(verdict: Verdict, place: SamplePlace, answer: &mut AppendResponse) {
+fn note(verdict: Verdict, place: SamplePosition, answer: &mut AppendResponse) {
     match verdict {
         Verdict::Stored => {}
         Verdict::Duplicate => answer.duplicates += 1,
@@ -329,7 +329,7 @@ impl Bench {
                 continue;
             }
             let verdict = self.model.take(&labels(series), ts, bits, bounds);
-            note(verdict, SamplePlace::Known(at), &mut expected);
+            note(verdict, SamplePosition::Known(at), &mut expected);
         }
         assert_eq!(answer.fresh.len(), fresh.len());
         for (at, &&(series, ts, bits)) in fresh.iter().enumerate() {
@@ -342,7 +342,7 @@ impl Bench {
             assert_eq!(answer.fresh[at], self.model.series.get(&labels).map(|series| series.reference));
             self.references.extend(answer.fresh[at].map(|reference| (series, reference)));
             let verdict = self.model.take(&labels, ts, bits, bounds);
-            note(verdict, SamplePlace::Fresh(at), &mut expected);
+            note(verdict, SamplePosition::Fresh(at), &mut expected);
         }
         assert_eq!(answer, expected);
         for at in &expected.unknown_refs {

@@ -9,7 +9,8 @@ import { fileURLToPath } from "node:url";
 const here = dirname(fileURLToPath(import.meta.url));
 const outdir = await mkdtemp(join(tmpdir(), "pharos-pages-"));
 const entryPoints = (await readdir(here)).filter((name) => name.endsWith(".test.ts")).map((name) => join(here, name));
-await build({ entryPoints, outdir, bundle: true, platform: "node", format: "esm", outExtension: { ".js": ".mjs" }, logLevel: "warning" });
+// The same files of packages as the pages get.
+await build({ entryPoints, outdir, bundle: true, platform: "node", mainFields: ["module", "main"], format: "esm", outExtension: { ".js": ".mjs" }, logLevel: "warning" });
 const tests = (await readdir(outdir)).map((name) => join(outdir, name));
 const { status } = spawnSync(process.execPath, ["--test", "--test-reporter=dot", ...tests], { stdio: "inherit" });
 await rm(outdir, { recursive: true });

@@ -14,6 +14,8 @@ export function completion(names: Names, before: () => string[]): ReturnType<typ
   const all = newCompleteStrategy({ remote: names });
   return {
     promQL: async (context) => {
+      // Most expressions end so, and Enter would take an operator in place of running them.
+      if (!context.explicit && context.matchBefore(/\)/)) return null;
       const result = await all.promQL(context);
       const from = result?.from ?? context.pos;
       const known = from === 0 ? before().map(past) : [];

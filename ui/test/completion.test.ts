@@ -1,0 +1,20 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CompletionContext } from "@codemirror/autocomplete";
+import { EditorState } from "@codemirror/state";
+import { PromQLExtension } from "@prometheus-io/codemirror-promql";
+import { completion } from "../src/editor/completion";
+import { Names } from "../src/editor/names";
+
+async function offers(doc: string, isAsked = false): Promise<boolean> {
+  const state = EditorState.create({ doc, extensions: new PromQLExtension().asExtension() });
+  const names = new Names(() => Promise.reject(new Error("no node")));
+  const found = await completion(names, () => []).promQL(new CompletionContext(state, doc.length, isAsked));
+  return Boolean(found?.options.length);
+}
+
+test("nothing is offered unasked after a closing parenthesis, so that Enter runs the query", async () => {
+  assert.equal(await offers("rate(up[5m])"), false);
+  assert.equal(await offers("rate(up[5m])", true), true);
+  assert.equal(await offers("rate(up[5m]) an"), true);
+});

@@ -135,6 +135,7 @@ const WIDE = {
       await shows(page, "[aria-pressed=true]", name);
     }
   },
+  // The last of all: a thread of the node may go on computing what was ended.
   async "a running query is ended, and who asked is told"(page) {
     const asking = await page.context().newPage();
     await open(asking, `query?g0.expr=${ENDLESS}&g0.tab=graph&g0.range_input=3h&g0.res_step=1`);
@@ -159,7 +160,7 @@ const TOUCHED = {
 };
 
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox"] });
-const SCREENS = [[WIDE, { viewport: { width: 1400, height: 900 } }], [TOUCHED, { viewport: { width: 360, height: 640 }, hasTouch: true, isMobile: true }]];
+const SCREENS = [[TOUCHED, { viewport: { width: 360, height: 640 }, hasTouch: true, isMobile: true }], [WIDE, { viewport: { width: 1400, height: 900 } }]];
 for (const [claims, screen] of SCREENS) {
   for (const [claim, check] of Object.entries(claims).filter(([name]) => name.includes(only))) {
     const context = await browser.newContext(screen);

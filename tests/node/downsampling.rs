@@ -1,14 +1,21 @@
 //! Downsampled copies as the API has them, and the limit on what a query reads from the store.
 
 use serde_json::Value;
+use tempfile::TempDir;
 
 use crate::harness::{NO_SCRAPES, Node, eventually, now_ms};
 
 const MINUTE_MS: i64 = 60_000;
 
-/// With a counter whose first 24 minutes are sealed, compacted and copied. Also answers when it begins, in seconds.
-fn node_with_copies(flags: &[&str]) -> (Node, i64) {
-    let node = Node::start(NO_SCRAPES, &[&["--storage.seal-interval=1m", "--storage.downsampling"], flags].concat());
+/// With a counter whose first 24 minutes are sealed, compacted and copied. Also answers when it begins, in seconds, and where its files are.
+fn node_with_copies(flags: &[&str]) -> (Node, i64, TempDir) {
+    // In memory, because nothing is compacted on a disk that is nine tenths full.
+    let store = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap();
+    let url = format!("--object-store=file://{}", store.path().display());
+    let node = Node::start(
+        NO_SCRAPES,
+        &[&[url.as_str(), "--storage.seal-interval=1m", "--storage.downsampling"], flags].concat(),
+    );
     let start_ms = (now_ms() / (60 * MINUTE_MS) - 3) * 60 * MINUTE_MS;
     let labels = [("__name__", "m_total"), ("instance", "a"), ("job", "b")];
     // A slice is sealed once the newest sample is 65 minutes later.
@@ -17,7 +24,7 @@ fn node_with_copies(flags: &[&str]) -> (Node, i64) {
     eventually("there are copies", || {
         node.get("/metrics").1.contains("pharos_storage_downsampled_files{resolution=\"5m\"} 2\n")
     });
-    (node, start_ms / 1000)
+    (node, start_ms / 1000, store)
 }
 
 fn path(query: &str, start: i64, more: &str) -> String {
@@ -26,7 +33,7 @@ fn path(query: &str, start: i64, more: &str) -> String {
 
 #[test]
 fn the_answer_names_the_resolution_that_was_read() {
-    let (node, start) = node_with_copies(&[]);
+    let (node, start, _store) = node_with_copies(&[]);
     let (exact, near) = ("max_over_time(m_total[10m])", "rate(m_total[30m])");
     for (query, asked, read) in [
         (exact, "", Some("5m")),
@@ -47,7 +54,7 @@ fn the_answer_names_the_resolution_that_was_read() {
 
 #[test]
 fn a_query_that_reads_too_much_from_the_store_is_told_what_to_do() {
-    let (node, start) = node_with_copies(&["--query.max-store-bytes=10B"]);
+    let (node, start, _store) = node_with_copies(&["--query.max-store-bytes=10B"]);
     let (status, answer) = node.get(&path("rate(m_total[30m])", start, ""));
     assert!(status == 422 && answer.contains("--query.max-store-bytes"), "{status}: {answer}");
 }

@@ -135,7 +135,6 @@ const WIDE = {
       await shows(page, "[aria-pressed=true]", name);
     }
   },
-  // The last of all: a thread of the node may go on computing what was ended.
   async "a running query is ended, and who asked is told"(page) {
     const asking = await page.context().newPage();
     await open(asking, `query?g0.expr=${ENDLESS}&g0.tab=graph&g0.range_input=3h&g0.res_step=1`);

@@ -5,7 +5,7 @@
 //! subtraction; either way the result is the same to the bit as that of a plain loop over the window.
 
 use super::counts;
-use super::windows::Windows;
+use super::windows::{Window, Windows};
 use crate::functions::grid::{Samples, StepWriter};
 
 /// Steps that are computed together. Their intermediate values stay in the first-level cache.
@@ -51,6 +51,21 @@ pub(super) fn extrapolated<const COUNTER: bool, const RATE: bool>(
     if COUNTER && counts::has_reset(samples.values) {
         counts::count_resets(samples.values, resets);
     }
+    if resets.is_empty() {
+        let unchecked = std::iter::from_fn(move || windows.next_unchecked());
+        in_blocks::<COUNTER, RATE>(unchecked, (samples, &[]), range_secs, block, out);
+    } else {
+        in_blocks::<COUNTER, RATE>(windows, (samples, resets), range_secs, block, out);
+    }
+}
+
+fn in_blocks<const COUNTER: bool, const RATE: bool>(
+    mut windows: impl Iterator<Item = Window>,
+    (samples, resets): (Samples<'_>, &[u32]),
+    range_secs: f64,
+    block: &mut Block,
+    out: &mut StepWriter<'_>,
+) {
     let mut done = 0;
     while done < out.values.len() {
         let steps = BLOCK.min(out.values.len() - done);

@@ -83,6 +83,22 @@ impl<'a> Windows<'a> {
         Self { is_over, ..self }
     }
 
+    /// For functions that do not read a window sample by sample, and so never take long.
+    #[inline]
+    pub(super) fn next_unchecked(&mut self) -> Option<Window> {
+        if self.next_step == self.steps {
+            return None;
+        }
+        let (step, end_ms) = (self.next_step, self.next_end_ms);
+        let start_ms = end_ms.saturating_sub(self.range_ms);
+        self.next_step += 1;
+        self.next_end_ms = end_ms.saturating_add(self.step_ms);
+        self.end = advance(self.ts, self.end, end_ms.saturating_add(self.after_ms));
+        self.first = advance(self.ts, self.first, start_ms.saturating_sub(self.before_ms));
+        *self.samples_read += (self.end - self.first) as u64;
+        Some(Window { step, start_ms, end_ms, first: self.first, end: self.end })
+    }
+
     #[cold]
     fn check(&mut self) {
         self.check_at = *self.samples_read + SAMPLES_PER_CHECK;
@@ -103,20 +119,11 @@ impl Iterator for Windows<'_> {
 
     #[inline]
     fn next(&mut self) -> Option<Window> {
-        if self.next_step == self.steps {
-            return None;
-        }
-        let (step, end_ms) = (self.next_step, self.next_end_ms);
-        let start_ms = end_ms.saturating_sub(self.range_ms);
-        self.next_step += 1;
-        self.next_end_ms = end_ms.saturating_add(self.step_ms);
-        self.end = advance(self.ts, self.end, end_ms.saturating_add(self.after_ms));
-        self.first = advance(self.ts, self.first, start_ms.saturating_sub(self.before_ms));
-        *self.samples_read += (self.end - self.first) as u64;
+        let window = self.next_unchecked();
         if *self.samples_read >= self.check_at {
             self.check();
         }
-        Some(Window { step, start_ms, end_ms, first: self.first, end: self.end })
+        window
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {

@@ -13,7 +13,6 @@ from servers import Server
 from wire import field, varint
 
 MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
-HEADERS = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy", "X-Prometheus-Remote-Write-Version": "0.1.0"}
 STALE = b"\x09" + struct.pack("<Q", 0x7FF0000000000002)
 INSTANCES = 12
 BOUNDS = ["0.1", "0.5", "1.0", "5.0", "+Inf"]
@@ -81,7 +80,7 @@ def requests(start_ms: int, days: int, seed: int) -> Iterator[bytes]:
 
 def write(server: Server, start_ms: int, days: int, seed: int) -> None:
     for request in requests(start_ms, days, seed):
-        status, answer = server.ask("POST", "/api/v1/write", bytes(snappy.compress_raw(request)), HEADERS)
+        status, answer = server.write(bytes(snappy.compress_raw(request)))
         assert status == 204, (status, answer)
 
 

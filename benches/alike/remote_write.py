@@ -24,7 +24,6 @@ from wire import field, fields, take_varint, varint
 
 VERSIONS = {"1.0": "prometheus.WriteRequest", "2.0": "io.prometheus.write.v2.Request"}
 RECEIVER = ["--web.enable-remote-write-receiver", *(f"--web.remote-write-receiver.accepted-protobuf-messages={name}" for name in VERSIONS.values())]
-HEADERS = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy", "X-Prometheus-Remote-Write-Version": "0.1.0"}
 FAULTS = ["500", "429", "429 without Retry-After", "slow", "too slow", "answer lost"]
 TIMEOUT_SECONDS = 2
 SERIES = 100
@@ -37,7 +36,7 @@ def labels(number: int) -> bytes:
 
 
 def write(node: Server, request: bytes) -> bool:
-    return node.ask("POST", "/api/v1/write", bytes(snappy.compress_raw(request)), HEADERS)[0] == 204
+    return node.write(bytes(snappy.compress_raw(request)))[0] == 204
 
 
 def write_next(nodes: list[Server], chance: Random, acknowledged: Samples) -> None:

@@ -14,6 +14,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
+WRITE_HEADERS = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy", "X-Prometheus-Remote-Write-Version": "0.1.0"}
+
 _given: set[int] = set()
 
 
@@ -77,6 +79,10 @@ class Server:
     def ask(self, method: str, path: str, body: bytes = b"", headers: Mapping[str, str] = {}) -> tuple[int, bytes]:
         status, _, answer = self.exchange(method, path, body, headers)
         return status, answer
+
+    def write(self, compressed: bytes) -> tuple[int, bytes]:
+        """A request of remote write 1.0."""
+        return self.ask("POST", "/api/v1/write", compressed, WRITE_HEADERS)
 
     def data(self, path: str, **parameters: object) -> Any:
         status, body = self.ask("GET", f"{path}?{urlencode(parameters)}")

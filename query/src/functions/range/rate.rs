@@ -51,6 +51,7 @@ pub(super) fn extrapolated<const COUNTER: bool, const RATE: bool>(
     if COUNTER && counts::has_reset(samples.values) {
         counts::count_resets(samples.values, resets);
     }
+    // Without resets a window takes one subtraction, and a look at whether the query is over would add 6 % to it.
     if resets.is_empty() {
         let unchecked = std::iter::from_fn(move || windows.next_unchecked());
         in_blocks::<COUNTER, RATE>(unchecked, (samples, &[]), range_secs, block, out);

@@ -2,6 +2,7 @@
 # make demo    three nodes on this machine that scrape each other
 # make release the program without its symbols, and these in a file of their own: target/dist
 # make packages  a release archive, .deb and .rpm in target/dist/packages;  make image  the container image;  both: ARCH=arm64 for another machine
+# make check-deploy   installs them in each way, as root and apart from this machine, and looks at the chart;  PHAROS=FILE for a program that is built
 # make test    every check and test
 # make verify  checks only: format, lints, arrows between crates
 # make t CRATE=storage   one crate's tests;  make quick CRATE=storage   without the long ones;  ONLY=compact  those with this in their names
@@ -34,6 +35,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 export SYSROOT := /usr/aarch64-linux-gnu
 # What runs here, and writes manual pages and completions.
 export RUNS := $(TARGET)/dist/pharos
+export EMULATOR := qemu-aarch64
 OBJCOPY := aarch64-linux-gnu-objcopy
 endif
 BUILT := $(TARGET)/$(CARGO_BUILD_TARGET:%=%/)release
@@ -46,7 +48,7 @@ export PYTHON
 export PATH := $(PATH):$(dir $(PYTHON))
 # `--workspace` everywhere: another selection of packages means other features, and another build of DataFusion.
 
-.PHONY: run demo release packages image test verify t quick fix reference peers bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
+.PHONY: run demo release packages image check-deploy test verify t quick fix reference peers bench versus fuzz differential simulate simulate-alerts jepsen jepsen-short jepsen-bugs
 
 run: release
 	$(DIST)/pharos server --config.file=deploy/prometheus.yml --storage.path=./data --web.listen-address=$(LISTEN)
@@ -66,6 +68,10 @@ packages: release
 
 image: release
 	PHAROS=$(DIST)/pharos deploy/image/build.sh
+
+check-deploy: $(if $(PHAROS),,release)
+	PHAROS=$(or $(PHAROS),$(DIST)/pharos) deploy/check.sh
+	deploy/helm/check.sh
 
 test: verify peers
 	$(CARGO) test --workspace

@@ -1,0 +1,43 @@
+#!/usr/bin/env bash
+# One of the ways archive, deb and rpm, in the namespaces that check.sh gives it: from nothing to a graph by the commands of the manual.
+# Packages are also upgraded, gone back from and removed.
+set -euo pipefail
+WAY="$1"
+[ $$ = 1 ] || { echo "deploy/check.sh calls this" >&2; exit 1; }
+. "$DEPLOY/check/common.sh"
+. "$DEPLOY/check/machine.sh"
+. "$DEPLOY/check/upgrade.sh"
+
+need curl jq ip
+[ -z "${EMULATOR:-}" ] || skip "the program is for another machine"
+case "$WAY" in
+archive) heading="By hand" ;;
+deb) need apt && heading="Debian and Ubuntu" ;;
+rpm) need rpm && heading="Fedora and RHEL" ;;
+esac
+commands="$(commands_of "$heading")" || fail "the manual has no commands below \"$heading\""
+ip link set lo up
+boot
+
+SECONDS=0
+typed "$commands"
+await has_graph pharos
+took "$WAY: from nothing to a graph"
+typed "systemctl is-enabled pharos"
+[ "$(inside ps --format user= --pid "$(service MainPID)")" = pharos ] || fail "the service is not its own user's"
+[ "$(service NRestarts)" = 0 ] || fail "the service has failed meanwhile"
+get /api/v1/rules | jq --exit-status '.data.groups | length > 0' >/dev/null || fail "the alerts on Pharos itself are not read"
+[ "$WAY" != archive ] || exit 0
+# apt would bring it along; here it is there only where this machine has it.
+if [ "$WAY" = deb ] && inside systemctl start prometheus-node-exporter 2>/dev/null; then
+	await has_graph node
+fi
+
+typed "test -s /usr/share/man/man1/pharos-server.1.gz -a -s /usr/share/bash-completion/completions/pharos"
+upgrade_and_go_back
+
+typed "$(manager) remove pharos"
+! inside pgrep --exact pharos >/dev/null || fail "the node runs on after its removal"
+typed "test ! -e /usr/bin/pharos -a -s /var/lib/pharos/cluster/node.json; grep 'scrape_interval: 1s' /etc/pharos/prometheus.yml*"
+[ "$WAY" = rpm ] || typed "apt purge pharos; test ! -e /var/lib/pharos -a ! -e /etc/pharos -a ! -e /etc/default/pharos"
+took "$WAY: removed"

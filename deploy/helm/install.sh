@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the chart, grows it, shrinks it, upgrades it and takes it away: ../kubernetes/server.sh ./install.sh
+# Installs the chart, grows it, shrinks it, upgrades it, enlarges its volumes and takes it away: ../kubernetes/server.sh ./install.sh
 # There are no machines. Pods are said to run, jobs to have done their work, so that all that Kubernetes and Helm do can be seen.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -31,7 +31,36 @@ is() {
 	done
 }
 authority() { k get secret try-pharos-tls --output=jsonpath='{.data.ca\.crt}'; }
+all_of() { k get "$1" --output=jsonpath="{range .items[*]}{$2}{'\n'}{end}" | sort -u; }
 
+# Only claims that are bound, and of a class that allows it, can grow.
+make_volumes() {
+	kubectl create --filename=- <<-END
+		{"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "disks.example.com", "allowVolumeExpansion": true,
+		"metadata": {"name": "disks", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}}
+	END
+	for number in 0 1 2 3 4; do
+		kubectl create --filename=- <<-END
+			{"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk-$number"}, "spec": {"storageClassName": "disks",
+			"capacity": {"storage": "50Gi"}, "accessModes": ["ReadWriteOnce"], "csi": {"driver": "disks.example.com", "volumeHandle": "$number"}}}
+		END
+	done
+}
+# The steps of docs/manual/helm.md#larger-volumes.
+enlarge_volumes() {
+	local pods
+	pods="$(all_of pods .metadata.uid)"
+	k wait pvc --all --for=jsonpath='{.status.phase}=Bound' --timeout=2m
+	for i in 0 1 2; do k patch pvc "data-try-pharos-$i" --patch '{"spec":{"resources":{"requests":{"storage":"200Gi"}}}}'; done
+	k delete statefulset try-pharos --cascade=orphan
+	chart upgrade --reuse-values --set persistence.size=200Gi --wait
+	[ "$(all_of pvc .spec.resources.requests.storage)" = 200Gi ] || fail "claims have not grown"
+	[ "$(all_of statefulsets '.spec.volumeClaimTemplates[0].spec.resources.requests.storage')" = 200Gi ] || fail "new nodes would get small volumes"
+	[ "$(all_of pods '.metadata.ownerReferences[0].uid')" = "$(all_of statefulsets .metadata.uid)" ] || fail "pods are not the new StatefulSet's"
+	[ "$(all_of pods .metadata.uid)" = "$pods" ] || fail "pods have not gone on"
+}
+
+make_volumes >/dev/null
 kubectl create namespace monitoring >/dev/null
 # What the chart makes has to fit the strictest rules for pods.
 kubectl label namespace monitoring pod-security.kubernetes.io/{enforce,warn}=restricted >/dev/null
@@ -61,8 +90,10 @@ is pods 3
 is pvc 3
 echo "three nodes and their volumes are left; another version"
 chart upgrade --reuse-values --set image.tag=next --wait
-[ "$(k get pods --output=jsonpath='{.items[*].spec.containers[0].image}' | tr ' ' '\n' | sort -u)" = localhost/pharos:next ] || fail "pods are not new"
-echo "all are new; away and back"
+[ "$(all_of pods '.spec.containers[0].image')" = localhost/pharos:next ] || fail "pods are not new"
+echo "all are new; larger volumes"
+enlarge_volumes >/dev/null
+echo "the same pods have them; away and back"
 helm uninstall try --wait >/dev/null 2>&1
 is pods 0
 chart install --wait

@@ -2,11 +2,12 @@
 # Runs of the harness, one after the other; stops at the first that finds something. Everything is in the folder OUT.
 #   run.sh short   seven minutes, fixed seeds
 #   run.sh long    about an hour, new seeds
+#   run.sh alerts  each trouble, or those in TROUBLES, AT_ONCE (3) at a time: the alerts on Pharos itself have to fire and end. Goes through all
 # PHAROS and JEPSEN are the two programs, RATE is how many writes a second there are. NODES is how many nodes a cluster has; with 1 there is
 # no cluster. PHAROS_RELEASED is the program of an older release, if nodes are to be upgraded from it. TIME_BOUNDS=lenient is for machines
 # that others use too. Summaries are kept in OUT/results, `jepsen sum` adds them up.
 set -euo pipefail
-leg="${1:?short or long}"
+leg="${1:?short, long or alerts}"
 pharos="${PHAROS:-target/release/pharos}"
 jepsen="${JEPSEN:-target/release/jepsen}"
 out="${OUT:-target/jepsen}"
@@ -45,6 +46,24 @@ upgrade() {
 	if [ -n "${PHAROS_RELEASED:-}" ]; then cluster "$@" --released="$PHAROS_RELEASED" --quiet-ms=1500; fi
 }
 
+# What it says is printed at once, for others run beside it. Disks are kept only where something was found.
+trouble() {
+	local said status=0
+	said="$("$jepsen" trouble "$1" --pharos="$pharos" --alerts="$alerts" --out="$out/troubles/$1" 2>&1)" || status=1
+	printf '== %s\n%s\n' "$1" "$said"
+	if [ "$status" = 0 ]; then rm -rf "$out/troubles/$1"/*/disk.img "$out/troubles/$1/observer/data"; fi
+	return "$status"
+}
+
+troubles() {
+	rm -rf "${out:?}/troubles"
+	mkdir -p "$out/troubles"
+	local names="${TROUBLES:-$("$jepsen" troubles | cut -d' ' -f1)}"
+	export -f trouble
+	jepsen="$jepsen" pharos="$pharos" out="$out" alerts="$(dirname "$0")/../deploy/pharos-alerts.yml" \
+		xargs -n1 -P"${AT_ONCE:-3}" bash -c 'trouble "$1"' - <<<"${names:?}"
+}
+
 # A node makes one checkpoint a second, of one partition, and has to live that long. Where samples' time runs fast, slices are sealed.
 often=(--flag=--storage.checkpoint-interval=500ms)
 sealing=(--hours-of-samples=6 --flag=--storage.seal-interval=5m)
@@ -52,7 +71,6 @@ sealing=(--hours-of-samples=6 --flag=--storage.seal-interval=5m)
 deaths=kill,kill-leader,kill-majority,kill-all,terminate,rolling,pause-leader,pause-majority
 deaths+=,power-loss,power-loss-leader,power-loss-majority,power-loss-all,power-loss-and-pause
 links=partition,leader-alone,loss,loss-all,slow-link,slow-link-all,clock,disk-full,full-restart,slow-disk,hung-disk
-with_alerts=kill,pause,leader-alone,disk-full,full-restart,clock,damaged-log,damaged-checkpoints,expired-certificate,undeletable
 members=replace,resize
 accidents=clock-all,damaged-checkpoints,damaged-log,undeletable,expired-certificate
 # What is sealed is listed anew, so that there is something to delete; slowly enough that nodes look for it in between.
@@ -82,14 +100,19 @@ long)
 		cluster "bound-$round" --seconds=120 --paths=bound --faults="$links,$deaths"
 		cluster "sealing-$round" --seconds=180 --quiet-ms=8000 --faults=kill,terminate,power-loss,replace "${often[@]}" "${sealing[@]}"
 		cluster "accidents-$round" --seconds=180 --faults="$accidents,damaged-manifests,kill-leader,power-loss" "${often[@]}" "${listing[@]}"
-		cluster "own-alerts-$round" --seconds=300 --faults="$with_alerts" --own-alerts="$(dirname "$0")/../deploy/pharos-alerts.yml" "${often[@]}" "${listing[@]}"
 		upgrade "upgrade-$round" --seconds=120 --faults="upgrade,$deaths,partition"
 		run "alone-$round" --seconds=180 --quiet-ms=2500 --faults=kill,power-loss,full-restart,hung-disk "${often[@]}"
 		run "late-samples-$round" --seconds=90 --late-window=10m "${often[@]}"
 	done
+	if [ "${#isolated[@]}" -gt 0 ]; then troubles; fi
+	;;
+alerts)
+	troubles
+	echo "== all alerts fired and ended, after $((SECONDS - began)) s"
+	exit
 	;;
 *)
-	echo "short or long, not $leg" >&2
+	echo "short, long or alerts, not $leg" >&2
 	exit 2
 	;;
 esac

@@ -6,7 +6,6 @@ pub mod availability;
 pub mod graceful_stop;
 pub mod lease;
 pub mod limit;
-pub mod own_alerts;
 pub mod partial;
 pub mod register;
 pub mod resumption;

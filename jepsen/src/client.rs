@@ -7,7 +7,6 @@ mod reading;
 pub use encode::encode;
 pub use reading::Reading;
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -131,11 +130,10 @@ impl Client {
         status.is_success().then(|| String::from_utf8_lossy(&text).into_owned())
     }
 
-    pub async fn label_values(&self, api: &str, name: &str) -> Result<BTreeSet<String>, String> {
-        let asked = self.get(api, &format!("/api/v1/label/{name}/values")).await;
-        let (_, text) = asked.map_err(|error| error.to_string())?;
-        let mut answer: serde_json::Value = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
-        serde_json::from_value(answer["data"].take()).map_err(|error| error.to_string())
+    /// The `data` of what the API answers at this path.
+    pub async fn data(&self, api: &str, path: &str) -> Result<serde_json::Value, String> {
+        let (status, text) = self.get(api, path).await.map_err(|error| error.to_string())?;
+        cluster::data(status, &text)
     }
 
     async fn get(&self, api: &str, path: &str) -> Result<(StatusCode, Bytes), SendError> {

@@ -153,6 +153,11 @@ impl Environment {
         config.clone_into(&mut self.options.node.config);
     }
 
+    /// The flags of nodes that are started from now on.
+    pub fn set_flags(&mut self, flags: Vec<String>) {
+        self.options.node.flags = flags;
+    }
+
     /// Lets nodes that are started from now on notify, by the first of these; the others come with reloads.
     pub fn notify_by(&mut self, alerting: impl IntoIterator<Item = Alerting>) -> Result<()> {
         self.alerting = alerting.into_iter().collect();

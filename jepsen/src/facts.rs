@@ -1,6 +1,6 @@
 //! What is known of a run besides its history.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -26,9 +26,6 @@ pub struct Facts {
     pub crashes: Vec<String>,
     /// Lines of nodes' logs that no node should write.
     pub alarms: Vec<String>,
-    /// Which of the alerts on Pharos itself have fired, where they were evaluated.
-    #[serde(default)]
-    pub own_alerts: Option<BTreeSet<String>>,
     /// Why the run ended before its time.
     pub broken: Option<String>,
 }

@@ -21,10 +21,10 @@ pub mod targets;
 pub mod workload;
 
 pub mod bugs;
-mod observer;
 pub mod receiver;
 pub mod report;
 pub mod run;
+pub mod trouble;
 
 /// Exit status of a run in which a promise was broken.
 pub const VIOLATED: i32 = 1;

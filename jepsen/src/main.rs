@@ -13,6 +13,7 @@ use pharos_jepsen::env::net::NetKind;
 use pharos_jepsen::nemesis::Fault;
 use pharos_jepsen::report::{self, Report};
 use pharos_jepsen::run::{Facts, RunOptions, judge, run};
+use pharos_jepsen::trouble::{self, TROUBLES, TroubleOptions};
 use pharos_jepsen::{VIOLATED, bugs, history};
 
 /// Faults on real pharos nodes, and a judgement of what clients saw.
@@ -43,6 +44,10 @@ enum Task {
     },
     /// List faults, and why some cannot be had here
     Faults,
+    /// Get nodes into one trouble and out of it, and see that the alerts on Pharos itself fire and end
+    Trouble(TroubleOptions),
+    /// List troubles, with their alerts
+    Troubles,
     /// Plant known bugs in a copy of the tree, and see that they are caught
     Bugs {
         /// Names; all when none is given.
@@ -73,7 +78,7 @@ fn main() -> ExitCode {
 impl Task {
     fn start(self) -> Result<bool> {
         // Before there are threads: the program is replaced by itself.
-        if let Self::Run(_) = &self
+        if let Self::Run(_) | Self::Trouble(_) = &self
             && !isolation::is_inside()
             && isolation::is_possible()
         {
@@ -93,6 +98,13 @@ impl Task {
             }
             Self::Faults => {
                 list_faults();
+                Ok(true)
+            }
+            Self::Trouble(options) => trouble::run(&options).await,
+            Self::Troubles => {
+                for trouble in TROUBLES {
+                    println!("{:26} {}: {}", trouble.name, trouble.about, trouble.alerts.join(", "));
+                }
                 Ok(true)
             }
             Self::Bugs { names, check, tree, work } => {

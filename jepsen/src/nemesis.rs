@@ -8,6 +8,7 @@ pub mod partition;
 pub mod schedule;
 
 pub use act::{Nemesis, Outcome};
+pub(crate) use act::{heal, inject};
 
 use crate::env::abilities::Need;
 use crate::env::damage::Files;

@@ -5,7 +5,7 @@ mod options;
 pub use crate::facts::Facts;
 pub use options::RunOptions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,6 @@ use crate::env::{Alerting, Endpoint, Environment, EnvironmentOptions, command, i
 use crate::history::{Action, Event, EventDetails, Kind, Mark, Recorder, Sample, outages};
 use crate::nemesis::schedule::{Detail, Schedule, Step};
 use crate::nemesis::{Extent, Fault, Nemesis, Outcome};
-use crate::observer::Observer;
 use crate::receiver;
 use crate::report::{self, Report};
 use crate::targets;
@@ -107,7 +106,6 @@ pub fn judge(events: &[Event], facts: &Facts) -> Vec<Verdict> {
     if has(|action| matches!(action, Action::Farewell(_))) {
         verdicts.push(check::graceful_stop::check(events, facts.nodes > 1, facts.time_bounds));
     }
-    verdicts.extend(facts.own_alerts.as_ref().map(|fired| check::own_alerts::check(&facts.faults, fired)));
     verdicts.push(nodes_live(facts));
     verdicts
 }
@@ -145,7 +143,7 @@ async fn drive(options: &RunOptions, seed: u64, recorder: &Recorder) -> Result<F
     };
     let mut environment = Environment::create(&options.out, environment_options, client).await?;
     let mut outcome = Outcome::default();
-    let mut run = Run { options, seed, recorder, processes: Processes::default(), own_alerts: None };
+    let run = Run { options, seed, recorder, processes: Processes::default() };
     let result = tokio::select! {
         result = run.phases(&mut environment, faults, &mut outcome) => result,
         signal = ended_by_signal() => Err(signal),
@@ -163,7 +161,6 @@ async fn drive(options: &RunOptions, seed: u64, recorder: &Recorder) -> Result<F
         skipped,
         crashes: outcome.crashes,
         alarms: alarms(&environment)?,
-        own_alerts: run.own_alerts,
         broken: result.err().map(|error| format!("{error:#}")),
     })
 }
@@ -173,7 +170,7 @@ fn named<T: Copy>(values: &BTreeMap<&str, T>) -> BTreeMap<String, T> {
 }
 
 /// Waits until somebody wants the run to end.
-async fn ended_by_signal() -> anyhow::Error {
+pub(crate) async fn ended_by_signal() -> anyhow::Error {
     match signal(SignalKind::terminate()) {
         Ok(mut terminate) => tokio::select! {
             _ = tokio::signal::ctrl_c() => anyhow!("interrupted"),
@@ -207,11 +204,10 @@ struct Run<'a> {
     seed: u64,
     recorder: &'a Recorder,
     processes: Processes,
-    own_alerts: Option<BTreeSet<String>>,
 }
 
 impl Run<'_> {
-    async fn phases(&mut self, environment: &mut Environment, faults: Vec<Fault>, outcome: &mut Outcome) -> Result<()> {
+    async fn phases(&self, environment: &mut Environment, faults: Vec<Fault>, outcome: &mut Outcome) -> Result<()> {
         let (targets, _serving) = targets::serve(environment.host(), self.options.targets(), self.recorder).await?;
         environment.configure(&self.config(&targets)?);
         let (address, receiver, _listening) = receiver::serve(environment.host(), self.rng(5), self.recorder).await?;
@@ -223,7 +219,6 @@ impl Run<'_> {
         }
         environment.wait_ready().await?;
         environment.settle().await.context("after the first start")?;
-        let observer = self.observer(environment)?;
         self.mark(Mark::LoadBegins);
 
         let (stop, stopped) = watch::channel(false);
@@ -258,9 +253,6 @@ impl Run<'_> {
             self.mark(Mark::AlertsSettled);
         }
         self.mark(Mark::LoadEnds);
-        if let Some(observer) = observer {
-            self.own_alerts = Some(observer.fired(&environment.client).await?);
-        }
 
         // What only memory holds must not count.
         let finale = match struck {
@@ -273,12 +265,6 @@ impl Run<'_> {
         environment.observe().await;
         let complete = workload::read_everything(&writers, &shared).await;
         if complete { Ok(()) } else { bail!("not everything could be read back") }
-    }
-
-    fn observer(&self, environment: &Environment) -> Result<Option<Observer>> {
-        let RunOptions { pharos, own_alerts, out, .. } = self.options;
-        let nodes = environment.endpoints().borrow().clone();
-        own_alerts.as_ref().map(|rules| Observer::start(pharos, rules, &out.join("observer"), &nodes)).transpose()
     }
 
     fn mark(&self, mark: Mark) {

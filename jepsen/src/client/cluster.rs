@@ -125,7 +125,7 @@ impl Client {
 }
 
 /// What a successful answer holds.
-fn data(status: StatusCode, text: &[u8]) -> Result<Value, String> {
+pub(super) fn data(status: StatusCode, text: &[u8]) -> Result<Value, String> {
     if !status.is_success() {
         return Err(format!("{status}: {}", String::from_utf8_lossy(text).trim()));
     }

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::certificates::{Authority, Validity, name_files};
 use super::disk::{Disk, DiskKind};
 use super::net::{NodeAddress, node_name};
-use super::throttle;
+use super::{command, throttle};
 use crate::client::Client;
 use crate::history::ShutdownReport;
 
@@ -179,6 +179,11 @@ impl Node {
         self.disk.path.join("data")
     }
 
+    /// A file beside its configuration.
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.home.join(name)
+    }
+
     pub fn log(&self) -> PathBuf {
         self.home.join("log")
     }
@@ -272,6 +277,14 @@ impl Node {
     pub fn throttle(&self, bytes_per_second: Option<u64>) -> Result<()> {
         let process = self.child.as_ref().and_then(Child::id).context("no process")?;
         throttle::set(&self.name, process, &self.disk.device()?, bytes_per_second)
+    }
+
+    /// Lets it have so many open files for each one that it has now.
+    pub async fn limit_descriptors(&self, factor: f64) -> Result<()> {
+        let process = self.child.as_ref().and_then(Child::id).context("no process")?;
+        let limit = (fs::read_dir(format!("/proc/{process}/fd"))?.count() as f64 * factor) as u64;
+        command::run("prlimit", &[&format!("--pid={process}"), &format!("--nofile={limit}:")]).await?;
+        Ok(())
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {

@@ -110,7 +110,7 @@ impl Nemesis {
     }
 }
 
-async fn inject(environment: &mut Environment, step: &Step) -> Result<()> {
+pub(crate) async fn inject(environment: &mut Environment, step: &Step) -> Result<()> {
     match (step.fault, &step.detail) {
         (Fault::PowerLoss(_), _) => {
             // All disks first: nothing may be written on the way down.
@@ -214,7 +214,7 @@ async fn hold(environment: &mut Environment, step: &Step) -> Result<()> {
     Ok(())
 }
 
-async fn heal(environment: &mut Environment, step: &Step) -> Result<()> {
+pub(crate) async fn heal(environment: &mut Environment, step: &Step) -> Result<()> {
     if is_over(step.fault) {
         return Ok(());
     }

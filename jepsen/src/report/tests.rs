@@ -16,7 +16,6 @@ fn facts() -> Facts {
         skipped: BTreeMap::from([("loss".into(), "needs 2 nodes".into())]),
         crashes: Vec::new(),
         alarms: Vec::new(),
-        own_alerts: None,
         broken: None,
     }
 }

@@ -75,9 +75,6 @@ pub struct RunOptions {
     /// New alerts a second, of all sources together. With 0 nodes have no Alertmanager.
     #[arg(long, default_value_t = 0.0)]
     pub alert_rate: f64,
-    /// `deploy/pharos-alerts.yml`: a Pharos beside the cluster evaluates it, and each fault has to make its alert fire.
-    #[arg(long)]
-    pub own_alerts: Option<PathBuf>,
     /// Which nodes clients write to.
     #[arg(long, value_enum, default_value = "any")]
     pub paths: Paths,

@@ -1,0 +1,123 @@
+//! Whether the alerts that are shipped for Pharos itself tell of real trouble.
+//!
+//! New nodes get into one trouble of the [`table`], and out of it, while the [`observer`] looks on: no alert before, those of the trouble
+//! while it lasts, none after it. What clients see meanwhile is not judged: that is for [`crate::run`].
+
+mod table;
+
+mod cause;
+mod load;
+mod observer;
+mod service;
+
+pub use table::{TROUBLES, Trouble};
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+
+use crate::client::Client;
+use crate::env::abilities::{Abilities, Setting, impossible};
+use crate::env::certificates::Authority;
+use crate::env::disk::DiskKind;
+use crate::env::net::NetKind;
+use crate::env::node::NodeOptions;
+use crate::env::{Environment, EnvironmentOptions, isolation};
+use crate::run::ended_by_signal;
+use cause::Scene;
+use observer::{Observer, Wanted};
+use service::Service;
+
+const NET: NetKind = NetKind::Namespaces;
+const DISK: DiskKind = DiskKind::Image;
+/// Longer than nodes let a write wait, so that it is they who give up.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// Nodes settle in seconds, and do in seconds what takes minutes elsewhere.
+const FLAGS: [&str; 4] = [
+    "--cluster.partitions=6",
+    "--storage.checkpoint-interval=500ms",
+    "--storage.seal-interval=5m",
+    "--rules.alert.resend-delay=1s",
+];
+
+/// Flags of `jepsen trouble`.
+#[derive(Clone, Debug, Args)]
+pub struct TroubleOptions {
+    /// One of `jepsen troubles`.
+    pub name: String,
+    /// The program under test.
+    #[arg(long, default_value = "target/release/pharos")]
+    pub pharos: PathBuf,
+    /// The alerts under test.
+    #[arg(long, default_value = "deploy/pharos-alerts.yml")]
+    pub alerts: PathBuf,
+    /// Folder for the nodes and their observer, which must not be there yet.
+    #[arg(long, default_value = "target/jepsen-trouble")]
+    pub out: PathBuf,
+}
+
+/// True when the alerts fired and ended as they should.
+pub async fn run(options: &TroubleOptions) -> Result<bool> {
+    let trouble = TROUBLES.iter().find(|trouble| trouble.name == options.name);
+    let trouble = trouble.with_context(|| format!("there is no trouble `{}`", options.name))?;
+    let setting = Setting { nodes: trouble.nodes, net: NET, disk: DISK, help: "", released: false };
+    let abilities = Abilities::find(setting);
+    if let Some(reason) = impossible(NET, DISK).or(abilities.missing(trouble.cause.needs())) {
+        bail!("{reason}");
+    }
+    isolation::furnish().await?;
+    fs::create_dir(&options.out).with_context(|| options.out.display().to_string())?;
+    let nodes =
+        EnvironmentOptions { nodes: trouble.nodes, net: NET, disk: DISK, node: node_options(options, trouble)? };
+    let mut environment = Environment::create(&options.out, nodes, Client::new(CLIENT_TIMEOUT)).await?;
+    let result = tokio::select! {
+        result = phases(options, trouble, &mut environment) => result,
+        signal = ended_by_signal() => Err(signal),
+    };
+    environment.tear_down().await;
+    result
+}
+
+fn node_options(options: &TroubleOptions, trouble: &Trouble) -> Result<NodeOptions> {
+    Ok(NodeOptions {
+        program: options.pharos.clone(),
+        released: None,
+        config: String::new(),
+        alertmanager: None,
+        flags: flags(trouble.flags),
+        shift_clocks: trouble.cause.shifts_clocks(),
+        authority: Some(Arc::new(Authority::new()?)),
+    })
+}
+
+fn flags(more: &[&str]) -> Vec<String> {
+    FLAGS.iter().chain(more).map(|&flag| flag.to_owned()).collect()
+}
+
+async fn phases(options: &TroubleOptions, trouble: &Trouble, environment: &mut Environment) -> Result<bool> {
+    let service = Service::start(environment.host()).await?;
+    let mut scene = Scene::new(environment, service);
+    scene.start_nodes(trouble.config).await?;
+    let (client, nodes) = (scene.environment.client.clone(), scene.environment.endpoints().borrow().clone());
+    let _work = trouble.work.start(&client, &nodes);
+    scene.prepare(&trouble.cause).await?;
+    let observer = Observer::start(options, &nodes, trouble.minute_seconds).await?;
+    if !observer.sees("before", Wanted::Calm).await? {
+        return Ok(false);
+    }
+
+    scene.cause(&trouble.cause).await.context("causing the trouble")?;
+    let load = trouble.load.map(|load| load.start(&client, &nodes));
+    tokio::time::sleep(trouble.unnoticed).await;
+    if !observer.sees("in trouble", Wanted::Firing(trouble.alerts)).await? {
+        return Ok(false);
+    }
+
+    drop(load);
+    scene.mend(&trouble.cause).await.context("mending the trouble")?;
+    observer.sees("after", Wanted::Calm).await
+}

@@ -1,0 +1,167 @@
+//! A Pharos beside the nodes that no trouble strikes. It scrapes them each second, and evaluates their alerts with seconds for minutes.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use serde::Deserialize;
+use tokio::process::{Child, Command};
+use tokio::time::{Instant, sleep};
+
+use super::TroubleOptions;
+use crate::client::Client;
+use crate::env::Endpoint;
+
+/// Longest wait for what is wanted, and how long that has to last then.
+const WAIT_MAX: Duration = Duration::from_secs(120);
+const LASTS: Duration = Duration::from_secs(4);
+const POLL: Duration = Duration::from_millis(500);
+/// Seconds that are added to a shortened time, so that a range has samples enough, and the most that one has.
+const SHORTENED_SECONDS_MIN: u64 = 5;
+const SHORTENED_SECONDS_MAX: u64 = 40;
+
+/// Ends with its handle.
+#[derive(Debug)]
+pub(super) struct Observer {
+    api: String,
+    client: Client,
+    _process: Child,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Wanted {
+    /// No alert at all fires or is pending.
+    Calm,
+    /// All of these fire. Others may.
+    Firing(&'static [&'static str]),
+}
+
+/// Names of alerts.
+#[derive(Debug, Default)]
+struct Active {
+    firing: BTreeSet<String>,
+    pending: BTreeSet<String>,
+}
+
+impl Wanted {
+    fn is_met(self, Active { firing, pending }: &Active) -> bool {
+        match self {
+            Self::Calm => firing.is_empty() && pending.is_empty(),
+            Self::Firing(alerts) => alerts.iter().all(|&alert| firing.contains(alert)),
+        }
+    }
+}
+
+impl Observer {
+    /// Returns when it has scraped all nodes.
+    pub(super) async fn start(options: &TroubleOptions, nodes: &[Endpoint], minute_seconds: u64) -> Result<Self> {
+        let folder = options.out.join("observer");
+        fs::create_dir(&folder)?;
+        let rules = fs::read_to_string(&options.alerts).with_context(|| options.alerts.display().to_string())?;
+        fs::write(folder.join("rules.yml"), shortened(&rules, minute_seconds))?;
+        let targets: Vec<_> = nodes.iter().map(|node| &node.api).collect();
+        let config = format!(
+            "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: [rules.yml]\n\
+             scrape_configs: [{{job_name: pharos, static_configs: [{{targets: {targets:?}}}]}}]\n"
+        );
+        fs::write(folder.join("prometheus.yml"), config)?;
+        let api = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+        let mut command = Command::new(fs::canonicalize(&options.pharos)?);
+        command.args(["server", "--cluster.partitions=1", &format!("--web.listen-address={api}")]).current_dir(&folder);
+        command.stdout(Stdio::null()).stderr(File::create(folder.join("log"))?).kill_on_drop(true);
+        let observer = Self { api, client: Client::new(WAIT_MAX), _process: command.spawn()? };
+        let deadline = Instant::now() + WAIT_MAX;
+        while observer.scraped().await != Some(nodes.len()) {
+            ensure!(Instant::now() < deadline, "the observer does not scrape all nodes; see {}", folder.display());
+            sleep(POLL).await;
+        }
+        Ok(observer)
+    }
+
+    async fn scraped(&self) -> Option<usize> {
+        let data = self.client.data(&self.api, "/api/v1/query?query=pharos_build_info").await.ok()?;
+        data["result"].as_array().map(Vec::len)
+    }
+
+    /// Whether what is wanted comes in time, and lasts. Prints what it saw.
+    pub(super) async fn sees(&self, phase: &str, wanted: Wanted) -> Result<bool> {
+        let began = Instant::now();
+        let mut unmet_at = began;
+        loop {
+            let active = self.active().await?;
+            let is_met = wanted.is_met(&active);
+            if !is_met {
+                unmet_at = Instant::now();
+            }
+            if unmet_at.elapsed() >= LASTS || unmet_at - began > WAIT_MAX {
+                let outcome = if is_met { "Holds".to_owned() } else { format!("Violated: not {wanted:?}") };
+                let (seconds, Active { firing, pending }) = ((unmet_at - began).as_secs(), active);
+                println!("{outcome}: {phase}, after {seconds} s: firing {firing:?}, pending {pending:?}");
+                return Ok(is_met);
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    async fn active(&self) -> Result<Active> {
+        #[derive(Deserialize)]
+        struct Alert {
+            state: String,
+            labels: Labels,
+        }
+        #[derive(Deserialize)]
+        struct Labels {
+            alertname: String,
+        }
+        let asked = self.client.data(&self.api, "/api/v1/alerts").await;
+        let mut data = asked.map_err(|error| anyhow!("the observer: {error}"))?;
+        let mut active = Active::default();
+        for Alert { state, labels } in serde_json::from_value::<Vec<_>>(data["alerts"].take())? {
+            if state == "firing" { &mut active.firing } else { &mut active.pending }.insert(labels.alertname);
+        }
+        Ok(active)
+    }
+}
+
+/// The rules with shorter times in `for` and in ranges. Their real lengths are tried by `pharos test rules`.
+fn shortened(rules: &str, minute_seconds: u64) -> String {
+    let seconds = |minutes: u64| (minutes * minute_seconds + SHORTENED_SECONDS_MIN).min(SHORTENED_SECONDS_MAX);
+    let piece = |piece: &str| {
+        let word = piece.trim_end_matches([' ', '\n', '[', ']']);
+        minutes(word)
+            .map_or_else(|| piece.to_owned(), |minutes| format!("{}s{}", seconds(minutes), &piece[word.len()..]))
+    };
+    rules.split_inclusive([' ', '\n', '[', ']']).map(piece).collect()
+}
+
+/// Of a word such as `15m`.
+fn minutes(word: &str) -> Option<u64> {
+    let of_unit = |(unit, minutes): (char, u64)| Some(word.strip_suffix(unit)?.parse::<u64>().ok()? * minutes);
+    [('m', 1), ('h', 60), ('d', 24 * 60)].into_iter().find_map(of_unit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_shortened_and_nothing_else() {
+        let rules = "expr: sum by (id) (rate(x[5m])) > 300 or increase(y[1h])\nfor: 10m\nfor: 1d\n";
+        assert_eq!(
+            shortened(rules, 1),
+            "expr: sum by (id) (rate(x[10s])) > 300 or increase(y[40s])\nfor: 15s\nfor: 40s\n"
+        );
+    }
+
+    #[test]
+    fn a_pending_alert_is_neither_calm_nor_firing() {
+        let active = Active { firing: ["A".to_owned()].into(), pending: ["B".to_owned()].into() };
+        assert!(Wanted::Firing(&["A"]).is_met(&active));
+        assert!(!Wanted::Firing(&["A", "B"]).is_met(&active));
+        assert!(!Wanted::Calm.is_met(&Active { firing: BTreeSet::new(), ..active }));
+        assert!(Wanted::Calm.is_met(&Active::default()));
+    }
+}

@@ -12,7 +12,9 @@ tests:
         alertname: PharosDown
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "a does not answer."}
+            exp_annotations:
+              summary: "a does not answer."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdown
   - name: PharosRestarting
     interval: 1m
     input_series:
@@ -22,7 +24,9 @@ tests:
         alertname: PharosRestarting
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "a was started 3 times within 15 minutes."}
+            exp_annotations:
+              summary: "a was started 3 times within 15 minutes."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosrestarting
   - name: PharosTaskFailing
     interval: 1m
     input_series:
@@ -32,7 +36,9 @@ tests:
         alertname: PharosTaskFailing
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", task: "seal", severity: "warning"}
-            exp_annotations: {summary: "Task seal of a keeps failing."}
+            exp_annotations:
+              summary: "Task seal of a keeps failing."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharostaskfailing
   - name: PharosConfigReloadFailed
     interval: 1m
     input_series:
@@ -42,7 +48,9 @@ tests:
         alertname: PharosConfigReloadFailed
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "a cannot load its configuration and uses the one before."}
+            exp_annotations:
+              summary: "a cannot load its configuration and uses the one before."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosconfigreloadfailed
   - name: PharosConfigDiffers
     interval: 1m
     input_series:
@@ -53,7 +61,9 @@ tests:
         alertname: PharosConfigDiffers
         exp_alerts:
           - exp_labels: {job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "Nodes have different configurations."}
+            exp_annotations:
+              summary: "Nodes have different configurations."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosconfigdiffers
   - name: PharosClockWrong
     interval: 1m
     input_series:
@@ -63,7 +73,9 @@ tests:
         alertname: PharosClockWrong
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "The clock of a differs from those of most nodes by 30s."}
+            exp_annotations:
+              summary: "The clock of a differs from those of most nodes by 30s."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosclockwrong
   - name: PharosFewFileDescriptors
     interval: 1m
     input_series:
@@ -74,7 +86,9 @@ tests:
         alertname: PharosFewFileDescriptors
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "a uses 90% of its file descriptors."}
+            exp_annotations:
+              summary: "a uses 90% of its file descriptors."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosfewfiledescriptors
   - name: PharosNoMajority
     interval: 1m
     input_series:
@@ -84,7 +98,9 @@ tests:
         alertname: PharosNoMajority
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "a hears no majority of 24 groups, which take no writes."}
+            exp_annotations:
+              summary: "a hears no majority of 24 groups, which take no writes."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnomajority
   - name: PharosNodesCannotConnect
     interval: 1m
     input_series:
@@ -95,7 +111,9 @@ tests:
         alertname: PharosNodesCannotConnect
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "a cannot connect to another node."}
+            exp_annotations:
+              summary: "a cannot connect to another node."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnodescannotconnect
   - name: PharosReplicasStuck
     interval: 1m
     input_series:
@@ -105,7 +123,9 @@ tests:
         alertname: PharosReplicasStuck
         exp_alerts:
           - exp_labels: {job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "Replicas have been on their way for six hours."}
+            exp_annotations:
+              summary: "Replicas have been on their way for six hours."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosreplicasstuck
   - name: PharosCertificateExpires
     interval: 1m
     input_series:
@@ -115,7 +135,9 @@ tests:
         alertname: PharosCertificateExpires
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "The certificate of a for other nodes ends in 1d 0h 0m 0s."}
+            exp_annotations:
+              summary: "The certificate of a for other nodes ends in 1d 0h 0m 0s."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscertificateexpires
   - name: PharosCertificateReloadFailed
     interval: 1m
     input_series:
@@ -125,7 +147,9 @@ tests:
         alertname: PharosCertificateReloadFailed
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "a cannot use its new certificate for other nodes."}
+            exp_annotations:
+              summary: "a cannot use its new certificate for other nodes."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscertificatereloadfailed
   - name: PharosUpgradeUnfinished
     interval: 1m
     input_series:
@@ -136,7 +160,9 @@ tests:
         alertname: PharosUpgradeUnfinished
         exp_alerts:
           - exp_labels: {job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "Nodes run 2 different releases."}
+            exp_annotations:
+              summary: "Nodes run 2 different releases."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosupgradeunfinished
   - name: PharosDiskNearlyFull
     interval: 1m
     input_series:
@@ -147,7 +173,9 @@ tests:
         alertname: PharosDiskNearlyFull
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "a has 5% of its disk free."}
+            exp_annotations:
+              summary: "a has 5% of its disk free."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdisknearlyfull
   - name: PharosLogStalled
     interval: 1m
     input_series:
@@ -157,7 +185,26 @@ tests:
         alertname: PharosLogStalled
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "a cannot write its log and takes no samples: the disk is full or fails."}
+            exp_annotations:
+              summary: "a cannot write its log and takes no samples: the disk is full or fails."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogstalled
+  - name: a full disk stalls the log, and is no overload
+    interval: 1m
+    input_series:
+      - {series: 'pharos_log_stalled{job="pharos", instance="a"}', values: '0x60'}
+      - {series: 'pharos_raft_proposals_refused_total{job="pharos", instance="a"}', values: '0+1x60'}
+      - {series: 'pharos_storage_disk_free_bytes{job="pharos", instance="a"}', values: '4096x60'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: PharosLogStalled
+        exp_alerts:
+          - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
+            exp_annotations:
+              summary: "a cannot write its log and takes no samples: the disk is full or fails."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogstalled
+      - eval_time: 45m
+        alertname: PharosOverloaded
+        exp_alerts: []
   - name: PharosLogDamaged
     interval: 1m
     input_series:
@@ -168,9 +215,13 @@ tests:
         alertname: PharosLogDamaged
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "a found its write-ahead log damaged: look at the disk."}
+            exp_annotations:
+              summary: "a found its write-ahead log damaged: look at the disk."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogdamaged
           - exp_labels: {instance: "b", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "b found its write-ahead log damaged: look at the disk."}
+            exp_annotations:
+              summary: "b found its write-ahead log damaged: look at the disk."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogdamaged
   - name: PharosDataDamaged
     interval: 1m
     input_series:
@@ -180,7 +231,30 @@ tests:
         alertname: PharosDataDamaged
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "a found damaged files: look at the disk."}
+            exp_annotations:
+              summary: "a found damaged files: look at the disk."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdatadamaged
+  - name: as much damage as at the start before
+    interval: 1m
+    input_series:
+      - {series: 'pharos_log_quarantined_segments_total{job="pharos", instance="a"}', values: '1x60'}
+      - {series: 'pharos_storage_checkpoints_quarantined_total{job="pharos", instance="a"}', values: '1x60'}
+      - {series: 'process_start_time_seconds{job="pharos", instance="a"}', values: '0x20 1200x40'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: PharosLogDamaged
+        exp_alerts:
+          - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
+            exp_annotations:
+              summary: "a found its write-ahead log damaged: look at the disk."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogdamaged
+      - eval_time: 30m
+        alertname: PharosDataDamaged
+        exp_alerts:
+          - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
+            exp_annotations:
+              summary: "a found damaged files: look at the disk."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdatadamaged
   - name: PharosCheckpointsFailing
     interval: 1m
     input_series:
@@ -190,7 +264,9 @@ tests:
         alertname: PharosCheckpointsFailing
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "a cannot write checkpoints: its log grows, and a start takes longer."}
+            exp_annotations:
+              summary: "a cannot write checkpoints: its log grows, and a start takes longer."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscheckpointsfailing
   - name: PharosObjectStoreFailing
     interval: 1m
     input_series:
@@ -200,7 +276,22 @@ tests:
         alertname: PharosObjectStoreFailing
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "a cannot write to, list or delete from the object store."}
+            exp_annotations:
+              summary: "a cannot write to, list or delete from the object store."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosobjectstorefailing
+  - name: the object store is away
+    interval: 1m
+    input_series:
+      - {series: 'pharos_object_store_pending_retries{job="pharos", instance="a"}', values: '0x100'}
+      - {series: 'pharos_object_store_operations_total{job="pharos", instance="a", operation="put", outcome="error"}', values: '0+1x100'}
+    alert_rule_test:
+      - eval_time: 90m
+        alertname: PharosObjectStoreFailing
+        exp_alerts:
+          - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
+            exp_annotations:
+              summary: "a cannot write to, list or delete from the object store."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosobjectstorefailing
   - name: PharosSealingFailing
     interval: 1m
     input_series:
@@ -210,7 +301,9 @@ tests:
         alertname: PharosSealingFailing
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "a cannot move samples from memory to data files."}
+            exp_annotations:
+              summary: "a cannot move samples from memory to data files."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharossealingfailing
   - name: PharosOverloaded
     interval: 1m
     input_series:
@@ -220,7 +313,9 @@ tests:
         alertname: PharosOverloaded
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "a refuses writes because it cannot keep up."}
+            exp_annotations:
+              summary: "a refuses writes because it cannot keep up."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosoverloaded
   - name: PharosScrapesNotStored
     interval: 1m
     input_series:
@@ -230,7 +325,9 @@ tests:
         alertname: PharosScrapesNotStored
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "a cannot store what it scrapes."}
+            exp_annotations:
+              summary: "a cannot store what it scrapes."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosscrapesnotstored
   - name: PharosWritesRefused
     interval: 1m
     input_series:
@@ -240,7 +337,9 @@ tests:
         alertname: PharosWritesRefused
         exp_alerts:
           - exp_labels: {instance: "a", reason: "too_old", severity: "warning"}
-            exp_annotations: {summary: "a refuses samples of remote write: too_old."}
+            exp_annotations:
+              summary: "a refuses samples of remote write: too_old."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoswritesrefused
   - name: PharosSeriesLimitReached
     interval: 1m
     input_series:
@@ -250,7 +349,9 @@ tests:
         alertname: PharosSeriesLimitReached
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "a refuses samples: a tenant has as many series as it may."}
+            exp_annotations:
+              summary: "a refuses samples: a tenant has as many series as it may."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosserieslimitreached
   - name: PharosRemoteWriteBehind
     interval: 1m
     input_series:
@@ -261,7 +362,9 @@ tests:
         alertname: PharosRemoteWriteBehind
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", remote_name: "r", url: "u", severity: "warning"}
-            exp_annotations: {summary: "u lacks the newest samples of a."}
+            exp_annotations:
+              summary: "u lacks the newest samples of a."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewritebehind
   - name: PharosRemoteWriteRefused
     interval: 1m
     input_series:
@@ -271,7 +374,9 @@ tests:
         alertname: PharosRemoteWriteRefused
         exp_alerts:
           - exp_labels: {instance: "a", url: "u", severity: "warning"}
-            exp_annotations: {summary: "u refuses samples that a sends."}
+            exp_annotations:
+              summary: "u refuses samples that a sends."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewriterefused
   - name: PharosDiscoveryFailing
     interval: 1m
     input_series:
@@ -281,7 +386,31 @@ tests:
         alertname: PharosDiscoveryFailing
         exp_alerts:
           - exp_labels: {instance: "a", severity: "warning"}
-            exp_annotations: {summary: "a cannot find targets and keeps those it had."}
+            exp_annotations:
+              summary: "a cannot find targets and keeps those it had."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdiscoveryfailing
+  - name: Consul and DNS fail, and a file each five minutes
+    interval: 1m
+    input_series:
+      - {series: 'prometheus_sd_dns_lookup_failures_total{job="pharos", instance="c"}', values: '0+1x60'}
+      - {series: 'prometheus_sd_consul_rpc_failures_total{job="pharos", instance="a"}', values: '0+1x60'}
+      - {series: 'prometheus_sd_file_read_errors_total{job="pharos", instance="b"}', values: '0 1x4 2x4 3x4 4x4 5x4 6x4 7x4 8x4 9x4 10x4'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: PharosDiscoveryFailing
+        exp_alerts:
+          - exp_labels: {instance: "a", severity: "warning"}
+            exp_annotations:
+              summary: "a cannot find targets and keeps those it had."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdiscoveryfailing
+          - exp_labels: {instance: "b", severity: "warning"}
+            exp_annotations:
+              summary: "b cannot find targets and keeps those it had."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdiscoveryfailing
+          - exp_labels: {instance: "c", severity: "warning"}
+            exp_annotations:
+              summary: "c cannot find targets and keeps those it had."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdiscoveryfailing
   - name: PharosQueriesWait
     interval: 1m
     input_series:
@@ -292,7 +421,9 @@ tests:
         alertname: PharosQueriesWait
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
-            exp_annotations: {summary: "a has as many queries as it runs at a time; others wait."}
+            exp_annotations:
+              summary: "a has as many queries as it runs at a time; others wait."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosquerieswait
   - name: PharosQueriesLackMemory
     interval: 1m
     input_series:
@@ -302,7 +433,9 @@ tests:
         alertname: PharosQueriesLackMemory
         exp_alerts:
           - exp_labels: {instance: "a", severity: "warning"}
-            exp_annotations: {summary: "Queries on a fail or wait for memory."}
+            exp_annotations:
+              summary: "Queries on a fail or wait for memory."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosquerieslackmemory
   - name: PharosRulesFailing
     interval: 1m
     input_series:
@@ -312,7 +445,9 @@ tests:
         alertname: PharosRulesFailing
         exp_alerts:
           - exp_labels: {instance: "a", severity: "warning"}
-            exp_annotations: {summary: "Rules that a evaluates fail."}
+            exp_annotations:
+              summary: "Rules that a evaluates fail."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosrulesfailing
   - name: PharosRulesLate
     interval: 1m
     input_series:
@@ -322,7 +457,9 @@ tests:
         alertname: PharosRulesLate
         exp_alerts:
           - exp_labels: {instance: "a", rule_group: "g", severity: "warning"}
-            exp_annotations: {summary: "Rule group g takes longer than its interval."}
+            exp_annotations:
+              summary: "Rule group g takes longer than its interval."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosruleslate
   - name: PharosNotificationsFailing
     interval: 1m
     input_series:
@@ -332,7 +469,21 @@ tests:
         alertname: PharosNotificationsFailing
         exp_alerts:
           - exp_labels: {instance: "a", integration: "email", severity: "critical"}
-            exp_annotations: {summary: "a cannot notify by email."}
+            exp_annotations:
+              summary: "a cannot notify by email."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnotificationsfailing
+  - name: a notification is given up each five minutes
+    interval: 1m
+    input_series:
+      - {series: 'alertmanager_notifications_failed_total{job="pharos", instance="a", integration="email"}', values: '0 1x4 2x4 3x4 4x4 5x4 6x4 7x4 8x4 9x4 10x4'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: PharosNotificationsFailing
+        exp_alerts:
+          - exp_labels: {instance: "a", integration: "email", severity: "critical"}
+            exp_annotations:
+              summary: "a cannot notify by email."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnotificationsfailing
   - name: PharosAlertsDropped
     interval: 1m
     input_series:
@@ -342,7 +493,9 @@ tests:
         alertname: PharosAlertsDropped
         exp_alerts:
           - exp_labels: {instance: "a", alertmanager: "b", severity: "critical"}
-            exp_annotations: {summary: "a cannot send alerts to b."}
+            exp_annotations:
+              summary: "a cannot send alerts to b."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosalertsdropped
   - name: PharosAlertmanagerConfigReloadFailed
     interval: 1m
     input_series:
@@ -353,7 +506,9 @@ tests:
         alertname: PharosAlertmanagerConfigReloadFailed
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
-            exp_annotations: {summary: "a cannot load alertmanager.yml and notifies by the one before."}
+            exp_annotations:
+              summary: "a cannot load alertmanager.yml and notifies by the one before."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosalertmanagerconfigreloadfailed
   - name: all is well, without an alertmanager.yml
     interval: 1m
     input_series:
@@ -368,6 +523,7 @@ tests:
       - {series: 'pharos_meta_moves{job="pharos", instance="a"}', values: '0x180'}
       - {series: 'pharos_log_stalled{job="pharos", instance="a"}', values: '0x180'}
       - {series: 'pharos_log_damaged_groups{job="pharos", instance="a"}', values: '0x180'}
+      - {series: 'pharos_log_quarantined_segments_total{job="pharos", instance="a"}', values: '1x180'}
       - {series: 'pharos_object_store_pending_retries{job="pharos", instance="a"}', values: '0x180'}
       - {series: 'prometheus_tsdb_compactions_failed_total{job="pharos", instance="a"}', values: '1x180'}
       - {series: 'alertmanager_config_last_reload_successful{job="pharos", instance="a"}', values: '0x180'}

@@ -1,4 +1,4 @@
-# Alerts on Pharos itself, for `rule_files`. The manual says what to do: docs/manual/monitoring.md. All of them expect a job `pharos`.
+# Alerts on Pharos itself, for `rule_files`. The manual says what to do: docs/manual/alerts.md. All of them expect a job `pharos`.
 groups:
   - name: pharos-nodes
     rules:
@@ -8,40 +8,47 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdown
       - alert: PharosRestarting
         expr: changes(process_start_time_seconds{job="pharos"}[15m]) > 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} was started {{ $value }} times within 15 minutes."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosrestarting
       - alert: PharosTaskFailing
         expr: increase(pharos_task_restarts_total{job="pharos"}[15m]) > 3
         labels: {severity: warning}
         annotations:
           summary: "Task {{ $labels.task }} of {{ $labels.instance }} keeps failing."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharostaskfailing
       - alert: PharosConfigReloadFailed
         expr: prometheus_config_last_reload_successful{job="pharos"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load its configuration and uses the one before."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosconfigreloadfailed
       - alert: PharosConfigDiffers
         expr: max by (job) (pharos_config_hash{job="pharos"}) != min by (job) (pharos_config_hash{job="pharos"})
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "Nodes have different configurations."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosconfigdiffers
       - alert: PharosClockWrong
         expr: abs(pharos_clock_ahead_seconds{job="pharos"}) > 5
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from those of most nodes by {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosclockwrong
       - alert: PharosFewFileDescriptors
         expr: process_open_fds{job="pharos"} / process_max_fds{job="pharos"} > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosfewfiledescriptors
 
   - name: pharos-cluster
     rules:
@@ -51,35 +58,41 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} hears no majority of {{ $value }} groups, which take no writes."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnomajority
       - alert: PharosNodesCannotConnect
         expr: rate(pharos_rpc_connects_failed_total{job="pharos"}[5m]) > 0 unless on (job) up{job="pharos"} == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot connect to another node."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnodescannotconnect
       - alert: PharosReplicasStuck
         expr: min by (job) (min_over_time(pharos_meta_moves{job="pharos"}[10m])) > 0
         for: 6h
         labels: {severity: warning}
         annotations:
           summary: "Replicas have been on their way for six hours."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosreplicasstuck
       - alert: PharosCertificateExpires
         expr: pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos"} - time() < 7 * 86400
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} for other nodes ends in {{ $value | humanizeDuration }}."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscertificateexpires
       - alert: PharosCertificateReloadFailed
         expr: pharos_rpc_certificates_last_reload_successful{job="pharos"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use its new certificate for other nodes."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscertificatereloadfailed
       - alert: PharosUpgradeUnfinished
         expr: count by (job) (count by (job, version, revision) (pharos_build_info{job="pharos"})) > 1
         for: 1d
         labels: {severity: warning}
         annotations:
           summary: "Nodes run {{ $value }} different releases."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosupgradeunfinished
 
   - name: pharos-storage
     rules:
@@ -89,22 +102,37 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk free."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdisknearlyfull
       - alert: PharosLogStalled
-        expr: pharos_log_stalled{job="pharos"} > 0
+        # On a full disk no write of the log fails: what has no room in a segment is refused before.
+        expr: >
+          pharos_log_stalled{job="pharos"} > 0
+          or (rate(pharos_raft_proposals_refused_total{job="pharos"}[5m]) > 0 and pharos_storage_disk_free_bytes{job="pharos"} < 128 * 2^20)
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its log and takes no samples: the disk is full or fails."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogstalled
       - alert: PharosLogDamaged
-        expr: pharos_log_damaged_groups{job="pharos"} > 0 or increase(pharos_log_quarantined_segments_total{job="pharos"}[1h]) > 0
+        # As much damage as at the start before is no increase.
+        expr: >
+          pharos_log_damaged_groups{job="pharos"} > 0
+          or increase(pharos_log_quarantined_segments_total{job="pharos"}[1h]) > 0
+          or (pharos_log_quarantined_segments_total{job="pharos"} > 0 and changes(process_start_time_seconds{job="pharos"}[1h]) > 0)
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found its write-ahead log damaged: look at the disk."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogdamaged
       - alert: PharosDataDamaged
-        expr: pharos_storage_damaged_chunk_files{job="pharos"} > 0 or increase(pharos_storage_checkpoints_quarantined_total{job="pharos"}[1h]) > 0
+        # As much damage as at the start before is no increase.
+        expr: >
+          pharos_storage_damaged_chunk_files{job="pharos"} > 0
+          or increase(pharos_storage_checkpoints_quarantined_total{job="pharos"}[1h]) > 0
+          or (pharos_storage_checkpoints_quarantined_total{job="pharos"} > 0 and changes(process_start_time_seconds{job="pharos"}[1h]) > 0)
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found damaged files: look at the disk."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdatadamaged
       - alert: PharosCheckpointsFailing
         expr: >
           increase(pharos_storage_checkpoints_failed_total{job="pharos"}[15m]) > 0
@@ -113,45 +141,55 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write checkpoints: its log grows, and a start takes longer."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscheckpointsfailing
       - alert: PharosObjectStoreFailing
-        expr: pharos_object_store_pending_retries{job="pharos"} > 0
+        expr: >
+          pharos_object_store_pending_retries{job="pharos"} > 0
+          or sum without (operation, outcome) (rate(pharos_object_store_operations_total{job="pharos", outcome="error"}[15m])) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write to, list or delete from the object store."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosobjectstorefailing
       - alert: PharosSealingFailing
         expr: increase(prometheus_tsdb_compactions_failed_total{job="pharos"}[1h]) > 0
         for: 2h
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot move samples from memory to data files."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharossealingfailing
 
   - name: pharos-samples
     rules:
       - alert: PharosOverloaded
-        expr: rate(pharos_raft_proposals_refused_total{job="pharos"}[5m]) > 0
+        # With a full disk it is PharosLogStalled.
+        expr: rate(pharos_raft_proposals_refused_total{job="pharos"}[5m]) > 0 unless pharos_storage_disk_free_bytes{job="pharos"} < 128 * 2^20
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes because it cannot keep up."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosoverloaded
       - alert: PharosScrapesNotStored
         expr: rate(pharos_target_scrapes_append_failed_total{job="pharos"}[5m]) > 0
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot store what it scrapes."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosscrapesnotstored
       - alert: PharosWritesRefused
         expr: sum by (instance, reason) (rate(pharos_remote_write_refused_samples_total{job="pharos"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses samples of remote write: {{ $labels.reason }}."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoswritesrefused
       - alert: PharosSeriesLimitReached
         expr: rate(pharos_storage_series_limit_refusals_total{job="pharos"}[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses samples: a tenant has as many series as it may."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosserieslimitreached
       - alert: PharosRemoteWriteBehind
         expr: >
           prometheus_remote_storage_queue_highest_timestamp_seconds{job="pharos"}
@@ -160,20 +198,27 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.url }} lacks the newest samples of {{ $labels.instance }}."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewritebehind
       - alert: PharosRemoteWriteRefused
         expr: sum by (instance, url) (rate(prometheus_remote_storage_samples_failed_total{job="pharos"}[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.url }} refuses samples that {{ $labels.instance }} sends."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewriterefused
       - alert: PharosDiscoveryFailing
+        # Some mechanisms ask every five minutes.
         expr: >
-          sum by (instance) (rate(prometheus_sd_refresh_failures_total{job="pharos"}[5m])) > 0
-          or sum by (instance) (rate(prometheus_sd_kubernetes_failures_total{job="pharos"}[5m])) > 0
+          sum by (instance) (rate(prometheus_sd_refresh_failures_total{job="pharos"}[10m])) > 0
+          or sum by (instance) (rate(prometheus_sd_kubernetes_failures_total{job="pharos"}[10m])) > 0
+          or sum by (instance) (rate(prometheus_sd_consul_rpc_failures_total{job="pharos"}[10m])) > 0
+          or sum by (instance) (rate(prometheus_sd_dns_lookup_failures_total{job="pharos"}[10m])) > 0
+          or sum by (instance) (rate(prometheus_sd_file_read_errors_total{job="pharos"}[10m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot find targets and keeps those it had."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdiscoveryfailing
 
   - name: pharos-queries-and-alerts
     rules:
@@ -183,36 +228,43 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has as many queries as it runs at a time; others wait."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosquerieswait
       - alert: PharosQueriesLackMemory
         expr: sum by (instance) (rate(pharos_query_memory_refused_total{job="pharos"}[10m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Queries on {{ $labels.instance }} fail or wait for memory."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosquerieslackmemory
       - alert: PharosRulesFailing
         expr: sum by (instance) (increase(prometheus_rule_evaluation_failures_total{job="pharos"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Rules that {{ $labels.instance }} evaluates fail."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosrulesfailing
       - alert: PharosRulesLate
         expr: sum by (instance, rule_group) (increase(prometheus_rule_group_iterations_missed_total{job="pharos"}[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Rule group {{ $labels.rule_group }} takes longer than its interval."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosruleslate
       - alert: PharosNotificationsFailing
-        expr: sum by (instance, integration) (rate(alertmanager_notifications_failed_total{job="pharos"}[5m])) > 0
+        # A node gives a notification up once in a `group_interval`, five minutes by default, and nodes take turns.
+        expr: sum by (instance, integration) (rate(alertmanager_notifications_failed_total{job="pharos"}[15m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot notify by {{ $labels.integration }}."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnotificationsfailing
       - alert: PharosAlertsDropped
         expr: sum by (instance, alertmanager) (rate(prometheus_notifications_dropped_total{job="pharos"}[5m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot send alerts to {{ $labels.alertmanager }}."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosalertsdropped
       - alert: PharosAlertmanagerConfigReloadFailed
         expr: >
           alertmanager_config_last_reload_successful{job="pharos"} == 0
@@ -221,3 +273,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot load alertmanager.yml and notifies by the one before."
+          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosalertmanagerconfigreloadfailed

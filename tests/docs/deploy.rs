@@ -22,7 +22,7 @@ fn metrics_of_alerts_and_dashboards_are_there() {
     let metrics = found(r"(?m)^\| `(\w+)` \|", &page::read("metrics.md"));
     let dashboards = files(&root().join("deploy/grafana/dashboards"), "json");
     assert!(dashboards.len() > 2, "{dashboards:?}");
-    for text in dashboards.iter().map(|path| read_to_string(path).unwrap()).chain([alerts()]) {
+    for text in dashboards.iter().map(|path| read_to_string(path).unwrap()).chain([alerts(), page::read("alerts.md")]) {
         for name in found(r"\b((?:pharos|prometheus|alertmanager|process)_\w+)", &text) {
             let parts = ["_bucket", "_sum", "_count"];
             let base = parts.iter().find_map(|part| name.strip_suffix(part)).unwrap_or(&name);
@@ -33,13 +33,15 @@ fn metrics_of_alerts_and_dashboards_are_there() {
 
 #[test]
 fn every_alert_has_a_test_and_something_to_do() {
-    let manual = page::read("monitoring.md");
+    let manual = page::read("alerts.md");
     let tests = read_to_string(root().join("deploy/pharos-alerts.test.yml")).unwrap();
     let names = found(r"alert: (\w+)", &alerts());
     assert!(names.len() > 20, "{names:?}");
-    for name in names {
-        let row = manual.lines().find(|line| line.starts_with("| `") && line.contains(&format!("`{name}`")));
-        assert!(row.is_some(), "docs/manual/monitoring.md does not say what to do about {name}");
+    assert_eq!(found(r"(?m)^### (\w+)$", &manual), names, "sections of docs/manual/alerts.md, and alerts");
+    for rule in alerts().split("- alert: ").skip(1) {
+        let name = rule.lines().next().unwrap();
+        let section = format!("/docs/manual/alerts.md#{}\n", name.to_lowercase());
+        assert!(rule.contains(&section), "runbook_url of {name} does not lead to its section");
         assert!(tests.contains(&format!("alertname: {name}\n")), "deploy/pharos-alerts.test.yml does not try {name}");
     }
 }

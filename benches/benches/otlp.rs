@@ -13,7 +13,7 @@ use criterion::{Criterion, Throughput};
 use pharos_append::{AppendError, AppendOutcome, SampleBatch, SeriesHandle, Sink};
 use pharos_config::server::OtlpConfig;
 use pharos_ingest::otlp::{Admission, ExportHeaders, Settings};
-use pharos_ingest::remote_write::{MetadataStore, Metrics, Receiver, ReceiverConfig};
+use pharos_ingest::receive::{MetadataStore, Metrics, Receiver, ReceiverConfig};
 use pharos_model::TenantId;
 use pharos_model::clock::ManualClock;
 use tokio::runtime::Builder;

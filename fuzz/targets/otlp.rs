@@ -10,7 +10,7 @@ use libfuzzer_sys::fuzz_target;
 use pharos_append::{AppendError, AppendOutcome, SampleBatch, SeriesHandle, Sink};
 use pharos_config::server::{OtlpConfig, TranslationStrategy};
 use pharos_ingest::otlp::{Admission, ExportHeaders, Settings};
-use pharos_ingest::remote_write::{MetadataStore, Metrics, Receiver, ReceiverConfig};
+use pharos_ingest::receive::{MetadataStore, Metrics, Receiver, ReceiverConfig};
 use pharos_model::clock::ManualClock;
 use pharos_model::{LabelSet, TenantId, TimestampMs};
 use tokio::runtime::{Builder, Runtime};

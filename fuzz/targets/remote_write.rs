@@ -14,7 +14,8 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use pharos_append::{AppendError, AppendOutcome, SampleBatch, SeriesHandle, Sink};
 use pharos_ingest::compression::{BodyCollector, BodyLimits, Encoding};
-use pharos_ingest::remote_write::{MetadataStore, Metrics, Receiver, ReceiverConfig, RequestHeaders, WriteError};
+use pharos_ingest::receive::{MetadataStore, Metrics, Receiver, ReceiverConfig, WriteError};
+use pharos_ingest::remote_write::{Admission, RequestHeaders};
 use pharos_model::clock::ManualClock;
 use pharos_model::{LabelSet, TenantId, TimestampMs};
 use tokio::runtime::{Builder, Runtime};
@@ -42,7 +43,7 @@ fuzz_target!(|input: &[u8]| {
     let receiver = receiver(Arc::clone(&store) as Arc<dyn Sink>);
     let write = || {
         let tenant = TenantId::anonymous();
-        let admitted = receiver.admit(headers).expect("one request at a time");
+        let admitted = Admission::new(&receiver, headers).expect("one request at a time");
         let written = admitted.write(&tenant, body.clone());
         outcome(RUNTIME.block_on(written))
     };

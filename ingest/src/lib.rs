@@ -1,4 +1,4 @@
-//! Every way in for samples: exposition parsers, scraping, remote write.
+//! Every way in for samples: exposition parsers, scraping, remote write, OTLP.
 //!
 //! Leaves storing to a [`pharos_append::Sink`].
 
@@ -7,6 +7,7 @@ pub mod scrape;
 pub mod compression;
 pub mod exposition;
 pub mod otlp;
+pub mod receive;
 pub mod remote_write;
 
 mod native_histogram;

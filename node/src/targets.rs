@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use pharos_ingest::remote_write::MetadataStore;
+use pharos_ingest::receive::MetadataStore;
 use pharos_ingest::scrape::ScrapeStatus;
 use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_ingest::scrape::target_report::{self, Family, PoolSnapshots, TargetFilter, TargetMetadata};

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use pharos_alerting::remote_alertmanagers::Alertmanagers;
 use pharos_ingest::otlp::Settings as OtlpSettings;
-use pharos_ingest::remote_write::Receiver;
+use pharos_ingest::receive::Receiver;
 use pharos_model::{Clock, LabelSet, TimestampMs};
 use pharos_node::{Node, OtherStores};
 use pharos_promql::ParserOptions;

@@ -9,7 +9,7 @@ use pharos_alerting::remote_alertmanagers::Alertmanagers;
 use pharos_cluster::agreed_clock::{AgreedClock, ClockMetrics};
 use pharos_cluster::member::Phase;
 use pharos_config::Loaded;
-use pharos_ingest::remote_write::{self, MetadataStore, Receiver, ReceiverConfig};
+use pharos_ingest::receive::{self, MetadataStore, Receiver, ReceiverConfig};
 use pharos_ingest::scrape::ScrapeFeatures;
 use pharos_ingest::scrape::target::ExternalAddress;
 use pharos_model::{Clock, Supervisor, TenantId};
@@ -115,7 +115,7 @@ pub async fn open(
         node.router().clone(),
         Arc::new(MetadataStore::new(METADATA_METRICS_MAX)),
         clock.clone(),
-        remote_write::Metrics::register(&registry)?,
+        receive::Metrics::register(&registry)?,
     );
     let led = node.led(TenantId::anonymous());
     let context = ScrapingContext {

@@ -4,7 +4,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
-use pharos_ingest::remote_write::{RequestHeaders, RequestPermit, Version, WriteError, WriteSummary};
+use pharos_ingest::receive::{WriteError, WriteSummary};
+use pharos_ingest::remote_write::{Admission, RequestHeaders, Version};
 use pharos_model::TenantId;
 use pharos_remote_write::manager::CLUSTER_HEADER;
 
@@ -68,7 +69,7 @@ async fn write(
 }
 
 /// Whatever can be said without the body is said before it is read.
-fn admit(app: &App, headers: &HeaderMap) -> Result<(TenantId, RequestPermit), WriteRejection> {
+fn admit(app: &App, headers: &HeaderMap) -> Result<(TenantId, Admission), WriteRejection> {
     let tenant = tenant_of(headers).map_err(WriteRejection::Tenant)?;
     // Other tenants' samples are not sent: a cluster may have its own ones once more under another name.
     if tenant == TenantId::anonymous() && headers.get(CLUSTER_HEADER).is_some_and(|from| from == app.node.cluster_id())
@@ -79,14 +80,14 @@ fn admit(app: &App, headers: &HeaderMap) -> Result<(TenantId, RequestPermit), Wr
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
     let about =
         RequestHeaders { content_type: text(header::CONTENT_TYPE), content_encoding: text(header::CONTENT_ENCODING) };
-    let admission = app.receiver.admit(about).map_err(WriteRejection::Write)?;
+    let admission = Admission::new(&app.receiver, about).map_err(WriteRejection::Write)?;
     Ok((tenant, admission))
 }
 
 async fn receive(
     HttpState { app, bodies, .. }: &HttpState,
     tenant: &TenantId,
-    admission: RequestPermit,
+    admission: Admission,
     body: Body,
 ) -> Result<WriteSummary, WriteRejection> {
     let body = bodies.read(body, app.receiver.body_bytes_max()).await.map_err(WriteRejection::Body)?;

@@ -1,7 +1,7 @@
 //! Receives OTLP metrics over HTTP, as protobuf or JSON, and makes series of them as Prometheus does.
 //!
 //! JSON becomes protobuf first ([`json`]); [`translation`] walks the protobuf in place and writes each point as series of remote write
-//! 1.0, whose [receiver](crate::remote_write) has the limits, the cache of known series and the way to the store. Leaves HTTP
+//! 1.0 for the [pipeline](crate::receive), which has the limits, the cache of known series and the way to the store. Leaves HTTP
 //! and the configuration file to others.
 //!
 //! Invariant: a request is either refused as a whole before anything is stored, or each of its points is stored or refused on its own.

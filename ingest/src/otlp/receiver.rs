@@ -11,8 +11,9 @@ use super::json;
 use super::settings::Settings;
 use super::translation::Translation;
 use crate::compression::{BodyCollector, BodyLimits, Encoding};
-use crate::remote_write::{
-    self, INLINE_BODY_BYTES_MAX, Receiver, RewrittenRequest, Version, WriteError, WriteSummary, defer,
+use crate::receive::rejections::Rejections;
+use crate::receive::{
+    Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RequestPermit, WriteError, WriteSummary, defer,
 };
 
 /// Series that are stored at once, in bytes of remote write.
@@ -93,53 +94,10 @@ impl ExportHeaders<'_> {
 /// An export request that is served.
 #[derive(Debug)]
 pub struct Admission {
-    admitted: remote_write::RequestPermit,
+    permit: RequestPermit,
     format: Format,
     encoding: Encoding,
     settings: Arc<Settings>,
-}
-
-/// What has become of the parts of a request so far.
-#[derive(Debug, Default)]
-struct Total {
-    summary: WriteSummary,
-    samples: usize,
-    refused: usize,
-    first: Option<String>,
-}
-
-impl Total {
-    /// Takes in a part. An error is one of the whole request.
-    fn add(&mut self, written: Result<WriteSummary, WriteError>) -> Result<(), WriteError> {
-        let stored = match written {
-            Ok(summary) => {
-                self.samples += summary.samples;
-                summary
-            }
-            Err(WriteError::PartlyRejected { first, refused, samples, stored }) => {
-                self.samples += samples;
-                self.refused += refused;
-                self.first.get_or_insert(first);
-                stored
-            }
-            Err(error) => return Err(error),
-        };
-        self.summary.samples += stored.samples;
-        self.summary.histograms += stored.histograms;
-        self.summary.duplicates += stored.duplicates;
-        self.summary.exemplars += stored.exemplars;
-        Ok(())
-    }
-
-    fn answer(self) -> Result<WriteSummary, WriteError> {
-        match self.first {
-            None => Ok(self.summary),
-            Some(first) => {
-                let Self { summary: stored, samples, refused, .. } = self;
-                Err(WriteError::PartlyRejected { first, refused, samples, stored })
-            }
-        }
-    }
 }
 
 impl Admission {
@@ -150,57 +108,26 @@ impl Admission {
         settings: Arc<Settings>,
     ) -> Result<Self, ExportError> {
         let (format, encoding) = headers.check()?;
-        let admitted = receiver.enter(Version::One).inspect_err(|error| receiver.count_refused(error))?;
-        Ok(Self { admitted, format, encoding, settings })
+        Ok(Self { permit: receiver.permit()?, format, encoding, settings })
     }
 
     pub fn format(&self) -> Format {
         self.format
     }
 
-    /// Stores the request's points. What is promised is what [`remote_write::RequestPermit::write`] promises.
+    /// Stores the request's points. What is promised is what [`crate::remote_write::Admission::write`] promises.
     #[tracing::instrument(level = "debug", name = "otlp", skip_all, fields(%tenant, bytes = body.len()))]
     pub async fn write(self, tenant: &TenantId, body: Bytes) -> Result<WriteSummary, ExportError> {
-        let receiver = self.admitted.receiver().clone();
-        receiver.maintain_cache();
-        let answer = self.serve(&receiver, tenant, body).await;
-        answer.inspect_err(|error| {
+        let receiver = self.permit.receiver();
+        let message = self.message(body).await.inspect_err(|error| {
             if let ExportError::Write(error) = error {
                 receiver.count_refused(error);
             }
-        })
-    }
-
-    async fn serve(
-        &self,
-        receiver: &Arc<Receiver>,
-        tenant: &TenantId,
-        body: Bytes,
-    ) -> Result<WriteSummary, ExportError> {
-        let (format, encoding, limits) = (self.format, self.encoding, receiver.body_limits());
-        let is_packed = (format, encoding) != (Format::Protobuf, Encoding::Identity);
-        let is_long = is_packed && body.len() > INLINE_BODY_BYTES_MAX;
-        let unpack = move || unpack(body, format, encoding, limits);
-        let message = if is_long { defer(unpack).await? } else { unpack() }?;
+        })?;
         let is_long = message.len() > INLINE_BODY_BYTES_MAX;
-        let mut translation = Translation::new(message, self.settings.clone(), PART_BYTES);
-        let (mut total, mut is_first, mut has_more) = (Total::default(), true, true);
-        while has_more {
-            let request = RewrittenRequest { tenant, is_long, is_delta: translation.is_delta() };
-            let rewrite = move |out: &mut Vec<u8>| -> Result<_, WriteError> {
-                let has_more = translation.next(out)?;
-                // Nothing is stored of a request that cannot be read to its end.
-                if has_more && is_first {
-                    translation.check()?;
-                }
-                Ok((translation, has_more))
-            };
-            let written;
-            ((translation, has_more), written) = receiver.write_rewritten(request, rewrite).await?;
-            total.add(written)?;
-            is_first = false;
-        }
-        let (points, refused) = translation.counts();
+        let translation = Translation::new(message, self.settings.clone(), PART_BYTES);
+        let (export, total) = self.permit.write(tenant, Export { translation, is_long, has_more: false }).await?;
+        let (points, refused) = export.translation.counts();
         match refused.first.clone() {
             Some(first) => {
                 receiver.count_refused_samples(UNTRANSLATED, refused.points);
@@ -208,6 +135,51 @@ impl Admission {
             }
             None => Ok(total.answer()?),
         }
+    }
+
+    async fn message(&self, body: Bytes) -> Result<Bytes, ExportError> {
+        let (format, encoding, limits) = (self.format, self.encoding, self.permit.receiver().body_limits());
+        let is_packed = (format, encoding) != (Format::Protobuf, Encoding::Identity);
+        let is_long = is_packed && body.len() > INLINE_BODY_BYTES_MAX;
+        let unpack = move || unpack(body, format, encoding, limits);
+        if is_long { defer(unpack).await? } else { unpack() }
+    }
+}
+
+/// An export request as the pipeline decodes it.
+struct Export {
+    translation: Translation,
+    is_long: bool,
+    has_more: bool,
+}
+
+impl Decode for Export {
+    fn is_long(&self) -> bool {
+        self.is_long
+    }
+
+    fn decode<'b>(
+        &mut self,
+        _: DecodeOptions,
+        buffer: &'b mut Vec<u8>,
+        _: &mut Rejections,
+    ) -> Result<&'b [u8], WriteError> {
+        buffer.clear();
+        let is_first = !self.has_more;
+        self.has_more = self.translation.next(buffer)?;
+        // Nothing is stored of a request that cannot be read to its end.
+        if self.has_more && is_first {
+            self.translation.check()?;
+        }
+        Ok(buffer)
+    }
+
+    fn is_delta(&self) -> bool {
+        self.translation.is_delta()
+    }
+
+    fn has_more(&self) -> bool {
+        self.has_more
     }
 }
 

@@ -1,4 +1,4 @@
-//! Writes series as a `prometheus.WriteRequest` has them, with the start timestamps that [`crate::remote_write`] takes beside.
+//! Writes series as a `prometheus.WriteRequest` has them, with the start timestamps that [`crate::receive`] takes beside.
 
 use pharos_model::binary::{self, varint_len};
 

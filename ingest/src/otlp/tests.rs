@@ -15,7 +15,7 @@ use pharos_model::{LabelSet, TenantId};
 
 use super::translation::Translation;
 use super::*;
-use crate::remote_write::{MetadataStore, Metrics, Receiver, ReceiverConfig, WriteSummary};
+use crate::receive::{MetadataStore, Metrics, Receiver, ReceiverConfig, WriteSummary};
 
 /// One request with every kind of metric, by OpenTelemetry's own messages: see `tests/request.py`.
 const PROTOBUF: &[u8] = include_bytes!("tests/request.pb");
@@ -395,9 +395,9 @@ fn a_large_request_is_translated_in_parts() {
             let mut out = Vec::new();
             has_more = translation.next(&mut out).unwrap();
             parts += 1;
-            let mut walker = crate::remote_write::RequestReader::new(&out);
+            let mut walker = crate::receive::RequestReader::new(&out);
             while let Some(item) = walker.next().unwrap() {
-                if let crate::remote_write::RequestField::Series(found) = item {
+                if let crate::receive::RequestField::Series(found) = item {
                     series.push((found.labels.to_vec(), found.samples.to_vec()));
                 }
             }

@@ -21,7 +21,7 @@ use super::series::{SampleField, put_label, put_series};
 use super::settings::Settings;
 use super::target_info::{self, Span, Written};
 use super::units::UnitWords;
-use crate::remote_write::WriteError;
+use crate::receive::WriteError;
 use crate::wire::{BYTES, Reader, WireError, put_bytes, put_varint};
 
 /// A request that is being translated.

@@ -1,6 +1,6 @@
 //! What a sender has to say about its body, and what it may leave out.
 
-use super::WriteError;
+use crate::receive::WriteError;
 
 /// The media type of both versions of remote write.
 const MEDIA_TYPE: &str = "application/x-protobuf";

@@ -15,8 +15,9 @@ use pharos_model::sample::stale_nan;
 use pharos_model::{Clock, LabelSet, MetricType, TenantId};
 use prost::Message;
 
-use super::labels::{self, LabelsError};
 use super::*;
+use crate::receive::labels::{self, LabelsError};
+use crate::receive::{MetadataStore, Metrics, Receiver, ReceiverConfig, WriteError, WriteSummary};
 
 mod proto;
 mod version2;
@@ -149,7 +150,7 @@ impl Bench {
         body: Vec<u8>,
     ) -> Result<WriteSummary, WriteError> {
         let tenant = TenantId::new(tenant).unwrap();
-        self.receiver.admit(headers)?.write(&tenant, Bytes::from(body)).await
+        Admission::new(&self.receiver, headers)?.write(&tenant, Bytes::from(body)).await
     }
 
     /// Everything that is stored, one line for each sample.

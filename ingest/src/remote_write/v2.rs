@@ -2,7 +2,7 @@
 //!
 //! The messages differ in three things: labels and texts are numbers in a table of symbols, metadata comes with each
 //! series, and samples say when their counters began. Symbols are written out, metadata becomes entries of its own;
-//! start timestamps stay in their messages, which [`super::request`] reads.
+//! start timestamps stay in their messages, which [`crate::receive::request`] reads.
 
 use std::fmt;
 
@@ -11,9 +11,9 @@ use pharos_model::MetricType;
 use pharos_model::histogram::classic::ClassicPart;
 use pharos_model::labels::{METRIC_NAME, TYPE_LABEL, UNIT_LABEL};
 
-use super::rejections::{INVALID_LABELS, NO_SAMPLES, Rejections};
-use super::request::metric_type;
-use super::{WriteError, labels};
+use crate::receive::rejections::{INVALID_LABELS, NO_SAMPLES, Rejections};
+use crate::receive::request::metric_type;
+use crate::receive::{WriteError, labels};
 use crate::wire::{BYTES, Reader, Tag, VARINT, WireError, put_bytes, put_varint};
 
 /// Symbols of a request: an empty one takes two bytes of it and 16 here.
@@ -311,11 +311,11 @@ fn read_metadata(mut fields: Reader<'_>) -> Result<RawMetadata, WireError> {
             1 | 3 | 4 => {
                 tag.expect(VARINT)?;
                 let number = fields.varint()?;
-                let place = u32::try_from(number).unwrap_or(u32::MAX);
+                let reference = u32::try_from(number).unwrap_or(u32::MAX);
                 match tag.field {
                     1 => metadata.number = number,
-                    3 => metadata.help = place,
-                    _ => metadata.unit = place,
+                    3 => metadata.help = reference,
+                    _ => metadata.unit = reference,
                 }
             }
             _ => fields.skip(tag)?,

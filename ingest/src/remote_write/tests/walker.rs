@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use prost::Message;
 
 use super::proto::{Exemplar, Histogram, Label, MetricMetadata, Sample, TimeSeries, WriteRequest};
-use crate::remote_write::{RequestField, RequestReader, labels};
+use crate::receive::{RequestField, RequestReader, labels};
 use crate::wire::WireError;
 
 /// What a request says, as far as the walker tells it.

@@ -1,4 +1,4 @@
-//! From a compressed body to one batch, without waiting for anything.
+//! From a request to one batch, without waiting for anything.
 //!
 //! Three passes: walk the request and hash each series' label bytes; look all hashes up; build the batch, parsing the
 //! labels of what was not found. A request that is broken anywhere yields nothing.
@@ -15,9 +15,8 @@ use super::histogram::Histograms;
 use super::labels::{self, LabelsError, SeriesError};
 use super::rejections::{HISTOGRAM, Rejections};
 use super::request::{RequestField, RequestMetadata, RequestReader, Series};
-use super::v2::V2Options;
-use super::{Version, WriteError};
-use crate::compression::{BodyLimits, snappy_block};
+use super::{Decode, DecodeOptions, WriteError};
+use crate::compression::BodyLimits;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
 use crate::wire::WireError;
@@ -59,7 +58,7 @@ pub struct Decoder {
     cache: Arc<SeriesCache>,
     hasher: SeriesHasher,
     limits: RequestLimits,
-    rewriting: V2Options,
+    options: DecodeOptions,
 }
 
 /// Buffers of one decoding, to be used again. Holds the decompressed body until the answer is known.
@@ -157,61 +156,32 @@ impl Decoder {
     /// The decompressed size is held under 4 GiB whatever the limit says.
     pub fn new(cache: Arc<SeriesCache>, hasher: SeriesHasher, mut limits: RequestLimits) -> Self {
         limits.body.decompressed_bytes_max = limits.body.decompressed_bytes_max.min(u32::MAX as usize);
-        let rewriting = V2Options { bytes_max: limits.body.decompressed_bytes_max, metadata_labels: false };
-        Self { cache, hasher, limits, rewriting }
+        let options = DecodeOptions { body: limits.body, metadata_labels: false };
+        Self { cache, hasher, limits, options }
     }
 
     /// Gives series of version 2.0 what is known of their type and unit as labels.
     pub fn with_metadata_labels(mut self, metadata_labels: bool) -> Self {
-        self.rewriting.metadata_labels = metadata_labels;
+        self.options.metadata_labels = metadata_labels;
         self
     }
 
-    /// Decodes a snappy-compressed request. Samples later than `ts_max` are refused.
+    /// Decodes the next part of a request. Samples later than `ts_max` are refused.
     pub fn decode(
         &self,
         tenant: &TenantId,
-        (version, compressed): (Version, &[u8]),
+        request: &mut dyn Decode,
         ts_max: TimestampMs,
         scratch: &mut Scratch,
     ) -> Result<Decoded, WriteError> {
-        let mut buffer = std::mem::take(&mut scratch.body);
-        let decoded = match (snappy_block(compressed, &self.limits.body, &mut buffer), version) {
-            (Ok(body), Version::One) => {
-                let rejections = Rejections { tolerates_invalid_labels: true, ..Rejections::default() };
-                self.decode_body(tenant, (body, rejections), ts_max, scratch)
-            }
-            (Ok(body), Version::Two) => {
-                let (mut rewritten, mut rejections) = (Vec::with_capacity(2 * body.len()), Rejections::default());
-                let decoded = self
-                    .rewriting
-                    .to_v1(body, &mut rewritten, &mut rejections)
-                    .and_then(|()| self.decode_body(tenant, (&rewritten, rejections), ts_max, scratch));
-                buffer = rewritten;
-                decoded
-            }
-            (Err(error), _) => Err(error.into()),
-        };
+        let (mut buffer, mut rejections) = (std::mem::take(&mut scratch.body), Rejections::default());
+        let is_delta = request.is_delta();
+        let body = request.decode(self.options, &mut buffer, &mut rejections);
+        let decoded = body.and_then(|body| self.decode_body(tenant, (body, rejections), ts_max, scratch));
         scratch.body = buffer;
-        decoded
-    }
-
-    /// Decodes what `rewrite` appends, a body of version 1.0.
-    pub(crate) fn decode_rewritten<T>(
-        &self,
-        tenant: &TenantId,
-        ts_max: TimestampMs,
-        scratch: &mut Scratch,
-        rewrite: impl FnOnce(&mut Vec<u8>) -> Result<T, WriteError>,
-    ) -> Result<(T, Decoded), WriteError> {
-        let mut body = std::mem::take(&mut scratch.body);
-        body.clear();
-        let decoded = rewrite(&mut body).and_then(|rewritten| {
-            let decoded = self.decode_body(tenant, (&body, Rejections::default()), ts_max, scratch)?;
-            Ok((rewritten, decoded))
-        });
-        scratch.body = body;
-        decoded
+        let mut decoded = decoded?;
+        decoded.batch.is_delta = is_delta;
+        Ok(decoded)
     }
 
     /// Decodes a body of version 1.0, of which something may have been refused before.

@@ -20,6 +20,49 @@ pub struct WriteSummary {
     pub exemplars: usize,
 }
 
+/// What has become of the parts of a request so far.
+#[derive(Debug, Default)]
+pub(crate) struct Total {
+    summary: WriteSummary,
+    samples: usize,
+    refused: usize,
+    first: Option<String>,
+}
+
+impl Total {
+    /// Takes in a part. An error is one of the whole request.
+    pub(super) fn add(&mut self, written: Result<WriteSummary, WriteError>) -> Result<(), WriteError> {
+        let stored = match written {
+            Ok(summary) => {
+                self.samples += summary.samples;
+                summary
+            }
+            Err(WriteError::PartlyRejected { first, refused, samples, stored }) => {
+                self.samples += samples;
+                self.refused += refused;
+                self.first.get_or_insert(first);
+                stored
+            }
+            Err(error) => return Err(error),
+        };
+        self.summary.samples += stored.samples;
+        self.summary.histograms += stored.histograms;
+        self.summary.duplicates += stored.duplicates;
+        self.summary.exemplars += stored.exemplars;
+        Ok(())
+    }
+
+    pub(crate) fn answer(self) -> Result<WriteSummary, WriteError> {
+        match self.first {
+            None => Ok(self.summary),
+            Some(first) => {
+                let Self { summary: stored, samples, refused, .. } = self;
+                Err(WriteError::PartlyRejected { first, refused, samples, stored })
+            }
+        }
+    }
+}
+
 /// Why a request did not succeed as a whole.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {

@@ -22,7 +22,7 @@ pub enum SeriesError {
 
 /// Why label fields are no label set: the bytes are broken, or what they say is refused.
 #[derive(Debug)]
-pub(super) enum LabelsError {
+pub(crate) enum LabelsError {
     Wire(WireError),
     Series(SeriesError),
 }
@@ -41,7 +41,7 @@ const EXCERPT_LABELS_MAX: usize = EXCERPT_CHARS_MAX / 4;
 const LABELS_EXPECTED: usize = 16;
 
 /// The labels of a series: there has to be a metric name, every name has to be non-empty UTF-8.
-pub(super) fn of_series(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet, LabelsError> {
+pub(crate) fn of_series(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet, LabelsError> {
     let set = build(fields, limits)?;
     match set.metric_name() {
         Some(_) => Ok(set),
@@ -50,12 +50,12 @@ pub(super) fn of_series(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet,
 }
 
 /// The labels of an exemplar, which has no metric name.
-pub(super) fn of_exemplar(fields: &[u8]) -> Result<LabelSet, LabelsError> {
+pub(crate) fn of_exemplar(fields: &[u8]) -> Result<LabelSet, LabelsError> {
     build(fields, &LabelLimits::EXEMPLAR)
 }
 
 /// How an error names the series of these label fields: by its first labels, if there are too many to print.
-pub(super) fn series_name(fields: &[u8]) -> String {
+pub(crate) fn series_name(fields: &[u8]) -> String {
     let mut labels = Vec::new();
     let read = each(fields, |name, value| {
         if labels.len() < EXCERPT_LABELS_MAX {

@@ -10,7 +10,7 @@ use crate::wire::WireError;
 
 /// Samples that can never be stored.
 #[derive(Debug, Default)]
-pub(super) struct Rejections {
+pub struct Rejections {
     /// Why the first of them was refused, for the answer.
     pub first: Option<String>,
     /// Series with invalid labels are no reason to refuse a request: version 1.0 only leaves them out.
@@ -24,21 +24,21 @@ pub(super) struct Rejections {
     pub by_reason: BTreeMap<&'static str, usize>,
 }
 
-/// Reasons beside those of [`Refusal::reason`].
-pub(super) const INVALID_LABELS: &str = "invalid_labels";
-pub(super) const HISTOGRAM: &str = "histogram";
+/// Reasons beside those of [`RejectReason::reason`].
+pub(crate) const INVALID_LABELS: &str = "invalid_labels";
+pub(crate) const HISTOGRAM: &str = "histogram";
 /// Of series that have none: counts no samples.
-pub(super) const NO_SAMPLES: &str = "no_samples";
+pub(crate) const NO_SAMPLES: &str = "no_samples";
 
 impl Rejections {
-    pub(super) fn add(&mut self, reason: &'static str, samples: usize, text: impl FnOnce() -> String) {
+    pub(crate) fn add(&mut self, reason: &'static str, samples: usize, text: impl FnOnce() -> String) {
         self.samples += samples;
         *self.by_reason.entry(reason).or_default() += samples;
         self.first.get_or_insert_with(text);
     }
 
     /// Adds the samples of a series whose labels are refused.
-    pub(super) fn add_series(&mut self, error: &SeriesError, samples: usize) {
+    pub(crate) fn add_series(&mut self, error: &SeriesError, samples: usize) {
         if self.tolerates_invalid_labels && !matches!(error, SeriesError::Limit(_)) {
             self.samples += samples;
             *self.by_reason.entry(INVALID_LABELS).or_default() += samples;
@@ -49,7 +49,7 @@ impl Rejections {
     }
 
     /// Adds one sample. Its series is looked up for the first text alone: that reads the series, which may be the whole request.
-    pub(super) fn add_one(
+    pub(crate) fn add_one(
         &mut self,
         rejection: RejectReason,
         sample: Sample,
@@ -61,7 +61,7 @@ impl Rejections {
     }
 
     /// Samples refused for this reason.
-    pub(super) fn count(&self, reason: &str) -> usize {
+    pub(crate) fn count(&self, reason: &str) -> usize {
         self.by_reason.get(reason).copied().unwrap_or_default()
     }
 }

@@ -1,4 +1,4 @@
-//! What remote-write senders say about their metrics, for the metadata API. Lost on restart: senders repeat it each minute.
+//! What senders say about their metrics, for the metadata API. Lost on restart: senders repeat it each minute.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

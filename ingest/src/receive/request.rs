@@ -267,7 +267,7 @@ fn timestamp(fields: &mut Reader<'_>, tag: Tag) -> Result<TimestampMs> {
 }
 
 /// `prometheus.MetricMetadata.MetricType`, the same in version 2.0; numbers to come are unknown.
-pub(super) fn metric_type(number: u64) -> MetricType {
+pub(crate) fn metric_type(number: u64) -> MetricType {
     match number {
         1 => MetricType::Counter,
         2 => MetricType::Gauge,

@@ -35,7 +35,7 @@ pub(crate) fn decode<T: Decode>(text: &str, dialect: Dialect, unknown: UnknownKe
         // The parser says what it was at, too: `while parsing a block mapping, did not find expected key`.
         let behind = problem.message.strip_prefix("while ").and_then(|message| message.split_once(", "));
         let message = behind.map_or(&*problem.message, |(_, message)| message);
-        format!("yaml: {}", at_line(text, problem.place.0, message))
+        format!("yaml: {}", at_line(text, problem.position.0, message))
     })?;
     let mut decoder = Decoder { dialect, unknown, work: Work::default(), aliases: 0, errors: Vec::new() };
     let decoded = root.map_or(Ok(None), |root| decoder.value(&root)).map_err(|Abort(message)| message)?;
@@ -69,7 +69,7 @@ pub(crate) struct Abort(pub(crate) String);
 impl Abort {
     /// With the line, for files in which Go's library tells none.
     pub(crate) fn at(node: &Node<'_>, message: impl Display) -> Self {
-        Self(format!("line {}: {message}", node.place.0))
+        Self(format!("line {}: {message}", node.position.0))
     }
 }
 
@@ -150,7 +150,7 @@ impl Decoder {
                 }
             }
         };
-        self.errors.push((node.place.0, format!("cannot unmarshal {found} into {wanted}")));
+        self.errors.push((node.position.0, format!("cannot unmarshal {found} into {wanted}")));
         Ok(())
     }
 
@@ -178,7 +178,7 @@ impl Decoder {
         let mut own: HashMap<Cow<'n, str>, usize> = HashMap::with_capacity(entries.len());
         for (key, value) in entries {
             self.work.count(is_aliased).map_err(|message| Abort(format!("yaml: {message}")))?;
-            let line = key.node.place.0;
+            let line = key.node.position.0;
             let Content::Scalar(scalar) = &key.node.content else {
                 self.report_unexpected(&key.node, "string")?;
                 continue;
@@ -267,11 +267,11 @@ impl<T: Decode> Decode for Located<T> {
     }
 
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-        Ok(T::decode(decoder, node)?.map(|value| Self { value, position: node.place }))
+        Ok(T::decode(decoder, node)?.map(|value| Self { value, position: node.position }))
     }
 
     fn null(node: &Node<'_>) -> Option<Self> {
-        T::null(node).map(|value| Self { value, position: node.place })
+        T::null(node).map(|value| Self { value, position: node.position })
     }
 }
 

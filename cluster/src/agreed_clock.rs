@@ -173,7 +173,7 @@ impl AgreedClock {
     }
 
     /// Takes in what other clocks show.
-    pub fn learn(&self, answers: &Answers) {
+    pub fn observe(&self, answers: &Answers) {
         let (own_ms, now) = self.own_start();
         let mut state = self.state.lock();
         let was_off = state.is_off;

@@ -154,9 +154,9 @@ impl Member {
             supervisor
                 .run("replicas", Need::Vital, move || replicas::reconcile_replicas(Arc::clone(&keeping), times.retry)),
         );
-        let (announcing, place, clock) = (Arc::clone(node), options.place(), Arc::clone(&options.node.clock));
+        let (announcing, addresses, clock) = (Arc::clone(node), options.addresses(), Arc::clone(&options.node.clock));
         self.spawn(supervisor.run("announcement", Need::Optional, move || {
-            announce::announce(Arc::clone(&announcing), place.clone(), Arc::clone(&clock), times.retry)
+            announce::announce(Arc::clone(&announcing), addresses.clone(), Arc::clone(&clock), times.retry)
         }));
         let peers = Arc::clone(network) as _;
         let comparison = Comparison { node: Arc::clone(node), peers, clock: Arc::clone(&self.clock) };

@@ -87,7 +87,7 @@ pub struct ClusterOptions {
     /// What a founded cluster is called, or one without a name from now on; may be empty.
     pub name: String,
     /// Where this node is, for the cluster that it bootstraps.
-    pub place: NodeAddresses,
+    pub addresses: NodeAddresses,
     /// Where the metadata can be seen before the node is open.
     pub topology: TopologyView,
     /// Versions of the protocol; tests have old nodes.
@@ -120,7 +120,7 @@ impl ClusterOptions {
             remove: Arc::new(|_| Ok(())),
             times: RaftTimes::default(),
             name: String::new(),
-            place: NodeAddresses::default(),
+            addresses: NodeAddresses::default(),
             topology: TopologyView::default(),
             spoken: Versions::default(),
         }

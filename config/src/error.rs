@@ -39,7 +39,7 @@ pub enum ConfigError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParseError {
     /// Line and column from 1; `None` where the parser does not know.
-    pub place: Option<(usize, usize)>,
+    pub position: Option<(usize, usize)>,
     pub message: String,
     /// The line as it stands in the file; empty when there is no place.
     pub excerpt: String,
@@ -47,18 +47,18 @@ pub struct ParseError {
 
 impl ParseError {
     /// Cuts the excerpt from the text, and says what may be overlooked there.
-    pub fn new(place: Option<(usize, usize)>, mut message: String, text: &str) -> Self {
-        if let Some(hint) = place.and_then(|(line, _)| unseen::hint(text, line)) {
+    pub fn new(position: Option<(usize, usize)>, mut message: String, text: &str) -> Self {
+        if let Some(hint) = position.and_then(|(line, _)| unseen::hint(text, line)) {
             message = format!("{message} ({hint})");
         }
-        let excerpt = place.map(|(line, _)| masked_line(text, line)).unwrap_or_default();
-        Self { place, message, excerpt }
+        let excerpt = position.map(|(line, _)| masked_line(text, line)).unwrap_or_default();
+        Self { position, message, excerpt }
     }
 }
 
 impl fmt::Display for ParseError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some((line, column)) = self.place else { return f.write_str(&self.message) };
+        let Some((line, column)) = self.position else { return f.write_str(&self.message) };
         let number = line.to_string();
         write!(f, "line {line}, column {column}: {}\n  {number} | {}", self.message, self.excerpt)?;
         write!(f, "\n  {:pad$} | {:column$}^", "", "", pad = number.len(), column = column.saturating_sub(1))

@@ -204,8 +204,9 @@ fn a_job_refuses_what_cannot_work_together() {
     ] {
         let error = error_of(&format!("scrape_configs:\n- job_name: a\n  {keys}\n"));
         let first = error.lines().next().unwrap();
-        let message =
-            first.split_once(": ").map_or(first, |(place, text)| if place.starts_with("line ") { text } else { first });
+        let message = first
+            .split_once(": ")
+            .map_or(first, |(position, text)| if position.starts_with("line ") { text } else { first });
         assert_eq!(message, expected, "{keys}");
     }
 }

@@ -54,22 +54,22 @@ fn of_jobs(jobs: &[Arc<ScrapeConfig>]) -> Vec<String> {
 fn of_alertmanagers(alerting: &AlertingConfig) -> Vec<String> {
     let mut warnings = Vec::new();
     for (i, config) in alerting.alertmanagers.iter().enumerate() {
-        let place = format!("alerting.alertmanagers[{i}]");
+        let path = format!("alerting.alertmanagers[{i}]");
         if config.sigv4.is_some() {
             warnings
-                .push(format!("{place}.sigv4 is accepted but has no effect yet: alerts are sent without a signature"));
+                .push(format!("{path}.sigv4 is accepted but has no effect yet: alerts are sent without a signature"));
         }
         if config.http_clients().any(wants_old_tls) {
-            warnings.push(format!("TLS10 and TLS11 have no effect: {place} uses TLS 1.2 or 1.3"));
+            warnings.push(format!("TLS10 and TLS11 have no effect: {path} uses TLS 1.2 or 1.3"));
         }
-        warnings.extend(server_name(&config.http, &place));
+        warnings.extend(server_name(&config.http, &path));
     }
     warnings
 }
 
 fn of_remote_write(entries: &[RemoteWriteConfig]) -> Vec<String> {
     let of_entry = |(i, entry): (usize, &RemoteWriteConfig)| {
-        let place = format!("remote_write[{i}]");
+        let path = format!("remote_write[{i}]");
         let certificate = entry.azuread.as_ref().and_then(|azure| azure.certificate.as_ref());
         let has_key_password = certificate.is_some_and(|own| !own.certificate_password.is_empty());
         let keys = [
@@ -83,10 +83,10 @@ fn of_remote_write(entries: &[RemoteWriteConfig]) -> Vec<String> {
         ];
         let of_keys = keys.into_iter().filter(|(_, is_used, _)| *is_used);
         let of_keys =
-            of_keys.map(|(key, _, meaning)| format!("{place}.{key} is accepted but has no effect yet: {meaning}"));
+            of_keys.map(|(key, _, meaning)| format!("{path}.{key} is accepted but has no effect yet: {meaning}"));
         let old_tls =
-            wants_old_tls(&entry.http).then(|| format!("TLS10 and TLS11 have no effect: {place} uses TLS 1.2 or 1.3"));
-        of_keys.chain(old_tls).chain(server_name(&entry.http, &place)).collect::<Vec<_>>()
+            wants_old_tls(&entry.http).then(|| format!("TLS10 and TLS11 have no effect: {path} uses TLS 1.2 or 1.3"));
+        of_keys.chain(old_tls).chain(server_name(&entry.http, &path)).collect::<Vec<_>>()
     };
     entries.iter().enumerate().flat_map(of_entry).collect()
 }

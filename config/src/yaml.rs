@@ -18,7 +18,7 @@ pub fn parse<T: DeserializeOwned>(text: &str) -> Result<Option<T>, ParseError> {
 
 /// As [`parse`], and says whether the text has more documents than that.
 pub(crate) fn parse_first<T: DeserializeOwned>(text: &str) -> Result<(Option<T>, bool), ParseError> {
-    let in_text = |problem: Problem| ParseError::new(Some(problem.place), problem.message, text);
+    let in_text = |problem: Problem| ParseError::new(Some(problem.position), problem.message, text);
     let (root, has_more) = first_document(text).map_err(in_text)?;
     let document = root.map(|root| decode(&root.node)).transpose().map_err(in_text)?;
     Ok((document.flatten(), has_more))

@@ -73,15 +73,15 @@ fn declared(application: &Value, has_own_network: bool) -> Vec<Declared<'_>> {
     // Without `requirePorts` it is that of a load balancer in front.
     let defined = if text(application, "/requirePorts") == "true" { "/port" } else { "/none" };
     // Marathon before 1.5 has the mappings elsewhere.
-    let places = [
+    let pointers = [
         ("/container/portMappings", mapped, "port_mapping_label_"),
         ("/container/docker/portMappings", mapped, "port_mapping_label_"),
         ("/portDefinitions", defined, "port_definition_label_"),
     ];
-    let found = places.into_iter().find(|(place, ..)| !items(application, place).is_empty());
-    let Some((place, port, name)) = found else { return Vec::new() };
+    let found = pointers.into_iter().find(|(pointer, ..)| !items(application, pointer).is_empty());
+    let Some((pointer, port, name)) = found else { return Vec::new() };
     let port = |of: &Value| of.pointer(port).and_then(Value::as_u64).unwrap_or_default();
-    items(application, place).iter().map(|of| Declared { port: port(of), labels: (name, of) }).collect()
+    items(application, pointer).iter().map(|of| Declared { port: port(of), labels: (name, of) }).collect()
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
-use super::{File, FileSystem, LockGuard, LockHeld, Map};
+use super::{File, FileSystem, Lock, LockGuard, Map};
 
 /// The file system of the machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -80,7 +80,7 @@ impl FileSystem for Disk {
     fn lock(&self, path: &Path) -> io::Result<LockGuard> {
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
         match file.try_lock() {
-            Ok(()) => Ok(LockGuard { held: Box::new(Flock { file }) }),
+            Ok(()) => Ok(LockGuard { lock: Box::new(Flock { file }) }),
             Err(TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             Err(TryLockError::Error(error)) => Err(error),
         }
@@ -107,7 +107,7 @@ struct Flock {
     file: fs::File,
 }
 
-impl LockHeld for Flock {}
+impl Lock for Flock {}
 
 #[derive(Debug)]
 struct DiskFile(fs::File);

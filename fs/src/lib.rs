@@ -74,10 +74,10 @@ pub trait File: Debug + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct LockGuard {
     #[expect(dead_code, reason = "held for its drop")]
-    held: Box<dyn LockHeld>,
+    lock: Box<dyn Lock>,
 }
 
-trait LockHeld: Debug + Send + Sync {}
+trait Lock: Debug + Send + Sync {}
 
 /// The whole of a file.
 pub fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {

@@ -191,8 +191,8 @@ fn damaged(original: &[u8], input: &Input) -> Vec<u8> {
     let mut file = original.to_vec();
     file.truncate(original.len().saturating_sub(usize::from(input.cut.unwrap_or(0))));
     for Overwrite { at, bytes, len } in input.edits.iter().take(EDITS_MAX) {
-        let places = file.iter_mut().skip(usize::from(*at)).take(usize::from(*len % 5));
-        places.zip(bytes).for_each(|(place, byte)| *place = *byte);
+        let targets = file.iter_mut().skip(usize::from(*at)).take(usize::from(*len % 5));
+        targets.zip(bytes).for_each(|(place, byte)| *place = *byte);
     }
     file
 }

@@ -227,8 +227,8 @@ impl World {
             }
         }
         let answer = AppendResponse::decode(&self.partition.apply(&builder.finish())).expect("an answer to an append");
-        self.learn(&answer, &fresh);
-        let refused = |place| answer.rejected.iter().any(|refused| refused.place == place);
+        self.remember(&answer, &fresh);
+        let refused = |position| answer.rejected.iter().any(|refused| refused.position == position);
         for (at, sent) in (0..).zip(&known) {
             if !answer.unknown_refs.contains(&at) && !refused(SamplePosition::Known(at as usize)) {
                 self.take(sent);
@@ -241,7 +241,7 @@ impl World {
         }
     }
 
-    fn learn(&mut self, answer: &AppendResponse, fresh: &[Sent]) {
+    fn remember(&mut self, answer: &AppendResponse, fresh: &[Sent]) {
         assert!(answer.fresh.len() == fresh.len() || answer.fresh.is_empty(), "a reference for each fresh sample");
         for ((labels, ..), series) in fresh.iter().zip(&answer.fresh) {
             let Some(series) = series else { continue };

@@ -69,7 +69,7 @@ impl SeriesCache {
         let mut from = 0;
         for (shard, to) in self.shards.iter().zip(order.ends) {
             let shard = shard.read();
-            for at in &order.places[from..to] {
+            for at in &order.positions[from..to] {
                 handles[*at as usize] = shard.find(keys[*at as usize], generation);
             }
             from = to;
@@ -85,7 +85,7 @@ impl SeriesCache {
         for (shard, to) in self.shards.iter().zip(order.ends) {
             if from < to {
                 let mut shard = shard.write();
-                for at in &order.places[from..to] {
+                for at in &order.positions[from..to] {
                     let (key, handle) = entries[*at as usize];
                     shard.put(key, handle.0, generation, self.slots_per_shard_max);
                 }
@@ -126,7 +126,7 @@ impl SeriesCache {
 
 /// Places of a batch in the order of their shards.
 struct Order {
-    places: Vec<u32>,
+    positions: Vec<u32>,
     /// Where the places of each shard end.
     ends: [usize; SHARDS],
 }
@@ -145,13 +145,13 @@ fn order_by_shard(keys: &[u128]) -> Order {
     for end in &mut ends {
         (start, *end) = (start + *end, start);
     }
-    let mut places = vec![0; keys.len()];
+    let mut positions = vec![0; keys.len()];
     for (at, key) in keys.iter().enumerate() {
         let end = &mut ends[shard_of(*key)];
-        places[*end] = at as u32;
+        positions[*end] = at as u32;
         *end += 1;
     }
-    Order { places, ends }
+    Order { positions, ends }
 }
 
 impl Shard {
@@ -258,7 +258,7 @@ mod tests {
         (from..to).map(|i| hasher.hash(&i.to_le_bytes())).collect()
     }
 
-    fn learn(cache: &SeriesCache, keys: &[u128]) {
+    fn remember(cache: &SeriesCache, keys: &[u128]) {
         let entries: Vec<_> = keys.iter().map(|key| (*key, SeriesHandle((*key >> 5) as u64))).collect();
         cache.insert(&entries);
     }
@@ -282,7 +282,7 @@ mod tests {
         let cache = SeriesCache::new(16 << 20);
         let (known, unknown) = (keys(0, 50_000), keys(50_000, 60_000));
         assert_eq!(found(&cache, &known), 0);
-        learn(&cache, &known);
+        remember(&cache, &known);
         assert_eq!(found(&cache, &known), known.len());
         assert_eq!(found(&cache, &unknown), 0);
         assert_eq!(cache.len(), known.len());
@@ -302,7 +302,7 @@ mod tests {
     fn a_series_takes_less_than_forty_bytes() {
         let cache = SeriesCache::new(64 << 20);
         for upper in [10_000, 100_000, 150_000, 200_000] {
-            learn(&cache, &keys(0, upper));
+            remember(&cache, &keys(0, upper));
             let bytes = cache.memory_bytes() as f64 / f64::from(upper);
             assert!((28.0..40.0).contains(&bytes), "{bytes} at {upper}");
         }
@@ -312,8 +312,8 @@ mod tests {
     fn memory_stays_under_its_limit_and_old_series_stay_known() {
         let cache = SeriesCache::new(1 << 20);
         let (first, later) = (keys(0, 20_000), keys(20_000, 100_000));
-        learn(&cache, &first);
-        learn(&cache, &later);
+        remember(&cache, &first);
+        remember(&cache, &later);
         assert!(cache.memory_bytes() <= 1 << 20);
         assert_eq!(found(&cache, &first), first.len());
         assert!(found(&cache, &later) > 5_000);
@@ -323,8 +323,8 @@ mod tests {
     fn unused_series_go_after_a_whole_generation() {
         let cache = SeriesCache::new(16 << 20);
         let (used, unused) = (keys(0, 1_000), keys(1_000, 50_000));
-        learn(&cache, &used);
-        learn(&cache, &unused);
+        remember(&cache, &used);
+        remember(&cache, &unused);
         cache.advance_generation();
         sweep_all(&cache);
         assert_eq!(found(&cache, &used), used.len());
@@ -341,7 +341,7 @@ mod tests {
     fn generations_wrap_without_losing_what_is_used() {
         let cache = SeriesCache::new(1 << 20);
         let used = keys(0, 100);
-        learn(&cache, &used);
+        remember(&cache, &used);
         for _ in 0..600 {
             cache.advance_generation();
             assert_eq!(found(&cache, &used), used.len());
@@ -353,7 +353,7 @@ mod tests {
     #[test]
     fn a_cache_without_room_knows_nothing() {
         let cache = SeriesCache::new(0);
-        learn(&cache, &keys(0, 100));
+        remember(&cache, &keys(0, 100));
         assert_eq!(found(&cache, &keys(0, 100)), 0);
         assert_eq!(cache.memory_bytes(), 0);
     }

@@ -69,29 +69,29 @@ impl StringList {
     /// The first `limit` strings of sorted lists, each once, in order.
     pub fn merge(lists: &[Self], limit: usize) -> Self {
         let shared = shared_prefix(lists);
-        let mut places: Vec<SortKey> = Vec::with_capacity(lists.iter().map(Self::len).sum());
+        let mut positions: Vec<SortKey> = Vec::with_capacity(lists.iter().map(Self::len).sum());
         for (list, texts) in lists.iter().enumerate() {
-            places.extend((0..texts.len()).map(|at| {
+            positions.extend((0..texts.len()).map(|at| {
                 let rest = &texts.bytes(at)[shared..];
                 SortKey { key: key(rest), list: list as u32, at: at as u32 }
             }));
         }
-        let text = |place: &SortKey| lists[place.list as usize].bytes(place.at as usize);
+        let text = |position: &SortKey| lists[position.list as usize].bytes(position.at as usize);
         // The lists are sorted stretches, which a stable sort merges. Eight bytes decide nearly always.
-        places.sort_by(|a, b| a.key.cmp(&b.key).then_with(|| text(a).cmp(text(b))));
+        positions.sort_by(|a, b| a.key.cmp(&b.key).then_with(|| text(a).cmp(text(b))));
         let mut merged = Self {
             text: String::with_capacity(lists.iter().map(|list| list.text.len()).sum()),
-            ends: Vec::with_capacity(places.len()),
+            ends: Vec::with_capacity(positions.len()),
         };
         let mut last: Option<&SortKey> = None;
-        for place in &places {
+        for position in &positions {
             if merged.len() == limit {
                 break;
             }
-            if !last.is_some_and(|last| last.key == place.key && text(last) == text(place)) {
-                merged.push(lists[place.list as usize].get(place.at as usize));
+            if !last.is_some_and(|last| last.key == position.key && text(last) == text(position)) {
+                merged.push(lists[position.list as usize].get(position.at as usize));
             }
-            last = Some(place);
+            last = Some(position);
         }
         merged
     }

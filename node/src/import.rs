@@ -29,7 +29,8 @@ const PROBE_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ImportState {
     /// For each partition, in their order.
-    pub places: Vec<Option<ResumePosition>>,
+    #[serde(rename = "places")]
+    pub positions: Vec<Option<ResumePosition>>,
     /// Samples before are out of retention, which is `retention`.
     pub keep_from_ms: Option<TimestampMs>,
     pub retention: String,
@@ -76,11 +77,11 @@ impl Node {
     ) -> Result<ImportState, ImportRefused> {
         self.check_others_know_imports().await?;
         let manifests = self.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
-        let places =
+        let positions =
             manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
         let keep_from_ms = self.kept_from(tenant, &manifests, (newest_ms, bytes)).await;
         let keep_from_ms = keep_from_ms.map_err(|error| temporary(with_causes(&error)))?;
-        Ok(ImportState { places, keep_from_ms, retention: self.retention.text() })
+        Ok(ImportState { positions, keep_from_ms, retention: self.retention.text() })
     }
 
     /// Results that older releases have cached would not notice what is imported.

@@ -40,8 +40,8 @@ pub struct PartHeader {
 pub struct ResumePosition(TimestampMs, u64);
 
 impl From<ImportPosition> for ResumePosition {
-    fn from(place: ImportPosition) -> Self {
-        Self(place.until_ms, place.series)
+    fn from(position: ImportPosition) -> Self {
+        Self(position.until_ms, position.series)
     }
 }
 

@@ -141,10 +141,10 @@ impl WriteRouter {
     ) -> Result<Vec<PartResponse>, AppendError> {
         // What is sent again after an unknown outcome is answered as a duplicate.
         let sending = SendOptions { linger, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
-        let propose = |Part { command, places }| async move {
+        let propose = |Part { command, positions }| async move {
             let proposed = self.cluster.propose(PartitionId(partition as u16), command, sending).await;
             let answer = proposed.map_err(|error| append_error(partition, error))?;
-            Ok(PartResponse { partition, places, answer })
+            Ok(PartResponse { partition, positions, answer })
         };
         stream::iter(parts).map(propose).buffered(PARTS_OUTSTANDING_MAX).try_collect().await
     }
@@ -159,7 +159,7 @@ fn is_small(batch: &SampleBatch) -> bool {
 /// What a partition said about a part.
 struct PartResponse {
     partition: usize,
-    places: SamplePositions,
+    positions: SamplePositions,
     answer: Bytes,
 }
 
@@ -185,8 +185,8 @@ impl Sink for WriteRouter {
         }
         // All are waited for, so that what a retry brings again is there and answered as such.
         for answered in join_all(partitions.into_iter().map(|parts| self.send(parts, batch.linger))).await {
-            for PartResponse { partition, places, answer } in answered? {
-                merge(&mut outcome, partition, &places, &answer)?;
+            for PartResponse { partition, positions, answer } in answered? {
+                merge(&mut outcome, partition, &positions, &answer)?;
             }
         }
         Ok(outcome)
@@ -196,25 +196,25 @@ impl Sink for WriteRouter {
 fn merge(
     outcome: &mut AppendOutcome,
     partition: usize,
-    places: &SamplePositions,
+    positions: &SamplePositions,
     answer: &Bytes,
 ) -> Result<(), AppendError> {
-    let SamplePositions { known, fresh } = places;
+    let SamplePositions { known, fresh } = positions;
     if answer.is_empty() && fresh.is_empty() {
         return Ok(());
     }
     let answer = AppendResponse::decode(answer)
         .map_err(|error| unavailable(format!("partition {partition} answered an append with: {error}")))?;
-    for (&place, series) in fresh.iter().zip(&answer.fresh) {
-        outcome.handles[place] = series.map(|series| handle(PartitionId(partition as u16), series));
+    for (&position, series) in fresh.iter().zip(&answer.fresh) {
+        outcome.handles[position] = series.map(|series| handle(PartitionId(partition as u16), series));
     }
     outcome.unknown_handles.extend(answer.unknown_refs.iter().map(|&position| known[position as usize]));
     outcome.rejected.extend(answer.rejected.iter().map(|refused| {
-        let place = match refused.place {
+        let position = match refused.position {
             SamplePosition::Known(position) => SamplePosition::Known(known[position]),
             SamplePosition::Fresh(position) => SamplePosition::Fresh(fresh[position]),
         };
-        (place, refused.reason)
+        (position, refused.reason)
     }));
     outcome.duplicates += answer.duplicates as usize;
     Ok(())

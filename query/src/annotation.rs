@@ -57,8 +57,8 @@ impl Annotations {
         match seen.get_mut(&key) {
             None if full => {}
             None => drop(seen.insert(key, (span, note.monotonicity))),
-            Some((place, details)) => {
-                *place = last_evaluated(*place, span);
+            Some((index, details)) => {
+                *index = last_evaluated(*index, span);
                 if let (Some(sum), Some(more)) = (details, note.monotonicity) {
                     sum.merge(more);
                 }

@@ -84,8 +84,8 @@ impl PeerRecord {
     /// A place among at most `max` uploads and downloads.
     pub(super) fn begin_transfer(self: &Arc<Self>, max: usize) -> Option<TransferPermit> {
         let transfers = self.serving_transfers.fetch_add(1, Ordering::Relaxed) + 1;
-        let place = TransferPermit(Arc::clone(self));
-        (transfers <= max).then_some(place)
+        let slot = TransferPermit(Arc::clone(self));
+        (transfers <= max).then_some(slot)
     }
 }
 

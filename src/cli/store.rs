@@ -130,8 +130,8 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let range = TimeRange::new(given("start").unwrap_or(TimestampMs::MIN), given("end").unwrap_or(TimestampMs::MAX));
     let tenant = matches.get_one::<String>("tenant").map(String::as_str);
     runtime.block_on(async {
-        let place = matches.get_one::<String>("store").expect("clap requires the store");
-        let opened = OpenedStore::open(place, tenant, range).await.with_context(|| format!("look at {place}"))?;
+        let location = matches.get_one::<String>("store").expect("clap requires the store");
+        let opened = OpenedStore::open(location, tenant, range).await.with_context(|| format!("look at {location}"))?;
         match command {
             "ls" => ls::run(&opened, matches),
             "check" => check::run(&opened, matches).await,

@@ -17,14 +17,14 @@ const HEADER_BYTES_MAX: usize = 64;
 /// A stream whose request lines are such that hyper takes them.
 pub struct Escaping<S> {
     stream: S,
-    place: ParseState,
+    state: ParseState,
     /// Has been read from the stream, and not from here.
     escaped: Bytes,
 }
 
 impl<S> Escaping<S> {
     pub fn new(stream: S) -> Self {
-        Self { stream, place: ParseState::default(), escaped: Bytes::new() }
+        Self { stream, state: ParseState::default(), escaped: Bytes::new() }
     }
 }
 
@@ -34,7 +34,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Escaping<S> {
             let before = read.filled().len();
             ready!(Pin::new(&mut self.stream).poll_read(context, read))?;
             let fresh = &read.filled()[before..];
-            let unescaped = self.place.pass(fresh);
+            let unescaped = self.state.pass(fresh);
             if unescaped.is_empty() {
                 return Poll::Ready(Ok(()));
             }
@@ -48,10 +48,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for Escaping<S> {
     }
 }
 
-fn escape(bytes: &[u8], places: &[usize]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(bytes.len() + 2 * places.len());
+fn escape(bytes: &[u8], positions: &[usize]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(bytes.len() + 2 * positions.len());
     let mut from = 0;
-    for &at in places {
+    for &at in positions {
         out.extend_from_slice(&bytes[from..at]);
         out.extend_from_slice(format!("%{:02X}", bytes[at]).as_bytes());
         from = at + 1;

@@ -71,7 +71,7 @@ struct Series {
 pub(crate) struct Head {
     tenant: TenantId,
     /// Its number in the partition.
-    place: u32,
+    head_number: u32,
     index: Index,
     /// By slot; entries of removed series are left over.
     series: Vec<Series>,
@@ -101,10 +101,10 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    pub(crate) fn new(tenant: TenantId, place: u32, options: HeadOptions) -> Self {
+    pub(crate) fn new(tenant: TenantId, head_number: u32, options: HeadOptions) -> Self {
         Self {
             tenant,
-            place,
+            head_number,
             index: Index::new(options.hash_seed),
             series: Vec::new(),
             pool: ChunkArena::default(),
@@ -129,8 +129,8 @@ impl Head {
         &self.tenant
     }
 
-    pub(crate) fn place(&self) -> u32 {
-        self.place
+    pub(crate) fn head_number(&self) -> u32 {
+        self.head_number
     }
 
     pub(crate) fn index(&self) -> &Index {
@@ -152,7 +152,7 @@ impl Head {
             sealed_until_ms: self.sealed_until_ms,
             dropped_until_ms: self.dropped_until_ms,
             series: self.index.len(),
-            chunks: files.chunks_of(self.place) + self.open_chunks,
+            chunks: files.chunks_of(self.head_number) + self.open_chunks,
         }
     }
 
@@ -175,7 +175,7 @@ impl Head {
             kind: ChunkKind::Float,
         };
         let start_timestamps = self.start_timestamps.cut(slot, header.count);
-        series.last_chunk = files.append(self.place, &header, &stream, &start_timestamps);
+        series.last_chunk = files.append(self.head_number, &header, &stream, &start_timestamps);
         series.chunk.clear(&mut self.pool);
         self.open_chunks -= 1;
     }

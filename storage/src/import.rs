@@ -104,8 +104,8 @@ impl Importer {
         let change = self.catalog.begin_change(tenant).await;
         let manifest = self.catalog.current(tenant).await?;
         self.catalog.record_importing(now_ms);
-        let place = manifest.import_position(&part.block);
-        if place == Some(part.to) {
+        let position = manifest.import_position(&part.block);
+        if position == Some(part.to) {
             return Ok(0);
         }
         let objects = self.catalog.retired_lately(&manifest, now_ms);
@@ -113,7 +113,7 @@ impl Importer {
             return Err(ImportError::Busy { objects });
         }
         let ImportPart { block, from, to, window, .. } = &part;
-        if place != *from {
+        if position != *from {
             return Err(ImportError::Elsewhere { block: block.clone() });
         }
         let (block, from, to, partition) = (block.clone(), *from, *to, self.catalog.partition());

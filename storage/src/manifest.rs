@@ -252,8 +252,8 @@ impl Manifest {
     fn insert(&mut self, file: &FileEntry) {
         let files = if file.resolution_ms == 0 { &mut self.files } else { &mut self.downsampled };
         let key = |file: &FileEntry| (file.start_ms, file.level, file.resolution_ms);
-        let place = files.partition_point(|other| key(other) < key(file));
-        files.insert(place, file.clone());
+        let position = files.partition_point(|other| key(other) < key(file));
+        files.insert(position, file.clone());
         // The same owner may have written and lost it before its group had to begin anew.
         self.retired.retain(|retired| retired.key != file.key && retired.key != file.index_key());
     }

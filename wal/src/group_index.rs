@@ -1,7 +1,7 @@
-//! Where a group's entries are: in memory while they wait to be applied, and at a place in a segment.
+//! Where a group's entries are: in memory while they wait to be applied, and at a location in a segment.
 //!
-//! Invariant: entries are consecutive; an entry without a place (not yet written) is in memory. Readers and the Raft core see
-//! an entry from the moment it is handed in; the writer adds its place once it is durable.
+//! Invariant: entries are consecutive; an entry without a location (not yet written) is in memory. Readers and the Raft core see
+//! an entry from the moment it is handed in; the writer adds its location once it is durable.
 
 use std::collections::VecDeque;
 
@@ -45,7 +45,7 @@ struct State {
     leaders: VecDeque<LogId>,
     /// Bytes of records that no checkpoint covers.
     uncovered_bytes: u64,
-    /// Counts truncations, so that the place of an entry that was replaced while it was written is not taken for that of its
+    /// Counts truncations, so that the location of an entry that was replaced while it was written is not taken for that of its
     /// successor.
     epoch: u32,
     cached_bytes: u64,
@@ -59,7 +59,7 @@ enum Pin {
     /// The group had no entries.
     Nothing,
     From(u64),
-    /// The first entry has no place yet.
+    /// The first entry has no location yet.
     Everything,
 }
 
@@ -67,7 +67,7 @@ enum Pin {
 struct Slot {
     epoch: u32,
     bytes: u32,
-    place: Option<RecordLocation>,
+    location: Option<RecordLocation>,
     entry: Option<Box<Entry>>,
 }
 
@@ -94,8 +94,8 @@ impl GroupIndex {
             let mut state = self.state.lock();
             (state.hard, state.gone) = (hard, gone);
             state.committed_written = hard.committed;
-            for (id, place) in entries {
-                state.push(id, Slot { epoch: 0, bytes: place.len, place: Some(place), entry: None });
+            for (id, location) in entries {
+                state.push(id, Slot { epoch: 0, bytes: location.len, location: Some(location), entry: None });
             }
             state.cached_from = state.next_index();
         }
@@ -126,7 +126,8 @@ impl GroupIndex {
     /// The newest entry that is in a segment before this one.
     pub(super) fn last_before(&self, segment: u64) -> Option<LogId> {
         let state = self.state.lock();
-        let before = state.slots.partition_point(|slot| slot.place.is_some_and(|place| place.segment < segment));
+        let before =
+            state.slots.partition_point(|slot| slot.location.is_some_and(|location| location.segment < segment));
         state.id_of(state.first_index + before.checked_sub(1)? as u64)
     }
 
@@ -138,18 +139,18 @@ impl GroupIndex {
             Pin::From(segment) => Some(*segment),
             Pin::Everything => Some(0),
         });
-        let first = state.slots.front().and_then(|slot| slot.place).map(|place| place.segment);
+        let first = state.slots.front().and_then(|slot| slot.location).map(|location| location.segment);
         pinned.chain(first).min()
     }
 
-    /// Takes consecutive entries in, following the last one. Returns the epoch to hand to [`GroupIndex::place`], and the committed position
+    /// Takes consecutive entries in, following the last one. Returns the epoch to hand to [`GroupIndex::set_location`], and the committed position
     /// to write along if it is new.
     pub(super) fn push(&self, entries: &[Entry]) -> (u32, Option<LogId>) {
         let mut state = self.state.lock();
         let state = &mut *state;
         for entry in entries {
             let bytes = record_len(payload::entry_len(&entry.payload)) as u32;
-            let slot = Slot { epoch: state.epoch, bytes, place: None, entry: Some(Box::new(entry.clone())) };
+            let slot = Slot { epoch: state.epoch, bytes, location: None, entry: Some(Box::new(entry.clone())) };
             if entry.id.index != state.next_index() {
                 // What comes before is covered by a snapshot, or else the group's next start tells that it is missing.
                 let dropped: Vec<Slot> = state.slots.drain(..).collect();
@@ -167,13 +168,13 @@ impl GroupIndex {
         (state.epoch, committed)
     }
 
-    /// An entry that was pushed in `epoch` is durable at `place`.
-    pub(super) fn place(&self, index: u64, epoch: u32, place: RecordLocation) {
+    /// An entry that was pushed in `epoch` is durable at `location`.
+    pub(super) fn set_location(&self, index: u64, epoch: u32, location: RecordLocation) {
         let mut state = self.state.lock();
         if let Some(slot) = state.slot_mut(index)
             && slot.epoch == epoch
         {
-            slot.place = Some(place);
+            slot.location = Some(location);
         }
         self.shrink_cache(&mut state);
     }
@@ -277,7 +278,7 @@ impl GroupIndex {
         let mut freed = 0;
         let found = state.range(from, to).map(|(index, slot)| {
             let found = slot.found();
-            if slot.place.is_some() && slot.entry.take().is_some() {
+            if slot.location.is_some() && slot.entry.take().is_some() {
                 freed += u64::from(slot.bytes);
             }
             (index, found)
@@ -299,7 +300,7 @@ impl GroupIndex {
         while state.cached_bytes > self.cache_bytes_max {
             let at = state.cached_from;
             let Some(slot) = state.slot_mut(at) else { return };
-            if slot.place.is_none() {
+            if slot.location.is_none() {
                 return;
             }
             let freed = if slot.entry.take().is_some() { u64::from(slot.bytes) } else { 0 };
@@ -314,7 +315,7 @@ impl State {
     fn pin(&mut self) {
         self.pins.push_back(match self.slots.front() {
             None => Pin::Nothing,
-            Some(slot) => slot.place.map_or(Pin::Everything, |place| Pin::From(place.segment)),
+            Some(slot) => slot.location.map_or(Pin::Everything, |location| Pin::From(location.segment)),
         });
     }
 
@@ -363,10 +364,10 @@ impl State {
 
 impl Slot {
     fn found(&self) -> EntrySource {
-        match (&self.entry, self.place) {
+        match (&self.entry, self.location) {
             (Some(entry), _) => EntrySource::InMemory(Entry::clone(entry)),
-            (None, Some(place)) => EntrySource::Written(place),
-            (None, None) => unreachable!("an entry without a place is in memory"),
+            (None, Some(location)) => EntrySource::Written(location),
+            (None, None) => unreachable!("an entry without a location is in memory"),
         }
     }
 }

@@ -128,7 +128,7 @@ impl GroupLog {
         for (index, found) in found {
             match found {
                 EntrySource::InMemory(entry) => entries.push(entry),
-                EntrySource::Written(place) => match self.load_one(place) {
+                EntrySource::Written(location) => match self.load_one(location) {
                     Ok(entry) => entries.push(entry),
                     // Purged while it was read: its segment may hold something else by now.
                     Err(_) if !self.group.has(index) => entries.clear(),
@@ -139,14 +139,14 @@ impl GroupLog {
         Ok(entries)
     }
 
-    fn load_one(&self, place: RecordLocation) -> Result<Entry, LogError> {
-        let RecordLocation { segment, offset, len } = place;
+    fn load_one(&self, location: RecordLocation) -> Result<Entry, LogError> {
+        let RecordLocation { segment, offset, len } = location;
         let read = |reason: String| LogError::Read { segment, offset, reason };
         let file = self.shared.segments.read().get(&segment).map(|segment| Arc::clone(&segment.file));
         let file = file.ok_or_else(|| read("no such segment".to_owned()))?;
         let mut bytes = vec![0; len as usize];
         file.read_exact_at(&mut bytes, u64::from(offset)).map_err(|error| read(error.to_string()))?;
-        read_entry(bytes, place).ok_or(LogError::Damaged { segment, offset })
+        read_entry(bytes, location).ok_or(LogError::Damaged { segment, offset })
     }
 
     fn submit(&self, work: LogOperation, done: Option<OnDurable>) {

@@ -185,7 +185,7 @@ pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Reading, OpenError
         return Ok(reader.finish());
     };
     for number in first..=last {
-        let place = if number == last { segment::SegmentPosition::Last } else { segment::SegmentPosition::NotLast };
+        let position = if number == last { segment::SegmentPosition::Last } else { segment::SegmentPosition::NotLast };
         if !numbers.contains(&number) {
             reader.repairs.insert(number, Vec::new());
             reader.track_damage(number, true, BTreeMap::new());
@@ -198,8 +198,8 @@ pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Reading, OpenError
         if let HeaderCheck::Version(version) = segment::check_header(&bytes, number) {
             return Err(OpenError::Version { path, version });
         }
-        let mut scan = segment::scan(&bytes, number, place);
-        let goes_on = place == segment::SegmentPosition::Last && !scan.sealed;
+        let mut scan = segment::scan(&bytes, number, position);
+        let goes_on = position == segment::SegmentPosition::Last && !scan.sealed;
         if goes_on {
             segment::note_lost(&mut scan, &bytes, &lost);
         }
@@ -302,10 +302,10 @@ impl LogScanner {
         self.recovered.newest_records.clone_from(&records);
         self.track_damage(segment, is_damaged, records);
         for (offset, record) in &scan.records {
-            let place = RecordLocation { segment, offset: *offset, len: record.len as u32 };
+            let location = RecordLocation { segment, offset: *offset, len: record.len as u32 };
             let replay = self.groups.entry(record.group).or_default();
             replay
-                .apply(record, place, self.report.segments == 1)
+                .apply(record, location, self.report.segments == 1)
                 .map_err(|_| OpenError::UnknownRecord { segment, offset: *offset })?;
         }
         Ok(())
@@ -326,7 +326,7 @@ impl LogScanner {
         for (id, replay) in std::mem::take(&mut self.groups) {
             let highest = replay.highest.clone();
             let Replayed { group, lost, begins_late } = replay.finish(self.unsound);
-            let begins = group.entries.first().map(|(_, place)| place.segment);
+            let begins = group.entries.first().map(|(_, location)| location.segment);
             let suspect =
                 self.incomplete_groups.remove(&id).is_some_and(|segment| begins.is_none_or(|first| first <= segment));
             if suspect || lost > 0 || begins_late {
@@ -352,7 +352,7 @@ impl LogScanner {
 
 impl GroupReplay {
     /// `is_first`: the record is in the first segment.
-    fn apply(&mut self, record: &Record<'_>, place: RecordLocation, is_first: bool) -> Result<(), Malformed> {
+    fn apply(&mut self, record: &Record<'_>, location: RecordLocation, is_first: bool) -> Result<(), Malformed> {
         match record.kind {
             Kind::Entry => {
                 let id = payload::entry_id(record.payload)?;
@@ -361,8 +361,8 @@ impl GroupReplay {
                     return Ok(());
                 }
                 self.truncate(id.index);
-                self.entries.insert(id.index, (id, place));
-                let highest = self.highest.entry(place.segment).or_default();
+                self.entries.insert(id.index, (id, location));
+                let highest = self.highest.entry(location.segment).or_default();
                 *highest = id.index.max(*highest);
             }
             Kind::Vote => self.hard.vote = Some(payload::vote(record.payload)?),
@@ -416,7 +416,7 @@ impl GroupReplay {
         let Some(purged) = self.hard.purged else { return (None, Vec::new()) };
         let newest_first = std::mem::take(&mut self.covered).into_iter().rev().zip((0..=purged.index).rev());
         let sound =
-            newest_first.take_while(|((index, (_, place)), want)| index == want && Some(place.segment) > unsound);
+            newest_first.take_while(|((index, (_, location)), want)| index == want && Some(location.segment) > unsound);
         let mut covered: Vec<_> = sound.map(|((_, entry), _)| entry).collect();
         let gone = match covered.last() {
             Some((first, _)) if first.index == 0 => None,
@@ -441,10 +441,10 @@ impl GroupReplay {
     }
 }
 
-/// The entry in a record that was read from `place`, checked again.
-pub(super) fn read_entry(bytes: Vec<u8>, place: RecordLocation) -> Option<super::entry::Entry> {
+/// The entry in a record that was read from `location`, checked again.
+pub(super) fn read_entry(bytes: Vec<u8>, location: RecordLocation) -> Option<super::entry::Entry> {
     let bytes = Bytes::from(bytes);
-    let record = super::record::decode_at(&bytes, place.offset, place.segment)?;
+    let record = super::record::decode_at(&bytes, location.offset, location.segment)?;
     if record.kind != Kind::Entry {
         return None;
     }

@@ -122,7 +122,7 @@ pub struct Scan<'a> {
 }
 
 /// Reads all records of a segment's bytes.
-pub fn scan(bytes: &[u8], segment: u64, place: SegmentPosition) -> Scan<'_> {
+pub fn scan(bytes: &[u8], segment: u64, position: SegmentPosition) -> Scan<'_> {
     let mut scan = Scan { records: Vec::new(), damage: Vec::new(), end: HEADER_BYTES, leftover_end: 0, sealed: false };
     if check_header(bytes, segment) != HeaderCheck::Valid {
         scan.damage.push(0..HEADER_BYTES.min(bytes.len()));
@@ -151,7 +151,7 @@ pub fn scan(bytes: &[u8], segment: u64, place: SegmentPosition) -> Scan<'_> {
     }
     scan.end = at;
     scan.leftover_end = at;
-    match place {
+    match position {
         SegmentPosition::NotLast => scan.damage.push(at..bytes.len().max(at)),
         SegmentPosition::Last => cut_torn_tail(&mut scan),
     }

@@ -241,8 +241,8 @@ impl Writer {
                 }
                 for entry in entries {
                     let len = payload::entry_len(&entry.payload);
-                    let place = self.put(group, Kind::Entry, len, |out| payload::put_entry(out, entry))?;
-                    self.placed.push((Arc::clone(&request.group), entry.id.index, *epoch, place));
+                    let location = self.put(group, Kind::Entry, len, |out| payload::put_entry(out, entry))?;
+                    self.placed.push((Arc::clone(&request.group), entry.id.index, *epoch, location));
                     self.kept(group).last = Some(entry.id.index);
                 }
             }
@@ -328,8 +328,8 @@ impl Writer {
         metrics.written_bytes.inc_by(self.buffer.len() as u64);
         self.buffer.clear();
         self.buffer.shrink_to(BUFFER_BYTES_KEPT);
-        for (group, index, epoch, place) in self.placed.drain(..) {
-            group.place(index, epoch, place);
+        for (group, index, epoch, location) in self.placed.drain(..) {
+            group.set_location(index, epoch, location);
         }
         self.report_space();
         Ok(())

@@ -18,6 +18,6 @@ pub type Position = (usize, usize);
 /// What is wrong, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    pub place: Position,
+    pub position: Position,
     pub message: String,
 }

@@ -14,7 +14,7 @@ const NODES_MAX: usize = 10_000_000;
 
 #[derive(Debug)]
 pub struct Node<'t> {
-    pub place: Position,
+    pub position: Position,
     pub content: Content<'t>,
 }
 
@@ -39,7 +39,7 @@ pub fn first_document(text: &str) -> Result<(Option<Edge<'_>>, bool), Problem> {
         match reader.next()? {
             (Event::StreamEnd, _) => return Ok((None, false)),
             (Event::StreamStart | Event::DocumentStart(..), _) => {}
-            (event, place) => break reader.node(event, place)?,
+            (event, position) => break reader.node(event, position)?,
         }
     };
     loop {
@@ -70,21 +70,21 @@ impl<'t> Reader<'t> {
 
     fn next(&mut self) -> Result<(Event<'t>, Position), Problem> {
         let Some(next) = self.events.next() else { return Ok((Event::StreamEnd, (0, 0))) };
-        let place = |marker: &granit_parser::Marker| (marker.line(), marker.col() + 1);
+        let position = |marker: &granit_parser::Marker| (marker.line(), marker.col() + 1);
         match next {
             Ok((event, span)) => {
                 let is_block = matches!(event, Event::Scalar(_, ScalarStyle::Literal | ScalarStyle::Folded, ..));
                 let header = if is_block { block_header(self.text, &span.start) } else { None };
-                Ok((event, header.unwrap_or(place(&span.start))))
+                Ok((event, header.unwrap_or(position(&span.start))))
             }
-            Err(error) => Err(Problem { place: place(error.marker()), message: error.info() }),
+            Err(error) => Err(Problem { position: position(error.marker()), message: error.info() }),
         }
     }
 
     /// The node that begins with this event. Recursion ends at the parser's own limit of nesting.
-    fn node(&mut self, event: Event<'t>, place: Position) -> Result<Edge<'t>, Problem> {
+    fn node(&mut self, event: Event<'t>, position: Position) -> Result<Edge<'t>, Problem> {
         self.nodes += 1;
-        let problem = |message: String| Err(Problem { place, message });
+        let problem = |message: String| Err(Problem { position, message });
         if self.nodes > NODES_MAX {
             return problem(format!("the document has more than {NODES_MAX} values"));
         }
@@ -98,7 +98,7 @@ impl<'t> Reader<'t> {
             },
             other => return problem(format!("unexpected {other:?}")),
         };
-        let node = Rc::new(Node { place, content });
+        let node = Rc::new(Node { position, content });
         if anchor != 0 {
             self.anchors.insert(anchor, Rc::clone(&node));
         }
@@ -110,7 +110,7 @@ impl<'t> Reader<'t> {
         loop {
             match self.next()? {
                 (Event::SequenceEnd, _) => return Ok(items),
-                (event, place) => items.push(self.node(event, place)?),
+                (event, position) => items.push(self.node(event, position)?),
             }
         }
     }
@@ -120,10 +120,10 @@ impl<'t> Reader<'t> {
         loop {
             let key = match self.next()? {
                 (Event::MappingEnd, _) => return Ok(pairs),
-                (event, place) => self.node(event, place)?,
+                (event, position) => self.node(event, position)?,
             };
-            let (event, place) = self.next()?;
-            pairs.push((key, self.node(event, place)?));
+            let (event, position) = self.next()?;
+            pairs.push((key, self.node(event, position)?));
         }
     }
 }
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn blocks_of_text_are_where_their_header_is() {
-        for (text, place) in [
+        for (text, position) in [
             ("- a: |\n    x\n", (1, 6)),
             ("- a: >-  # why | not\n\n\n    x\n", (1, 6)),
             ("- 'ä|': |2\n    x", (1, 9)),
@@ -166,7 +166,7 @@ mod tests {
                 panic!("{text}")
             };
             let Content::Mapping(pairs) = &items[0].node.content else { panic!("{text}") };
-            assert_eq!(pairs[0].1.node.place, place, "{text}");
+            assert_eq!(pairs[0].1.node.position, position, "{text}");
         }
     }
 }

@@ -51,7 +51,7 @@ impl Snapshot {
         let config = &self.active_config.config;
         let mut groups: Vec<Group<'a>> = Vec::new();
         // Two routes may have one key, and all else that a route has.
-        let mut places: HashMap<(*const Node, LabelSet), usize> = HashMap::new();
+        let mut positions: HashMap<(*const Node, LabelSet), usize> = HashMap::new();
         for firing in &self.firing {
             if !filter.has_status(&self.status(firing, &[])) {
                 continue;
@@ -61,11 +61,11 @@ impl Snapshot {
                     continue;
                 }
                 let labels = group_labels(&route.group_by, &firing.alert.labels);
-                let place = *places.entry((std::ptr::from_ref(route), labels.clone())).or_insert_with(|| {
+                let position = *positions.entry((std::ptr::from_ref(route), labels.clone())).or_insert_with(|| {
                     groups.push(Group { route, labels, alerts: Vec::new() });
                     groups.len() - 1
                 });
-                groups[place].alerts.push(firing);
+                groups[position].alerts.push(firing);
             }
         }
         groups

@@ -20,7 +20,7 @@ macro_rules! shared {
             }
 
             fn decode(_: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-                yaml::decode(node).map_err(|problem| Abort(format!("line {}: {}", problem.place.0, problem.message)))
+                yaml::decode(node).map_err(|problem| Abort(format!("line {}: {}", problem.position.0, problem.message)))
             }
         }
 

@@ -19,10 +19,10 @@ impl<T: Decode> Decode for Item<T> {
     }
 
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-        Ok(T::decode(decoder, node)?.map(|value| Self { value: Some(value), position: node.place }))
+        Ok(T::decode(decoder, node)?.map(|value| Self { value: Some(value), position: node.position }))
     }
 
     fn null(node: &Node<'_>) -> Option<Self> {
-        Some(Self { value: None, position: node.place })
+        Some(Self { value: None, position: node.position })
     }
 }

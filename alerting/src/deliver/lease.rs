@@ -282,8 +282,8 @@ impl Lease {
         let (claim, renewed_at) = (Claim { attempt: claim.attempt + 1, ..*claim }, *renewed_at);
         let until = ctx.now + wait;
         let order = order(&self.key, ctx.alive_peers.iter().copied().chain([self.me]));
-        let place = order.iter().position(|node| *node == self.me).expect("it is among them");
-        let next = order[(place + 1) % order.len()];
+        let rank = order.iter().position(|node| *node == self.me).expect("it is among them");
+        let next = order[(rank + 1) % order.len()];
         if next == self.me {
             let step = Step::BackingOff { until };
             self.state = State::Held { claim, step, unanswered: BTreeSet::new(), renewed_at };
@@ -323,7 +323,7 @@ impl Lease {
     fn starts_at(&self, since: Duration, without: Option<NodeId>, ctx: LeaseContext<'_>) -> Duration {
         let others = ctx.alive_peers.iter().copied().filter(|node| Some(*node) != without);
         let order = order(&self.key, others.chain([self.me]));
-        let place = order.iter().take_while(|node| **node != self.me).count();
-        since + STAGGER * place as u32
+        let rank = order.iter().take_while(|node| **node != self.me).count();
+        since + STAGGER * rank as u32
     }
 }

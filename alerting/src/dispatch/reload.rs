@@ -17,8 +17,8 @@ impl Dispatcher {
             let now = configured(&self.active_config, &receiver, &kind, index)?;
             let name = format!("{kind}[{index}] of receiver {receiver:?}");
             // Integrations are told apart by their place in the list.
-            let mut places = next.integrations(&receiver).iter().filter(|it| it.kind == kind).map(|it| it.index);
-            let moved = places.find(|at| configured(next, &receiver, &kind, *at) == Some(now));
+            let mut positions = next.integrations(&receiver).iter().filter(|it| it.kind == kind).map(|it| it.index);
+            let moved = positions.find(|at| configured(next, &receiver, &kind, *at) == Some(now));
             match (moved, next.integration(&receiver, &kind, index)) {
                 (Some(at), _) if at == index => None,
                 (Some(at), Some(_)) => Some(format!(

@@ -118,9 +118,9 @@ mod tests {
         let of_slow = items.iter().find(|it| it.group_key.contains("Slow")).unwrap();
         assert_eq!(of_slow.firing, BTreeSet::from([alert_hash(&slow)]));
         assert_eq!((of_slow.at, of_slow.expires_at - of_slow.at), (1_798_083_306_571, 8 * 3_600_000));
-        let places: Vec<_> = items.iter().map(|it| format!("{}/{}[{}]", it.receiver, it.kind, it.index)).collect();
+        let positions: Vec<_> = items.iter().map(|it| format!("{}/{}[{}]", it.receiver, it.kind, it.index)).collect();
         assert_eq!(
-            places,
+            positions,
             ["chat/webhook[0]", "page/webhook[0]", "all/webhook[0]", "chat/webhook[0]", "page/webhook[1]"]
         );
     }

@@ -66,12 +66,12 @@ pub(super) fn concurrent(group: &Group) -> Batches {
             }
         }
     }
-    let places = |wanted: fn(bool, bool) -> bool| -> Vec<usize> {
+    let positions = |wanted: fn(bool, bool) -> bool| -> Vec<usize> {
         (0..rules.len()).filter(|at| wanted(reads[*at], is_read[*at])).collect()
     };
-    let both = places(|reads, is_read| reads && is_read).into_iter().map(|at| vec![at]);
+    let both = positions(|reads, is_read| reads && is_read).into_iter().map(|at| vec![at]);
     let batches =
-        [places(|reads, _| !reads)].into_iter().chain(both).chain([places(|reads, is_read| reads && !is_read)]);
+        [positions(|reads, _| !reads)].into_iter().chain(both).chain([positions(|reads, is_read| reads && !is_read)]);
     batches.flat_map(|batch| batch.chunks(BATCH_MAX).map(<[usize]>::to_vec).collect::<Vec<_>>()).collect()
 }
 

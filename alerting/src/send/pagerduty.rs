@@ -194,11 +194,11 @@ mod tests {
 
     #[tokio::test]
     async fn details_that_are_too_long_are_left_out() {
-        for (key, place) in [("routing_key", "/payload/custom_details"), ("service_key", "/details")] {
+        for (key, path) in [("routing_key", "/payload/custom_details"), ("service_key", "/details")] {
             let receiver =
                 format!("pagerduty_configs: [{{{key}: K, details: {{a: {}}}}}]", "x".repeat(EVENT_BYTES_MAX));
             let sent = test_context().send_to(&receiver, &message(1), &[(202, "")]).await;
-            assert_eq!(sent.bodies[0].pointer(place), Some(&json!({ "error": TOO_LONG })));
+            assert_eq!(sent.bodies[0].pointer(path), Some(&json!({ "error": TOO_LONG })));
         }
     }
 }

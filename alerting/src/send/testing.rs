@@ -66,7 +66,7 @@ pub(super) fn message(firing: usize) -> Message {
         Arc::new(Alert { labels, annotations, starts_at: 1_000, end, generator_url, updated_at: 1_000 })
     };
     let all = ["a", "b"].into_iter().enumerate();
-    let (firing, resolved): (Vec<_>, Vec<_>) = all.partition(|(place, _)| *place < firing);
+    let (firing, resolved): (Vec<_>, Vec<_>) = all.partition(|(rank, _)| *rank < firing);
     Message {
         receiver: "r".into(),
         reason: Reason::First,

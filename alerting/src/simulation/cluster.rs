@@ -276,8 +276,8 @@ impl Cluster {
 
     /// As it starts.
     fn clock_of(&self, node: NodeId) -> Ms {
-        let place = self.plan.nodes.iter().position(|it| *it == node).expect("it is in the plan");
-        self.plan.clocks[place]
+        let rank = self.plan.nodes.iter().position(|it| *it == node).expect("it is in the plan");
+        self.plan.clocks[rank]
     }
 
     fn active_config(&self) -> Arc<ActiveConfig> {

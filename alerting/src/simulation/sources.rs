@@ -44,9 +44,9 @@ impl Cluster {
             });
             let mut others = self.reached_by(node);
             others.sort_by_key(|other| self.is_paused(*other));
-            for (place, other) in others.into_iter().enumerate() {
+            for (rank, other) in others.into_iter().enumerate() {
                 let message = PeerMessage::Posted(accepted.clone());
-                match place {
+                match rank {
                     0 => self.carry_out(Scheduled::PeerMessage { from: node, to: other, message }),
                     _ => self.post(node, other, message),
                 }

@@ -309,8 +309,8 @@ fn index(rest: &mut Peekable<Chars<'_>>, next: &mut usize) -> bool {
     if rest.next_if_eq(&'[').is_none() {
         return false;
     }
-    let place = number(rest).and_then(|place| place.checked_sub(1));
-    *next = place.filter(|_| rest.next_if_eq(&']').is_some()).unwrap_or(usize::MAX - 1);
+    let argument = number(rest).and_then(|argument| argument.checked_sub(1));
+    *next = argument.filter(|_| rest.next_if_eq(&']').is_some()).unwrap_or(usize::MAX - 1);
     true
 }
 

@@ -99,7 +99,7 @@ impl Fleet {
             Shape::FloatCounter => ((series % 500 * 100 + round * 15 * 100) as f64 + (noise % 100) as f64) / 100.0,
             Shape::Gauge => (noise % 1_000_000) as f64 / 1000.0,
             Shape::Constant => (series % 17) as f64,
-            Shape::Bucket(place) => ((place + 1) * (series / BOUNDS.len() % 10 + 1) * (round + 1)) as f64,
+            Shape::Bucket(bucket) => ((bucket + 1) * (series / BOUNDS.len() % 10 + 1) * (round + 1)) as f64,
         }
     }
 }
@@ -135,9 +135,9 @@ pub fn labels(host: usize, index: usize) -> Vec<(&'static str, String)> {
         ]
     };
     match shape(index) {
-        Shape::Bucket(place) => common(
+        Shape::Bucket(bucket) => common(
             "http_request_duration_seconds_bucket".into(),
-            [("handler", format!("/api/{}", index / BOUNDS.len() % 10)), ("le", BOUNDS[place].into())],
+            [("handler", format!("/api/{}", index / BOUNDS.len() % 10)), ("le", BOUNDS[bucket].into())],
         ),
         shape => {
             let suffix = if matches!(shape, Shape::IntegerCounter | Shape::FloatCounter) { "total" } else { "bytes" };

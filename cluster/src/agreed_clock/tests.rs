@@ -39,18 +39,18 @@ impl Scene {
 
     /// Asks two other voters, whose clocks are so far off, and says how far this node's time is.
     fn asks(&self, others_off: &[Option<i64>]) -> i64 {
-        self.learns(&others_off.iter().map(|off| off.map(|off| (off, 0))).collect::<Vec<_>>())
+        self.observes(&others_off.iter().map(|off| off.map(|off| (off, 0))).collect::<Vec<_>>())
     }
 
     /// As [`Self::asks`]; others' settled time may be off as well.
-    fn learns(&self, others_off: &[Option<(i64, i64)>]) -> i64 {
+    fn observes(&self, others_off: &[Option<(i64, i64)>]) -> i64 {
         let start_ms = self.truth.now_ms() - ms(self.own.monotonic());
         let shown = |&(off, settled_off): &(i64, i64)| OtherClock {
             start_ms: start_ms + off,
             settled_start_ms: Some(start_ms + settled_off),
         };
         let clocks = others_off.iter().flatten().map(shown).collect();
-        self.clock.learn(&Answers { asked: others_off.len(), own_votes: true, clocks });
+        self.clock.observe(&Answers { asked: others_off.len(), own_votes: true, clocks });
         self.off()
     }
 
@@ -151,13 +151,13 @@ fn a_node_alone_deletes_nothing_by_a_clock_that_is_wrong_for_an_hour() {
 fn one_node_settles_no_time_for_others_nor_keeps_it_back() {
     let scene = Scene::new();
     for wrong in [DAY, -DAY] {
-        scene.learns(&[Some((wrong, wrong)), Some((0, 0))]);
+        scene.observes(&[Some((wrong, wrong)), Some((0, 0))]);
         assert_eq!(scene.settled_off(), 0);
-        scene.learns(&[Some((wrong, wrong)), None]);
+        scene.observes(&[Some((wrong, wrong)), None]);
         let reached = (wrong.min(0) + SETTLED_AHEAD_MAX_MS).min(0);
         assert_eq!(scene.settled_off(), reached, "a majority has reached the earlier one");
     }
-    scene.learns(&[None, None]);
+    scene.observes(&[None, None]);
     assert_eq!(scene.settled_off(), SETTLED_AHEAD_MAX_MS - DAY, "what was known last");
 }
 
@@ -166,10 +166,10 @@ fn nothing_is_settled_before_the_node_has_begun_and_others_have_answered() {
     let own = Arc::new(ManualClock::at(BEGAN));
     let clock = AgreedClock::new(own, ClockMetrics::register(&Registry::new()).unwrap());
     assert_eq!(clock.settled_ms(), TimestampMs::MIN);
-    clock.learn(&Answers { asked: 2, own_votes: true, clocks: Vec::new() });
+    clock.observe(&Answers { asked: 2, own_votes: true, clocks: Vec::new() });
     clock.begin(None);
     assert_eq!(clock.settled_ms(), TimestampMs::MIN);
     let other = OtherClock { start_ms: BEGAN - BEGAN, settled_start_ms: Some(0) };
-    clock.learn(&Answers { asked: 2, own_votes: true, clocks: vec![other] });
+    clock.observe(&Answers { asked: 2, own_votes: true, clocks: vec![other] });
     assert_eq!(clock.settled_ms(), BEGAN);
 }

@@ -30,7 +30,7 @@ pub(super) struct KnownMembers {
 
 impl AddressBook {
     /// Takes note of what a node of this cluster says.
-    pub(super) fn learn(&self, learned: KnownMembers) {
+    pub(super) fn update(&self, learned: KnownMembers) {
         self.learned.send_if_modified(|newest| {
             let is_newer = learned.revision >= newest.revision;
             if is_newer {

@@ -21,8 +21,8 @@ const ASKED_MAX: usize = 64;
 const ASKED_AT_ONCE: usize = 8;
 
 /// Puts this node's addresses and zone into the metadata where they are not what they are there.
-pub(super) async fn announce(node: Arc<RaftNode>, place: NodeAddresses, clock: Arc<dyn Clock>, retry: Duration) {
-    let spec = place.spec(node.node_id());
+pub(super) async fn announce(node: Arc<RaftNode>, addresses: NodeAddresses, clock: Arc<dyn Clock>, retry: Duration) {
+    let spec = addresses.spec(node.node_id());
     let mut topology = node.meta().topology();
     loop {
         let differs = topology
@@ -95,7 +95,7 @@ impl AddressRefresher {
         let answers = asked.into_iter().map(|address| async move { self.network.probe(&address, me).await });
         let answers: Vec<_> = stream::iter(answers).buffer_unordered(ASKED_AT_ONCE).collect().await;
         for answer in answers.into_iter().flatten().filter(|answer| answer.cluster.as_ref() == Some(&cluster.id)) {
-            self.book.learn(known_members(answer));
+            self.book.update(known_members(answer));
         }
     }
 }

@@ -65,7 +65,7 @@ impl Comparison {
         let own_votes = others.remove(&self.node.node_id());
         let asked = others.len();
         let answers = join_all(others.into_iter().map(|node| self.ask(node))).await;
-        self.clock.learn(&Answers { asked, own_votes, clocks: answers.into_iter().flatten().collect() });
+        self.clock.observe(&Answers { asked, own_votes, clocks: answers.into_iter().flatten().collect() });
     }
 
     /// What it shows is from the middle of the way there and back.

@@ -61,7 +61,7 @@ impl fmt::Debug for MemberOptions {
 }
 
 impl MemberOptions {
-    pub(super) fn place(&self) -> NodeAddresses {
+    pub(super) fn addresses(&self) -> NodeAddresses {
         NodeAddresses { peer: self.flags.address.clone(), http: self.http.clone(), zone: self.zone.clone() }
     }
 }

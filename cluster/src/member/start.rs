@@ -260,7 +260,7 @@ impl MemberStarter<'_> {
             let answer = match answer {
                 Ok(introduction) => {
                     if cluster.is_some() && introduction.cluster == cluster {
-                        self.book.learn(known_members(introduction.clone()));
+                        self.book.update(known_members(introduction.clone()));
                     }
                     Some(introduction.into())
                 }
@@ -292,7 +292,7 @@ impl MemberStarter<'_> {
         match admission {
             Ok(admission) => {
                 let members = admission.members.iter().cloned().collect();
-                self.book.learn(KnownMembers { revision: admission.revision, members, ..KnownMembers::default() });
+                self.book.update(KnownMembers { revision: admission.revision, members, ..KnownMembers::default() });
                 Some(admission)
             }
             Err(reason) => {
@@ -344,7 +344,7 @@ impl MemberStarter<'_> {
             remove: Arc::clone(&given.cluster.remove),
             times: given.cluster.times,
             name: self.options.flags.name.clone(),
-            place: self.options.place(),
+            addresses: self.options.addresses(),
             topology: self.book.view.clone(),
             spoken: given.cluster.spoken,
         };

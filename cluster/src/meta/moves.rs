@@ -41,7 +41,7 @@ impl Topology {
         if let Some(node) = add.filter(|node| !self.is_active(*node)) {
             return Err(PlacementRejection::Refused(format!("node {node} is no active member")));
         }
-        self.place(partition, |placed| placed.replica_move = Some(moving));
+        self.change_placement(partition, |placed| placed.replica_move = Some(moving));
         Ok(())
     }
 
@@ -81,7 +81,7 @@ impl Topology {
             return Err(PlacementRejection::Conflict);
         }
         let replicas = if finish { placed.after_move() } else { placed.replicas.clone() };
-        self.place(partition, |placed| {
+        self.change_placement(partition, |placed| {
             *placed = PartitionPlacement { epoch: epoch + 1, revision: 0, replicas, replica_move: None };
         });
         Ok(())
@@ -104,7 +104,7 @@ impl Topology {
         let Some(at) = placed.replicas.iter().position(|node| *node == leader) else {
             return Err(PlacementRejection::Refused(format!("node {leader} has no replica of partition {partition}")));
         };
-        self.place(partition, |placed| {
+        self.change_placement(partition, |placed| {
             placed.epoch += 1;
             placed.replicas[..=at].rotate_right(1);
         });
@@ -121,7 +121,7 @@ impl Topology {
         self.placement.get(usize::from(partition)).ok_or_else(reason)
     }
 
-    fn place(&mut self, partition: u16, change: impl FnOnce(&mut PartitionPlacement)) {
+    fn change_placement(&mut self, partition: u16, change: impl FnOnce(&mut PartitionPlacement)) {
         let revision = self.next_revision();
         let placed = &mut self.placement[usize::from(partition)];
         change(placed);

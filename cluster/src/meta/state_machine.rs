@@ -234,16 +234,16 @@ impl State {
             Command::UndrainNode { node, at_ms } => self.member(|topology| topology.undrain(node, at_ms)),
             Command::RemoveNode { node, force, at_ms } => self.member(|topology| topology.remove(node, force, at_ms)),
             Command::BeginMove(at) => {
-                self.place(at.partition, |topology| topology.begin_move(at.partition, at.epoch, at.moving))
+                self.change_placement(at.partition, |topology| topology.begin_move(at.partition, at.epoch, at.moving))
             }
             Command::FinishMove(at) => {
-                self.place(at.partition, |topology| topology.finish_move(at.partition, at.epoch, at.moving))
+                self.change_placement(at.partition, |topology| topology.finish_move(at.partition, at.epoch, at.moving))
             }
             Command::CancelMove(at) => {
-                self.place(at.partition, |topology| topology.cancel_move(at.partition, at.epoch, at.moving))
+                self.change_placement(at.partition, |topology| topology.cancel_move(at.partition, at.epoch, at.moving))
             }
             Command::PreferLeader { partition, epoch, leader } => {
-                self.place(partition, |topology| topology.set_preferred_leader(partition, epoch, leader))
+                self.change_placement(partition, |topology| topology.set_preferred_leader(partition, epoch, leader))
             }
             Command::PutDocument { name, expected, content, at_ms } => {
                 written(Arc::make_mut(&mut self.documents).put(&name, expected, content, at_ms))
@@ -287,7 +287,7 @@ impl State {
         }
     }
 
-    fn place(
+    fn change_placement(
         &mut self,
         partition: u16,
         change: impl FnOnce(&mut Topology) -> Result<(), PlacementRejection>,

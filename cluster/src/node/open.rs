@@ -237,7 +237,7 @@ impl NodeOpener<'_> {
         let asked = self.options.partitions;
         let id = format!("{:032x}", self.options.fresh.cluster);
         let fresh = Cluster { id, name: self.options.cluster.name.clone(), partitions: asked };
-        let node = self.options.cluster.place.spec(self.context.node_id);
+        let node = self.options.cluster.addresses.spec(self.context.node_id);
         let first = FirstMember { node, at_ms: self.options.clock.now_ms() };
         let cluster = meta.bootstrap(fresh, first).await?;
         if cluster.partitions != asked {

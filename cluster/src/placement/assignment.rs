@@ -152,8 +152,8 @@ impl Assignment {
         let Reassignment { partition, from, to } = hop;
         self.holds[from].remove(&partition);
         self.holds[to].insert(partition);
-        let place = self.held[partition].iter_mut().find(|node| **node == from);
-        *place.expect("a node hands over what it holds") = to;
+        let slot = self.held[partition].iter_mut().find(|node| **node == from);
+        *slot.expect("a node hands over what it holds") = to;
     }
 }
 

@@ -69,7 +69,7 @@ fn what_follows_the_first_document_is_not_read_and_said() {
 #[test]
 fn common_mistakes_are_refused_with_the_line_or_the_name() {
     let job = "scrape_configs:\n- job_name: a\n  ";
-    for (text, place, expected) in [
+    for (text, position, expected) in [
         ("global:\n\tscrape_interval: 5s".to_owned(), "line 2", "tab"),
         ("global: {}\nglobal: {}".to_owned(), "line 2, column 1", "key global already set"),
         (format!("{job}params: {{module: x}}"), "line 3, column 20", "cannot unmarshal !!str into a list"),
@@ -84,6 +84,6 @@ fn common_mistakes_are_refused_with_the_line_or_the_name() {
         ),
     ] {
         let error = load_bytes(text.clone()).unwrap_err().to_string();
-        assert!(error.contains(place) && error.contains(expected), "{text}\n{error}");
+        assert!(error.contains(position) && error.contains(expected), "{text}\n{error}");
     }
 }

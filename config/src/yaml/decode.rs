@@ -22,24 +22,24 @@ use crate::block::SECTION;
 pub fn decode<T: de::DeserializeOwned>(root: &Node<'_>) -> Result<Option<T>, Problem> {
     let work = Work::default();
     let decoded = Option::<T>::deserialize(At { node: root, is_aliased: false, work: &work });
-    decoded.map_err(|error| Problem { place: error.place.unwrap_or(root.place), message: error.message })
+    decoded.map_err(|error| Problem { position: error.position.unwrap_or(root.position), message: error.message })
 }
 
 #[derive(Debug)]
 pub(super) struct DecodeError {
     /// Filled by the innermost value that knows.
-    place: Option<Position>,
+    position: Option<Position>,
     message: String,
     is_of_key: bool,
 }
 
 impl DecodeError {
     fn new(message: impl Into<String>) -> Self {
-        Self { place: None, message: message.into(), is_of_key: false }
+        Self { position: None, message: message.into(), is_of_key: false }
     }
 
-    fn at(mut self, place: Position) -> Self {
-        self.place.get_or_insert(place);
+    fn at(mut self, position: Position) -> Self {
+        self.position.get_or_insert(position);
         self
     }
 }
@@ -89,17 +89,17 @@ impl<'d, 't> At<'d, 't> {
     }
 
     fn count(&self) -> Result<(), DecodeError> {
-        self.work.count(self.is_aliased).map_err(|message| DecodeError::new(message).at(self.node.place))
+        self.work.count(self.is_aliased).map_err(|message| DecodeError::new(message).at(self.node.position))
     }
 
     /// Counts the value and runs `read` on it; an error that does not know its place gets this one.
     fn read<T>(self, read: impl FnOnce(Self) -> Result<T, DecodeError>) -> Result<T, DecodeError> {
-        self.count().and_then(|()| read(self)).map_err(|error| error.at(self.node.place))
+        self.count().and_then(|()| read(self)).map_err(|error| error.at(self.node.position))
     }
 
     /// Decodes as the seed's type. What that type finds wrong with the value is wrong here.
     fn decode<'de, S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, DecodeError> {
-        seed.deserialize(self).map_err(|error| error.at(self.node.place))
+        seed.deserialize(self).map_err(|error| error.at(self.node.position))
     }
 
     fn is_null(&self) -> bool {
@@ -189,7 +189,7 @@ impl<'d, 't> At<'d, 't> {
     fn mapping<'de, V: Visitor<'de>>(self, duplicates: Duplicates, visitor: V) -> Result<V::Value, DecodeError> {
         let mut pairs = Pairs::default();
         pairs.add(self, duplicates)?;
-        let key_position = Cell::new(self.node.place);
+        let key_position = Cell::new(self.node.position);
         let entries = Entries { rest: pairs.list.into_iter(), value: None, key_position: &key_position };
         visitor.visit_map(entries).map_err(|error| if error.is_of_key { error.at(key_position.get()) } else { error })
     }
@@ -214,7 +214,9 @@ struct Pairs<'d, 't> {
 impl<'d, 't> Pairs<'d, 't> {
     fn add(&mut self, of: At<'d, 't>, duplicates: Duplicates) -> Result<(), DecodeError> {
         let Content::Mapping(pairs) = &of.node.content else {
-            return Err(DecodeError::new("map merge requires map or sequence of maps as the value").at(of.node.place));
+            return Err(
+                DecodeError::new("map merge requires map or sequence of maps as the value").at(of.node.position)
+            );
         };
         let mut own: HashSet<String> = HashSet::with_capacity(pairs.len());
         for (key, value) in pairs {
@@ -224,10 +226,10 @@ impl<'d, 't> Pairs<'d, 't> {
                 continue;
             }
             let name = of.child(key).scalar("string").and_then(|key| key.text().map_err(DecodeError::new));
-            let name = name.map_err(|error| error.at(key.node.place))?.into_owned();
+            let name = name.map_err(|error| error.at(key.node.position))?.into_owned();
             let known = self.index.get(&name).copied();
             if !own.insert(name.clone()) || (known.is_some() && duplicates == Duplicates::Refused) {
-                return Err(DecodeError::new(format!("key {name} already set")).at(key.node.place));
+                return Err(DecodeError::new(format!("key {name} already set")).at(key.node.position));
             }
             match known {
                 Some(at) => {
@@ -285,7 +287,7 @@ impl<'de> MapAccess<'de> for Entries<'_, '_> {
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, DecodeError> {
         let Some((key, value)) = self.rest.next() else { return Ok(None) };
         self.value = Some(value);
-        self.key_position.set(key.place);
+        self.key_position.set(key.position);
         At { node: key, ..value }.decode(seed).map(Some)
     }
 

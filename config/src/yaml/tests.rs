@@ -68,8 +68,9 @@ fn only_the_first_document_counts() {
 
 #[test]
 fn what_is_no_yaml_is_refused_where_it_stands() {
-    for (text, place) in [("a:\n\tb: 1", "line 2"), ("a: *b", "line 1"), ("a: [1", "line 1"), ("a: b: c", "line 1")] {
+    for (text, position) in [("a:\n\tb: 1", "line 2"), ("a: *b", "line 1"), ("a: [1", "line 1"), ("a: b: c", "line 1")]
+    {
         let error = read::<Value>(text).unwrap_err();
-        assert!(error.starts_with(place), "{text}: {error}");
+        assert!(error.starts_with(position), "{text}: {error}");
     }
 }

@@ -60,10 +60,10 @@ fn of_cloud(server: &Value, networks: &BTreeMap<String, String>, port: i64) -> T
     fill(&mut labels, server, CLOUD);
     labels.set("role", "hcloud");
     // Older answers have it in the datacenter, whose labels have kept their names.
-    for place in ["/datacenter/location", "/location"].into_iter().filter(|place| server.pointer(place).is_some()) {
+    for path in ["/datacenter/location", "/location"].into_iter().filter(|path| server.pointer(path).is_some()) {
         for name in ["hcloud_location", "hcloud_datacenter_location"] {
-            labels.set(name, text(server, &format!("{place}/name")));
-            labels.set(&format!("{name}_network_zone"), text(server, &format!("{place}/network_zone")));
+            labels.set(name, text(server, &format!("{path}/name")));
+            labels.set(&format!("{name}_network_zone"), text(server, &format!("{path}/network_zone")));
         }
     }
     let memory = server.pointer("/server_type/memory").and_then(Value::as_f64);

@@ -112,8 +112,8 @@ fn region(zone: &str) -> &str {
 
 /// Where a server says that it is.
 fn host(server: &Value) -> String {
-    let places = ["/private_ip", "/public_ip/address", "/ipv6/address"];
-    places.into_iter().map(|place| text(server, place)).find(|host| !host.is_empty()).unwrap_or_default()
+    let pointers = ["/private_ip", "/public_ip/address", "/ipv6/address"];
+    pointers.into_iter().map(|pointer| text(server, pointer)).find(|host| !host.is_empty()).unwrap_or_default()
 }
 
 /// `None` for a server without any address.

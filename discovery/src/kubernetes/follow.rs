@@ -125,7 +125,7 @@ impl Follower {
 
     fn log_error(&self, error: &ApiError) {
         let Watch { kind, namespace, .. } = &self.watch;
-        let place = namespace.as_ref().map_or("all namespaces".to_owned(), |name| format!("namespace {name:?}"));
+        let scope = namespace.as_ref().map_or("all namespaces".to_owned(), |name| format!("namespace {name:?}"));
         let status = match error {
             // It happens after each long break, and the list that follows mends it.
             ApiError::Expired(_) => return,
@@ -134,12 +134,12 @@ impl Follower {
         };
         let advice = match status {
             Some(StatusCode::FORBIDDEN) => {
-                format!("; the account needs the right to list and watch {} in {place}", kind.resource())
+                format!("; the account needs the right to list and watch {} in {scope}", kind.resource())
             }
             Some(StatusCode::UNAUTHORIZED) => "; the server does not take the credentials".to_owned(),
             Some(StatusCode::NOT_FOUND) => format!("; the cluster may be too old to have {}", kind.resource()),
             _ => String::new(),
         };
-        error!(role = %kind, place, "failed to list and watch: {error}{advice}");
+        error!(role = %kind, place = scope, "failed to list and watch: {error}{advice}");
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::state::{NameChange, Node};
 use super::{SECTOR_BYTES, Sim};
-use crate::{File, FileSystem, LockGuard, LockHeld, Map, read_all};
+use crate::{File, FileSystem, Lock, LockGuard, Map, read_all};
 
 impl FileSystem for Sim {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
@@ -109,7 +109,7 @@ impl FileSystem for Sim {
         if !self.state.lock().locks.insert(path.to_owned()) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        Ok(LockGuard { held: Box::new(SimLock { sim: self.clone(), path: path.to_owned() }) })
+        Ok(LockGuard { lock: Box::new(SimLock { sim: self.clone(), path: path.to_owned() }) })
     }
 }
 
@@ -119,7 +119,7 @@ struct SimLock {
     path: PathBuf,
 }
 
-impl LockHeld for SimLock {}
+impl Lock for SimLock {}
 
 impl Drop for SimLock {
     fn drop(&mut self) {

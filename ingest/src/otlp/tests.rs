@@ -47,16 +47,16 @@ impl Sink for Store {
         let fresh =
             fresh.map(|(at, new)| (SamplePosition::Fresh(at), new.labels.clone(), new.sample.ts, new.sample.value));
         let samples: Vec<_> = known.collect::<Vec<_>>().into_iter().chain(fresh).collect();
-        for (place, labels, ts, value) in samples {
+        for (position, labels, ts, value) in samples {
             let is_refused = state.refused == Some(value);
             if is_refused {
-                outcome.rejected.push((place, RejectReason::OutOfOrder));
+                outcome.rejected.push((position, RejectReason::OutOfOrder));
             } else {
                 let text = if is_stale(value) { "stale".into() } else { value.to_string() };
                 let text = if batch.is_delta { format!("+{text}") } else { text };
-                state.lines.push(format!("{labels} {}{} @{}", text, beside(&batch, place), ts - NOW_MS));
+                state.lines.push(format!("{labels} {}{} @{}", text, beside(&batch, position), ts - NOW_MS));
             }
-            if let SamplePosition::Fresh(_) = place {
+            if let SamplePosition::Fresh(_) = position {
                 state.series.push(labels);
                 outcome.handles.push((!is_refused).then(|| SeriesHandle(state.series.len() as u64 - 1)));
             }
@@ -72,13 +72,13 @@ impl Sink for Store {
 }
 
 /// The histogram of a sample, and when its counter began.
-fn beside(batch: &SampleBatch, place: SamplePosition) -> String {
-    let (histograms, starts, at) = match place {
+fn beside(batch: &SampleBatch, position: SamplePosition) -> String {
+    let (histograms, starts, at) = match position {
         SamplePosition::Known(at) => (&batch.histograms.known, &batch.start_timestamps.known, at),
         SamplePosition::Fresh(at) => (&batch.histograms.fresh, &batch.start_timestamps.fresh, at),
     };
-    let histogram = histograms.iter().find(|(place, _)| *place == at).map(|(_, histogram)| histogram);
-    let start = starts.iter().find(|(place, _)| *place == at).map(|(_, start)| start - NOW_MS);
+    let histogram = histograms.iter().find(|(position, _)| *position == at).map(|(_, histogram)| histogram);
+    let start = starts.iter().find(|(position, _)| *position == at).map(|(_, start)| start - NOW_MS);
     let histogram = histogram.map(|histogram| format!(" {:?} {}", histogram.hint, histogram.to_float()));
     format!("{}{}", histogram.unwrap_or_default(), start.map(|start| format!(" since {start}")).unwrap_or_default())
 }

@@ -118,8 +118,8 @@ pub struct Decoded {
 }
 
 impl SampleOrigins {
-    fn origin(&self, place: SamplePosition) -> Origin {
-        match place {
+    fn origin(&self, position: SamplePosition) -> Origin {
+        match position {
             SamplePosition::Known(at) => self.known[at],
             SamplePosition::Fresh(at) => self.fresh[at],
         }
@@ -232,9 +232,9 @@ impl Decoder {
                 }
                 RequestField::Series(series) => {
                     exemplars += series.exemplars;
-                    let place = |at: usize| (scratch.samples.len() + at) as u32;
+                    let position = |at: usize| (scratch.samples.len() + at) as u32;
                     let starts = series.starts.iter().enumerate().filter(|(_, start)| **start != 0);
-                    scratch.starts.extend(starts.map(|(at, start)| (place(at), *start)));
+                    scratch.starts.extend(starts.map(|(at, start)| (position(at), *start)));
                     scratch.samples.extend_from_slice(series.samples);
                     if series.histograms > 0 {
                         self.take_histograms(&series, scratch, rejections)?;
@@ -298,8 +298,8 @@ impl Decoder {
         let learnt = learnt.filter_map(|(origin, handle)| Some((scratch.keys[origin.series as usize], (*handle)?)));
         let learnt: Vec<_> = learnt.collect();
         self.cache.insert(&learnt);
-        for (place, rejection) in &outcome.rejected {
-            let origin = sent.origin(*place);
+        for (position, rejection) in &outcome.rejected {
+            let origin = sent.origin(*position);
             rejections.histograms += usize::from(scratch.histograms.at(origin.sample).is_some());
             rejections.add_one(*rejection, scratch.samples[origin.sample as usize], || scratch.label_fields(origin))?;
         }

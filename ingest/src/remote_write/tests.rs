@@ -85,13 +85,13 @@ impl Sink for Store {
 
 /// The histogram at a place, if there is one.
 fn text_at(histograms: &[(usize, PackedHistogram)], at: usize) -> String {
-    let found = histograms.iter().find(|(place, _)| *place == at);
+    let found = histograms.iter().find(|(position, _)| *position == at);
     found.map(|(_, histogram)| format!(" {:?} {}", histogram.hint, histogram.to_float())).unwrap_or_default()
 }
 
 /// The start timestamp at a place, if there is one.
 fn start_at(starts: &[(usize, i64)], at: usize) -> String {
-    let found = starts.iter().find(|(place, _)| *place == at);
+    let found = starts.iter().find(|(position, _)| *position == at);
     found.map(|(_, start)| format!(" since {start}")).unwrap_or_default()
 }
 

@@ -86,12 +86,12 @@ impl Appender {
         let placed = self.report.push(&mut batch, at, &report, with_extra);
         let outcome = self.send(batch, deadline).await?;
         self.take_handles(&reading.fresh_slots, &outcome);
-        refusals.add(&outcome, |place| match place {
+        refusals.add(&outcome, |position| match position {
             SamplePosition::Known(at) => at < lines,
             SamplePosition::Fresh(at) => at < reading.fresh_slots.len(),
         });
-        let stale_lines = outcome.unknown_handles.iter().filter(|place| **place < lines);
-        stale_lines.clone().for_each(|place| self.cache.forget(reading.slots[*place]));
+        let stale_lines = outcome.unknown_handles.iter().filter(|position| **position < lines);
+        stale_lines.clone().for_each(|position| self.cache.forget(reading.slots[*position]));
         let report_is_stale = self.report.take_handles(placed, &outcome.handles, &outcome.unknown_handles);
         let again = RetryBatch {
             body: if stale_lines.count() > 0 { body } else { None },
@@ -137,7 +137,8 @@ impl Appender {
         if let Some(placed) = placed {
             self.report.take_handles(placed, &outcome.handles, &outcome.unknown_handles);
         }
-        refusals.add(&outcome, |place| matches!(place, SamplePosition::Fresh(at) if at < reading.fresh_slots.len()));
+        refusals
+            .add(&outcome, |position| matches!(position, SamplePosition::Fresh(at) if at < reading.fresh_slots.len()));
         Ok(())
     }
 

@@ -27,11 +27,11 @@ pub(super) fn unanchored(parsed: &Parsed) -> String {
     out
 }
 
-fn emit(node: &Node, place: Precedence, names: &[Option<String>], out: &mut String) {
+fn emit(node: &Node, precedence: Precedence, names: &[Option<String>], out: &mut String) {
     let grouped = match node {
-        Node::Alternate(_) => place > Precedence::Alternative,
-        Node::Concat(_) | Node::Empty | Node::Look(_) | Node::Repeat(_) => place == Precedence::Repeated,
-        Node::Literal(text) => place == Precedence::Repeated && text.chars().nth(1).is_some(),
+        Node::Alternate(_) => precedence > Precedence::Alternative,
+        Node::Concat(_) | Node::Empty | Node::Look(_) | Node::Repeat(_) => precedence == Precedence::Repeated,
+        Node::Literal(text) => precedence == Precedence::Repeated && text.chars().nth(1).is_some(),
         Node::Class(_) | Node::Any { .. } | Node::Capture(..) => false,
     };
     if grouped {

@@ -125,7 +125,7 @@ impl Cluster {
                 OtherClock { start_ms: now_ms - started_ms, settled_start_ms: settled_ms.map(|ms| ms - started_ms) }
             };
             let clocks: Vec<OtherClock> = others.map(shown).collect();
-            clock.learn(&Answers { asked: clocks.len(), own_votes: true, clocks });
+            clock.observe(&Answers { asked: clocks.len(), own_votes: true, clocks });
         }
     }
 

@@ -18,7 +18,7 @@ pub(super) struct PartitionParts {
 #[derive(Debug)]
 pub(super) struct Part {
     pub command: Bytes,
-    pub places: SamplePositions,
+    pub positions: SamplePositions,
 }
 
 /// The places in the batch of a record's samples.
@@ -42,31 +42,31 @@ pub(super) fn split(batch: &SampleBatch, terms: RecordRules, partitions: u16) ->
     splitter.expect_known();
     let mut histograms = batch.histograms.known.iter().peekable();
     let mut starts = batch.start_timestamps.known.iter().peekable();
-    for (place, sample) in batch.known.iter().enumerate() {
+    for (position, sample) in batch.known.iter().enumerate() {
         let (partition, series) = open_handle(sample.series);
         let open = splitter.open(partition);
-        match histograms.next_if(|(at, _)| *at == place) {
+        match histograms.next_if(|(at, _)| *at == position) {
             Some((_, histogram)) => open.record.push_known_histogram(series, sample.ts, histogram),
             None => open.record.push_known(series, sample.ts, sample.value),
         }
-        if let Some((_, start)) = starts.next_if(|(at, _)| *at == place) {
+        if let Some((_, start)) = starts.next_if(|(at, _)| *at == position) {
             open.record.start_known(*start);
         }
-        open.places.known.push(place);
+        open.positions.known.push(position);
     }
     let mut histograms = batch.histograms.fresh.iter().peekable();
     let mut starts = batch.start_timestamps.fresh.iter().peekable();
-    for (place, fresh) in batch.fresh.iter().enumerate() {
+    for (position, fresh) in batch.fresh.iter().enumerate() {
         let partition = splitter.partition_of(&fresh.labels);
         let open = splitter.open(partition);
-        match histograms.next_if(|(at, _)| *at == place) {
+        match histograms.next_if(|(at, _)| *at == position) {
             Some((_, histogram)) => open.record.push_fresh_histogram(&fresh.labels, fresh.sample.ts, histogram),
             None => open.record.push_fresh(&fresh.labels, fresh.sample.ts, fresh.sample.value),
         }
-        if let Some((_, start)) = starts.next_if(|(at, _)| *at == place) {
+        if let Some((_, start)) = starts.next_if(|(at, _)| *at == position) {
             open.record.start_fresh(*start);
         }
-        open.places.fresh.push(place);
+        open.positions.fresh.push(position);
     }
     for exemplar in &batch.exemplars {
         let partition = splitter.partition_of(&exemplar.series);
@@ -88,12 +88,12 @@ struct Splitter<'a> {
 
 struct OpenRecord {
     record: AppendRecordBuilder,
-    places: SamplePositions,
+    positions: SamplePositions,
 }
 
 impl OpenRecord {
     fn finish(self) -> Part {
-        Part { command: self.record.finish(), places: self.places }
+        Part { command: self.record.finish(), positions: self.positions }
     }
 }
 
@@ -131,7 +131,7 @@ impl<'a> Splitter<'a> {
             record.set_delta(self.batch.is_delta);
             let expected = self.expected[partition];
             record.reserve_known(expected);
-            OpenRecord { record, places: SamplePositions { known: Vec::with_capacity(expected), fresh: Vec::new() } }
+            OpenRecord { record, positions: SamplePositions { known: Vec::with_capacity(expected), fresh: Vec::new() } }
         })
     }
 

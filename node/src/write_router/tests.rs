@@ -146,9 +146,9 @@ fn places_lead_back_to_the_batch() {
         ..SampleBatch::default()
     };
     for PartitionParts { partition, parts } in split(&batch, TERMS, PARTITIONS) {
-        let [Part { places, .. }] = &parts[..] else { panic!("{} parts of a small batch", parts.len()) };
-        assert_eq!(places.known, (0..6).filter(|i| i % 2 == partition).collect::<Vec<_>>());
-        assert_eq!(places.fresh, (0..6).filter(|&i| of(&series[i]) == partition).collect::<Vec<_>>());
+        let [Part { positions, .. }] = &parts[..] else { panic!("{} parts of a small batch", parts.len()) };
+        assert_eq!(positions.known, (0..6).filter(|i| i % 2 == partition).collect::<Vec<_>>());
+        assert_eq!(positions.fresh, (0..6).filter(|&i| of(&series[i]) == partition).collect::<Vec<_>>());
     }
 }
 
@@ -161,17 +161,19 @@ async fn histograms_go_where_their_places_say() {
         PackedHistogram::try_from(&histogram).unwrap()
     };
     // Of eight series over two partitions each second one is a histogram: first with labels, then by handle.
-    let places = || (0..8).filter(|place| place % 2 == 1);
+    let positions = || (0..8).filter(|position| position % 2 == 1);
     let histograms =
-        BatchHistograms { fresh: places().map(|at| (at, histogram(at as f64))).collect(), ..Default::default() };
+        BatchHistograms { fresh: positions().map(|at| (at, histogram(at as f64))).collect(), ..Default::default() };
     let fresh: Vec<_> = (0..8).map(|i| sample(&series(i), NOW_MS)).collect();
     let outcome =
         bench.router.append(Arc::new(SampleBatch { fresh, histograms, ..SampleBatch::default() })).await.unwrap();
     assert_eq!(outcome.rejected, []);
     let handles = outcome.handles.iter().map(|handle| handle.unwrap());
     let known = handles.map(|series| KnownSample { series, ts: NOW_MS + 1, value: 2.0 }).collect();
-    let histograms =
-        BatchHistograms { known: places().map(|at| (at, histogram(10.0 + at as f64))).collect(), ..Default::default() };
+    let histograms = BatchHistograms {
+        known: positions().map(|at| (at, histogram(10.0 + at as f64))).collect(),
+        ..Default::default()
+    };
     let outcome =
         bench.router.append(Arc::new(SampleBatch { known, histograms, ..SampleBatch::default() })).await.unwrap();
     assert_eq!((outcome.rejected, outcome.unknown_handles), (vec![], vec![]));

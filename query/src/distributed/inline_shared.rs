@@ -1,16 +1,16 @@
-//! Common subexpressions that are evaluated once for each of their places after all, because their series are on workers.
+//! Common subexpressions that are evaluated once for each of their consumers after all, because their series are on workers.
 //!
-//! What [`Op::Share`] marks is evaluated once, where the query is: its rows cross the boundary a single time. But if every place only
+//! What [`Op::Share`] marks is evaluated once, where the query is: its rows cross the boundary a single time. But if every consumer only
 //! aggregates the rows, it is far less to run the first half of each aggregation on the workers: `sum(x) / count(x)` brings the
-//! states of two aggregations, and reads `x` twice where it lies. As soon as one place needs the rows themselves, they come anyway,
-//! and all places use them.
+//! states of two aggregations, and reads `x` twice where it lies. As soon as one consumer needs the rows themselves, they come anyway,
+//! and all consumers use them.
 
 use hashbrown::HashSet;
 
 use super::boundary::InputScope;
 use crate::plan::{Op, Plan};
 
-/// Takes the [`Op::Share`] from above each subexpression that all places reduce on the workers.
+/// Takes the [`Op::Share`] from above each subexpression that all consumers reduce on the workers.
 pub(crate) fn inline_shared(plan: Plan) -> Plan {
     let mut candidates = HashSet::new();
     shared_ids(&plan, &mut candidates);
@@ -33,7 +33,7 @@ fn shared_ids(plan: &Plan, found: &mut HashSet<u32>) {
     plan.inputs.iter().for_each(|input| shared_ids(input, found));
 }
 
-/// Finds those of the candidates whose rows some place needs. `is_reduced` says that the rows of a node go one by one into the first
+/// Finds those of the candidates whose rows some consumer needs. `is_reduced` says that the rows of a node go one by one into the first
 /// half of an aggregation.
 fn rows_needed(plan: &Plan, is_reduced: bool, candidates: &HashSet<u32>, needed: &mut HashSet<u32>) {
     let first_is_reduced = match (InputScope::of(&plan.op), &plan.op) {
@@ -81,8 +81,8 @@ mod tests {
 
     const SETTINGS: Settings = Settings { end_ms: 90_000, step_ms: Some(10_000), ..Settings::INSTANT };
 
-    fn places(plan: &Plan) -> usize {
-        usize::from(matches!(plan.op, Op::Share(_))) + plan.inputs.iter().map(places).sum::<usize>()
+    fn consumers(plan: &Plan) -> usize {
+        usize::from(matches!(plan.op, Op::Share(_))) + plan.inputs.iter().map(consumers).sum::<usize>()
     }
 
     /// Places that share something, and those that do when series are on workers.
@@ -90,9 +90,9 @@ mod tests {
         let parsed = parse_expr(text, &ParserOptions::ALL).unwrap();
         let Query::Rows(plan) = lower(&parsed, &SETTINGS).unwrap().query else { panic!("{text} has rows") };
         let plan = passes::rewrite(plan);
-        assert_eq!(places(&plan), before, "{text}");
+        assert_eq!(consumers(&plan), before, "{text}");
         let inlined = inline_shared(plan);
-        assert_eq!(places(&inlined), after, "{text}");
+        assert_eq!(consumers(&inlined), after, "{text}");
         // Nothing else becomes possible by it.
         assert_eq!(inline_shared(inlined.clone()), inlined, "{text}");
     }
@@ -115,7 +115,7 @@ mod tests {
         check("x + x", 2, 2);
         check("sum(x) / quantile(0.5, x)", 2, 2);
         check("sum(x) / count(x) + on () group_right () x", 3, 3);
-        // Without the rows of `x` the other places cannot have `abs(x)` there.
+        // Without the rows of `x` the other consumers cannot have `abs(x)` there.
         check("sum(abs(x)) / count(abs(x)) + on () group_right () x", 5, 5);
         // A part apart from that is none the worse.
         check("sum(x) / x + on () group_left () (sum(y) / count(y))", 4, 2);

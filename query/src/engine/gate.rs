@@ -4,16 +4,16 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 #[derive(Debug)]
 pub(super) struct Gate {
-    places: Semaphore,
+    permits: Semaphore,
 }
 
 impl Gate {
-    pub(super) fn new(places: usize) -> Self {
-        Self { places: Semaphore::new(places.clamp(1, Semaphore::MAX_PERMITS)) }
+    pub(super) fn new(permits: usize) -> Self {
+        Self { permits: Semaphore::new(permits.clamp(1, Semaphore::MAX_PERMITS)) }
     }
 
-    /// Waits for a place. It is free again when the permit is dropped, and so is one waited for when the wait is.
+    /// Waits for a permit. It is free again when it is dropped, and so is one waited for when the wait is.
     pub(super) async fn enter(&self) -> SemaphorePermit<'_> {
-        self.places.acquire().await.expect("the gate is never closed")
+        self.permits.acquire().await.expect("the gate is never closed")
     }
 }

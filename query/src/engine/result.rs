@@ -86,7 +86,7 @@ fn reject_equal(elements: &[VectorElement], query: &QueryContext) -> Result<()> 
 fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Value> {
     let memory = rows.reserve_beside();
     let mut series: Vec<Series> = Vec::new();
-    let mut places: HashMap<LabelSet, usize> = HashMap::new();
+    let mut positions: HashMap<LabelSet, usize> = HashMap::new();
     let mut joined: HashSet<usize> = HashSet::new();
     while let Some(batch) = rows.pop() {
         query.check_deadline()?;
@@ -97,7 +97,7 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
                 .histogram_steps()
                 .map(|(step, histogram)| HistogramSample { ts: grid.at(step), histogram: Arc::clone(histogram) });
             let labels = final_labels(row);
-            match places.get(&labels) {
+            match positions.get(&labels) {
                 Some(&place) => {
                     series[place].samples.extend(samples);
                     series[place].histograms.extend(histograms);
@@ -106,7 +106,7 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
                 None => {
                     let mut own = Vec::with_capacity(floats(row));
                     own.extend(samples);
-                    places.insert(labels.clone(), series.len());
+                    positions.insert(labels.clone(), series.len());
                     series.push(Series { labels, samples: own, histograms: histograms.collect() });
                 }
             }

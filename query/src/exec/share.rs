@@ -1,9 +1,9 @@
-//! Rows that several places of a plan use: evaluated once, for whichever place asks first, and kept until all have had them.
+//! Rows that several consumers of a plan use: evaluated once, for whichever consumer asks first, and kept until all have had them.
 //!
-//! No place waits for another: one that needs a batch which nobody has had yet takes it out of the evaluation itself. So
-//! places may be read in any order, such as one to its end before the next is begun. What the slowest has still to read is
-//! paid for in the query's memory and samples, of which it may be an [eighth](BACKLOG_SHARE). Once it is more, places that have not
-//! begun are left to evaluate for themselves, as if nothing were shared: a large result that one place streams costs time
+//! No consumer waits for another: one that needs a batch which nobody has had yet takes it out of the evaluation itself. So
+//! consumers may be read in any order, such as one to its end before the next is begun. What the slowest has still to read is
+//! paid for in the query's memory and samples, of which it may be an [eighth](BACKLOG_SHARE). Once it is more, consumers that have not
+//! begun are left to evaluate for themselves, as if nothing were shared: a large result that one consumer streams costs time
 //! rather than memory.
 //!
 //! Statistics count what was written, not what was evaluated; see [`super::context::counting`].
@@ -27,13 +27,13 @@ use super::operator_context::OperatorContext;
 use crate::batch::RowBatch;
 use crate::plan::{Op, SharedPlan};
 
-/// The part of the query's memory, and of its samples, that rows may take which one place has had and another has not.
+/// The part of the query's memory, and of its samples, that rows may take which one consumer has had and another has not.
 const BACKLOG_SHARE: usize = 8;
 
-/// What the places of one [`Op::Share`] have in common.
+/// What the consumers of one [`Op::Share`] have in common.
 pub(crate) struct SharedRows {
-    places: usize,
-    /// The input of the place that asked first. It is evaluated, those of the others are not.
+    consumers: usize,
+    /// The input of the consumer that asked first. It is evaluated, those of the others are not.
     evaluated: OnceLock<Arc<dyn ExecutionPlan>>,
     partitions: Mutex<HashMap<usize, Arc<Partition>>>,
 }
@@ -46,7 +46,7 @@ struct Partition {
 
 impl SharedRows {
     pub(super) fn new(share: &SharedPlan) -> Self {
-        Self { places: share.places as usize, evaluated: OnceLock::new(), partitions: Mutex::default() }
+        Self { consumers: share.consumers as usize, evaluated: OnceLock::new(), partitions: Mutex::default() }
     }
 
     fn partition(&self, call: &OperatorContext) -> Arc<Partition> {
@@ -57,7 +57,7 @@ impl SharedRows {
         };
         let new = || Partition {
             source: tokio::sync::Mutex::default(),
-            backlog: Mutex::new(SharedBuffer::new(self.places, most, call)),
+            backlog: Mutex::new(SharedBuffer::new(self.consumers, most, call)),
         };
         Arc::clone(self.partitions.lock().entry(call.partition).or_insert_with(|| Arc::new(new())))
     }
@@ -65,18 +65,18 @@ impl SharedRows {
 
 impl fmt::Debug for SharedRows {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SharedRows").field("places", &self.places).finish_non_exhaustive()
+        f.debug_struct("SharedRows").field("consumers", &self.consumers).finish_non_exhaustive()
     }
 }
 
 pub(super) fn run(call: OperatorContext, shared: Option<Arc<SharedRows>>) -> Result<RowStream> {
     let read = async move {
         let Op::Share(share) = *call.op else { unreachable!("planned as a share") };
-        // A plan that came from elsewhere has none; parts that are sent elsewhere have no such places.
-        let shared = shared.ok_or_else(|| internal_datafusion_err!("a place of nothing that is shared"))?;
+        // A plan that came from elsewhere has none; parts that are sent elsewhere have no such consumers.
+        let shared = shared.ok_or_else(|| internal_datafusion_err!("a consumer of nothing that is shared"))?;
         let partition = shared.partition(&call);
-        if !partition.backlog.lock().begin(share.place as usize) {
-            // Counted by the evaluation that this place has no part in.
+        if !partition.backlog.lock().begin(share.consumer as usize) {
+            // Counted by the evaluation that this consumer has no part in.
             return rows(call.input_plan(0), call.partition, &counting(&call.task, 0), &call.query);
         }
         let reader = Reader { call, share, shared, partition };
@@ -88,7 +88,7 @@ pub(super) fn run(call: OperatorContext, shared: Option<Arc<SharedRows>>) -> Res
     Ok(futures::stream::once(read).try_flatten().boxed())
 }
 
-/// A place while it is read.
+/// A consumer while it is read.
 struct Reader {
     call: OperatorContext,
     share: SharedPlan,
@@ -98,14 +98,14 @@ struct Reader {
 
 impl Reader {
     async fn next(&self) -> Result<Option<RowBatch>> {
-        let place = self.share.place as usize;
+        let consumer = self.share.consumer as usize;
         loop {
-            if let Some(next) = self.partition.backlog.lock().next(place) {
+            if let Some(next) = self.partition.backlog.lock().next(consumer) {
                 return next;
             }
             let mut source = self.partition.source.lock().await;
             // While this one waited, another may have made what it wants.
-            if self.partition.backlog.lock().has_next(place) {
+            if self.partition.backlog.lock().has_next(consumer) {
                 continue;
             }
             let stream = match &mut *source {
@@ -128,6 +128,6 @@ impl Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        self.partition.backlog.lock().leave(self.share.place as usize);
+        self.partition.backlog.lock().leave(self.share.consumer as usize);
     }
 }

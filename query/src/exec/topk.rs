@@ -133,11 +133,11 @@ fn by_ratio(rows: &RowBuffer, ratio: &ScalarArg, call: &OperatorContext) -> Resu
     let mut output = BatchWriter::new(steps);
     for row in rows.rows() {
         call.query.check_deadline()?;
-        let place = label_hash(row.labels) as f64 / u64::MAX as f64;
+        let fraction = label_hash(row.labels) as f64 / u64::MAX as f64;
         let mut present = row.present.to_vec();
         for step in 0..steps {
             let ratio = ratio.at(step).clamp(-1.0, 1.0);
-            let kept = if ratio >= 0.0 { place < ratio } else { place >= 1.0 + ratio };
+            let kept = if ratio >= 0.0 { fraction < ratio } else { fraction >= 1.0 + ratio };
             if !kept {
                 present[step / 64] &= !(1 << (step % 64));
             }
@@ -230,7 +230,7 @@ impl<'a> TopK<'a> {
         let mut order: Vec<(&Vec<u8>, usize)> = keys.iter().map(|(key, at)| (key, *at)).collect();
         order.sort();
         let mut rank = vec![0; order.len()];
-        order.iter().enumerate().for_each(|(place, (_, at))| rank[*at] = place);
+        order.iter().enumerate().for_each(|(position, (_, at))| rank[*at] = position);
         let mut group_rows = vec![0; rank.len()];
         for group in &mut groups {
             *group = rank[*group];

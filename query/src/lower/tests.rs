@@ -138,15 +138,20 @@ fn what_is_shared_says_what_its_last_place_says_and_how_often_it_is_written() {
     let plan = plan(text, &RANGE);
     let mut shares = Vec::new();
     collect_shares(&plan, &mut shares);
-    shares.sort_by_key(|(share, _)| (share.id, share.place));
+    shares.sort_by_key(|(share, _)| (share.id, share.consumer));
     shares.dedup();
-    let place = |id, place, written| crate::plan::SharedPlan { id, place, places: 2, written };
+    let consumer = |id, consumer, written| crate::plan::SharedPlan { id, consumer, consumers: 2, written };
     let at = |text: &str, found: &str| text.rfind(found).unwrap();
     let (inner, outer) = (at(text, "x"), at(text, "sum(x) + 1"));
-    let places: Vec<_> = shares.iter().map(|(share, span)| (*share, span.start as usize)).collect();
+    let consumers: Vec<_> = shares.iter().map(|(share, span)| (*share, span.start as usize)).collect();
     assert_eq!(
-        places,
-        [(place(0, 0, 3), inner), (place(0, 1, 3), inner), (place(1, 0, 2), outer), (place(1, 1, 2), outer)]
+        consumers,
+        [
+            (consumer(0, 0, 3), inner),
+            (consumer(0, 1, 3), inner),
+            (consumer(1, 0, 2), outer),
+            (consumer(1, 1, 2), outer)
+        ]
     );
 }
 

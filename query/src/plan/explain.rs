@@ -73,7 +73,7 @@ impl Op {
             }
             Self::Histogram { call, .. } => snake(call),
             Self::Absent { labels } => labels.to_string(),
-            Self::Share(share) => format!("#{} place {} of {}", share.id, share.place + 1, share.places),
+            Self::Share(share) => format!("#{} place {} of {}", share.id, share.consumer + 1, share.consumers),
             Self::Sort(SortBy::Value { descending }) => format!("by value{}", down(*descending)),
             Self::Sort(SortBy::Labels { names, descending }) => format!("by {}{}", names.join(", "), down(*descending)),
         }

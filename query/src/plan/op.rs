@@ -72,14 +72,14 @@ pub enum Op {
     Share(SharedPlan),
 }
 
-/// One of the places that use what is evaluated once.
+/// A consumer: one of the places that use what is evaluated once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SharedPlan {
-    /// The same at all places.
+    /// The same for all consumers.
     pub id: u32,
-    /// Which of `places` this is, from zero on.
-    pub place: u32,
-    pub places: u32,
+    /// Which of `consumers` this is, from zero on.
+    pub consumer: u32,
+    pub consumers: u32,
     /// Times that the node is in the query as it was written, which statistics count.
     pub written: u32,
 }

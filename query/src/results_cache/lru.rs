@@ -64,11 +64,11 @@ impl ExtentLru {
 
     pub fn get(&mut self, key: &Key) -> Option<Arc<Entry>> {
         self.uses += 1;
-        let place = self.entries.get_mut(key)?;
-        let key = self.by_use.remove(&place.used).expect("each entry has a last use");
-        place.used = self.uses;
+        let slot = self.entries.get_mut(key)?;
+        let key = self.by_use.remove(&slot.used).expect("each entry has a last use");
+        slot.used = self.uses;
         self.by_use.insert(self.uses, key);
-        Some(Arc::clone(&place.entry))
+        Some(Arc::clone(&slot.entry))
     }
 
     /// Replaces an entry. Returns how many others had to go.
@@ -100,9 +100,9 @@ impl ExtentLru {
     }
 
     fn remove(&mut self, key: &Key) {
-        if let Some(place) = self.entries.remove(key) {
-            self.by_use.remove(&place.used);
-            self.bytes -= place.bytes;
+        if let Some(slot) = self.entries.remove(key) {
+            self.by_use.remove(&slot.used);
+            self.bytes -= slot.bytes;
         }
     }
 }

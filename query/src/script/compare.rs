@@ -71,15 +71,15 @@ fn kind_of(value: &Value) -> &'static str {
 
 /// Compares an instant vector.
 pub(super) fn vector(expected: &[ExpectedSeries], elements: &[VectorElement], ordered: bool) -> Result<(), Difference> {
-    for (place, element) in (1..).zip(elements) {
+    for (index, element) in (1..).zip(elements) {
         let got = || format!("{} {}", element.labels, show_point(&element.point));
         let Some(series) = expected.iter().rfind(|series| series.labels == element.labels) else {
             return Err(Difference::new("no such series", got()));
         };
-        if ordered && series.position != place {
+        if ordered && series.position != index {
             return Err(Difference::new(
                 format!("{} at place {}", series.labels, series.position),
-                format!("it at place {place}"),
+                format!("it at place {index}"),
             ));
         }
         // Without a value it is 0, as upstream's runner has it.

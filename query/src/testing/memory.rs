@@ -92,9 +92,9 @@ fn insert(columns: &mut SampleColumns, sample: MemorySample) {
         }
         Point::Histogram(histogram) => {
             let at = columns.histogram_ts.binary_search(&ts);
-            let (Ok(place) | Err(place)) = at;
+            let (Ok(index) | Err(index)) = at;
             let float_before = columns.ts.iter().rev().find(|float| **float < ts);
-            let previous = place.checked_sub(1).filter(|at| float_before < Some(&columns.histogram_ts[*at]));
+            let previous = index.checked_sub(1).filter(|at| float_before < Some(&columns.histogram_ts[*at]));
             let hint = as_stored(&histogram, previous.map(|at| &*columns.histograms[at]));
             let stored = FloatHistogram { counter_reset_hint: hint, ..(*histogram).clone() };
             insert_at(&mut columns.histograms, at, Arc::new(stored));
@@ -121,20 +121,20 @@ fn remove(columns: &mut SampleColumns, range: TimeRange) {
 }
 
 /// Inserts at, or replaces what is at, the place that a search has found.
-fn insert_at<T>(column: &mut Vec<T>, place: Result<usize, usize>, value: T) {
-    match place {
+fn insert_at<T>(column: &mut Vec<T>, index: Result<usize, usize>, value: T) {
+    match index {
         Ok(at) => column[at] = value,
         Err(at) => column.insert(at, value),
     }
 }
 
 /// The column stays empty until a start timestamp is known.
-fn insert_start(column: &mut Vec<i64>, samples: usize, place: Result<usize, usize>, start_ts: i64) {
+fn insert_start(column: &mut Vec<i64>, samples: usize, index: Result<usize, usize>, start_ts: i64) {
     if column.is_empty() && start_ts == 0 {
         return;
     }
     column.resize(samples, 0);
-    insert_at(column, place, start_ts);
+    insert_at(column, index, start_ts);
 }
 
 impl fmt::Debug for MemorySource {

@@ -46,7 +46,7 @@ wire_struct!(Span { start, end });
 wire_struct!(TimeShift { offset_ms, at });
 wire_struct!(SubqueryWindow { range_ms, step_ms, shift });
 wire_struct!(Selector { matchers, shift });
-wire_struct!(SharedPlan { id, place, places, written });
+wire_struct!(SharedPlan { id, consumer, consumers, written });
 wire_struct!(Scan { selector, read, names, totals_only });
 wire_struct!(RawRange { range_ms, selection, lookback_ms });
 wire_struct!(RangeCall { function, params, arg_spans });

@@ -32,7 +32,7 @@ impl PeerConnection {
     }
 
     async fn try_upload(&self, method: Method, header: Bytes, pieces: ByteStream) -> Result<Bytes, CallError> {
-        let _place = self.place()?;
+        let _slot = self.slot()?;
         let mut client = self.ready().await?;
         let failure = Arc::new(Mutex::new(None));
         // Dropped together with this future; the pieces end then, without an end being said.
@@ -50,15 +50,15 @@ impl PeerConnection {
     }
 
     async fn try_download(&self, method: Method, header: Bytes) -> Result<ByteStream, CallError> {
-        let place = self.place()?;
+        let slot = self.slot()?;
         let mut client = self.ready().await?;
         let question = self.request(DownloadQuestion { method: method.0.into(), header })?;
         let parts = client.download(question).await.map_err(|status| call_error(self.node, &status))?.into_inner();
         let node = self.node;
-        Ok(unfold(Some((parts, place)), move |open| async move {
-            let (mut parts, place): (Streaming<DownloadPart>, TransferSlot) = open?;
+        Ok(unfold(Some((parts, slot)), move |open| async move {
+            let (mut parts, slot): (Streaming<DownloadPart>, TransferSlot) = open?;
             match next_piece(&mut parts).await {
-                Ok(Some(piece)) => Some((Ok(piece), Some((parts, place)))),
+                Ok(Some(piece)) => Some((Ok(piece), Some((parts, slot)))),
                 Ok(None) => None,
                 Err(status) => Some((Err(call_error(node, &status)), None)),
             }
@@ -82,7 +82,7 @@ impl PeerConnection {
         }
     }
 
-    fn place(&self) -> Result<TransferSlot, CallError> {
+    fn slot(&self) -> Result<TransferSlot, CallError> {
         let permit = Arc::clone(&self.transfers).try_acquire_owned().map_err(|_| {
             let max = self.shared.options.transfers_max;
             self.unreachable(format!("too many transfers with it at once: {max} uploads and downloads"))

@@ -31,14 +31,14 @@ use crate::wire::peer_server::PeerServer;
 /// The connection, from its first byte to its last.
 pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
     let shared = &state.shared;
-    let place = state.unidentified.enter();
+    let slot = state.unidentified.enter();
     let deadline = sleep(shared.options.introduction_timeout);
     tokio::pin!(deadline);
     let dropped = |reason: &str| shared.metrics.dropped.with_label_values(&[reason]).inc();
     let (io, certificate) = tokio::select! {
         biased;
         () = shared.stop.cancelled() => return,
-        () = place.evicted.cancelled() => return dropped("pushed_out"),
+        () = slot.evicted.cancelled() => return dropped("pushed_out"),
         () = &mut deadline => return dropped("silent"),
         accepted = shared.guard.secure_incoming(io) => match accepted {
             Ok(accepted) => accepted,
@@ -56,12 +56,12 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
     tokio::select! {
         biased;
         () = shared.stop.cancelled() => return,
-        () = place.evicted.cancelled() => return dropped("pushed_out"),
+        () = slot.evicted.cancelled() => return dropped("pushed_out"),
         () = &mut deadline => return dropped("silent"),
         () = connection_peer.authorized.notified() => {}
         () = &mut talk => return dropped("left"),
     }
-    drop(place);
+    drop(slot);
     let _open = OneOf::new(&shared.metrics.connections_in);
     let mut tick = interval(shared.options.ping_every);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -29,7 +29,7 @@ pub(super) struct PeerHandler {
 type TransferSlot = (TransferPermit, OneOf);
 
 impl PeerHandler {
-    fn place(&self, from: &AuthenticatedCaller) -> Result<TransferSlot, Status> {
+    fn slot(&self, from: &AuthenticatedCaller) -> Result<TransferSlot, Status> {
         let shared = &self.state.shared;
         let max = shared.options.transfers_max;
         let serving = from.record.begin_transfer(max).ok_or_else(|| {
@@ -52,7 +52,7 @@ impl Peer for PeerHandler {
 
     async fn upload(&self, request: Request<Streaming<UploadPart>>) -> Result<Response<UploadAnswer>, Status> {
         let from = caller(&request);
-        let _place = self.place(&from)?;
+        let _slot = self.slot(&from)?;
         let mut parts = request.into_inner();
         let Some(UploadPart { part: Some(upload_part::Part::Opening(Opening { method, header })) }) =
             parts.message().await?
@@ -66,11 +66,11 @@ impl Peer for PeerHandler {
 
     async fn download(&self, request: Request<DownloadQuestion>) -> Result<Response<Self::DownloadStream>, Status> {
         let from = caller(&request);
-        let place = self.place(&from)?;
+        let slot = self.slot(&from)?;
         let DownloadQuestion { method, header } = request.into_inner();
         let pieces = self.state.service.download(from.node, self::method(method)?, header).await;
         let pieces = pieces.map_err(|error| rejected(&error))?;
-        Ok(Response::new(download_parts(pieces, place).boxed()))
+        Ok(Response::new(download_parts(pieces, slot).boxed()))
     }
 }
 
@@ -104,13 +104,13 @@ fn received(
     })
 }
 
-/// The pieces as they are sent; `place` is held until the last one is.
+/// The pieces as they are sent; `slot` is held until the last one is.
 fn download_parts(
     pieces: ByteStream,
-    place: TransferSlot,
+    slot: TransferSlot,
 ) -> impl Stream<Item = Result<DownloadPart, Status>> + Send + 'static {
     stream_parts(pieces).map(move |sent| {
-        let _held = &place;
+        let _held = &slot;
         let part = match sent {
             StreamPart::Piece(piece) => download_part::Part::Piece(piece),
             StreamPart::End => download_part::Part::End(true),

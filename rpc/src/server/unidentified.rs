@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 pub(super) struct UnidentifiedConnections {
     max: usize,
     gauge: IntGauge,
-    places: Mutex<Slots>,
+    slots: Mutex<Slots>,
 }
 
 #[derive(Default)]
@@ -29,29 +29,29 @@ pub(super) struct ConnectionSlot<'a> {
 
 impl UnidentifiedConnections {
     pub(super) fn new(max: usize, gauge: IntGauge) -> Self {
-        Self { max, gauge, places: Mutex::default() }
+        Self { max, gauge, slots: Mutex::default() }
     }
 
     pub(super) fn enter(&self) -> ConnectionSlot<'_> {
-        let mut places = self.places.lock();
-        while places.taken.len() >= self.max
-            && let Some((_, oldest)) = places.taken.pop_first()
+        let mut slots = self.slots.lock();
+        while slots.taken.len() >= self.max
+            && let Some((_, oldest)) = slots.taken.pop_first()
         {
             oldest.cancel();
         }
-        let (id, evicted) = (places.next, CancellationToken::new());
-        places.next += 1;
-        places.taken.insert(id, evicted.clone());
-        self.gauge.set(places.taken.len() as i64);
+        let (id, evicted) = (slots.next, CancellationToken::new());
+        slots.next += 1;
+        slots.taken.insert(id, evicted.clone());
+        self.gauge.set(slots.taken.len() as i64);
         ConnectionSlot { unidentified: self, id, evicted }
     }
 }
 
 impl Drop for ConnectionSlot<'_> {
     fn drop(&mut self) {
-        let mut places = self.unidentified.places.lock();
-        places.taken.remove(&self.id);
-        self.unidentified.gauge.set(places.taken.len() as i64);
+        let mut slots = self.unidentified.slots.lock();
+        slots.taken.remove(&self.id);
+        self.unidentified.gauge.set(slots.taken.len() as i64);
     }
 }
 

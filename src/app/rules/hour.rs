@@ -111,7 +111,7 @@ impl Expected {
                     // A label whose template gives nothing has the template's text there, in `ALERTS` alone. The alert has no such label.
                     let is_expanded = |name: &str| !labels.get(name).is_some_and(|value| value.contains("{{"));
                     let labels = labels.filter(is_expanded);
-                    let times = (0..).map(|place| number(first) + place * number(second));
+                    let times = (0..).map(|index| number(first) + index * number(second));
                     let samples = times.zip(&values).filter_map(|(ts, value)| Some((ts, value_of(value)?)));
                     expected.samples.entry(labels).or_default().extend(samples);
                 }
@@ -308,8 +308,8 @@ async fn run(folder: &Path) -> Vec<String> {
         };
         let (group, state) = working.get_mut(&name).unwrap();
         context.evaluate(group, state, at, &|_, _| {}).await.unwrap();
-        for (place, (rule, state)) in group.rules.iter().zip(&state.rules).enumerate() {
-            let theirs = errors.get(&place);
+        for (index, (rule, state)) in group.rules.iter().zip(&state.rules).enumerate() {
+            let theirs = errors.get(&index);
             // Of a duplicate sample the peer says the values, too.
             let is_theirs = |error: &String| theirs.is_some_and(|theirs| theirs.starts_with(error));
             if !state.error.as_ref().map_or(theirs.is_none(), is_theirs) {

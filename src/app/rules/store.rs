@@ -95,30 +95,30 @@ impl ClusterStore {
             ..SampleBatch::default()
         };
         // Of those in the batch.
-        let mut places = Vec::with_capacity(samples.len());
+        let mut indices = Vec::with_capacity(samples.len());
         let mut rejected = Vec::new();
-        for (place, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
+        for (index, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
             let value = match point {
                 Point::Float(value) => value,
                 Point::Histogram(histogram) => match PackedHistogram::try_from(&*histogram) {
                     Ok(packed) => {
-                        batch.histograms.fresh.push((places.len(), packed));
+                        batch.histograms.fresh.push((indices.len(), packed));
                         0.0
                     }
                     // A difference may have negative buckets.
                     Err(error) => {
-                        rejected.push(RejectedSample { position: place, reason: error.to_string() });
+                        rejected.push(RejectedSample { position: index, reason: error.to_string() });
                         continue;
                     }
                 },
             };
-            places.push(place);
+            indices.push(index);
             batch.fresh.push(FreshSample { labels, sample: Sample { ts, value } });
         }
         let outcome = self.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
-        rejected.extend(outcome.rejected.into_iter().filter_map(|(place, refusal)| match place {
-            SamplePosition::Fresh(place) => {
-                Some(RejectedSample { position: places[place], reason: refusal.to_string() })
+        rejected.extend(outcome.rejected.into_iter().filter_map(|(index, refusal)| match index {
+            SamplePosition::Fresh(index) => {
+                Some(RejectedSample { position: indices[index], reason: refusal.to_string() })
             }
             SamplePosition::Known(_) => None,
         }));

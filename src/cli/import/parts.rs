@@ -28,21 +28,21 @@ impl SeriesByPartition {
     ) -> Result<Self, BlockError> {
         let mut all = vec![Vec::new(); usize::from(partitions)];
         for series in files.index.series() {
-            let (place, series) = series?;
+            let (position, series) = series?;
             let labels = with_external(&series.labels, external_labels);
-            all[usize::from(partition::of_series(tenant, &labels, partitions).0)].push(place);
+            all[usize::from(partition::of_series(tenant, &labels, partitions).0)].push(position);
         }
         // More labels may change the order.
         if !external_labels.is_empty() {
             for series in &mut all {
                 let mut reader = files.index.series();
-                let labels = |place: &SeriesRef| {
-                    let series = reader.get(*place)?;
-                    Ok::<_, BlockError>((with_external(&series.labels, external_labels), *place))
+                let labels = |position: &SeriesRef| {
+                    let series = reader.get(*position)?;
+                    Ok::<_, BlockError>((with_external(&series.labels, external_labels), *position))
                 };
                 let mut sorted = series.iter().map(labels).collect::<Result<Vec<_>, BlockError>>()?;
                 sorted.sort_unstable();
-                *series = sorted.into_iter().map(|(_, place)| place).collect();
+                *series = sorted.into_iter().map(|(_, position)| position).collect();
             }
         }
         Ok(Self(all))
@@ -89,7 +89,7 @@ impl Parts {
     ) -> Self {
         let start = ImportPosition { until_ms: source.span.start_ms, series: 0 };
         // What is out of retention by now is not made good.
-        let next = imported.map_or(start, |place| place.max(start));
+        let next = imported.map_or(start, |position| position.max(start));
         Self { source, segments, partition, series, imported, next }
     }
 
@@ -102,9 +102,9 @@ impl Parts {
             let mut part = PartBuilder::default();
             self.next = self.fill(window, &mut part)?;
             if part.bytes() > 0 {
-                let places = (self.imported, self.next);
+                let positions = (self.imported, self.next);
                 self.imported = Some(self.next);
-                return Ok(Some(part.finish(&PartHeader::new(&self.source.name, self.partition, window, places))));
+                return Ok(Some(part.finish(&PartHeader::new(&self.source.name, self.partition, window, positions))));
             }
         }
         Ok(None)
@@ -115,8 +115,8 @@ impl Parts {
         let PartSource { files, external_labels, .. } = &*self.source;
         let mut reader = files.index.series();
         let mut last = None;
-        for (i, place) in self.series.iter().enumerate().skip(self.next.series as usize) {
-            let series = reader.get(*place)?;
+        for (i, position) in self.series.iter().enumerate().skip(self.next.series as usize) {
+            let series = reader.get(*position)?;
             let is_in = |min_ts: TimestampMs, max_ts: TimestampMs| min_ts < window.end_ms && window.start_ms <= max_ts;
             let mut chunks = series.chunks.iter().filter(|chunk| is_in(chunk.min_ts, chunk.max_ts)).peekable();
             if chunks.peek().is_none() {
@@ -128,7 +128,7 @@ impl Parts {
                 if part.bytes() >= PART_BYTES {
                     return Ok(ImportPosition { until_ms: window.start_ms, series: i as u64 });
                 }
-                part.begin_series(&labels, files.tombstones.of(*place));
+                part.begin_series(&labels, files.tombstones.of(*position));
                 last = Some(labels);
             }
             for chunk in chunks {

@@ -54,12 +54,15 @@ impl Drop for Download {
 
 impl BlockSource {
     /// Each block, or why it cannot be read.
-    pub async fn open(place: &Path, download_dir: &Path) -> anyhow::Result<(Self, Vec<Result<Block, String>>)> {
-        let Some(url) = place.to_str().filter(|place| place.contains("://")) else {
+    pub async fn open(location: &Path, download_dir: &Path) -> anyhow::Result<(Self, Vec<Result<Block, String>>)> {
+        let Some(url) = location.to_str().filter(|location| location.contains("://")) else {
             let open = |path: PathBuf| {
                 Block::open(&path).map_err(|error| format!("{}: {}", path.display(), with_causes(&error)))
             };
-            return Ok((Self::Folder, blocks_below(place).context("look for blocks")?.into_iter().map(open).collect()));
+            return Ok((
+                Self::Folder,
+                blocks_below(location).context("look for blocks")?.into_iter().map(open).collect(),
+            ));
         };
         install_crypto();
         let metrics = ObjectMetrics::register(&Registry::new())?;

@@ -82,13 +82,14 @@ impl Transfer {
         }
         let refused = (meta.min_time < keep_from_ms)
             .then(|| format!("samples before {} are not imported, they are {retention}", time(keep_from_ms)));
-        let is_done =
-            |place: &Option<_>| place.is_some_and(|place| ImportPosition::from(place).until_ms >= meta.max_time);
-        if refused.is_none() && state.places.iter().all(is_done) {
+        let is_done = |position: &Option<_>| {
+            position.is_some_and(|position| ImportPosition::from(position).until_ms >= meta.max_time)
+        };
+        if refused.is_none() && state.positions.iter().all(is_done) {
             return Ok(BlockOutcome::ThereAlready);
         }
         let _download = self.source.fetch(block).await?;
-        let partitions = state.places.len() as u16;
+        let partitions = state.positions.len() as u16;
         let (files, tenant, labels) = (block.files()?, self.tenant.clone(), external_labels.clone());
         let (files, series) = blocking(move || {
             let series = SeriesByPartition::read(&files, &labels, &tenant, partitions)?;
@@ -98,10 +99,10 @@ impl Transfer {
         let span = BlockSpan { start_ms: meta.min_time.max(keep_from_ms), end_ms: meta.max_time };
         let source = Arc::new(PartSource { name, files, external_labels, span });
         let (sent, samples) = (AtomicU64::default(), AtomicU64::default());
-        let parts = state.places.into_iter().zip(series.0).enumerate().map(|(partition, (place, series))| {
+        let parts = state.positions.into_iter().zip(series.0).enumerate().map(|(partition, (position, series))| {
             let segments = block.segments()?;
-            let place = place.map(ImportPosition::from);
-            Ok::<_, BlockError>(Parts::new(Arc::clone(&source), segments, (partition as u16, series), place))
+            let position = position.map(ImportPosition::from);
+            Ok::<_, BlockError>(Parts::new(Arc::clone(&source), segments, (partition as u16, series), position))
         });
         let (all_sent, all_samples) = (&sent, &samples);
         let sending = parts.map(|parts| async move {

@@ -30,15 +30,15 @@ pub struct OpenedStore {
 }
 
 impl OpenedStore {
-    pub async fn open(place: &str, tenant: Option<&str>, range: TimeRange) -> anyhow::Result<Self> {
+    pub async fn open(location: &str, tenant: Option<&str>, range: TimeRange) -> anyhow::Result<Self> {
         install_crypto();
         let tenant = tenant.map(TenantId::new).transpose()?;
-        let (url, base) = match place.strip_prefix("file://").or((!place.contains("://")).then_some(place)) {
+        let (url, base) = match location.strip_prefix("file://").or((!location.contains("://")).then_some(location)) {
             Some(folder) => {
                 let folder = std::path::absolute(existing(Path::new(folder))?)?.display().to_string();
                 (format!("file://{folder}"), folder)
             }
-            None => (place.to_owned(), place.trim_end_matches('/').to_owned()),
+            None => (location.to_owned(), location.trim_end_matches('/').to_owned()),
         };
         let metrics = ObjectMetrics::register(&Registry::new())?;
         let bucket = Bucket::open(&url, std::env::vars(), Arc::new(Disk), metrics)?;

@@ -118,7 +118,7 @@ impl Settings {
         let now = DateTime::from_timestamp_millis(SystemClock::default().now_ms()).unwrap_or_default();
         suite.timestamp = now.format("%Y-%m-%dT%H:%M:%S").to_string();
         let groups = match file.positions() {
-            Ok(places) => self.groups(&rule_files, &places),
+            Ok(indices) => self.groups(&rule_files, &indices),
             Err(error) => {
                 suite.abort(error);
                 return suite;
@@ -139,7 +139,7 @@ impl Settings {
     }
 
     /// The groups of rule files in the order of their evaluation, or all that is wrong with the first file that does not hold.
-    fn groups(&self, files: &[PathBuf], places: &HashMap<&str, usize>) -> Result<Vec<Group>, Vec<String>> {
+    fn groups(&self, files: &[PathBuf], indices: &HashMap<&str, usize>) -> Result<Vec<Group>, Vec<String>> {
         let mut groups = Vec::new();
         for file in files {
             let text = read_text(&Disk, file).map_err(|error| vec![unreadable(file, &error)]);
@@ -147,7 +147,7 @@ impl Settings {
             let in_file = |error: String| format!("{}: {error}", file.display());
             groups.extend(read.map_err(|errors| errors.into_iter().map(in_file).collect::<Vec<_>>())?.groups);
         }
-        groups.sort_by_key(|group| places.get(&*group.name).copied().unwrap_or(0));
+        groups.sort_by_key(|group| indices.get(&*group.name).copied().unwrap_or(0));
         Ok(groups)
     }
 

@@ -43,15 +43,15 @@ impl Store for MemoryStore {
 
     async fn write(&self, samples: Vec<NewSample>) -> Result<Vec<RejectedSample>, String> {
         let (mut rejected, mut newest) = (Vec::new(), self.newest.lock());
-        for (place, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
+        for (index, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
             if let Point::Histogram(histogram) = &point
                 && let Err(error) = histogram.validate()
             {
-                rejected.push(RejectedSample { position: place, reason: error.to_string() });
+                rejected.push(RejectedSample { position: index, reason: error.to_string() });
                 continue;
             }
             if let Some(reason) = newest.get(&labels).and_then(|newest| conflict(newest, ts, &point)) {
-                rejected.push(RejectedSample { position: place, reason });
+                rejected.push(RejectedSample { position: index, reason });
                 continue;
             }
             let stored = match &point {

@@ -248,12 +248,12 @@ impl RowReader {
         row: u32,
         open: Option<RowPage<V>>,
     ) -> Result<RowPage<V>, String> {
-        let place = self.file.page_of(column, row);
-        if let Some(open) = open.filter(|open| open.page == place.page) {
+        let position = self.file.page_of(column, row);
+        if let Some(open) = open.filter(|open| open.page == position.page) {
             return Ok(open);
         }
-        let (mark, bytes) = self.page(column, place.page)?;
-        RowPage::open(column, place, mark, bytes)
+        let (mark, bytes) = self.page(column, position.page)?;
+        RowPage::open(column, position, mark, bytes)
     }
 
     /// A fetched page for decoding. It stays at hand, for when the decoded one is given up; those before it, which no later

@@ -145,8 +145,8 @@ fn chunk_range(chunk: &ColumnChunkMetaData) -> (u64, u64) {
 fn offset_index(metadata: &ParquetMetaData, group: usize) -> [Vec<(u64, u32, u64)>; SampleColumn::ALL.len()] {
     SampleColumn::ALL.map(|column| {
         let columns = metadata.row_group(group).columns();
-        let place = columns.iter().position(|chunk| chunk.column_path().string() == column.path());
-        let pages = metadata.offset_index().zip(place).and_then(|(index, place)| index.get(group)?.get(place));
+        let slot = columns.iter().position(|chunk| chunk.column_path().string() == column.path());
+        let pages = metadata.offset_index().zip(slot).and_then(|(index, slot)| index.get(group)?.get(slot));
         let pages = pages.into_iter().flat_map(|pages| pages.page_locations());
         pages.map(|page| (page.offset as u64, page.compressed_page_size as u32, page.first_row_index as u64)).collect()
     })

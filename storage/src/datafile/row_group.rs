@@ -232,9 +232,9 @@ impl<T: DataType> Column<T> {
         self.values.push(value);
     }
 
-    /// Buffers a value of an optional column for the row at `place` of the buffer; rows passed over have none.
-    fn push_optional(&mut self, value: T::T, place: usize) {
-        self.def.resize(place, 0);
+    /// Buffers a value of an optional column for the row at `position` of the buffer; rows passed over have none.
+    fn push_optional(&mut self, value: T::T, position: usize) {
+        self.def.resize(position, 0);
         self.def.push(1);
         self.values.push(value);
     }

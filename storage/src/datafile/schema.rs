@@ -128,8 +128,8 @@ impl SampleColumn {
             FileSchema::new(&columns).expect("the schema without promoted labels is valid").descriptor()
         });
         let all = COLUMNS.columns();
-        let place = all.iter().position(|column| column.path().string() == self.path());
-        Arc::clone(&all[place.expect("the schema has all sample columns")])
+        let index = all.iter().position(|column| column.path().string() == self.path());
+        Arc::clone(&all[index.expect("the schema has all sample columns")])
     }
 }
 

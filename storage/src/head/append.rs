@@ -180,7 +180,7 @@ impl Head {
         let start_timestamps = StartTimestamps::of(record);
         for (at, &series) in record.known_refs.iter().enumerate() {
             let value = values.at(at, record.known_value_bits[at]);
-            let Some(slot) = round.shared.refs.resolve(self.place, series) else {
+            let Some(slot) = round.shared.refs.resolve(self.head_number, series) else {
                 answer.unknown_refs.push(at as u32);
                 continue;
             };
@@ -239,7 +239,7 @@ impl Head {
             return Err(RejectReason::SeriesLimit);
         }
         let slot = self.index.insert(labels);
-        let Some(series) = round.shared.refs.assign(self.place, slot) else {
+        let Some(series) = round.shared.refs.assign(self.head_number, slot) else {
             self.index.remove(slot);
             return Err(RejectReason::SeriesLimit);
         };
@@ -411,7 +411,7 @@ impl Head {
 #[inline]
 fn note(
     taken: Result<StoredAs, RejectReason>,
-    place: SamplePosition,
+    position: SamplePosition,
     answer: &mut AppendResponse,
     counts: &mut AppendCounts,
 ) {
@@ -422,6 +422,6 @@ fn note(
             counts.out_of_order_samples += 1;
         }
         Ok(StoredAs::Duplicate) => answer.duplicates = answer.duplicates.saturating_add(1),
-        Err(reason) => answer.rejected.push(RejectedSample { place, reason }),
+        Err(reason) => answer.rejected.push(RejectedSample { position, reason }),
     }
 }

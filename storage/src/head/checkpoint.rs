@@ -125,12 +125,12 @@ impl Head {
     /// Reads a head back and puts its series into the table.
     pub(crate) fn decode(
         reader: &mut Reader<'_>,
-        place: u32,
+        head_number: u32,
         options: HeadOptions,
         refs: &mut SeriesRefTable,
     ) -> Result<Self, Malformed> {
         let tenant = TenantId::new(reader.prefixed_str("tenant id")?).map_err(|_| Malformed("tenant id"))?;
-        let mut head = Self::new(tenant, place, options);
+        let mut head = Self::new(tenant, head_number, options);
         head.sealed_until_ms = reader.signed("seal floor")?;
         head.dropped_until_ms = reader.signed("drop floor")?;
         head.min_ts = take_time(reader)?;
@@ -190,7 +190,7 @@ impl Head {
         self.open_chunks += usize::from(chunk.count() > 0);
         let slot = self.index.insert_pairs(&scratch.pairs, &mut scratch.labels);
         self.register_series(slot, Series { chunk, last_chunk, series });
-        if refs.set_slot(self.place, series, slot) { Ok(()) } else { Err(Malformed("series reference")) }
+        if refs.set_slot(self.head_number, series, slot) { Ok(()) } else { Err(Malformed("series reference")) }
     }
 
     fn decode_out_of_order(&mut self, reader: &mut Reader<'_>, refs: &SeriesRefTable) -> Result<(), Malformed> {
@@ -240,7 +240,7 @@ impl Head {
         field: &'static str,
     ) -> Result<Slot, Malformed> {
         let series = SeriesRef(reader.varint32(field)?);
-        refs.resolve(self.place, series).ok_or(Malformed(field))
+        refs.resolve(self.head_number, series).ok_or(Malformed(field))
     }
 }
 

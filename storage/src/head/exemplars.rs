@@ -113,7 +113,7 @@ impl Head {
         }
         let mut found: HashMap<Slot, Vec<Exemplar>> = HashMap::new();
         for (series, exemplar) in self.exemplars.iter().filter(|(_, exemplar)| range.contains(exemplar.ts)) {
-            if let Some(slot) = refs.resolve(self.place, *series).filter(|slot| slots.contains(slot.0)) {
+            if let Some(slot) = refs.resolve(self.head_number, *series).filter(|slot| slots.contains(slot.0)) {
                 found.entry(slot).or_default().push(exemplar.clone());
             }
         }

@@ -26,8 +26,8 @@ impl Head {
         for &slot in &gone {
             self.remove_series(slot, shared);
         }
-        let (place, refs) = (self.place, &*shared.refs);
-        self.exemplars.retain(|series| refs.resolve(place, series).is_some());
+        let (head_number, refs) = (self.head_number, &*shared.refs);
+        self.exemplars.retain(|series| refs.resolve(head_number, series).is_some());
         self.out_of_order.retain(|_, buffer| {
             buffer.retain(|&(ts, _)| ts >= until_ms);
             !buffer.is_empty()

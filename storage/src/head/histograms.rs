@@ -110,6 +110,6 @@ impl Head {
             out_of_order,
             kind: ChunkKind::Histogram,
         };
-        series.last_chunk = files.append(self.place, &header, chunk.stream(), start_timestamps);
+        series.last_chunk = files.append(self.head_number, &header, chunk.stream(), start_timestamps);
     }
 }

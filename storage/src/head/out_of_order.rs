@@ -62,7 +62,7 @@ impl Head {
             out_of_order: true,
             kind: ChunkKind::Float,
         };
-        series.last_chunk = files.append(self.place, &header, &stream, &start_timestamps);
+        series.last_chunk = files.append(self.head_number, &header, &stream, &start_timestamps);
         chunk.clear(&mut self.pool);
     }
 }

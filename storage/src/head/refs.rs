@@ -76,14 +76,14 @@ impl SeriesRefTable {
 
     /// The series is gone: its reference is stale from now on.
     pub(crate) fn release(&mut self, series: SeriesRef) {
-        let place = &mut self.pages[series.0 as usize / PAGE_REFS];
-        let page = place.as_mut().expect("the page of a live series is there");
+        let page_slot = &mut self.pages[series.0 as usize / PAGE_REFS];
+        let page = page_slot.as_mut().expect("the page of a live series is there");
         let slot = &mut page.slots[series.0 as usize % PAGE_REFS];
         assert_ne!(*slot, GONE, "series reference {} is released twice", series.0);
         *slot = GONE;
         page.live -= 1;
         if page.live == 0 && usize::from(page.assigned) == PAGE_REFS {
-            *place = None;
+            *page_slot = None;
         }
     }
 
@@ -91,8 +91,8 @@ impl SeriesRefTable {
     /// given out.
     pub(crate) fn set_slot(&mut self, head: u32, series: SeriesRef, slot: Slot) -> bool {
         let number = series.0 as usize / PAGE_REFS;
-        let Some(place) = self.pages.get_mut(number) else { return false };
-        let page = place.get_or_insert_with(|| Box::new(Page { assigned: PAGE_REFS as u16, ..Page::new(head) }));
+        let Some(page_slot) = self.pages.get_mut(number) else { return false };
+        let page = page_slot.get_or_insert_with(|| Box::new(Page { assigned: PAGE_REFS as u16, ..Page::new(head) }));
         let at = series.0 as usize % PAGE_REFS;
         if page.head != head || at >= usize::from(page.assigned) {
             return false;
@@ -116,7 +116,7 @@ impl SeriesRefTable {
         }
     }
 
-    /// Reads what [`Self::encode`] wrote; [`Self::place`] brings the series.
+    /// Reads what [`Self::encode`] wrote; [`Self::set_slot`] brings the series.
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         const FIELD: &str = "series reference table";
         let pages = reader.varint32(FIELD)? as usize;

@@ -285,10 +285,10 @@ impl HeadSelection {
         let mut chunks = Vec::new();
         let mut bytes = ChunkBytes::default();
         let mut walk = ChunkWalk::new(&self.segments, series.series, series.last_chunk, range.start_ms);
-        let mut places = found.map(|found| found.of(series.series, series.last_chunk));
+        let mut positions = found.map(|found| found.of(series.series, series.last_chunk));
         loop {
-            let read = match &mut places {
-                Some(places) => places.next().and_then(|at| self.segments.read(at, &mut bytes)),
+            let read = match &mut positions {
+                Some(positions) => positions.next().and_then(|at| self.segments.read(at, &mut bytes)),
                 None => walk.next(&mut bytes),
             };
             let Some(header) = read.transpose()? else { break };

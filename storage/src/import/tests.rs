@@ -15,7 +15,7 @@ fn series(name: &str) -> LabelSet {
     labels(&[("__name__", name), ("job", "a")])
 }
 
-fn place(until_ms: i64, series: u64) -> ImportPosition {
+fn position(until_ms: i64, series: u64) -> ImportPosition {
     ImportPosition { until_ms, series }
 }
 
@@ -35,11 +35,11 @@ fn value(i: usize, ts: i64) -> f64 {
 }
 
 fn first_day() -> ImportPart {
-    part(BlockSpan::new(0, DAY_MS), None, place(DAY_MS, 0))
+    part(BlockSpan::new(0, DAY_MS), None, position(DAY_MS, 0))
 }
 
 fn second_day() -> ImportPart {
-    part(BlockSpan::new(DAY_MS, 2 * DAY_MS), Some(place(DAY_MS, 0)), place(2 * DAY_MS, 0))
+    part(BlockSpan::new(DAY_MS, 2 * DAY_MS), Some(position(DAY_MS, 0)), position(2 * DAY_MS, 0))
 }
 
 fn expected(until_ms: i64) -> Dump {
@@ -64,20 +64,20 @@ async fn a_block_is_imported_once() {
         assert_eq!(node.dump().await, expected(DAY_MS));
     }
     assert!(matches!(
-        import(&node, part(BlockSpan::new(0, 1), Some(place(7, 0)), place(8, 0)), owner(1)).await,
+        import(&node, part(BlockSpan::new(0, 1), Some(position(7, 0)), position(8, 0)), owner(1)).await,
         Err(ImportError::Elsewhere { .. })
     ));
     assert_eq!(import(&node, second_day(), owner(1)).await.unwrap(), 2 * 120);
     assert_eq!(node.dump().await, expected(2 * DAY_MS));
     let manifest = node.manifest().await;
-    assert_eq!((manifest.files.len(), manifest.import_position(BLOCK)), (2, Some(place(2 * DAY_MS, 0))));
+    assert_eq!((manifest.files.len(), manifest.import_position(BLOCK)), (2, Some(position(2 * DAY_MS, 0))));
     assert_eq!(manifest.import_position("01HF8Q2ZZZ000000000000TEST_1"), None);
     assert_eq!(node.metrics.samples_imported.get(), 4 * 120);
     // The note outlives garbage collection and the files.
     node.catalog.collect_garbage(&tenant(), 10 * GRACE_MS).await.unwrap();
     let keys = manifest.files.iter().map(|file| file.key.clone()).collect();
     let gone = node.catalog.begin_change(&tenant()).await.commit(&Edit::RemoveFiles(keys), owner(1), 0).await.unwrap();
-    assert_eq!(gone.import_position(BLOCK), Some(place(2 * DAY_MS, 0)));
+    assert_eq!(gone.import_position(BLOCK), Some(position(2 * DAY_MS, 0)));
 }
 
 /// A slice that the head has yet is not taken for sealed because an imported file is of the same time.

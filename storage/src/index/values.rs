@@ -70,10 +70,10 @@ impl SortedValues {
 
     /// Pairs whose values match the pattern, or those whose values do not.
     pub(super) fn matching(&self, pattern: &LabelRegex, wanted: bool) -> impl Iterator<Item = PairId> {
-        let matching = self.places(pattern);
+        let matching = self.positions(pattern);
         let mut left = matching.iter().copied().peekable();
-        let places = (0..self.pairs.len()).filter(move |place| left.next_if_eq(place).is_none());
-        let wanted: Vec<usize> = if wanted { matching } else { places.collect() };
+        let positions = (0..self.pairs.len()).filter(move |place| left.next_if_eq(place).is_none());
+        let wanted: Vec<usize> = if wanted { matching } else { positions.collect() };
         wanted.into_iter().map(|place| PairId(self.pairs[place]))
     }
 
@@ -94,13 +94,13 @@ impl SortedValues {
     }
 
     /// Places of the values that match, ascending.
-    fn places(&self, pattern: &LabelRegex) -> Vec<usize> {
+    fn positions(&self, pattern: &LabelRegex) -> Vec<usize> {
         let prefix = pattern.prefix();
-        let places = self.with_prefix(prefix);
+        let positions = self.with_prefix(prefix);
         let is_match = |place: &usize| pattern.is_match(self.texts.get(*place));
         match pattern.inner_literal().filter(|literal| literal.len() > prefix.len()) {
-            Some(literal) => self.containing(literal, places).into_iter().filter(is_match).collect(),
-            None => places.filter(is_match).collect(),
+            Some(literal) => self.containing(literal, positions).into_iter().filter(is_match).collect(),
+            None => positions.filter(is_match).collect(),
         }
     }
 

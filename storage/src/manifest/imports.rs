@@ -21,15 +21,15 @@ impl Manifest {
     /// How far a block has come; `None` before its first part.
     pub fn import_position(&self, block: &str) -> Option<ImportPosition> {
         let prefix = self.note_prefix(block);
-        let place = self.retired.iter().find_map(|retired| retired.key.strip_prefix(&prefix))?;
-        let (until_ms, series) = place.rsplit_once('_')?;
+        let position = self.retired.iter().find_map(|retired| retired.key.strip_prefix(&prefix))?;
+        let (until_ms, series) = position.rsplit_once('_')?;
         Some(ImportPosition { until_ms: until_ms.parse().ok()?, series: series.parse().ok()? })
     }
 
-    pub(super) fn record_imported(&mut self, block: &str, place: ImportPosition) {
+    pub(super) fn record_imported(&mut self, block: &str, position: ImportPosition) {
         let prefix = self.note_prefix(block);
         self.retired.retain(|retired| !retired.key.starts_with(&prefix));
-        let key = format!("{prefix}{}_{}", place.until_ms, place.series);
+        let key = format!("{prefix}{}_{}", position.until_ms, position.series);
         self.retired.push(Retired { key, since_ms: Retired::NEVER_DELETED });
     }
 

@@ -83,11 +83,11 @@ impl PointerStore for MemoryPointers {
         next: ManifestPointer,
     ) -> Result<SwapOutcome, PointerError> {
         let mut pointers = self.0.lock();
-        let place = (partition, tenant.clone());
-        if pointers.get(&place).map_or(0, |pointer| pointer.version) != expected {
+        let head_key = (partition, tenant.clone());
+        if pointers.get(&head_key).map_or(0, |pointer| pointer.version) != expected {
             return Ok(SwapOutcome::Conflict);
         }
-        pointers.insert(place, next);
+        pointers.insert(head_key, next);
         Ok(SwapOutcome::Done)
     }
 }

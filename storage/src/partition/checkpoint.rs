@@ -75,12 +75,12 @@ pub(super) fn decode(bytes: &[u8], options: HeadOptions) -> Result<DecodedCheckp
     let heads = heads
         .iter()
         .enumerate()
-        .map(|(place, &(kind, payload))| {
+        .map(|(position, &(kind, payload))| {
             if kind != SECTION_HEAD {
                 return Err(Malformed("section kind"));
             }
             let mut reader = Reader::new(payload);
-            let head = Head::decode(&mut reader, place as u32, options, &mut refs)?;
+            let head = Head::decode(&mut reader, position as u32, options, &mut refs)?;
             if reader.is_empty() { Ok(head) } else { Err(Malformed("end of a head")) }
         })
         .collect::<Result<_, _>>()?;

@@ -31,26 +31,26 @@ impl State {
     }
 
     pub(super) fn restore(heads: Vec<Head>, refs: SeriesRefTable, files: ChunkFiles, options: HeadOptions) -> Self {
-        let by_tenant = heads.iter().map(|head| (head.tenant().clone(), head.place())).collect();
+        let by_tenant = heads.iter().map(|head| (head.tenant().clone(), head.head_number())).collect();
         Self { heads, by_tenant, refs, files, options, flush_at: FLUSH_BYTES }
     }
 
     pub(super) fn head(&self, tenant: &TenantId) -> Option<&Head> {
-        self.by_tenant.get(tenant).map(|&place| &self.heads[place as usize])
+        self.by_tenant.get(tenant).map(|&head_number| &self.heads[head_number as usize])
     }
 
     /// The tenant's head and what it shares with others; `None` when there never was a sample to append.
     pub(super) fn head_mut(&mut self, tenant: &TenantId) -> Option<(&mut Head, Shared<'_>)> {
-        let place = *self.by_tenant.get(tenant)?;
-        Some((&mut self.heads[place as usize], Shared { refs: &mut self.refs, files: &mut self.files }))
+        let head_number = *self.by_tenant.get(tenant)?;
+        Some((&mut self.heads[head_number as usize], Shared { refs: &mut self.refs, files: &mut self.files }))
     }
 
     /// As [`Self::head_mut`], with a head that is made when it is the first time.
     pub(super) fn head_for_append(&mut self, tenant: &TenantId) -> (&mut Head, Shared<'_>) {
         if !self.by_tenant.contains_key(tenant) {
-            let place = self.heads.len() as u32;
-            self.heads.push(Head::new(tenant.clone(), place, self.options));
-            self.by_tenant.insert(tenant.clone(), place);
+            let head_number = self.heads.len() as u32;
+            self.heads.push(Head::new(tenant.clone(), head_number, self.options));
+            self.by_tenant.insert(tenant.clone(), head_number);
         }
         self.head_mut(tenant).expect("the head was just made")
     }
@@ -58,25 +58,25 @@ impl State {
     /// Drops what data files hold of a tenant. Returns how many series and chunks went.
     pub(super) fn drop_covered(&mut self, tenant: &TenantId, until_ms: TimestampMs) -> (u64, u64) {
         let Some((head, mut shared)) = self.head_mut(tenant) else { return (0, 0) };
-        let place = head.place();
+        let head_number = head.head_number();
         let series = head.drop_sealed(until_ms, &mut shared);
         let chunks_before = self.files.chunks();
         let heads = &self.heads;
-        self.files.remove_covered(|place| heads[place as usize].dropped_until_ms());
+        self.files.remove_covered(|head_number| heads[head_number as usize].dropped_until_ms());
         let chunks = chunks_before - self.files.chunks();
-        if self.heads[place as usize].needs_rebuild() {
-            self.rebuild(place);
+        if self.heads[head_number as usize].needs_rebuild() {
+            self.rebuild(head_number);
         }
         (series, chunks as u64)
     }
 
     /// Builds a head anew from its own bytes, which leaves the remains of removed series behind.
-    fn rebuild(&mut self, place: u32) {
+    fn rebuild(&mut self, head_number: u32) {
         let mut bytes = Vec::new();
-        self.heads[place as usize].encode(&mut bytes);
-        let head = Head::decode(&mut Reader::new(&bytes), place, self.options, &mut self.refs)
+        self.heads[head_number as usize].encode(&mut bytes);
+        let head = Head::decode(&mut Reader::new(&bytes), head_number, self.options, &mut self.refs)
             .expect("a head reads back what it wrote");
-        self.heads[place as usize] = head;
+        self.heads[head_number as usize] = head;
     }
 
     pub(super) fn optimize(&mut self) {

@@ -8,7 +8,7 @@ use super::{RecordError, SeriesRef};
 /// One refused sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RejectedSample {
-    pub place: SamplePosition,
+    pub position: SamplePosition,
     pub reason: RejectReason,
 }
 
@@ -52,12 +52,12 @@ impl AppendResponse {
             last = i64::from(position);
         }
         put_varint(&mut out, self.rejected.len() as u64);
-        for RejectedSample { place, reason } in &self.rejected {
-            let (position, list) = match *place {
-                SamplePosition::Known(position) => (position, 0),
-                SamplePosition::Fresh(position) => (position, 1),
+        for RejectedSample { position, reason } in &self.rejected {
+            let (index, list) = match *position {
+                SamplePosition::Known(index) => (index, 0),
+                SamplePosition::Fresh(index) => (index, 1),
             };
-            put_varint(&mut out, (position as u64) << 1 | list);
+            put_varint(&mut out, (index as u64) << 1 | list);
             out.push(number(*reason));
         }
         out
@@ -134,12 +134,12 @@ fn decode_stale(reader: &mut Reader<'_>) -> Result<Vec<u32>, Malformed> {
 }
 
 fn decode_rejected(reader: &mut Reader<'_>) -> Result<RejectedSample, Malformed> {
-    let place = reader.varint("place of a refused sample")?;
-    let position = u32::try_from(place >> 1).map_err(|_| Malformed("place of a refused sample"))? as usize;
-    let place = if place & 1 == 0 { SamplePosition::Known(position) } else { SamplePosition::Fresh(position) };
+    let tagged = reader.varint("place of a refused sample")?;
+    let index = u32::try_from(tagged >> 1).map_err(|_| Malformed("place of a refused sample"))? as usize;
+    let position = if tagged & 1 == 0 { SamplePosition::Known(index) } else { SamplePosition::Fresh(index) };
     let number = usize::from(reader.u8("refusal")?);
     let reason = *REJECT_REASONS.get(number).ok_or(Malformed("refusal"))?;
-    Ok(RejectedSample { place, reason })
+    Ok(RejectedSample { position, reason })
 }
 
 fn expect_tag(reader: &mut Reader<'_>, tag: u8) -> Result<(), RecordError> {

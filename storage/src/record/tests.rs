@@ -125,7 +125,7 @@ proptest! {
         let rejected = rejected
             .into_iter()
             .map(|(at, known, code)| RejectedSample {
-                place: if known { SamplePosition::Known(at as usize) } else { SamplePosition::Fresh(at as usize) },
+                position: if known { SamplePosition::Known(at as usize) } else { SamplePosition::Fresh(at as usize) },
                 reason: [
                     RejectReason::OutOfOrder,
                     RejectReason::TooOld,
@@ -176,8 +176,10 @@ fn reject_reasons_keep_their_numbers() {
         RejectReason::DuplicateTimestamp,
         RejectReason::SeriesLimit,
     ];
-    let rejected =
-        (1..).zip(rejections).map(|(at, reason)| RejectedSample { place: SamplePosition::Fresh(at), reason }).collect();
+    let rejected = (1..)
+        .zip(rejections)
+        .map(|(at, reason)| RejectedSample { position: SamplePosition::Fresh(at), reason })
+        .collect();
     let answer = AppendResponse { rejected, ..AppendResponse::default() };
     assert_eq!(answer.encode(), [1, 0, 0, 0, 5, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4]);
 }

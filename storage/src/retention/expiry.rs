@@ -137,10 +137,10 @@ impl SeriesExpiry {
         manifest: &Manifest,
         cutoff: &SeriesCutoff,
     ) -> Result<Vec<RetainedFile>, ReadError> {
-        let place = (context.catalog.partition(), tenant.clone());
+        let head_key = (context.catalog.partition(), tenant.clone());
         let known = {
             let mut all = self.0.lock();
-            let known = all.entry(place.clone()).or_default();
+            let known = all.entry(head_key.clone()).or_default();
             if known.rules != cutoff.rules {
                 (known.rules, known.files) = (Arc::clone(&cutoff.rules), HashMap::new());
             }
@@ -163,7 +163,7 @@ impl SeriesExpiry {
             }
         });
         let read: HashMap<_, _> = stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await?;
-        if let Some(known) = self.0.lock().get_mut(&place).filter(|known| known.rules == cutoff.rules) {
+        if let Some(known) = self.0.lock().get_mut(&head_key).filter(|known| known.rules == cutoff.rules) {
             known.files.extend(read.iter().map(|(key, shares)| (key.clone(), Arc::clone(shares))));
         }
         let of_file = |file: &FileEntry| {

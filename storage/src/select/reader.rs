@@ -144,8 +144,8 @@ impl PartitionReader {
                 }
                 Ok(selected)
             });
-            let places = heads.iter_mut().filter(|head| head.is_none());
-            places.zip(selected.await?).for_each(|(place, head)| *place = Some(head));
+            let slots = heads.iter_mut().filter(|head| head.is_none());
+            slots.zip(selected.await?).for_each(|(slot, head)| *slot = Some(head));
         }
         Ok(heads.into_iter().map_while(|head| head).collect())
     }

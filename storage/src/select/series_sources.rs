@@ -129,9 +129,9 @@ impl<'a> SeriesGrouper<'a> {
         }
         let mut sources = vec![Source { origin: HEAD, row: 0 }; self.members.len()];
         for (number, source) in self.members {
-            let place = &mut next[number as usize];
-            sources[*place as usize] = source;
-            *place += 1;
+            let position = &mut next[number as usize];
+            sources[*position as usize] = source;
+            *position += 1;
         }
         SeriesSources { sources, ends }
     }

@@ -73,8 +73,8 @@ proptest! {
 
     #[test]
     fn a_scan_takes_anything(bytes in prop::collection::vec(any::<u8>(), 0..2000), inner in any::<bool>()) {
-        let place = if inner { segment::SegmentPosition::NotLast } else { segment::SegmentPosition::Last };
-        let scan = segment::scan(&bytes, 1, place);
+        let position = if inner { segment::SegmentPosition::NotLast } else { segment::SegmentPosition::Last };
+        let scan = segment::scan(&bytes, 1, position);
         prop_assert!(scan.records.is_empty());
     }
 

@@ -169,7 +169,7 @@ impl Decode for RawReceiver {
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
         let Some(pairs) = decoder.pairs(node, &Self::type_name())? else { return Ok(None) };
         let mistakes = decoder.mistakes();
-        let mut receiver = Self { position: node.place, ..Self::default() };
+        let mut receiver = Self { position: node.position, ..Self::default() };
         for pair in &pairs {
             match &*pair.key {
                 "name" => receiver.name = decoder.value_of(pair)?.unwrap_or_default(),

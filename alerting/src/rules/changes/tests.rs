@@ -32,11 +32,11 @@ fn the_log_follows_whatever_happens_to_a_group() {
         let random = &mut Rng::with_seed(seed);
         let mut replicated: Option<ReplicatedGroup> = None;
         for slot in 0..12 {
-            let mut places: Vec<usize> = (0..5).filter(|_| random.u8(0..4) > 0).collect();
+            let mut positions: Vec<usize> = (0..5).filter(|_| random.u8(0..4) > 0).collect();
             if random.bool() {
-                places.reverse();
+                positions.reverse();
             }
-            let rules: Vec<RuleIdentity> = places.iter().map(|at| identity(*at)).collect();
+            let rules: Vec<RuleIdentity> = positions.iter().map(|at| identity(*at)).collect();
             let mut state = GroupState { rules: vec![Default::default(); rules.len()], ..GroupState::default() };
             let mut written = BTreeMap::new();
             for (at, rule) in state.rules.iter_mut().enumerate() {

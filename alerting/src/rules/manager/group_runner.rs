@@ -107,7 +107,7 @@ impl GroupRunner {
         self.known.lock().as_ref().filter(|known| known.is_complete).map(|known| known.state.clone())
     }
 
-    fn learn(&self, state: &GroupState, is_complete: bool) {
+    fn remember(&self, state: &GroupState, is_complete: bool) {
         *self.known.lock() = Some(KnownState { state: state.clone(), is_complete });
     }
 
@@ -145,7 +145,7 @@ impl GroupRunner {
                 metrics.restored(self.ports.clock.monotonic().saturating_sub(begun));
                 let before = Mutex::new(NotifiedState::of(&state));
                 self.while_notifying(&before, self.catch_up(&mut state)).await;
-                self.learn(&state, true);
+                self.remember(&state, true);
                 state
             }
         };
@@ -171,7 +171,7 @@ impl GroupRunner {
                     return self.wait(RESTORE_PAUSE, changes).await;
                 }
                 last = slot;
-                self.learn(&state, true);
+                self.remember(&state, true);
                 warned_of_clock = false;
             } else if last - now > ahead_max {
                 warn!(group = group.name, "the clock was set back: the group goes on with what it was like");
@@ -205,7 +205,7 @@ impl GroupRunner {
             return Some(GroupState { record_id: Some(replicated.record_id), ..state });
         };
         // Who was notified by the node before is sent the same by this one, whenever the next evaluation is.
-        self.learn(&state, false);
+        self.remember(&state, false);
         let before = NotifiedState::of(&state);
         self.notify(&before, true);
         if needs_series {

@@ -63,7 +63,7 @@ pub(crate) fn in_order<T: Copy>(all: &mut [T], labels: impl Fn(&T) -> &LabelSet)
     keyed.sort_by(|(one_key, one), (other_key, other)| {
         one_key.cmp(other_key).then_with(|| before(labels(one), labels(other)))
     });
-    all.iter_mut().zip(keyed).for_each(|(place, (_, it))| *place = it);
+    all.iter_mut().zip(keyed).for_each(|(slot, (_, it))| *slot = it);
 }
 
 /// The fewer labels the earlier. Of as many, the one with the first name that the other lacks comes later.

@@ -286,8 +286,8 @@ impl<'a> Parser<'a> {
             let is_below = |point: &Point| point.bound.is_none_or(|(_, upper)| value.is_nan() || upper < value);
             points.partition_point(is_below).min(points.len().saturating_sub(1))
         };
-        let places = self.exemplars.iter().enumerate().map(|(at, exemplar)| (place_of(exemplar.value), at));
-        self.in_buckets = places.collect();
+        let positions = self.exemplars.iter().enumerate().map(|(at, exemplar)| (place_of(exemplar.value), at));
+        self.in_buckets = positions.collect();
     }
 
     fn time(&self, word: &[u8], lexer: &Lexer<'_>) -> Result<TimestampMs> {

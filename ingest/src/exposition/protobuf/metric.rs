@@ -274,17 +274,17 @@ impl<'a> Metric<'a> {
     fn bucket(&mut self, fields: &mut Reader<'a>, tag: Tag) -> Result<()> {
         tag.expect(BYTES)?;
         let mut fields = fields.message(tag.field)?;
-        let (mut bound, mut count, mut count_float, mut place) = (0.0, 0, 0.0, None);
+        let (mut bound, mut count, mut count_float, mut position) = (0.0, 0, 0.0, None);
         while let Some(tag) = fields.tag()? {
             match tag.field {
                 1 => count = integer(&mut fields, tag)?,
                 2 => bound = double(&mut fields, tag)?,
-                3 => place = Some(exemplar(&mut fields, tag)?),
+                3 => position = Some(exemplar(&mut fields, tag)?),
                 4 => count_float = double(&mut fields, tag)?,
                 _ => fields.skip(tag)?,
             }
         }
-        self.push_repeated(SeriesKind::Bucket(bound), either_count(count_float, count), place)
+        self.push_repeated(SeriesKind::Bucket(bound), either_count(count_float, count), position)
     }
 
     fn push(&mut self, kind: SeriesKind, value: f64, exemplar: Option<ExemplarPosition<'a>>) {
@@ -396,13 +396,13 @@ fn exemplar<'a>(fields: &mut Reader<'a>, tag: Tag) -> Result<ExemplarPosition<'a
     tag.expect(BYTES)?;
     let mut fields = fields.message(tag.field)?;
     let message = fields.slice(fields.position(), fields.end());
-    let mut place = ExemplarPosition { value: 0.0, ts: None, message };
+    let mut position = ExemplarPosition { value: 0.0, ts: None, message };
     while let Some(tag) = fields.tag()? {
         match tag.field {
-            2 => place.value = double(&mut fields, tag)?,
-            3 => place.ts = Some(timestamp(&mut fields, tag)?),
+            2 => position.value = double(&mut fields, tag)?,
+            3 => position.ts = Some(timestamp(&mut fields, tag)?),
             _ => fields.skip(tag)?,
         }
     }
-    Ok(place)
+    Ok(position)
 }

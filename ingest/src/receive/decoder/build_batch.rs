@@ -27,12 +27,12 @@ pub(super) struct BatchBuilder<'b> {
 impl BatchBuilder<'_> {
     pub(super) fn build(mut self) -> Result<Decoded, WriteError> {
         let mut from = 0;
-        for (at, (place, handle)) in self.scratch.series.iter().zip(&self.scratch.handles).enumerate() {
-            let samples = from..place.samples_end;
-            from = place.samples_end;
+        for (at, (position, handle)) in self.scratch.series.iter().zip(&self.scratch.handles).enumerate() {
+            let samples = from..position.samples_end;
+            from = position.samples_end;
             match handle {
-                Some(handle) if !place.has_exemplars => self.known(at as u32, *handle, samples)?,
-                _ if samples.is_empty() && !place.has_exemplars => {}
+                Some(handle) if !position.has_exemplars => self.known(at as u32, *handle, samples)?,
+                _ if samples.is_empty() && !position.has_exemplars => {}
                 _ => self.with_labels(at as u32, *handle, samples)?,
             }
         }

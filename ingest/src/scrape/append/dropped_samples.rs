@@ -61,8 +61,8 @@ impl DroppedSamples {
     }
 
     pub(super) fn add(&mut self, outcome: &AppendOutcome, is_line: impl Fn(SamplePosition) -> bool) {
-        for (place, refusal) in &outcome.rejected {
-            if is_line(*place) {
+        for (position, refusal) in &outcome.rejected {
+            if is_line(*position) {
                 *self.by_store.entry(*refusal).or_default() += 1;
             } else {
                 self.has_rival |= matches!(refusal, RejectReason::DuplicateTimestamp | RejectReason::OutOfOrder);
@@ -144,8 +144,8 @@ mod tests {
         ] {
             let rejected = places.into_iter().map(|(at, refusal)| (SamplePosition::Known(at), refusal)).collect();
             let mut refusals = DroppedSamples::default();
-            refusals.add(&AppendOutcome { rejected, ..AppendOutcome::default() }, |place| {
-                place == SamplePosition::Known(0)
+            refusals.add(&AppendOutcome { rejected, ..AppendOutcome::default() }, |position| {
+                position == SamplePosition::Known(0)
             });
             assert_eq!((refusals.has_rival, refusals.by_store.values().sum::<usize>()), (rival, lines));
         }

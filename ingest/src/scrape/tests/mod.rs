@@ -127,8 +127,8 @@ impl StoredSample {
         Ok(outcome)
     }
 
-    fn keep_histogram(&mut self, series: SeriesHandle, histograms: &[(usize, PackedHistogram)], place: usize) {
-        let found = histograms.iter().find(|(at, _)| *at == place);
+    fn keep_histogram(&mut self, series: SeriesHandle, histograms: &[(usize, PackedHistogram)], position: usize) {
+        let found = histograms.iter().find(|(at, _)| *at == position);
         let labels = &self.series[series.0 as usize].0;
         self.histograms.extend(found.map(|(_, histogram)| format!("{labels} {}", histogram.to_float())));
     }
@@ -137,13 +137,13 @@ impl StoredSample {
         &mut self,
         series: SeriesHandle,
         sample: Sample,
-        place: SamplePosition,
+        position: SamplePosition,
         outcome: &mut AppendOutcome,
     ) -> bool {
         let (labels, samples) = &mut self.series[series.0 as usize];
         match self.refuse.iter().find(|(name, _)| labels.metric_name() == Some(name)) {
             Some((_, refusal)) => {
-                outcome.rejected.push((place, *refusal));
+                outcome.rejected.push((position, *refusal));
                 false
             }
             None => {

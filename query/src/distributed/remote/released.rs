@@ -94,7 +94,7 @@ fn alone(text: &str) -> Value {
 }
 
 /// What a request is for: the same in each run of a query, whatever its id.
-fn place(request: &[u8]) -> (usize, usize, Option<usize>) {
+fn purpose(request: &[u8]) -> (usize, usize, Option<usize>) {
     match Request::from_bytes(request).unwrap() {
         Request::Plan(plan) => {
             let key = plan.into_parts().unwrap().1.task_key;
@@ -132,9 +132,9 @@ impl Transport for Recording {
     }
 
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
-        let at = place(&request);
+        let at = purpose(&request);
         let streams = self.instead.iter().filter(|(request, _)| Request::from_bytes(request).is_ok());
-        let kept = streams.map(|(request, _)| request).find(|request| place(request) == at);
+        let kept = streams.map(|(request, _)| request).find(|request| purpose(request) == at);
         let request = kept.cloned().unwrap_or(request);
         let mut pieces = self.workers[worker].serve(&request).await?;
         if at.2.is_none() {
@@ -161,10 +161,10 @@ impl Transport for Replaying {
     }
 
     async fn stream(&self, _: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
-        let at = place(&request);
+        let at = purpose(&request);
         let mut streams = self.0.iter().filter(|(request, _)| Request::from_bytes(request).is_ok());
         let (kept, answer) =
-            streams.find(|(request, _)| place(request) == at).expect("a part that was asked for before");
+            streams.find(|(request, _)| purpose(request) == at).expect("a part that was asked for before");
         assert_eq!(plan_of(&request), plan_of(kept), "the plan is written as it was");
         let lasts = at.2.is_none().then(stream::pending);
         let answer = stream::once(future::ready(Ok(answer.clone().into())));

@@ -167,11 +167,11 @@ mod tests {
     #[test]
     fn a_frame_that_was_changed_on_the_way_is_an_error() {
         let sent = pieces(vec![Ok(batch(3, 4))]);
-        for (place, piece) in sent.iter().flatten().enumerate() {
+        for (index, piece) in sent.iter().flatten().enumerate() {
             for at in 0..piece.len() {
                 let damaged_at = |damaged: Vec<u8>| {
                     let mut sent = sent.clone();
-                    sent[place] = Ok(damaged.into());
+                    sent[index] = Ok(damaged.into());
                     came(sent)
                 };
                 let mut damaged = piece.to_vec();

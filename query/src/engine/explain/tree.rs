@@ -42,14 +42,14 @@ enum Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    fn of(plan: &'a Arc<dyn ExecutionPlan>, place: Location) -> Self {
+    fn of(plan: &'a Arc<dyn ExecutionPlan>, location: Location) -> Self {
         if let Some(operator) = plan.downcast_ref::<OperatorExec>() {
             return Self::Operator(operator);
         }
         if let Some(received) = plan.downcast_ref::<ReceiveExec>() {
             return Self::Received(received);
         }
-        if let Location::Task(task) = place
+        if let Location::Task(task) = location
             && let Some(leaf) = leaf_of(plan, task)
         {
             return Self::Passing(leaf);
@@ -65,19 +65,19 @@ pub(super) fn reads(plan: &Arc<dyn ExecutionPlan>, tenant: &TenantId) -> Vec<Rea
     found
 }
 
-fn collect_reads(plan: &Arc<dyn ExecutionPlan>, place: Location, tenant: &TenantId, found: &mut Vec<Read>) {
-    match Node::of(plan, place) {
+fn collect_reads(plan: &Arc<dyn ExecutionPlan>, location: Location, tenant: &TenantId, found: &mut Vec<Read>) {
+    match Node::of(plan, location) {
         Node::Operator(node) => {
             let operator = node.operator();
             if let Op::Scan(scan) = node.op() {
                 found.push(Read { request: request_of(scan, &operator.grid, tenant), share: operator.share.clone() });
             }
-            node.children().into_iter().for_each(|child| collect_reads(child, place, tenant, found));
+            node.children().into_iter().for_each(|child| collect_reads(child, location, tenant, found));
         }
         Node::Received(received) => received.working().into_iter().for_each(|(task, _)| {
             collect_reads(received.children()[0], Location::Task(task), tenant, found);
         }),
-        Node::Passing(below) => collect_reads(below, place, tenant, found),
+        Node::Passing(below) => collect_reads(below, location, tenant, found),
     }
 }
 
@@ -98,16 +98,16 @@ impl Tree {
     fn explained(
         &mut self,
         plan: &Arc<dyn ExecutionPlan>,
-        place: Location,
+        location: Location,
         given: &mut VecDeque<OperatorStats>,
     ) -> Explained {
-        match Node::of(plan, place) {
+        match Node::of(plan, location) {
             Node::Operator(node) => {
-                let figures = match place {
+                let figures = match location {
                     Location::Here => node.metrics().map(|metrics| measured(&metrics)).unwrap_or_default(),
                     Location::Task(_) => given.pop_front().unwrap_or_default(),
                 };
-                self.operator(node, figures, |tree, child| tree.explained(child, place, given))
+                self.operator(node, figures, |tree, child| tree.explained(child, location, given))
             }
             Node::Received(received) => {
                 let of_task = |(task, share): (usize, WorkerPartitions)| {
@@ -117,7 +117,7 @@ impl Tree {
                 };
                 merged(received.working().into_iter().map(of_task).collect())
             }
-            Node::Passing(below) => self.explained(below, place, given),
+            Node::Passing(below) => self.explained(below, location, given),
         }
     }
 

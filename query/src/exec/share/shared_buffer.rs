@@ -1,4 +1,4 @@
-//! Batches that some places have had and others have not.
+//! Batches that some consumers have had and others have not.
 
 use std::sync::Arc;
 
@@ -10,16 +10,16 @@ use crate::exec::operator_context::OperatorContext;
 
 pub(super) struct SharedBuffer {
     rows: RowBuffer,
-    /// Batches that all places have had.
+    /// Batches that all consumers have had.
     gone: usize,
-    places: Vec<ReaderState>,
+    consumers: Vec<ReaderState>,
     /// How the evaluation ended.
     end: Option<Result<(), Arc<DataFusionError>>>,
     most: BufferLimit,
     query: Arc<QueryContext>,
 }
 
-/// How large it may be while a place has not begun.
+/// How large it may be while a consumer has not begun.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BufferLimit {
     pub bytes: usize,
@@ -36,33 +36,35 @@ enum ReaderState {
 }
 
 impl SharedBuffer {
-    /// For `places` places; those that have not begun are left alone when it is larger than `most`.
-    pub(super) fn new(places: usize, most: BufferLimit, call: &OperatorContext) -> Self {
+    /// For so many `consumers`; those that have not begun are left alone when it is larger than `most`.
+    pub(super) fn new(consumers: usize, most: BufferLimit, call: &OperatorContext) -> Self {
         Self {
             rows: RowBuffer::new(QueryContext::reserve(&call.task, "shared rows")),
             gone: 0,
-            places: vec![ReaderState::NotBegun; places],
+            consumers: vec![ReaderState::NotBegun; consumers],
             end: None,
             most,
             query: Arc::clone(&call.query),
         }
     }
 
-    /// Lets a place read from here. Not when it was left alone, nor a second time.
-    pub(super) fn begin(&mut self, place: usize) -> bool {
-        let begins = self.places[place] == ReaderState::NotBegun;
+    /// Lets a consumer read from here. Not when it was left alone, nor a second time.
+    pub(super) fn begin(&mut self, consumer: usize) -> bool {
+        let begins = self.consumers[consumer] == ReaderState::NotBegun;
         if begins {
-            self.places[place] = ReaderState::Reads(0);
+            self.consumers[consumer] = ReaderState::Reads(0);
         }
         begins
     }
 
-    /// The next batch of a place, or that there is none; `None` when it is still to be made.
-    pub(super) fn next(&mut self, place: usize) -> Option<Result<Option<RowBatch>>> {
-        let ReaderState::Reads(had) = self.places[place] else { unreachable!("a place reads between begin and leave") };
+    /// The next batch of a consumer, or that there is none; `None` when it is still to be made.
+    pub(super) fn next(&mut self, consumer: usize) -> Option<Result<Option<RowBatch>>> {
+        let ReaderState::Reads(had) = self.consumers[consumer] else {
+            unreachable!("a consumer reads between begin and leave")
+        };
         match self.rows.batch(had - self.gone).cloned() {
             Some(batch) => {
-                self.places[place] = ReaderState::Reads(had + 1);
+                self.consumers[consumer] = ReaderState::Reads(had + 1);
                 self.trim();
                 Some(Ok(Some(batch)))
             }
@@ -75,8 +77,9 @@ impl SharedBuffer {
     }
 
     /// Whether [`Self::next`] knows what comes next.
-    pub(super) fn has_next(&self, place: usize) -> bool {
-        matches!(self.places[place], ReaderState::Reads(had) if had < self.gone + self.rows.len()) || self.end.is_some()
+    pub(super) fn has_next(&self, consumer: usize) -> bool {
+        matches!(self.consumers[consumer], ReaderState::Reads(had) if had < self.gone + self.rows.len())
+            || self.end.is_some()
     }
 
     /// Takes what the evaluation has made.
@@ -114,31 +117,31 @@ impl SharedBuffer {
         paid
     }
 
-    /// Has places that have not begun evaluate for themselves. Whether there were any.
+    /// Has consumers that have not begun evaluate for themselves. Whether there were any.
     fn leave_alone(&mut self) -> bool {
         let mut found = false;
-        for place in self.places.iter_mut().filter(|place| **place == ReaderState::NotBegun) {
-            *place = ReaderState::Left;
+        for consumer in self.consumers.iter_mut().filter(|consumer| **consumer == ReaderState::NotBegun) {
+            *consumer = ReaderState::Left;
             found = true;
         }
         self.trim();
         found
     }
 
-    /// A place wants no more.
-    pub(super) fn leave(&mut self, place: usize) {
-        self.places[place] = ReaderState::Left;
+    /// A consumer wants no more.
+    pub(super) fn leave(&mut self, consumer: usize) {
+        self.consumers[consumer] = ReaderState::Left;
         self.trim();
     }
 
-    /// Drops what no place will read.
+    /// Drops what no consumer will read.
     fn trim(&mut self) {
-        let had = |place: &ReaderState| match place {
+        let had = |consumer: &ReaderState| match consumer {
             ReaderState::NotBegun => Some(0),
             ReaderState::Reads(had) => Some(*had),
             ReaderState::Left => None,
         };
-        let needed = self.places.iter().filter_map(had).min().unwrap_or(usize::MAX);
+        let needed = self.consumers.iter().filter_map(had).min().unwrap_or(usize::MAX);
         while self.gone < needed
             && let Some(batch) = self.rows.pop()
         {

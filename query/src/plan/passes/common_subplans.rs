@@ -1,9 +1,9 @@
 //! Finds parts of a plan that are there more than once, and has each evaluated once.
 //!
 //! Parts are equal when they compute the same at the same times, wherever in the text they stand. A part's evaluation
-//! speaks for its last place: annotations name that one, as they do when each place makes its own.
+//! speaks for its last consumer: annotations name that one, as they do when each consumer makes its own.
 //!
-//! Any part that reads series is shared, the largest equal ones first. Whether its rows can be kept until the last place
+//! Any part that reads series is shared, the largest equal ones first. Whether its rows can be kept until the last consumer
 //! has had them is only known once they are there, and decided then ([`crate::exec`]). What reads nothing is as cheap as its
 //! copy, and an [`Op::Repeat`] larger than what it repeats, which is shared instead.
 
@@ -12,13 +12,13 @@ use hashbrown::{HashMap, HashSet};
 use crate::annotation::last_evaluated;
 use crate::plan::{Op, Plan, SharedPlan, SubqueryWindow};
 
-/// Puts an [`Op::Share`] above each part that is evaluated for more than one place.
+/// Puts an [`Op::Share`] above each part that is evaluated for more than one consumer.
 pub(super) fn merge_common_subplans(plan: &Plan) -> Plan {
     let mut known = SubplanTable::default();
     let root = known.tag(plan, QUERY);
-    let mut places = UseCounts { of: vec![0; known.parts.len()], seen: HashSet::new() };
-    places.count(&root, &known);
-    let mut rewrite = Rewrite { known: &known, places: &places.of, shares: HashMap::new() };
+    let mut consumers = UseCounts { of: vec![0; known.parts.len()], seen: HashSet::new() };
+    consumers.count(&root, &known);
+    let mut rewrite = Rewrite { known: &known, consumers: &consumers.of, shares: HashMap::new() };
     rewrite.part(&root)
 }
 
@@ -98,7 +98,7 @@ impl<'a> SubplanTable<'a> {
     }
 }
 
-/// How many places use each part, when a part that is shared uses what is below it once.
+/// How many consumers use each part, when a part that is shared uses what is below it once.
 struct UseCounts {
     of: Vec<u32>,
     seen: HashSet<PartId>,
@@ -115,14 +115,14 @@ impl UseCounts {
 
 struct Rewrite<'a> {
     known: &'a SubplanTable<'a>,
-    places: &'a [u32],
+    consumers: &'a [u32],
     /// What is shared so far.
     shares: HashMap<PartId, Shared>,
 }
 
 struct Shared {
     plan: Plan,
-    /// For its next place.
+    /// For its next consumer.
     next: SharedPlan,
 }
 
@@ -134,20 +134,20 @@ impl Rewrite<'_> {
     }
 
     fn next_position(&mut self, tagged: &Tagged<'_>) -> Option<SharedPlan> {
-        let places = self.places[tagged.part];
-        if places < 2 || !self.known.can_share(tagged) {
+        let consumers = self.consumers[tagged.part];
+        if consumers < 2 || !self.known.can_share(tagged) {
             return None;
         }
         if !self.shares.contains_key(&tagged.part) {
             let plan = self.node(tagged);
             let id = u32::try_from(self.shares.len()).expect("a query is not that long");
-            let next = SharedPlan { id, place: 0, places, written: self.known.parts[tagged.part].written };
+            let next = SharedPlan { id, consumer: 0, consumers, written: self.known.parts[tagged.part].written };
             self.shares.insert(tagged.part, Shared { plan, next });
         }
         let next = &mut self.shares.get_mut(&tagged.part).expect("made above").next;
-        let place = *next;
-        next.place += 1;
-        Some(place)
+        let consumer = *next;
+        next.consumer += 1;
+        Some(consumer)
     }
 
     /// The node, with the text of where its part stands last.

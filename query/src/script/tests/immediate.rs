@@ -21,15 +21,15 @@ fn adjusted(list: &str) -> Adjusted {
     let lines: Vec<&str> = list.lines().filter(|line| !line.starts_with('#')).collect();
     let mut adjusted = Adjusted::new();
     for entry in lines.split(|line| line.trim().is_empty()).filter(|entry| !entry.is_empty()) {
-        let (place, reason) = entry[0].split_once(": ").unwrap_or_else(|| panic!("no reason: {}", entry[0]));
-        let (file, line) = place.rsplit_once(':').unwrap_or_else(|| panic!("no `file:line`: {place}"));
-        let line = line.parse().unwrap_or_else(|_| panic!("no line number: {place}"));
-        assert!(!reason.trim().is_empty(), "{place}: no reason");
-        let script = Script::parse(&entry[1..].join("\n")).unwrap_or_else(|error| panic!("{place}: {error}"));
-        let [command] = <[_; 1]>::try_from(script.commands).unwrap_or_else(|_| panic!("{place}: not one command"));
-        let CommandKind::Eval(eval) = command.kind else { panic!("{place}: not an evaluation") };
+        let (position, reason) = entry[0].split_once(": ").unwrap_or_else(|| panic!("no reason: {}", entry[0]));
+        let (file, line) = position.rsplit_once(':').unwrap_or_else(|| panic!("no `file:line`: {position}"));
+        let line = line.parse().unwrap_or_else(|_| panic!("no line number: {position}"));
+        assert!(!reason.trim().is_empty(), "{position}: no reason");
+        let script = Script::parse(&entry[1..].join("\n")).unwrap_or_else(|error| panic!("{position}: {error}"));
+        let [command] = <[_; 1]>::try_from(script.commands).unwrap_or_else(|_| panic!("{position}: not one command"));
+        let CommandKind::Eval(eval) = command.kind else { panic!("{position}: not an evaluation") };
         let known = adjusted.insert((file.to_owned(), line), *eval);
-        assert!(known.is_none(), "{place} is listed twice");
+        assert!(known.is_none(), "{position} is listed twice");
     }
     adjusted
 }

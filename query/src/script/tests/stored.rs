@@ -94,12 +94,12 @@ impl Stored {
 
     async fn reader(
         &self,
-        place: usize,
+        position: usize,
         dir: &TempDir,
         pointers: &Arc<MemoryPointers>,
     ) -> Result<PartitionReader, ReadError> {
         let registry = Registry::new();
-        let dir = dir.path().join(place.to_string());
+        let dir = dir.path().join(position.to_string());
         let (head, objects) = (dir.join("head"), format!("file://{}", dir.join("objects").display()));
         let metrics = Metrics::register(&registry).expect("a registry of its own");
         let opened = Partition::open(&head, Arc::new(Disk), PartitionOptions::default(), &metrics);
@@ -107,10 +107,10 @@ impl Stored {
         let metrics = ObjectMetrics::register(&registry).expect("a registry of its own");
         let bucket = Bucket::open(&objects, [], Arc::new(Disk), metrics).expect("an empty folder");
         let metrics = StorageMetrics::register(&registry).expect("a registry of its own");
-        let id = PartitionId(place as u16);
+        let id = PartitionId(position as u16);
         let catalog = Arc::new(Catalog::new(id, bucket, Arc::clone(pointers) as _, 0));
         let cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()));
-        self.fill(place, &partition).await?;
+        self.fill(position, &partition).await?;
         let sealer = Sealer {
             partition: partition.clone(),
             catalog: catalog.clone(),
@@ -125,7 +125,7 @@ impl Stored {
         Ok(PartitionReader::new(partition, catalog, cache))
     }
 
-    async fn fill(&self, place: usize, partition: &Partition) -> Result<(), ReadError> {
+    async fn fill(&self, position: usize, partition: &Partition) -> Result<(), ReadError> {
         let (tenant, matchers, range) = (TenantId::anonymous(), Vec::new(), TimeRange::ALL);
         let all = SelectRequest {
             tenant,
@@ -136,7 +136,7 @@ impl Stored {
             start_timestamps: true,
             downsampling: None,
         };
-        let mut selection = self.memory.select(&[place], &all).await?.remove(0);
+        let mut selection = self.memory.select(&[position], &all).await?.remove(0);
         let limits =
             AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
         let mut record = AppendRecordBuilder::new(TenantId::anonymous(), limits);

@@ -127,8 +127,8 @@ impl Counter {
         let (mut zero, mut sides) = (self.zero, [BTreeMap::new(), BTreeMap::new()]);
         for (side, counts) in [&self.positive, &self.negative].into_iter().enumerate() {
             for (index, count) in counts {
-                match self.place(*index) {
-                    Some(place) => *sides[side].entry(place).or_insert(0.0) += count,
+                match self.index_of(*index) {
+                    Some(bucket) => *sides[side].entry(bucket).or_insert(0.0) += count,
                     None => zero += count,
                 }
             }
@@ -151,11 +151,11 @@ impl Counter {
     }
 
     /// The bucket that now counts what is kept under an index; none for the zero bucket.
-    fn place(&self, index: i32) -> Option<i32> {
+    fn index_of(&self, index: i32) -> Option<i32> {
         if self.is_custom {
             let bound = BOUNDS[0].get(usize::try_from(index).ok()?).copied().unwrap_or(f64::INFINITY);
-            let place = self.bounds.iter().position(|own| *own >= bound).unwrap_or(self.bounds.len());
-            return i32::try_from(place).ok();
+            let bucket = self.bounds.iter().position(|own| *own >= bound).unwrap_or(self.bounds.len());
+            return i32::try_from(bucket).ok();
         }
         // Kept are the buckets of schema 2, four to a power of two.
         let is_outside = (f64::from(index - 1) / 4.0).exp2() >= self.threshold;

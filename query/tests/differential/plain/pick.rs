@@ -89,6 +89,6 @@ fn first_of_groups(aggregate: &Aggregate, elements: Vec<Element>, k: f64) -> Vec
 
 /// Whether the hash of the labels lies in the share; a negative share is counted from the end.
 fn falls_into(labels: &LabelSet, share: f64) -> bool {
-    let place = labels.hash64() as f64 / u64::MAX as f64;
-    if share >= 0.0 { place < share } else { place >= 1.0 + share }
+    let fraction = labels.hash64() as f64 / u64::MAX as f64;
+    if share >= 0.0 { fraction < share } else { fraction >= 1.0 + share }
 }

@@ -90,11 +90,11 @@ impl IndexBuilder {
     /// Orders labels and values. The file must span less than 2^32 ms, which the writer has checked.
     pub(crate) fn finish(self, file: FileChecksum) -> Index {
         let (min_ts, max_ts) = self.times();
-        let mut place = vec![0_u32; self.columns.len()];
+        let mut position = vec![0_u32; self.columns.len()];
         let mut columns: Vec<_> = self.columns.into_iter().map(Some).collect();
         let mut labels = Vec::with_capacity(columns.len());
         for (name, first_seen) in self.labels {
-            place[first_seen] = labels.len() as u32;
+            position[first_seen] = labels.len() as u32;
             labels.push(columns[first_seen].take().expect("each column has one name").finish(name));
         }
         let offset = |ts: TimestampMs| (ts - min_ts) as u32;
@@ -106,7 +106,7 @@ impl IndexBuilder {
         });
         let rows = RowTable::of(rows.collect());
         let shapes = self.runs.into_iter().map(|run| {
-            let mut shape: Vec<u32> = run.columns.iter().map(|column| place[*column]).collect();
+            let mut shape: Vec<u32> = run.columns.iter().map(|column| position[*column]).collect();
             shape.sort_unstable();
             (run.start, shape)
         });
@@ -125,14 +125,14 @@ impl ColumnBuilder {
     fn finish(self, name: String) -> LabelColumn {
         let mut sorted: Vec<_> = self.numbers.into_iter().collect();
         sorted.sort_unstable();
-        let mut place = vec![0_u32; sorted.len()];
+        let mut position = vec![0_u32; sorted.len()];
         let mut values = StringTable::default();
         for (value, first_seen) in sorted {
-            place[first_seen as usize] = values.len() as u32;
+            position[first_seen as usize] = values.len() as u32;
             values.bytes.push_str(&value);
             values.ends.push(values.bytes.len() as u32);
         }
-        let ids = self.ids.into_iter().map(|id| place[id as usize]);
+        let ids = self.ids.into_iter().map(|id| position[id as usize]);
         let ids = Arc::new(Ids::pack(ids, values.len()));
         LabelColumn { name, ids, values: Arc::new(values), segments: Vec::new() }
     }

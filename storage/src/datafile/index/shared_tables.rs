@@ -49,8 +49,8 @@ impl<T: Table> RefCountedTables<T> {
                 *users += 1;
                 0
             }
-            Entry::Vacant(place) => {
-                place.insert((hash, Arc::clone(own), 1));
+            Entry::Vacant(vacant) => {
+                vacant.insert((hash, Arc::clone(own), 1));
                 own.memory_bytes()
             }
         }

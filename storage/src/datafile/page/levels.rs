@@ -102,9 +102,9 @@ fn row_starts(rep: EncodedLevels<'_>, rows: usize) -> Result<Vec<usize>> {
                 for (i, byte) in bytes.iter().enumerate() {
                     let mut zeros = !byte;
                     while zeros != 0 {
-                        let place = i * 8 + zeros.trailing_zeros() as usize;
-                        if place < len {
-                            starts.push(at + place);
+                        let position = i * 8 + zeros.trailing_zeros() as usize;
+                        if position < len {
+                            starts.push(at + position);
                         }
                         zeros &= zeros - 1;
                     }

@@ -379,12 +379,12 @@ mod tests {
         #[test]
         fn deltas_are_read_from_anywhere(
             steps in prop::collection::vec(prop_oneof![8 => Just(60_000), 2 => -5_i64..5, 1 => any::<i64>()], 1..700),
-            places in prop::collection::vec((any::<prop::sample::Index>(), 0..90_usize), 1..12),
+            runs in prop::collection::vec((any::<prop::sample::Index>(), 0..90_usize), 1..12),
         ) {
             let values: Vec<i64> = steps.iter().scan(0_i64, |at, step| { *at = at.wrapping_add(*step); Some(*at) }).collect();
             let mut deltas = DeltaBinaryPacked::open(encode(&values).into(), values.len()).unwrap();
-            for (place, len) in places {
-                let start = place.index(values.len());
+            for (position, len) in runs {
+                let start = position.index(values.len());
                 let range = start..values.len().min(start + len);
                 let mut read = vec![7];
                 deltas.read(range.clone(), &mut read).unwrap();

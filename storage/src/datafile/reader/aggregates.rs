@@ -40,7 +40,7 @@ impl RowReader {
     pub(super) fn aggregate_columns(&self, row: u32) -> Vec<SampleColumn> {
         let index = self.file.index();
         match position_of(self.aggregate).filter(|_| index.is_downsampled() && !index.row_layout(row).histograms) {
-            Some(place) => std::iter::once(SampleColumn::Counts).chain(AGGREGATES[place]).collect(),
+            Some(slot) => std::iter::once(SampleColumn::Counts).chain(AGGREGATES[slot]).collect(),
             None => Vec::new(),
         }
     }
@@ -53,8 +53,8 @@ impl RowReader {
         floats: usize,
         out: &mut SampleColumns,
     ) -> Result<(), String> {
-        let place = position_of(aggregate).expect("there are columns to read");
-        let [distances_of, doubles_of] = AGGREGATES[place];
+        let slot = position_of(aggregate).expect("there are columns to read");
+        let [distances_of, doubles_of] = AGGREGATES[slot];
         let scale = self.file.index().row_layout(row).scale;
         let AggregatePages { counts, distances, doubles } = std::mem::take(&mut self.aggregates);
         let counts = self.page_with(SampleColumn::Counts, row, counts)?;
@@ -86,7 +86,7 @@ impl RowReader {
             let count = count.ok_or_else(|| format!("row {row} lacks the count of a sample"))?;
             let value = &mut out.values[floats + left_out.len()];
             let joined =
-                Base { value: *value, mantissa, count }.join(place, distance, double, scale.unwrap_or_default());
+                Base { value: *value, mantissa, count }.join(slot, distance, double, scale.unwrap_or_default());
             // A staleness marker stands for none, not even itself.
             if count > 0 {
                 *value = joined.ok_or_else(|| format!("aggregates of row {row} do not fit its samples"))?;

@@ -35,11 +35,11 @@ pub(super) struct List<'a, V> {
 impl<V: Values> RowPage<V> {
     pub(super) fn open(
         column: SampleColumn,
-        place: RowPosition,
+        position: RowPosition,
         mark: PageMetadata,
         bytes: Bytes,
     ) -> Result<Self, String> {
-        let RowPosition { page, first_row } = place;
+        let RowPosition { page, first_row } = position;
         let open = DecompressedPage::new(column, bytes, mark.rows).map_err(|error| error.to_string())?;
         Ok(Self { page, column, first_row, open, row: Vec::new() })
     }

@@ -36,13 +36,13 @@ impl RowReader {
 
     fn all_aggregates_of(&mut self, row: u32, samples: &SampleColumns) -> Result<Aggregates, String> {
         let (counts, histogram_counts) = self.counts_of(row, samples)?;
-        let mut of = |place: usize, aggregate| {
+        let mut of = |slot: usize, aggregate| {
             let mut floats = SampleColumns { values: samples.values.clone(), ..SampleColumns::default() };
             // A row with histograms has all of its floats: each stands for itself.
             if samples.histogram_ts.is_empty() {
                 let swap = |reader: &mut Self| {
                     let all = reader.all_aggregates.as_mut().expect("it reads a whole copy");
-                    std::mem::swap(&mut all[place], &mut reader.aggregates);
+                    std::mem::swap(&mut all[slot], &mut reader.aggregates);
                 };
                 swap(self);
                 let all = WantedSamples { len: samples.len(), kept: 0..samples.len() };

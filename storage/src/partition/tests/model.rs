@@ -133,11 +133,11 @@ enum Verdict {
 /// The newest time of the head before the record, the out-of-order window, and the record's time.
 type Bounds = (Option<i64>, i64, Option<i64>);
 
-fn note(verdict: Verdict, place: SamplePosition, answer: &mut AppendResponse) {
+fn note(verdict: Verdict, position: SamplePosition, answer: &mut AppendResponse) {
     match verdict {
         Verdict::Stored => {}
         Verdict::Duplicate => answer.duplicates += 1,
-        Verdict::Rejected(reason) => answer.rejected.push(RejectedSample { place, reason }),
+        Verdict::Rejected(reason) => answer.rejected.push(RejectedSample { position, reason }),
     }
 }
 

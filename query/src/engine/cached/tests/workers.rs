@@ -16,7 +16,7 @@ struct Movable {
     source: MemorySource,
     clock: Arc<ManualClock>,
     /// The worker of each partition.
-    places: Mutex<Vec<WorkerId>>,
+    owners: Mutex<Vec<WorkerId>>,
     workers: Mutex<InProcess>,
 }
 
@@ -25,8 +25,8 @@ fn worker(name: &str) -> WorkerId {
 }
 
 impl Movable {
-    fn place(&self, places: [&str; 2]) {
-        *self.places.lock() = places.map(worker).to_vec();
+    fn place(&self, owners: [&str; 2]) {
+        *self.owners.lock() = owners.map(worker).to_vec();
     }
 
     /// Starts the processes of workers `a`, `b` and so on anew.
@@ -47,7 +47,7 @@ impl Placement for Movable {
             let others = stand_ins.iter().filter(|other| *other != first);
             std::iter::once(first).chain(others).cloned().collect()
         };
-        let replicas = self.places.lock().iter().map(in_order).collect();
+        let replicas = self.owners.lock().iter().map(in_order).collect();
         FixedPlacement { replicas, local_worker: None }.snapshot(lost)
     }
 
@@ -75,8 +75,8 @@ fn options() -> EngineOptions {
 
 fn movable() -> (Fixture, Arc<Movable>) {
     let (source, clock) = (filled(), Arc::new(ManualClock::at(NOW)));
-    let (places, workers) = (Mutex::default(), Mutex::default());
-    let movable = Arc::new(Movable { source: source.clone(), clock: Arc::clone(&clock), places, workers });
+    let (owners, workers) = (Mutex::default(), Mutex::default());
+    let movable = Arc::new(Movable { source: source.clone(), clock: Arc::clone(&clock), owners, workers });
     movable.place(["a", "b"]);
     movable.start(&[1, 2]);
     let nothing = Arc::new(MemorySource::new(2));
@@ -113,10 +113,10 @@ fn what_another_worker_reads_now_is_read_anew() {
     let whole = fixture.ask(QUERY, START, END);
     assert!(whole > 0);
     assert_eq!(fixture.ask(QUERY, START, END), 0);
-    for places in [["b", "b"], ["b", "a"], ["a", "b"], ["a", "a"]] {
-        movable.place(places);
-        assert_eq!(fixture.ask(QUERY, START, END), whole, "{places:?}");
-        assert_eq!(fixture.ask(QUERY, START, END), 0, "{places:?}");
+    for owners in [["b", "b"], ["b", "a"], ["a", "b"], ["a", "a"]] {
+        movable.place(owners);
+        assert_eq!(fixture.ask(QUERY, START, END), whole, "{owners:?}");
+        assert_eq!(fixture.ask(QUERY, START, END), 0, "{owners:?}");
     }
 }
 
@@ -149,8 +149,8 @@ fn a_worker_that_does_not_say_what_it_has_noted_is_stood_in_for() {
 fn a_node_that_comes_to_have_all_itself_starts_anew() {
     let source = filled();
     let clock = Arc::new(ManualClock::at(NOW));
-    let (places, workers) = (Mutex::default(), Mutex::default());
-    let movable = Arc::new(Movable { source: source.clone(), clock: Arc::clone(&clock), places, workers });
+    let (owners, workers) = (Mutex::default(), Mutex::default());
+    let movable = Arc::new(Movable { source: source.clone(), clock: Arc::clone(&clock), owners, workers });
     movable.place(["a", "b"]);
     movable.start(&[1, 2]);
     let engine = Engine::new(Arc::new(source.clone()), options(), Arc::clone(&clock) as _).unwrap();
@@ -159,10 +159,10 @@ fn a_node_that_comes_to_have_all_itself_starts_anew() {
     let fixture = Fixture { engine, source, clock };
     let whole = fixture.ask(QUERY, START, END);
     assert_eq!(fixture.ask(QUERY, START, END), 0);
-    for places in [["a", "a"], ["a", "b"]] {
-        movable.place(places);
-        assert_eq!(fixture.ask(QUERY, START, END), whole, "{places:?}");
-        assert_eq!(fixture.ask(QUERY, START, END), 0, "{places:?}");
+    for owners in [["a", "a"], ["a", "b"]] {
+        movable.place(owners);
+        assert_eq!(fixture.ask(QUERY, START, END), whole, "{owners:?}");
+        assert_eq!(fixture.ask(QUERY, START, END), 0, "{owners:?}");
     }
 }
 
@@ -218,8 +218,8 @@ fn what_this_node_cannot_tell_others_are_asked_for() {
     for error in [behind, damaged] {
         let source = filled();
         let clock = Arc::new(ManualClock::at(NOW));
-        let (places, workers) = (Mutex::default(), Mutex::default());
-        let movable = Arc::new(Movable { source: source.clone(), clock: Arc::clone(&clock), places, workers });
+        let (owners, workers) = (Mutex::default(), Mutex::default());
+        let movable = Arc::new(Movable { source: source.clone(), clock: Arc::clone(&clock), owners, workers });
         movable.place(["a", "a"]);
         movable.start(&[1, 2]);
         let lacking = Arc::new(Lacking { source: source.clone(), error });

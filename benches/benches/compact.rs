@@ -1,4 +1,4 @@
-//! What compacting data files costs over a sample's whole life: four weeks of slices become days, then weeks. CPU time of the process, reading and
+//! What compacting data files costs over a sample's whole life: four weeks of blocks become days, then weeks. CPU time of the process, reading and
 //! writing included, and what a sample takes at rest.
 
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use prometheus::Registry;
 
 const SERIES: usize = 200;
 const INTERVAL_MS: i64 = 15_000;
-const SLICE_MS: i64 = 7_200_000;
-const SLICES: i64 = 336;
+const BLOCK_MS: i64 = 7_200_000;
+const BLOCKS: i64 = 336;
 const PARTITION: PartitionId = PartitionId(0);
 const OWNER: WriterTerm = WriterTerm { node: 1, term: 1 };
 /// Of the ticks that Linux counts CPU time in.
@@ -42,18 +42,18 @@ async fn join_all(resolutions_ms: Vec<i64>) {
     let catalog = Arc::new(Catalog::new(PARTITION, bucket, Arc::new(MemoryPointers::default()), i64::MAX));
     let tenant = TenantId::anonymous();
     let (began, mut samples) = (cpu_seconds(), 0);
-    for slice in 0..SLICES {
-        samples += Box::pin(seal(&catalog, &tenant, slice * SLICE_MS)).await;
+    for block in 0..BLOCKS {
+        samples += Box::pin(seal(&catalog, &tenant, block * BLOCK_MS)).await;
     }
-    report("slices", began, samples, &catalog, &tenant).await;
+    report("blocks", began, samples, &catalog, &tenant).await;
     let metrics = StorageMetrics::register(&registry).expect("new metrics");
     let cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()));
-    let rule = |slices: i64| MergeRule { block_ms: SLICE_MS, span_ms_max: slices * SLICE_MS, bytes_max: u64::MAX };
+    let rule = |blocks: i64| MergeRule { block_ms: BLOCK_MS, span_ms_max: blocks * BLOCK_MS, bytes_max: u64::MAX };
     let all = cpu_seconds();
-    for (name, slices) in [("days", 12), ("weeks", 84)] {
+    for (name, blocks) in [("days", 12), ("weeks", 84)] {
         let (catalog, cache, metrics, clock) =
             (catalog.clone(), cache.clone(), metrics.clone(), Arc::new(SystemClock::default()));
-        let (rule, resolutions_ms) = (rule(slices), resolutions_ms.clone());
+        let (rule, resolutions_ms) = (rule(blocks), resolutions_ms.clone());
         let compactor = Compactor { catalog, cache, metrics, clock, rule, resolutions_ms, retention: None };
         let began = cpu_seconds();
         while compactor.run(&tenant, OWNER, TimestampMs::MAX).await.expect("files can be joined").is_some() {}
@@ -79,9 +79,9 @@ async fn report(name: &str, began: f64, samples: u64, catalog: &Catalog, tenant:
     println!("{name}: {files} files, {cost:.3} CPU-us and {bytes:.3} bytes a sample");
 }
 
-/// Writes a slice of all series. Returns its samples.
+/// Writes a block of all series. Returns its samples.
 async fn seal(catalog: &Catalog, tenant: &TenantId, start_ms: TimestampMs) -> u64 {
-    let span = BlockSpan { start_ms, end_ms: start_ms + SLICE_MS };
+    let span = BlockSpan { start_ms, end_ms: start_ms + BLOCK_MS };
     let labels_with_column = ["instance", "job"].map(str::to_owned).into();
     let mut writer =
         Writer::new(Vec::new(), FileColumns { labels_with_column, start_timestamps: false, aggregates: false })

@@ -24,7 +24,7 @@ pub struct NodeConfig {
     pub downsampling: Downsampling,
     pub checkpoint_interval: Duration,
     pub series_limit: Option<u32>,
-    pub starts: StartTimestampMode,
+    pub start_timestamps: StartTimestampMode,
     pub partitions: u16,
     /// Missing for a node that stays alone.
     pub cluster: Option<ClusterConfig>,

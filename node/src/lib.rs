@@ -121,7 +121,7 @@ pub struct Node {
     supervisor: Supervisor,
     clock: Arc<dyn Clock>,
     retention: Retention,
-    slice: Duration,
+    seal_interval: Duration,
     snapshots: snapshot::SnapshotDir,
 }
 

@@ -31,8 +31,8 @@ use super::local_partitions::LocalPartitions;
 use super::{Retention, WriteRouter, disk_cache};
 use crate::config::Downsampling;
 
-/// Looks for slices to seal, and for files to compact, come this many times in the width of a slice, within the bounds below.
-const SEAL_LOOKS_PER_SLICE: u32 = 60;
+/// Looks for blocks to seal, and for files to compact, come this many times in the width of a block, within the bounds below.
+const SEAL_LOOKS_PER_BLOCK: u32 = 60;
 const SEAL_LOOK_MIN: Duration = Duration::from_secs(1);
 const SEAL_LOOK_MAX: Duration = Duration::from_secs(60);
 /// Pause between tries to write chunks that wait in memory for room on disk.
@@ -42,13 +42,13 @@ const UPLOAD_SEARCH_PAUSE: Duration = Duration::from_secs(24 * 3600);
 /// Longest wait for a command of maintenance, a change of leader included.
 const COMMAND_MAX: Duration = Duration::from_secs(30);
 
-/// The end of a slice is the same for all partitions. They seal it spread over this part of its width, or all nodes would write to the object
+/// The end of a block is the same for all partitions. They seal it spread over this part of its width, or all nodes would write to the object
 /// store at the same time.
 const SEAL_SPREAD_PARTS: i64 = 24;
 
 /// How much later than the first partition this one seals.
-fn seal_delay_ms(slice_ms: i64, partition: PartitionId, partitions: u16) -> i64 {
-    slice_ms / SEAL_SPREAD_PARTS * i64::from(partition.0) / i64::from(partitions.max(1))
+fn seal_delay_ms(block_ms: i64, partition: PartitionId, partitions: u16) -> i64 {
+    block_ms / SEAL_SPREAD_PARTS * i64::from(partition.0) / i64::from(partitions.max(1))
 }
 
 /// What maintenance needs of the node.
@@ -58,7 +58,7 @@ pub(crate) struct Maintenance {
     pub metrics: StorageMetrics,
     pub router: Arc<WriteRouter>,
     pub clock: Arc<dyn Clock>,
-    pub slice: Duration,
+    pub seal_interval: Duration,
     pub retention: Retention,
     pub downsampling: Downsampling,
     pub idle: Mutex<IdleTimes>,
@@ -97,7 +97,7 @@ impl Tasks {
         let keeping = (maintenance.clock_file.clone(), stop.clone());
         let compacting = (maintenance.clone(), stop.clone());
         let aborting = (maintenance.clone(), stop.clone());
-        let caching = (maintenance.local.clone(), look_pause(maintenance.slice), stop.clone());
+        let caching = (maintenance.local.clone(), look_pause(maintenance.seal_interval), stop.clone());
         let (sealing, flushing) = ((maintenance.clone(), stop.clone()), (maintenance, stop.clone()));
         // None is vital: without them the node still takes samples and answers, for as long as there is room.
         let sealing = supervisor.run("seal", Need::Optional, move || seal_loop(sealing.0.clone(), sealing.1.clone()));
@@ -135,13 +135,13 @@ impl Tasks {
     }
 }
 
-/// Between two looks for work that comes with a slice.
-fn look_pause(slice: Duration) -> Duration {
-    (slice / SEAL_LOOKS_PER_SLICE).clamp(SEAL_LOOK_MIN, SEAL_LOOK_MAX)
+/// Between two looks for work that comes with a block.
+fn look_pause(seal_interval: Duration) -> Duration {
+    (seal_interval / SEAL_LOOKS_PER_BLOCK).clamp(SEAL_LOOK_MIN, SEAL_LOOK_MAX)
 }
 
 async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
-    let pause = look_pause(maintenance.slice);
+    let pause = look_pause(maintenance.seal_interval);
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -252,7 +252,7 @@ impl Maintenance {
     /// Seals what is ready in a partition that this node leads. A failure is logged and tried again with the next look. Files that end at
     /// `after_ms` or before go.
     async fn seal(&self, reader: &PartitionReader, owner: WriterTerm, after_ms: Option<TimestampMs>) {
-        let (block_ms, partition) = (self.slice.as_millis() as i64, reader.catalog().partition());
+        let (block_ms, partition) = (self.seal_interval.as_millis() as i64, reader.catalog().partition());
         let rule = SealRule::default();
         let delay_ms = seal_delay_ms(block_ms, partition, self.local.cluster.cluster().partitions);
         let mut sealer = Sealer {
@@ -327,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_seal_a_slice_one_after_another() {
+    fn partitions_seal_a_block_one_after_another() {
         let delays: Vec<i64> = (0..24).map(|at| seal_delay_ms(7_200_000, PartitionId(at), 24)).collect();
         assert!(delays.windows(2).all(|pair| pair[1] - pair[0] == 12_500), "{delays:?}");
         assert_eq!(delays[0], 0);

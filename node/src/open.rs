@@ -86,14 +86,14 @@ impl Node {
         peer_api.open(PeerApiState { local: local.clone(), worker: worker.clone(), memory: memory.clone(), threads });
 
         let limits = SeriesLimits { default: config.series_limit, ..SeriesLimits::default() };
-        let write_rules = WriteRules { limits, starts: config.starts };
+        let write_rules = WriteRules { limits, start_timestamps: config.start_timestamps };
         let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
         let maintenance = Maintenance {
             local: local.clone(),
             metrics: local.metrics.clone(),
             router: router.clone(),
             clock: clock.clone(),
-            slice: config.seal_interval,
+            seal_interval: config.seal_interval,
             retention: retention.clone(),
             downsampling: config.downsampling,
             idle: Mutex::default(),
@@ -105,7 +105,7 @@ impl Node {
         Ok(Arc::new(Self {
             locator: locator(&cluster, member.as_ref()),
             tasks: Tasks::start(maintenance, &supervisor),
-            slice: config.seal_interval,
+            seal_interval: config.seal_interval,
             snapshots: SnapshotDir::new(config.storage_path.join(SNAPSHOTS_DIR), object_metrics),
             cluster,
             member,

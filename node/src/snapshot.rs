@@ -71,7 +71,7 @@ impl Node {
             let snapshot = DataSnapshot {
                 partition: reader.partition(),
                 catalog: reader.catalog(),
-                block_ms: self.slice.as_millis() as i64,
+                block_ms: self.seal_interval.as_millis() as i64,
                 owner: WriterTerm { node: self.id().0, term },
                 with_head: !skip_head,
             };

@@ -50,7 +50,7 @@ pub struct WriteRouter {
     stores: Arc<Stores>,
     clock: Arc<dyn Clock>,
     out_of_order_window_ms: AtomicI64,
-    starts: StartTimestampMode,
+    start_timestamps: StartTimestampMode,
     limits: ArcSwap<SeriesLimits>,
     tenants: TenantLimit,
 }
@@ -61,7 +61,7 @@ pub struct WriteRules {
     /// Series that tenants may have in a partition.
     pub limits: SeriesLimits,
     /// What becomes of start timestamps.
-    pub starts: StartTimestampMode,
+    pub start_timestamps: StartTimestampMode,
 }
 
 impl WriteRouter {
@@ -78,7 +78,7 @@ impl WriteRouter {
             stores,
             clock,
             out_of_order_window_ms: AtomicI64::new(0),
-            starts: write_rules.starts,
+            start_timestamps: write_rules.start_timestamps,
             limits: ArcSwap::from_pointee(write_rules.limits),
         }
     }
@@ -104,7 +104,7 @@ impl WriteRouter {
             max_timestamp_ms: self.clock.now_ms() + FUTURE_TOLERANCE.as_millis() as i64,
             series_max: self.limits.load().of(&batch.tenant),
         };
-        RecordRules { limits, time: self.time_for(batch), starts: self.starts }
+        RecordRules { limits, time: self.time_for(batch), start_timestamps: self.start_timestamps }
     }
 
     fn time_for(&self, batch: &SampleBatch) -> RecordTime {

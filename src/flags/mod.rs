@@ -255,7 +255,7 @@ impl ServerFlags {
 
     /// Whether start timestamps are read at all.
     pub fn reads_starts(&self) -> bool {
-        self.node.starts != StartTimestampMode::default()
+        self.node.start_timestamps != StartTimestampMode::default()
     }
 }
 

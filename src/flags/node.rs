@@ -41,7 +41,10 @@ pub(super) fn read_node(read: &FlagReader<'_>, features: &[String]) -> Result<No
         series_limit: Some(read.number("storage.series-limit", 0)? as u32).filter(|limit| *limit > 0),
         partitions: read.partitions("cluster.partitions")?,
         cluster: read_cluster(texts)?,
-        starts: StartTimestampMode { stored: has("st-storage"), zero_samples: has("created-timestamp-zero-ingestion") },
+        start_timestamps: StartTimestampMode {
+            stored: has("st-storage"),
+            zero_samples: has("created-timestamp-zero-ingestion"),
+        },
         query_store_bytes_max: read.bytes_unless_zero("query.max-store-bytes")?,
         is_only_alertmanager: false,
     })

@@ -1,6 +1,6 @@
-//! Data files: immutable Parquet objects of one tenant, partition and time slice, each with an index object beside it.
+//! Data files: immutable Parquet objects of one tenant, partition and block of time, each with an index object beside it.
 //!
-//! A row is a series in the slice: its labels, and its samples as a list of timestamps and a list of exact decimal
+//! A row is a series in the block: its labels, and its samples as a list of timestamps and a list of exact decimal
 //! mantissas (or doubles, where a value is no decimal). Any Parquet reader can use a file; ours finds rows and pages through the
 //! index and never reads the footer. Formats: `docs/format/data-file.md`, `docs/format/index-object.md`.
 //! Which files exist is [`crate::manifest`]'s to know; when they are written, [`crate::seal`]'s.

@@ -27,7 +27,7 @@ pub struct Deletion<'a> {
 }
 
 impl Deletion<'_> {
-    /// Only the partition's leader runs it. A slice that is being sealed is waited for: its file has what the head had before. The
+    /// Only the partition's leader runs it. A block that is being sealed is waited for: its file has what the head had before. The
     /// manifest changes even where there is no file yet, so that one which an older leader made before cannot come into it.
     pub async fn run(
         &self,

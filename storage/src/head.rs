@@ -47,7 +47,7 @@ use refs::SeriesRefTable;
 use start_timestamps::HeadStartTimestamps;
 use watermark::Watermark;
 
-/// Width of a cell of [`Head::occupied`]: a slice, as slices usually are.
+/// Width of a cell of [`Head::occupied`]: that of a block by default.
 const CELL_MS: i64 = 7_200_000;
 
 /// What the heads of a partition share, lent to a head while it changes.

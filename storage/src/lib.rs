@@ -1,7 +1,7 @@
 //! The time-series store of one node: head, chunks, series index, data files, manifests, retention.
 //!
 //! A [`partition::Partition`] is what one Raft group keeps: for each tenant a head of the newest hours. It changes only by
-//! applying [`record`]s that come out of the log. What the head holds longer than a slice goes to data files.
+//! applying [`record`]s that come out of the log. What the head holds longer than a block goes to data files.
 
 pub mod partition;
 pub mod record;

@@ -59,7 +59,7 @@ pub struct Manifest {
 pub struct FileEntry {
     /// Key of the data file in the object store. The index has the same with `.idx` for `.parquet`.
     pub key: String,
-    /// The slice: start in, end out.
+    /// The block: start in, end out.
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
     /// First and last sample.
@@ -383,7 +383,7 @@ impl FileEntry {
         self.start_ms <= span.start_ms && span.end_ms <= self.end_ms
     }
 
-    /// Lets the file stand for the time of its samples alone. One that came with a copy has no more of a slice than there was when it was made,
+    /// Lets the file stand for the time of its samples alone. One that came with a copy has no more of a block than there was when it was made,
     /// and the head that goes on from there has the rest.
     fn narrow(&mut self) {
         if self.is_imported() {

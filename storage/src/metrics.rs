@@ -22,7 +22,7 @@ pub struct StorageMetrics {
     /// Looks at a manifest, for data files to be sealed or dropped.
     pub reloads: IntCounter,
     pub reloads_failed: IntCounter,
-    /// Slices sealed, which is the first step of compaction, and merges of data files: Prometheus counts both.
+    /// Blocks sealed, which is the first step of compaction, and merges of data files: Prometheus counts both.
     pub compactions: IntCounter,
     pub compactions_failed: IntCounter,
     pub compaction_paused: IntGauge,
@@ -115,11 +115,11 @@ impl StorageMetrics {
             )?,
             compactions: counter(
                 "prometheus_tsdb_compactions_total",
-                "Slices of the head that were sealed, and data files that were made by compacting others.",
+                "Blocks of the head that were sealed, and data files that were made by compacting others.",
             )?,
             compactions_failed: counter(
                 "prometheus_tsdb_compactions_failed_total",
-                "Attempts to seal a slice or to compact data files that failed.",
+                "Attempts to seal a block or to compact data files that failed.",
             )?,
             compaction_paused: gauge(
                 "pharos_storage_compaction_paused",

@@ -392,7 +392,7 @@ impl Partition {
         self.change_log.track(tenant, until_ms, since)
     }
 
-    /// The slices in which the tenant's head may have samples, at most `max`, oldest first.
+    /// The blocks in which the tenant's head may have samples, at most `max`, oldest first.
     pub fn occupied_blocks(&self, tenant: &TenantId, block_ms: i64, max: usize) -> Vec<BlockSpan> {
         let state = self.state.read();
         state.head(tenant).map_or_else(Vec::new, |head| head.occupied_blocks(block_ms).take(max).collect())

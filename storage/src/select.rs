@@ -1,6 +1,6 @@
 //! Reading one partition: the merge of head and data files.
 //!
-//! A [`PartitionReader`] takes the head's selection first and the manifest after it: a slice that is dropped from the
+//! A [`PartitionReader`] takes the head's selection first and the manifest after it: a block that is dropped from the
 //! head in between is in the manifest by then. While both hold it, samples of one time are read once.
 
 mod assemble;

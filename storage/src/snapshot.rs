@@ -17,7 +17,7 @@ use crate::seal::{BlockFile, OnDamage, SealError, file_entry};
 
 /// Bytes of an object that are copied at one time.
 const COPY_BYTES: u64 = 8 << 20;
-/// Slices that a head is cut into at most. A head holds hours, or a few days of history.
+/// Blocks that a head is cut into at most. A head holds hours, or a few days of history.
 const HEAD_BLOCKS_MAX: usize = 1_024;
 
 /// The leader, another node maybe, replaces data files by compacted ones and deletes them after a grace. A copy that takes longer begins again.
@@ -28,7 +28,7 @@ const ATTEMPTS_MAX: usize = 5;
 pub struct DataSnapshot<'a> {
     pub partition: &'a Arc<Partition>,
     pub catalog: &'a Catalog,
-    /// Width of the slices that the head's samples are written in.
+    /// Width of the blocks that the head's samples are written in.
     pub block_ms: i64,
     /// Who writes the copy; part of the names of new files.
     pub owner: WriterTerm,
@@ -53,7 +53,7 @@ impl DataSnapshot<'_> {
 
     /// What is left in `target` of an attempt that failed is written again, or is in no list.
     async fn attempt(&self, tenant: &TenantId, target: &Bucket) -> Result<Arc<Manifest>, SealError> {
-        // The head first: a slice that moves to a file in between is in the manifest then, and covered once. Nothing is deleted
+        // The head first: a block that moves to a file in between is in the manifest then, and covered once. Nothing is deleted
         // in between: the manifest would have a tombstone that the head's files are not concerned by.
         let change = self.catalog.begin_change(tenant).await;
         let mut head_files = Vec::new();
@@ -81,11 +81,11 @@ impl DataSnapshot<'_> {
             return Ok(Vec::new());
         }
         let (partition, of, block_ms) = (Arc::clone(self.partition), tenant.clone(), self.block_ms);
-        let slices = run_blocking(move || Ok(partition.occupied_blocks(&of, block_ms, HEAD_BLOCKS_MAX + 1))).await?;
-        if slices.len() > HEAD_BLOCKS_MAX {
+        let blocks = run_blocking(move || Ok(partition.occupied_blocks(&of, block_ms, HEAD_BLOCKS_MAX + 1))).await?;
+        if blocks.len() > HEAD_BLOCKS_MAX {
             return Err(SealError::TooManyBlocks { tenant: tenant.clone(), max: HEAD_BLOCKS_MAX });
         }
-        Ok(slices)
+        Ok(blocks)
     }
 
     async fn write_block(
@@ -95,7 +95,7 @@ impl DataSnapshot<'_> {
         span: BlockSpan,
     ) -> Result<Option<FileEntry>, SealError> {
         let (partition, of) = (Arc::clone(self.partition), tenant.clone());
-        let series = run_blocking(move || Ok(partition.slice(&of, span))).await?;
+        let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
         let key = data_key(tenant, self.catalog.partition(), span, 0, self.owner);
         let range = TimeRange::new(span.start_ms, span.end_ms - 1);
         let written = BlockFile { key: key.clone(), series, range, damage: OnDamage::Fail };

@@ -32,7 +32,7 @@ use crate::test_histograms::packed;
 pub(crate) type Dump = BTreeMap<LabelSet, Vec<(i64, u64)>>;
 
 pub(crate) const PARTITION: PartitionId = PartitionId(7);
-/// Slices are this wide in tests.
+/// Blocks are this wide in tests.
 pub(crate) const BLOCK_MS: i64 = 100_000;
 pub(crate) const GRACE_MS: i64 = 1_000_000;
 

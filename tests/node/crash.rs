@@ -98,7 +98,7 @@ fn sealed_data_is_read_together_with_the_head() {
             (0..6).map(|i| (start + minute * 60_000 + i * 10_000, (minute * 6 + i) as f64)).collect();
         assert_eq!(node.write(&[(&[("__name__", "long"), ("instance", "a"), ("job", "seal")], &samples)]).0, 204);
     }
-    eventually("slices are sealed", || node.data_files() >= 20);
+    eventually("blocks are sealed", || node.data_files() >= 20);
     let end = (start + 100 * 60_000 - 10_000) as f64 / 1000.0;
     assert_eq!(node.number("count_over_time(long[100m])", Some(end)), Some(600.0));
     assert_eq!(node.number("sum_over_time(long[100m])", Some(end)), Some((600 * 599 / 2) as f64));

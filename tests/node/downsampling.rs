@@ -18,7 +18,7 @@ fn node_with_copies(flags: &[&str]) -> (Node, i64, TempDir) {
     );
     let start_ms = (now_ms() / (60 * MINUTE_MS) - 3) * 60 * MINUTE_MS;
     let labels = [("__name__", "m_total"), ("instance", "a"), ("job", "b")];
-    // A slice is sealed once the newest sample is 65 minutes later.
+    // A block is sealed once the newest sample is 65 minutes later.
     let samples: Vec<_> = (0..95 * 6).map(|at| (start_ms + at * 10_000, (at * at) as f64)).collect();
     assert_eq!(node.write(&[(&labels, &samples)]), (204, String::new()));
     eventually("there are copies", || {

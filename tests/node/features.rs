@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use crate::harness::{Node, eventually, now_ms};
 
 const STEP_MS: i64 = 15_000;
-/// Of more time than late samples may be behind, so that slices are sealed.
+/// Of more time than late samples may be behind, so that blocks are sealed.
 const SAMPLES: i64 = 400;
 
 /// Answers every request with a body of OpenMetrics; returns the address.
@@ -63,7 +63,7 @@ fn start_timestamps_types_and_units_are_kept() {
     };
     eventually("the target is scraped", || node.number(series, time(SAMPLES - 1)).is_some());
     check(&node);
-    eventually("slices are sealed", || node.data_files() >= 20);
+    eventually("blocks are sealed", || node.data_files() >= 20);
     check(&node);
     node.kill();
     node.restart();

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, compress, eventually, field, now_ms, varint};
 
 const STEP_MS: i64 = 15_000;
-/// Of more time than late samples may be behind, so that slices are sealed.
+/// Of more time than late samples may be behind, so that blocks are sealed.
 const HISTOGRAMS: i64 = 400;
 
 /// `prometheus.Histogram` with so many observations, all of them zero.
@@ -61,7 +61,7 @@ fn histograms_are_the_same_in_the_head_in_files_and_after_a_kill() {
         assert_eq!(node.number("round(histogram_sum(rate(h[10m])) * 300)", Some(end)), Some(10.0));
     };
     check(&node);
-    eventually("slices are sealed", || node.data_files() >= 20);
+    eventually("blocks are sealed", || node.data_files() >= 20);
     check(&node);
     node.kill();
     node.restart();

@@ -115,7 +115,7 @@ fn exported_blocks_are_imported_again() {
 
 #[test]
 fn series_are_kept_as_long_as_their_rule_says() {
-    // A slice is sealed once the newest sample is 65 minutes later.
+    // A block is sealed once the newest sample is 65 minutes later.
     const MINUTES: i64 = 80;
     const SEALED: i64 = 12;
     let node = Node::start(NO_SCRAPES, &[ADMIN, "--storage.seal-interval=1m"]);
@@ -126,7 +126,7 @@ fn series_are_kept_as_long_as_their_rule_says() {
         let series: Vec<_> = labels.iter().map(|labels| (labels.as_slice(), &sample[..])).collect();
         assert_eq!(node.write(&series), (204, String::new()));
     }
-    eventually("slices are sealed", || node.data_files() >= SEALED as usize);
+    eventually("blocks are sealed", || node.data_files() >= SEALED as usize);
     let rules = node.folder.join("retention.yml");
     std::fs::write(&rules, "retention: [{match: debug, keep: 1m}]").unwrap();
     let (rules, url) = (rules.display().to_string(), format!("--url={}", node.url("")));

@@ -11,7 +11,7 @@ use super::process::{Kind, Server};
 use super::report::Figure;
 use super::scrapes::{INTERVAL_MS, read_scrapes, samples_of};
 
-/// How far back the first scrape is put: its slice is then over, and is sealed at once.
+/// How far back the first scrape is put: its block is then over, and is sealed at once.
 const AGE_MS: i64 = 12 * 3600 * 1000;
 /// Looks at the data folder until the sealed files are there.
 const SEAL_POLL: Duration = Duration::from_millis(250);
@@ -30,7 +30,7 @@ pub async fn run(kinds: &[Kind], root: &Path, archive: &Path, now_ms: i64) -> Re
             server.write(body).await?;
             samples += count;
         }
-        // A sample of now tells the store that the slice of then is over.
+        // A sample of now tells the store that the block of then is over.
         let mut over = Vec::new();
         let labels = [("__name__", "over"), ("instance", "localhost:9100"), ("job", "node")];
         series_fields(&mut over, &label_fields(labels), [(now_ms, 1.0)]);

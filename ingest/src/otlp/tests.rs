@@ -73,12 +73,12 @@ impl Sink for Store {
 
 /// The histogram of a sample, and when its counter began.
 fn beside(batch: &SampleBatch, position: SamplePosition) -> String {
-    let (histograms, starts, at) = match position {
+    let (histograms, start_timestamps, at) = match position {
         SamplePosition::Known(at) => (&batch.histograms.known, &batch.start_timestamps.known, at),
         SamplePosition::Fresh(at) => (&batch.histograms.fresh, &batch.start_timestamps.fresh, at),
     };
     let histogram = histograms.iter().find(|(position, _)| *position == at).map(|(_, histogram)| histogram);
-    let start = starts.iter().find(|(position, _)| *position == at).map(|(_, start)| start - NOW_MS);
+    let start = start_timestamps.iter().find(|(position, _)| *position == at).map(|(_, start)| start - NOW_MS);
     let histogram = histogram.map(|histogram| format!(" {:?} {}", histogram.hint, histogram.to_float()));
     format!("{}{}", histogram.unwrap_or_default(), start.map(|start| format!(" since {start}")).unwrap_or_default())
 }

@@ -70,7 +70,7 @@ pub struct Scratch {
     samples: Vec<Sample>,
     histograms: Histograms,
     /// When the counters of samples began, by their places, ascending; of those alone that say so.
-    starts: Vec<(u32, TimestampMs)>,
+    start_timestamps: Vec<(u32, TimestampMs)>,
     keys: Vec<u128>,
     handles: Vec<Option<SeriesHandle>>,
 }
@@ -132,7 +132,7 @@ impl Scratch {
         self.body.capacity()
             + self.series.capacity() * size_of::<SeriesPosition>()
             + self.samples.capacity() * size_of::<Sample>()
-            + self.starts.capacity() * size_of::<(u32, TimestampMs)>()
+            + self.start_timestamps.capacity() * size_of::<(u32, TimestampMs)>()
             + self.keys.capacity() * size_of::<u128>()
             + self.handles.capacity() * size_of::<Option<SeriesHandle>>()
     }
@@ -140,11 +140,11 @@ impl Scratch {
     /// When the counter of a sample began, if it is said.
     #[inline]
     fn start_at(&self, sample: u32) -> Option<TimestampMs> {
-        if self.starts.is_empty() {
+        if self.start_timestamps.is_empty() {
             return None;
         }
-        let found = self.starts.binary_search_by_key(&sample, |(sample, _)| *sample).ok()?;
-        Some(self.starts[found].1)
+        let found = self.start_timestamps.binary_search_by_key(&sample, |(sample, _)| *sample).ok()?;
+        Some(self.start_timestamps[found].1)
     }
 
     fn label_fields(&self, origin: Origin) -> Result<Vec<u8>, WireError> {
@@ -218,7 +218,7 @@ impl Decoder {
         scratch.series.clear();
         scratch.samples.clear();
         scratch.histograms.clear();
-        scratch.starts.clear();
+        scratch.start_timestamps.clear();
         scratch.keys.clear();
         let mut walker = RequestReader::new(body);
         while let Some(item) = walker.next()? {
@@ -233,8 +233,8 @@ impl Decoder {
                 RequestField::Series(series) => {
                     exemplars += series.exemplars;
                     let position = |at: usize| (scratch.samples.len() + at) as u32;
-                    let starts = series.starts.iter().enumerate().filter(|(_, start)| **start != 0);
-                    scratch.starts.extend(starts.map(|(at, start)| (position(at), *start)));
+                    let start_timestamps = series.start_timestamps.iter().enumerate().filter(|(_, start)| **start != 0);
+                    scratch.start_timestamps.extend(start_timestamps.map(|(at, start)| (position(at), *start)));
                     scratch.samples.extend_from_slice(series.samples);
                     if series.histograms > 0 {
                         self.take_histograms(&series, scratch, rejections)?;
@@ -274,7 +274,7 @@ impl Decoder {
                 scratch.histograms.push(scratch.samples.len(), histogram);
             }
             if start != 0 {
-                scratch.starts.push((scratch.samples.len() as u32, start));
+                scratch.start_timestamps.push((scratch.samples.len() as u32, start));
             }
             scratch.samples.push(sample);
         }

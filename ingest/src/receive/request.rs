@@ -14,7 +14,7 @@ pub struct RequestReader<'a> {
     fields: Reader<'a>,
     samples: Vec<Sample>,
     /// Empty when no sample of the series has one.
-    starts: Vec<TimestampMs>,
+    start_timestamps: Vec<TimestampMs>,
     /// The labels of a series whose label fields do not stand together.
     joined_labels: Vec<u8>,
 }
@@ -36,7 +36,7 @@ pub struct Series<'w> {
     /// In time order, whatever order they were sent in.
     pub samples: &'w [Sample],
     /// When the counter of each sample began, 0 where it is not said; empty where none is.
-    pub starts: &'w [TimestampMs],
+    pub start_timestamps: &'w [TimestampMs],
     /// Number of exemplars; [`Series::exemplars`] reads them.
     pub exemplars: usize,
     /// Number of histograms; [`Series::histograms`] reads them.
@@ -72,7 +72,7 @@ type Result<T> = std::result::Result<T, WireError>;
 
 impl<'a> RequestReader<'a> {
     pub fn new(body: &'a [u8]) -> Self {
-        Self { fields: Reader::new(body), samples: Vec::new(), starts: Vec::new(), joined_labels: Vec::new() }
+        Self { fields: Reader::new(body), samples: Vec::new(), start_timestamps: Vec::new(), joined_labels: Vec::new() }
     }
 
     /// Goes to a series that was found before, by its [`Series::at`].
@@ -108,7 +108,7 @@ impl<'a> RequestReader<'a> {
     #[inline]
     fn series(&mut self, at: usize, message: Reader<'a>) -> Result<Series<'_>> {
         self.samples.clear();
-        self.starts.clear();
+        self.start_timestamps.clear();
         self.joined_labels.clear();
         let mut fields = message;
         // Nearly every series is its labels, then one sample.
@@ -130,8 +130,8 @@ impl<'a> RequestReader<'a> {
                     tag.expect(BYTES)?;
                     let (sample, start) = sample(fields.message(2)?)?;
                     if start != 0 {
-                        self.starts.resize(self.samples.len(), 0);
-                        self.starts.push(start);
+                        self.start_timestamps.resize(self.samples.len(), 0);
+                        self.start_timestamps.push(start);
                     }
                     self.samples.push(sample);
                 }
@@ -143,8 +143,8 @@ impl<'a> RequestReader<'a> {
                 _ => fields.skip(tag)?,
             }
         }
-        if !self.starts.is_empty() {
-            self.starts.resize(self.samples.len(), 0);
+        if !self.start_timestamps.is_empty() {
+            self.start_timestamps.resize(self.samples.len(), 0);
         }
         if !self.samples.is_sorted_by_key(|sample| sample.ts) {
             self.sort_samples();
@@ -154,17 +154,25 @@ impl<'a> RequestReader<'a> {
             self.joined_labels.extend_from_slice(labels);
             labels = &self.joined_labels;
         }
-        Ok(Series { at, labels, samples: &self.samples, starts: &self.starts, exemplars, histograms, message })
+        Ok(Series {
+            at,
+            labels,
+            samples: &self.samples,
+            start_timestamps: &self.start_timestamps,
+            exemplars,
+            histograms,
+            message,
+        })
     }
 
     #[cold]
     fn sort_samples(&mut self) {
-        if self.starts.is_empty() {
+        if self.start_timestamps.is_empty() {
             return self.samples.sort_by_key(|sample| sample.ts);
         }
-        let mut started: Vec<_> = self.samples.drain(..).zip(self.starts.drain(..)).collect();
+        let mut started: Vec<_> = self.samples.drain(..).zip(self.start_timestamps.drain(..)).collect();
         started.sort_by_key(|(sample, _)| sample.ts);
-        (self.samples, self.starts) = started.into_iter().unzip();
+        (self.samples, self.start_timestamps) = started.into_iter().unzip();
     }
 }
 

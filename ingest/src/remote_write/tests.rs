@@ -90,8 +90,8 @@ fn text_at(histograms: &[(usize, PackedHistogram)], at: usize) -> String {
 }
 
 /// The start timestamp at a place, if there is one.
-fn start_at(starts: &[(usize, i64)], at: usize) -> String {
-    let found = starts.iter().find(|(position, _)| *position == at);
+fn start_at(start_timestamps: &[(usize, i64)], at: usize) -> String {
+    let found = start_timestamps.iter().find(|(position, _)| *position == at);
     found.map(|(_, start)| format!(" since {start}")).unwrap_or_default()
 }
 

@@ -80,7 +80,7 @@ impl Appender {
             fresh: reading.fresh,
             exemplars: reading.exemplars,
             histograms: reading.histograms,
-            start_timestamps: reading.starts,
+            start_timestamps: reading.start_timestamps,
             ..SampleBatch::default()
         };
         let placed = self.report.push(&mut batch, at, &report, with_extra);
@@ -128,7 +128,7 @@ impl Appender {
             tenant: self.tenant.clone(),
             fresh: reading.fresh,
             histograms: reading.histograms,
-            start_timestamps: reading.starts,
+            start_timestamps: reading.start_timestamps,
             ..SampleBatch::default()
         };
         let placed = report.map(|(values, with_extra)| self.report.push(&mut batch, at, &values, with_extra));

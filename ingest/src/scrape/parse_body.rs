@@ -39,7 +39,7 @@ pub(super) struct ParsedBody {
     pub(super) fresh_slots: Vec<Slot>,
     pub(super) exemplars: Vec<SeriesExemplar>,
     pub(super) histograms: BatchHistograms,
-    pub(super) starts: BatchStartTimestamps,
+    pub(super) start_timestamps: BatchStartTimestamps,
     /// Samples in the body.
     pub(super) scraped: usize,
     /// Samples that relabelling kept.
@@ -75,14 +75,14 @@ impl ParsedBody {
     fn push(&mut self, series: Series, Value { point, start, histogram }: Value) {
         match series {
             Series::Known { handle, slot } => {
-                self.starts.known.extend(start.map(|start| (self.known.len(), start)));
+                self.start_timestamps.known.extend(start.map(|start| (self.known.len(), start)));
                 self.histograms.known.extend(histogram.map(|histogram| (self.known.len(), histogram)));
                 self.known.push(KnownSample { series: handle, ts: point.ts, value: point.value });
                 self.slots.push(slot);
             }
             Series::Fresh { labels, slot, is_new } => {
                 self.added += usize::from(is_new);
-                self.starts.fresh.extend(start.map(|start| (self.fresh.len(), start)));
+                self.start_timestamps.fresh.extend(start.map(|start| (self.fresh.len(), start)));
                 self.histograms.fresh.extend(histogram.map(|histogram| (self.fresh.len(), histogram)));
                 self.fresh.push(FreshSample { labels, sample: point });
                 self.fresh_slots.push(slot);

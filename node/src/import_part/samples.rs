@@ -33,10 +33,10 @@ pub(super) fn read<'a>(
 }
 
 fn push(out: &mut SampleColumns, sample: ChunkSample, is_behind_gap: bool) {
-    let put_start = |starts: &mut Vec<i64>, samples: usize| {
+    let put_start = |start_timestamps: &mut Vec<i64>, samples: usize| {
         if sample.start_ms != 0 {
-            starts.resize(samples, 0);
-            starts.push(sample.start_ms);
+            start_timestamps.resize(samples, 0);
+            start_timestamps.push(sample.start_ms);
         }
     };
     match sample.value {
@@ -63,19 +63,19 @@ fn forget_before(hint: &mut CounterResetHint) {
 }
 
 /// Sorts samples of overlapping chunks, which Thanos and Mimir may have. Of those at one time the first stays. Whether there was anything to do.
-fn order<V: Clone>(ts: &mut Vec<i64>, values: &mut Vec<V>, starts: &mut Vec<i64>) -> bool {
+fn order<V: Clone>(ts: &mut Vec<i64>, values: &mut Vec<V>, start_timestamps: &mut Vec<i64>) -> bool {
     if ts.is_sorted_by(|a, b| a < b) {
         return false;
     }
-    let had_starts = !starts.is_empty();
-    starts.resize(ts.len(), 0);
-    let mut all: Vec<_> = ts.drain(..).zip(values.drain(..)).zip(starts.drain(..)).collect();
+    let had_starts = !start_timestamps.is_empty();
+    start_timestamps.resize(ts.len(), 0);
+    let mut all: Vec<_> = ts.drain(..).zip(values.drain(..)).zip(start_timestamps.drain(..)).collect();
     all.sort_by_key(|((ts, _), _)| *ts);
     all.dedup_by_key(|((ts, _), _)| *ts);
     for ((at, value), start) in all {
         ts.push(at);
         values.push(value);
-        starts.extend(had_starts.then_some(start));
+        start_timestamps.extend(had_starts.then_some(start));
     }
     true
 }
@@ -86,9 +86,9 @@ mod tests {
 
     #[test]
     fn samples_of_overlapping_chunks_are_there_once_and_in_order() {
-        let (mut ts, mut values, mut starts) = (vec![1, 3, 2, 3], vec!['a', 'b', 'c', 'd'], vec![0, 7]);
-        assert!(order(&mut ts, &mut values, &mut starts));
-        assert_eq!((ts, values, starts), (vec![1, 2, 3], vec!['a', 'c', 'b'], vec![0, 0, 7]));
+        let (mut ts, mut values, mut start_timestamps) = (vec![1, 3, 2, 3], vec!['a', 'b', 'c', 'd'], vec![0, 7]);
+        assert!(order(&mut ts, &mut values, &mut start_timestamps));
+        assert_eq!((ts, values, start_timestamps), (vec![1, 2, 3], vec!['a', 'c', 'b'], vec![0, 0, 7]));
         assert!(!order(&mut vec![1, 2], &mut vec!['a', 'b'], &mut Vec::new()));
     }
 }

@@ -15,7 +15,7 @@ use tracing::warn;
 
 use super::{Maintenance, look_pause, tenants};
 
-/// The protocol between nodes since which files are compacted. Older nodes that lead do not see that a slice is in a compacted file.
+/// The protocol between nodes since which files are compacted. Older nodes that lead do not see that a block is in a compacted file.
 const COMPACTED_FILES_SINCE: u32 = 5;
 /// The protocol since which there are downsampled files. Older nodes cannot read a list that names one.
 const DOWNSAMPLED_FILES_SINCE: u32 = 6;
@@ -32,7 +32,7 @@ pub(crate) fn has_downsampled(protocol: u32) -> bool {
 
 /// What is under way when it stops is given up, and begun anew by whoever leads next.
 pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
-    let pause = look_pause(maintenance.slice);
+    let pause = look_pause(maintenance.seal_interval);
     let work = async {
         let mut had_space = true;
         loop {
@@ -55,11 +55,11 @@ pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: Cancellati
 }
 
 /// `shares` is how many lists of files there are: retention by size takes the oldest of all of them at once. `available_bytes` is what is free on the disk.
-fn merge_rule(slice_ms: i64, retention: &RetentionRule, shares: u64, available_bytes: Option<u64>) -> MergeRule {
+fn merge_rule(block_ms: i64, retention: &RetentionRule, shares: u64, available_bytes: Option<u64>) -> MergeRule {
     let parts = RETENTION_PARTS.unsigned_abs() * shares.max(1);
     let of_retention = retention.bytes.map_or(u64::MAX, |bytes| bytes / parts);
     MergeRule {
-        block_ms: slice_ms,
+        block_ms,
         span_ms_max: retention.time_ms.map_or(i64::MAX, |time_ms| time_ms / RETENTION_PARTS),
         bytes_max: available_bytes
             .map_or(of_retention, |available_bytes| of_retention.min(available_bytes / SPACE_PARTS)),
@@ -102,7 +102,7 @@ impl Maintenance {
         (tenant, shares): (&TenantId, u64),
         owner: WriterTerm,
     ) -> bool {
-        let slice_ms = self.slice.as_millis() as i64;
+        let block_ms = self.seal_interval.as_millis() as i64;
         let extent = reader.partition().extent(tenant);
         let newest_sample_ms = extent.as_ref().and_then(|extent| extent.max_ts);
         let (left_out, default_ms) = match self.retention.of_series(tenant) {
@@ -119,7 +119,7 @@ impl Maintenance {
             cache: self.local.cache.clone(),
             metrics: self.metrics.clone(),
             clock: self.clock.clone(),
-            rule: merge_rule(slice_ms, &retention, shares, self.retention.available_bytes()),
+            rule: merge_rule(block_ms, &retention, shares, self.retention.available_bytes()),
             retention: left_out,
             resolutions_ms: match makes_copies && has_downsampled(self.local.cluster.protocol()) {
                 true => RESOLUTIONS_MS.to_vec(),

@@ -1,4 +1,4 @@
-//! How long a slice with chunks that cannot be read waits before it is sealed without them.
+//! How long a block with chunks that cannot be read waits before it is sealed without them.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use pharos_storage::select::ReadError;
 /// A disk may read again what it could not, and others may have what this node lost, and lead once its replica is made anew.
 const GRACE_PERIOD: Duration = Duration::from_secs(3600);
 
-/// Since when slices of heads are not sealed because of that.
+/// Since when blocks of heads are not sealed because of that.
 #[derive(Debug, Default)]
 pub(crate) struct Damage(Mutex<HashMap<(PartitionId, TenantId), Duration>>);
 

@@ -102,7 +102,7 @@ impl Cluster {
             metrics,
             router: Arc::new(WriteRouter::new(cluster, stores, first.clone(), WriteRules::default())),
             clock: first.clone(),
-            slice: Duration::from_secs(7200),
+            seal_interval: Duration::from_secs(7200),
             retention: Retention::of(Some(RETENTION), None),
             downsampling: Downsampling { is_on: true, ..Downsampling::default() },
             idle: Mutex::default(),

@@ -33,7 +33,7 @@ pub(super) struct SamplePositions {
 pub(super) struct RecordRules {
     pub limits: AppendLimits,
     pub time: RecordTime,
-    pub starts: StartTimestampMode,
+    pub start_timestamps: StartTimestampMode,
 }
 
 /// The parts of each partition that the batch has something for.
@@ -41,7 +41,7 @@ pub(super) fn split(batch: &SampleBatch, terms: RecordRules, partitions: u16) ->
     let mut splitter = Splitter::new(batch, terms, partitions);
     splitter.expect_known();
     let mut histograms = batch.histograms.known.iter().peekable();
-    let mut starts = batch.start_timestamps.known.iter().peekable();
+    let mut start_timestamps = batch.start_timestamps.known.iter().peekable();
     for (position, sample) in batch.known.iter().enumerate() {
         let (partition, series) = open_handle(sample.series);
         let open = splitter.open(partition);
@@ -49,13 +49,13 @@ pub(super) fn split(batch: &SampleBatch, terms: RecordRules, partitions: u16) ->
             Some((_, histogram)) => open.record.push_known_histogram(series, sample.ts, histogram),
             None => open.record.push_known(series, sample.ts, sample.value),
         }
-        if let Some((_, start)) = starts.next_if(|(at, _)| *at == position) {
+        if let Some((_, start)) = start_timestamps.next_if(|(at, _)| *at == position) {
             open.record.start_known(*start);
         }
         open.positions.known.push(position);
     }
     let mut histograms = batch.histograms.fresh.iter().peekable();
-    let mut starts = batch.start_timestamps.fresh.iter().peekable();
+    let mut start_timestamps = batch.start_timestamps.fresh.iter().peekable();
     for (position, fresh) in batch.fresh.iter().enumerate() {
         let partition = splitter.partition_of(&fresh.labels);
         let open = splitter.open(partition);
@@ -63,7 +63,7 @@ pub(super) fn split(batch: &SampleBatch, terms: RecordRules, partitions: u16) ->
             Some((_, histogram)) => open.record.push_fresh_histogram(&fresh.labels, fresh.sample.ts, histogram),
             None => open.record.push_fresh(&fresh.labels, fresh.sample.ts, fresh.sample.value),
         }
-        if let Some((_, start)) = starts.next_if(|(at, _)| *at == position) {
+        if let Some((_, start)) = start_timestamps.next_if(|(at, _)| *at == position) {
             open.record.start_fresh(*start);
         }
         open.positions.fresh.push(position);
@@ -126,7 +126,7 @@ impl<'a> Splitter<'a> {
         self.full[partition].extend(full.map(OpenRecord::finish));
         self.open[partition].get_or_insert_with(|| {
             let mut record = AppendRecordBuilder::new(self.batch.tenant.clone(), self.terms.limits);
-            record.use_start_timestamps(self.terms.starts);
+            record.use_start_timestamps(self.terms.start_timestamps);
             record.set_time(self.terms.time);
             record.set_delta(self.batch.is_delta);
             let expected = self.expected[partition];

@@ -123,7 +123,7 @@ async fn late_samples_are_refused_where_the_batch_says_so() {
 const TERMS: RecordRules = RecordRules {
     limits: AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: i64::MAX, series_max: u32::MAX },
     time: RecordTime::UNKNOWN,
-    starts: StartTimestampMode { stored: false, zero_samples: false },
+    start_timestamps: StartTimestampMode { stored: false, zero_samples: false },
 };
 
 #[test]
@@ -207,15 +207,17 @@ async fn histograms_go_where_their_places_say() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn start_timestamps_go_where_their_places_say() {
-    let starts = StartTimestampMode { stored: true, zero_samples: false };
-    let bench = Bench::taking(ProposerOptions::default(), WriteRules { starts, ..WriteRules::default() }).await;
+    let start_timestamps = StartTimestampMode { stored: true, zero_samples: false };
+    let bench =
+        Bench::taking(ProposerOptions::default(), WriteRules { start_timestamps, ..WriteRules::default() }).await;
     let series = |i: i64| LabelSet::from_pairs([("__name__", format!("m{i}"))]);
     // Of eight series over two partitions each third one says when it began: first with labels, then by handle.
-    let starts = |ts: i64| -> Vec<_> { (0..8).filter(|at| at % 3 == 1).map(|at| (at, ts - at as i64)).collect() };
+    let start_timestamps =
+        |ts: i64| -> Vec<_> { (0..8).filter(|at| at % 3 == 1).map(|at| (at, ts - at as i64)).collect() };
     let fresh: Vec<_> = (0..8).map(|i| sample(&series(i), NOW_MS)).collect();
     let batch = SampleBatch {
         fresh,
-        start_timestamps: BatchStartTimestamps { fresh: starts(NOW_MS), ..Default::default() },
+        start_timestamps: BatchStartTimestamps { fresh: start_timestamps(NOW_MS), ..Default::default() },
         ..SampleBatch::default()
     };
     let outcome = bench.router.append(Arc::new(batch)).await.unwrap();
@@ -223,7 +225,7 @@ async fn start_timestamps_go_where_their_places_say() {
     let known = handles.map(|series| KnownSample { series, ts: NOW_MS + 1, value: 2.0 }).collect();
     let batch = SampleBatch {
         known,
-        start_timestamps: BatchStartTimestamps { known: starts(NOW_MS + 1), ..Default::default() },
+        start_timestamps: BatchStartTimestamps { known: start_timestamps(NOW_MS + 1), ..Default::default() },
         ..SampleBatch::default()
     };
     bench.router.append(Arc::new(batch)).await.unwrap();

@@ -1,4 +1,4 @@
-//! `status/tsdb/blocks`: slices of time that have left the head for data files. A slice has a file in each partition, and is told as one block.
+//! `status/tsdb/blocks`: blocks that have left the head for data files. A block has a file in each partition, and is listed once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,7 +60,7 @@ fn blocks_of<'a>(files: impl Iterator<Item = &'a FileEntry>) -> Vec<Value> {
     blocks.into_iter().map(shown).collect()
 }
 
-/// A slice's name in the form of a ULID, whose first part is a time. It stays the same, and no other slice has it.
+/// A block's name in the form of a ULID, whose first part is a time. It stays the same, and no other block has it.
 fn ulid(start_ms: TimestampMs, end_ms: TimestampMs) -> String {
     const DIGITS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
     let bits = |ms: TimestampMs| u128::from(ms.max(0) as u64 & ((1 << 48) - 1));
@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_one_slice_are_one_block() {
+    fn files_of_the_same_time_are_one_block() {
         let file = |start_ms: TimestampMs, samples| FileEntry {
             key: String::new(),
             start_ms,

@@ -34,7 +34,7 @@ impl Job {
             let keys = vec![rewritten_key(&files[0].key, made_of)];
             return Self { manifest: Arc::clone(manifest), files, level, keys, span };
         }
-        // A file that stood for slices which the head may still get would have them pass for sealed.
+        // A file that stood for blocks which the head may still get would have them pass for sealed.
         let key = if files.iter().all(FileEntry::is_imported) && (level == 0 || end_ms > closed_until_ms) {
             imported_key(tenant, partition, (span, level), SEVERAL_BLOCKS, made_of)
         } else {

@@ -7,7 +7,7 @@ use pharos_model::TimestampMs;
 use crate::datafile::FILE_SPAN_MS_MAX;
 use crate::manifest::FileEntry;
 
-/// Widths of the levels above that of sealed slices, in slices, and aligned to them. With slices of 2 h: a day, a week and four weeks.
+/// Widths of the levels above that of sealed blocks, in blocks, and aligned to them. With blocks of 2 h: a day, a week and four weeks.
 const LEVEL_BLOCKS: [i64; 3] = [12, 84, 336];
 /// Most samples that series of the last level have on average: those of a week at 15 s. A row has all samples of its series, and whoever wants an
 /// hour of them has to unpack it whole: with more that costs more than it saves.
@@ -23,7 +23,7 @@ pub const INPUT_BYTES_MAX: u64 = 4 << 30;
 /// What limits the files that are made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MergeRule {
-    /// Width of a sealed slice.
+    /// Width of a sealed block.
     pub block_ms: i64,
     /// Longest time that a file may cover: it is kept as a whole until its end is out of retention.
     pub span_ms_max: i64,
@@ -43,11 +43,11 @@ pub struct Merge {
 /// What there is to compact, most urgent first: short files before long ones, and of those the newest, which most queries read.
 ///
 /// A level joins what lies in one of its windows once nothing can come into that any more: `closed_until_ms` is the time before which the
-/// head has no samples and takes none. Imported files need not wait for that, for they stand for no slice. A file is made anew once for each level at most. Files that cover the same time are compacted together or not at
+/// head has no samples and takes none. Imported files need not wait for that, for they stand for no block of the head. A file is made anew once for each level at most. Files that cover the same time are compacted together or not at
 /// all, so that it stays the same one that counts for a sample which several have.
 pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
     let groups = overlapping(files);
-    let widths = LEVEL_BLOCKS.iter().map(|slices| slices.saturating_mul(rule.block_ms));
+    let widths = LEVEL_BLOCKS.iter().map(|blocks| blocks.saturating_mul(rule.block_ms));
     let widths = widths.take_while(|width_ms| *width_ms <= rule.span_ms_max.min(FILE_SPAN_MS_MAX));
     let mut found: Vec<Merge> = Vec::new();
     for (level, width_ms) in (1..).zip(widths) {
@@ -128,7 +128,7 @@ mod tests {
 
     const RULE: MergeRule = MergeRule { block_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX };
 
-    /// Files as `START-END/LEVEL`, in slices; a size in bytes may follow.
+    /// Files as `START-END/LEVEL`, in blocks; a size in bytes may follow.
     fn files(text: &str) -> Vec<FileEntry> {
         let number = |text: &str| text.parse::<i64>().unwrap();
         let file = |text: &str| {
@@ -156,7 +156,7 @@ mod tests {
         text.split_whitespace().map(file).collect()
     }
 
-    fn slices(of: Range<i64>) -> String {
+    fn blocks(of: Range<i64>) -> String {
         of.map(|at| format!("{at}-{}/0 ", at + 1)).collect()
     }
 
@@ -169,10 +169,10 @@ mod tests {
 
     #[test]
     fn a_window_is_joined_once_nothing_can_come_into_it() {
-        let day = slices(0..12);
+        let day = blocks(0..12);
         check(&day, 11, &RULE, "");
         check(&day, 12, &RULE, "0..12/1");
-        check(&slices(0..40), 30, &RULE, "12..24/1 0..12/1");
+        check(&blocks(0..40), 30, &RULE, "12..24/1 0..12/1");
         check("2-3/0 7-8/0", 12, &RULE, "0..2/1");
         check("2-3/0 12-13/0", 24, &RULE, "");
     }
@@ -183,15 +183,15 @@ mod tests {
         check(&days, 84, &RULE, "0..7/2");
         check("0-84/2 84-168/2 168-252/2 252-336/2", 336, &RULE, "0..4/3");
         check("0-336/3 336-672/3", 672, &RULE, "");
-        check(&format!("0-12/1 {}", slices(12..24)), 84, &RULE, "0..13/2");
-        check(&slices(0..48), 84, &RULE, "36..48/1 24..36/1 12..24/1 0..12/1 32..48/2 0..32/2");
+        check(&format!("0-12/1 {}", blocks(12..24)), 84, &RULE, "0..13/2");
+        check(&blocks(0..48), 84, &RULE, "36..48/1 24..36/1 12..24/1 0..12/1 32..48/2 0..32/2");
     }
 
     #[test]
     fn files_are_as_long_as_retention_allows() {
         let days: String = (0..7).map(|day| format!("{}-{}/1 ", day * 12, day * 12 + 12)).collect();
         check(&days, 84, &MergeRule { span_ms_max: 83, ..RULE }, "");
-        check(&slices(0..12), 84, &MergeRule { span_ms_max: 11, ..RULE }, "");
+        check(&blocks(0..12), 84, &MergeRule { span_ms_max: 11, ..RULE }, "");
         let hours = MergeRule { block_ms: 3_600_000, ..RULE };
         check("0-1/0 1-2/0", i64::MAX, &hours, "0..2/3");
         check("0-1/0 1-2/0", i64::MAX, &MergeRule { block_ms: i64::MAX / 4, ..RULE }, "");

@@ -19,7 +19,7 @@ use crate::retention::SeriesCutoff;
 use crate::seal::file_entry;
 use crate::select::{SelectedFile, SeriesInOrder, open_files};
 
-/// Imported files wait until no part has come for this share of a slice, or each few days of an import would make a file for good.
+/// Imported files wait until no part has come for this share of a block, or each few days of an import would make a file for good.
 const IMPORT_QUIET_PARTS: i64 = 24;
 
 /// Compacts data files of one partition. Only the partition's leader runs one, one run at a time.

@@ -23,7 +23,7 @@ use crate::select::{SeriesInOrder, open_files};
 use crate::test_histograms::{counter, packed};
 use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, Started, TestNode, labels, owner, request, tenant};
 
-/// Slices of the first level.
+/// Blocks of the first level.
 const DAY: i64 = 12;
 
 /// All that a query of all time reads of a series: times, bits and starts, and the same of histograms.
@@ -64,17 +64,17 @@ async fn sealed_few(node: &TestNode) -> Dump {
     sealed_blocks(node, [0, 3, 7, DAY, DAY + 1].into_iter()).await
 }
 
-/// One series throughout, one that begins in the middle, one of a single slice.
-async fn sealed_blocks(node: &TestNode, slices: impl Iterator<Item = i64>) -> Dump {
-    for slice in slices {
-        for ts in (0..BLOCK_MS).step_by(25_000).map(|offset| slice * BLOCK_MS + offset) {
+/// One series throughout, one that begins in the middle, one of a single block.
+async fn sealed_blocks(node: &TestNode, blocks: impl Iterator<Item = i64>) -> Dump {
+    for block in blocks {
+        for ts in (0..BLOCK_MS).step_by(25_000).map(|offset| block * BLOCK_MS + offset) {
             node.append(&series("steady"), ts, ts as f64 / 8.0);
-            if slice >= 5 {
+            if block >= 5 {
                 node.append(&series("late"), ts, -1e-3 * ts as f64);
             }
         }
-        if slice == 3 {
-            node.append(&series("short"), slice * BLOCK_MS + 7, f64::NAN);
+        if block == 3 {
+            node.append(&series("short"), block * BLOCK_MS + 7, f64::NAN);
         }
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
@@ -86,7 +86,7 @@ fn levels(files: &[FileEntry]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn slices_become_one_file_that_reads_the_same() {
+async fn blocks_become_one_file_that_reads_the_same() {
     let node = TestNode::new();
     let expected = sealed(&node, 2).await;
     let before = node.manifest().await;
@@ -99,7 +99,7 @@ async fn slices_become_one_file_that_reads_the_same() {
     assert_eq!(node.dump().await, expected);
     assert_eq!(node.metrics.files.with_label_values(&["1"]).get(), 2);
     assert_eq!(node.compact(owner(1)).await.unwrap(), 0);
-    assert_eq!(node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 0, "the slices are there");
+    assert_eq!(node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 0, "the blocks are there");
 }
 
 #[tokio::test]
@@ -185,7 +185,7 @@ async fn where_all_is_deleted_no_file_is_made() {
     assert_eq!(
         node.compact(owner(1)).await.unwrap(),
         2,
-        "the day, and the slice behind it, which has one of the series"
+        "the day, and the block behind it, which has one of the series"
     );
     assert_eq!(levels(&node.manifest().await.files), [0]);
     assert_eq!(node.dump().await, expected);
@@ -350,7 +350,7 @@ async fn files_and_list_of_released_versions_are_joined() {
     let mut files = Vec::new();
     for (file, index) in kept {
         let of = Index::open(index).unwrap();
-        // One slice after the other in a window of the first level, though their samples are of the same time.
+        // One block after the other in a window of the first level, though their samples are of the same time.
         let start_ms = files.len() as i64 * BLOCK_MS;
         let key = data_key(&tenant(), PARTITION, BlockSpan::new(start_ms, start_ms + BLOCK_MS), 0, owner(1));
         node.bucket.put(&key, Bytes::from_static(file)).await.unwrap();
@@ -448,7 +448,7 @@ enum Op {
         histograms: bool,
         start_timestamps: bool,
     },
-    /// Nothing comes for so many slices.
+    /// Nothing comes for so many blocks.
     Wait(i64),
     Delete {
         series: usize,
@@ -511,8 +511,8 @@ proptest! {
                         let start = if start_timestamps { now - 1_000 - i } else { 0 };
                         node.append_started(&series(&name(of)), rule, Started { ts: now, value, histogram, start });
                     },
-                    Op::Wait(slices) => {
-                        now += slices * BLOCK_MS;
+                    Op::Wait(blocks) => {
+                        now += blocks * BLOCK_MS;
                         model.insert((0, now), Some(1.0_f64.to_bits()));
                         node.append(&series(&name(0)), now, 1.0);
                     }

@@ -10,7 +10,7 @@ use crate::read::SampleColumns;
 
 /// Time between two scrapes of the archive.
 pub(crate) const SCRAPE_INTERVAL_MS: i64 = 2_000;
-/// A slice border: the scrapes start here.
+/// A block border: the scrapes start here.
 pub(crate) const FIRST_SCRAPE_MS: i64 = 1_699_999_200_000;
 
 /// The series of `node_exporter-240x2s.tar.xz` as one target; `None`, with a printed reason, where they cannot be had.

@@ -1,7 +1,7 @@
 //! Writes one data file, a row at a time.
 //!
-//! Rows come in label order, each with all samples of one series in the file's slice. Memory is bounded by one row
-//! group of compressed pages plus the index; nothing depends on the number of samples in the slice. The time this takes
+//! Rows come in label order, each with all samples of one series in the file's block. Memory is bounded by one row
+//! group of compressed pages plus the index; nothing depends on the number of samples in the block. The time this takes
 //! is CPU time: run it on a blocking thread.
 
 use std::fmt;

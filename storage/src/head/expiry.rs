@@ -1,4 +1,4 @@
-//! What a head loses: sealed slices that take no more samples, slices that data files hold, deleted samples.
+//! What a head loses: sealed blocks that take no more samples, blocks that data files hold, deleted samples.
 
 use pharos_model::{TimeRange, TimestampMs};
 

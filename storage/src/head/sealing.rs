@@ -1,11 +1,11 @@
-//! Where a head stands in time, and which of its slices can take no more samples.
+//! Where a head stands in time, and which of its blocks can take no more samples.
 
 use pharos_model::{BlockSpan, TimestampMs};
 
 use super::append::IN_ORDER_SLACK_MS;
 use super::{CELL_MS, Head};
 
-/// Most slices that one call of [`closed_blocks`] names. The rest comes with the next call.
+/// Most blocks that one call of [`closed_blocks`] names. The rest comes with the next call.
 const BLOCKS_MAX: usize = 64;
 
 /// Where a head stands in time.
@@ -24,10 +24,10 @@ pub struct HeadExtent {
     pub chunks: usize,
 }
 
-/// What decides when a slice is closed.
+/// What decides when a block is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealRule {
-    /// Width of a slice; slices are aligned to the epoch. Default 2 h.
+    /// Width of a block; blocks are aligned to the epoch. Default 2 h.
     pub block_ms: i64,
     /// How late samples may be. Default 1 h.
     pub out_of_order_window_ms: i64,
@@ -38,7 +38,7 @@ pub struct SealRule {
     /// Grace beyond that for senders that have gone silent. What such a one has kept meanwhile would be refused for good, and its
     /// samples here are safe in log and checkpoint, so nothing is in a hurry. Default 24 h.
     pub idle_grace_ms: i64,
-    /// The head took no sample for [`Self::idle_seal_delay_ms`]: only then may the wall clock close slices. A head that is fed
+    /// The head took no sample for [`Self::idle_seal_delay_ms`]: only then may the wall clock close blocks. A head that is fed
     /// history of years ago is behind the clock all the time, and not done.
     pub idle: bool,
     /// No later time closes anything, neither a sample's nor the clock's: it may come from a clock that is ahead. Default: no limit.
@@ -46,12 +46,12 @@ pub struct SealRule {
 }
 
 impl SealRule {
-    /// How far beyond a slice's end the newest sample has to be.
+    /// How far beyond a block's end the newest sample has to be.
     fn seal_delay_ms(&self) -> i64 {
         self.out_of_order_window_ms.max(self.in_order_slack_ms).saturating_add(self.grace_ms)
     }
 
-    /// How far beyond a slice's end the clock of an idle head has to be.
+    /// How far beyond a block's end the clock of an idle head has to be.
     pub fn idle_seal_delay_ms(&self) -> i64 {
         self.seal_delay_ms().saturating_add(self.idle_grace_ms)
     }
@@ -71,9 +71,9 @@ impl Default for SealRule {
     }
 }
 
-/// The slices that can be sealed now, oldest first. A slice is ready when the head's newest sample is so far beyond
+/// The blocks that can be sealed now, oldest first. A block is ready when the head's newest sample is so far beyond
 /// its end that what is missing would be refused, or when the wall clock is even farther: a source that has gone silent
-/// must be sealed as well. Empty slices between full ones are named too: whoever seals skips them, but raises the floor over
+/// must be sealed as well. Empty blocks between full ones are named too: whoever seals skips them, but raises the floor over
 /// them.
 pub fn closed_blocks(extent: &HeadExtent, rule: &SealRule, now_ms: TimestampMs) -> Vec<BlockSpan> {
     let (Some(min_ts), Some(max_ts)) = (extent.min_ts, extent.max_ts) else { return Vec::new() };
@@ -81,25 +81,25 @@ pub fn closed_blocks(extent: &HeadExtent, rule: &SealRule, now_ms: TimestampMs) 
     let by_clock =
         now_ms.min(rule.settled_ms).saturating_sub(rule.idle_seal_delay_ms()).min(max_ts.saturating_add(rule.block_ms));
     let closed_until = if rule.idle { by_sample.max(by_clock) } else { by_sample };
-    let mut slices = Vec::new();
-    let mut slice = BlockSpan::aligned(min_ts.max(extent.dropped_until_ms), rule.block_ms);
-    while slice.end_ms <= closed_until && slice.start_ms <= max_ts && slices.len() < BLOCKS_MAX {
-        slices.push(slice);
-        slice = BlockSpan::aligned(slice.end_ms, rule.block_ms);
+    let mut blocks = Vec::new();
+    let mut block = BlockSpan::aligned(min_ts.max(extent.dropped_until_ms), rule.block_ms);
+    while block.end_ms <= closed_until && block.start_ms <= max_ts && blocks.len() < BLOCKS_MAX {
+        blocks.push(block);
+        block = BlockSpan::aligned(block.end_ms, rule.block_ms);
     }
-    slices
+    blocks
 }
 
 impl Head {
-    /// The slices that may have samples, oldest first. Stretches without any are skipped, however long.
+    /// The blocks that may have samples, oldest first. Stretches without any are skipped, however long.
     pub(crate) fn occupied_blocks(&self, block_ms: i64) -> impl Iterator<Item = BlockSpan> {
         let block_from = move |from: TimestampMs| {
             let cell = *self.occupied.range(from.div_euclid(CELL_MS)..).next()?;
-            let slice = BlockSpan::aligned(cell.saturating_mul(CELL_MS).max(from), block_ms);
-            (Some(slice.start_ms) <= self.max_ts).then_some(slice)
+            let block = BlockSpan::aligned(cell.saturating_mul(CELL_MS).max(from), block_ms);
+            (Some(block.start_ms) <= self.max_ts).then_some(block)
         };
         let first = self.min_ts.and_then(block_from);
-        std::iter::successors(first, move |slice| block_from(slice.end_ms))
+        std::iter::successors(first, move |block| block_from(block.end_ms))
     }
 }
 
@@ -129,11 +129,11 @@ mod tests {
     };
 
     fn block_starts(extent: &HeadExtent, rule: &SealRule, now_ms: TimestampMs) -> Vec<TimestampMs> {
-        closed_blocks(extent, rule, now_ms).iter().map(|slice| slice.start_ms).collect()
+        closed_blocks(extent, rule, now_ms).iter().map(|block| block.start_ms).collect()
     }
 
     #[test]
-    fn slices_close_by_the_newest_sample_or_by_the_clock() {
+    fn blocks_close_by_the_newest_sample_or_by_the_clock() {
         for (min, max, dropped, now, expected) in [
             (10, 159, i64::MIN, 0, vec![]),
             (10, 160, i64::MIN, 0, vec![0]),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slice_stays_open_for_all_that_the_head_would_take() {
+    fn a_block_stays_open_for_all_that_the_head_would_take() {
         let rule = SealRule { in_order_slack_ms: 200, out_of_order_window_ms: 0, ..RULE };
         assert_eq!(block_starts(&extent(10, 309, i64::MIN), &rule, 0), [0; 0]);
         assert_eq!(block_starts(&extent(10, 310, i64::MIN), &rule, 0), [0]);

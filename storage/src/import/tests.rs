@@ -80,15 +80,15 @@ async fn a_block_is_imported_once() {
     assert_eq!(gone.import_position(BLOCK), Some(position(2 * DAY_MS, 0)));
 }
 
-/// A slice that the head has yet is not taken for sealed because an imported file is of the same time.
+/// A block that the head has yet is not taken for sealed because an imported file is of the same time.
 #[tokio::test]
 async fn what_the_head_has_of_the_same_time_is_sealed_all_the_same() {
     let node = TestNode::new();
     import(&node, first_day(), owner(1)).await.unwrap();
     let mut expected = expected(DAY_MS);
-    for slice in 0..DAY_MS / BLOCK_MS + 3 {
+    for block in 0..DAY_MS / BLOCK_MS + 3 {
         for name in ["old", "new"] {
-            let ts = slice * BLOCK_MS + 5;
+            let ts = block * BLOCK_MS + 5;
             node.append(&series(name), ts, 1.5);
             expected.entry(series(name)).or_default().push((ts, 1.5f64.to_bits()));
         }

@@ -1,6 +1,6 @@
 //! Blocks of other stores: data files that are made of them, and how far each has come.
 //!
-//! An imported file stands for no slice, or a slice that is still in the head would pass for sealed: its span is the time of its last sample,
+//! An imported file stands for no block of the head, or one that is still there would pass for sealed: its span is the time of its last sample,
 //! which is also what its age is counted by. How far a block has come is noted among the retired objects, under a key that no object
 //! has, so that releases before imports keep it: it changes in the same version that names the files.
 
@@ -39,7 +39,7 @@ impl Manifest {
 }
 
 impl FileEntry {
-    /// Whether it is made of blocks of another store alone, and stands for no slice.
+    /// Whether it is made of blocks of another store alone, and stands for none of the head.
     pub fn is_imported(&self) -> bool {
         is_imported(&self.key)
     }

@@ -35,7 +35,7 @@ fn empty() -> Manifest {
 }
 
 #[test]
-fn a_slice_is_taken_once_whoever_wrote_it() {
+fn a_block_is_taken_once_whoever_wrote_it() {
     let one = empty().apply(&Edit::AddFile(entry(100, 0)), 0).unwrap();
     assert_eq!(one.version, 1);
     let other = FileEntry { key: "other".to_owned(), owner: owner(2), ..entry(100, 1) };

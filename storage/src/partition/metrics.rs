@@ -72,7 +72,7 @@ impl Metrics {
             )?,
             too_old: float_counter(
                 "prometheus_tsdb_too_old_samples_total",
-                "Samples refused because they are older than the out-of-order window or their slice is sealed.",
+                "Samples refused because they are older than the out-of-order window or their block is sealed.",
             )?,
             out_of_bounds: float_counter(
                 "prometheus_tsdb_out_of_bound_samples_total",
@@ -97,7 +97,7 @@ impl Metrics {
             series_created: counter("prometheus_tsdb_head_series_created_total", "Series created in the heads.")?,
             series_removed: counter("prometheus_tsdb_head_series_removed_total", "Series removed from the heads.")?,
             chunks_removed: counter("prometheus_tsdb_head_chunks_removed_total", "Full chunks removed.")?,
-            truncations: counter("prometheus_tsdb_head_truncations_total", "Slices dropped from the heads.")?,
+            truncations: counter("prometheus_tsdb_head_truncations_total", "Blocks dropped from the heads.")?,
             exemplars: counter("prometheus_tsdb_exemplar_exemplars_appended_total", "Exemplars appended.")?,
             exemplars_rejected: counter(
                 "pharos_storage_refused_exemplars_total",

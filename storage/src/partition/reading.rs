@@ -43,7 +43,7 @@ impl Partition {
     }
 
     /// All series that may have samples in the span, ordered by labels: what a data file is made of.
-    pub fn slice(&self, tenant: &TenantId, span: BlockSpan) -> HeadSelection {
+    pub fn select_block(&self, tenant: &TenantId, span: BlockSpan) -> HeadSelection {
         let range = TimeRange::new(span.start_ms, span.end_ms.saturating_sub(1));
         let request = SelectRequest {
             tenant: tenant.clone(),

@@ -1,6 +1,6 @@
-//! Writes one slice of a head as a data file and an index object.
+//! Writes one block of a head as a data file and an index object.
 //!
-//! Series by series, so that memory does not grow with what the slice holds.
+//! Series by series, so that memory does not grow with what the block holds.
 
 use std::io::Write;
 
@@ -13,10 +13,10 @@ use crate::head::{HeadSelection, Loss};
 use crate::object::Bucket;
 use crate::read::{ReadError, SampleColumns};
 
-/// Damaged series of one slice that are named in the log. The others are counted.
+/// Damaged series of one block that are named in the log. The others are counted.
 const CUT_SERIES_LOGGED_MAX: usize = 10;
 
-/// The samples of one head in one slice, to be written under a key.
+/// The samples of one head in one block, to be written under a key.
 #[derive(Debug)]
 pub struct BlockFile {
     pub key: String,
@@ -26,7 +26,7 @@ pub struct BlockFile {
     pub damage: OnDamage,
 }
 
-/// What becomes of a slice with chunks that cannot be read.
+/// What becomes of a block with chunks that cannot be read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnDamage {
     /// It is not written: the disk may read them yet, or another replica has them.

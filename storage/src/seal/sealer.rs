@@ -37,7 +37,7 @@ pub struct SealReport {
     pub expired: usize,
 }
 
-/// Seals the slices of one partition. Only the partition's leader runs one, one run at a time.
+/// Seals the blocks of one partition. Only the partition's leader runs one, one run at a time.
 #[derive(Debug)]
 pub struct Sealer {
     pub partition: Arc<Partition>,
@@ -59,7 +59,7 @@ struct SealRun<'a> {
 }
 
 impl Sealer {
-    /// Applies retention, then seals every slice of the tenant that is ready. In this order, because a disk without room for a new
+    /// Applies retention, then seals every block of the tenant that is ready. In this order, because a disk without room for a new
     /// file gets some by the old ones. After an error or a crash, in any term of any node, running it again completes what
     /// was begun.
     #[tracing::instrument(
@@ -120,7 +120,7 @@ impl Sealer {
         self.log.propose(self.catalog.partition(), command).await
     }
 
-    /// Writes and commits one slice; says how many samples it had, `None` for none.
+    /// Writes and commits one block; says how many samples it had, `None` for none.
     async fn write(&self, run: &SealRun<'_>, span: BlockSpan) -> Result<Option<u64>, SealError> {
         let change = self.catalog.begin_change(run.tenant).await;
         let manifest = self.catalog.current(run.tenant).await?;
@@ -130,11 +130,11 @@ impl Sealer {
         }
         let read_at_version = manifest.version;
         let (partition, of) = (Arc::clone(&self.partition), run.tenant.clone());
-        let series = run_blocking(move || Ok(partition.slice(&of, span))).await?;
+        let series = run_blocking(move || Ok(partition.select_block(&of, span))).await?;
         let key = data_key(run.tenant, self.catalog.partition(), span, 0, run.owner);
         let range = TimeRange::new(span.start_ms, span.end_ms - 1);
-        let slice = BlockFile { key: key.clone(), series, range, damage: self.damage };
-        let Some(summary) = slice.write(self.catalog.bucket()).await? else { return Ok(None) };
+        let block = BlockFile { key: key.clone(), series, range, damage: self.damage };
+        let Some(summary) = block.write(self.catalog.bucket()).await? else { return Ok(None) };
         let samples = summary.samples;
         let entry = file_entry(key.clone(), span, run.owner, read_at_version, &summary);
         let committed = change.commit(&Edit::AddFile(entry), run.owner, run.now_ms).await;

@@ -14,7 +14,7 @@ use crate::read::ReadError;
 use crate::retention::Keep;
 use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, TestNode, labels, owner, rule, tenant};
 
-/// Four slices of two series, one of which begins late and ends with a staleness marker, with a hole in the third slice.
+/// Four blocks of two series, one of which begins late and ends with a staleness marker, with a hole in the third block.
 fn fill(node: &TestNode) -> Dump {
     let steady = labels(&[("__name__", "steady"), ("job", "a")]);
     let late = labels(&[("__name__", "late"), ("job", "b")]);
@@ -34,11 +34,11 @@ fn fill(node: &TestNode) -> Dump {
 }
 
 #[tokio::test]
-async fn sealed_slices_leave_the_head_and_read_the_same() {
+async fn sealed_blocks_leave_the_head_and_read_the_same() {
     let node = TestNode::new();
     let expected = fill(&node);
     let report = node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
-    assert_eq!(report.files, 2, "slices 0 and 1 have samples, 2 has none, 3 is open");
+    assert_eq!(report.files, 2, "blocks 0 and 1 have samples, 2 has none, 3 is open");
     let extent = node.partition.extent(&tenant()).unwrap();
     assert_eq!(extent.dropped_until_ms, 3 * BLOCK_MS);
     assert_eq!(node.dump().await, expected);
@@ -74,7 +74,7 @@ async fn a_crash_at_any_write_loses_nothing_and_doubles_nothing() {
     }
 }
 
-/// Each slice is covered once, its objects are there, the head holds the open slice only.
+/// Each block is covered once, its objects are there, the head holds the open block only.
 async fn check_sealed(node: &TestNode) {
     let manifest = node.manifest().await;
     let spans: BTreeSet<_> = manifest.files.iter().map(|file| file.start_ms).collect();
@@ -90,7 +90,7 @@ async fn check_sealed(node: &TestNode) {
 }
 
 #[tokio::test]
-async fn a_deposed_leader_does_not_bring_a_slice_in_twice() {
+async fn a_deposed_leader_does_not_bring_a_block_in_twice() {
     let node = TestNode::new();
     let expected = fill(&node);
     let theirs = Arc::new(Catalog::new(PARTITION, node.bucket.clone(), node.pointers.clone(), GRACE_MS));
@@ -220,12 +220,12 @@ async fn a_list_that_is_made_anew_has_files_whose_index_is_lost() {
 }
 
 #[tokio::test]
-async fn a_list_that_is_made_anew_has_both_parts_of_a_slice_that_a_cluster_from_a_copy_went_on_with() {
+async fn a_list_that_is_made_anew_has_both_parts_of_a_block_that_a_cluster_from_a_copy_went_on_with() {
     let before = TestNode::new();
     let mut after = before.peer();
     let steady = labels(&[("__name__", "steady")]);
     let times: Vec<_> = (0..4 * BLOCK_MS).step_by(5_000).collect();
-    // The copy was made in the middle of the first slice, and its files have no more.
+    // The copy was made in the middle of the first block, and its files have no more.
     let is_copied = |ts: i64| ts < BLOCK_MS / 2;
     for ts in &times {
         let node = if is_copied(*ts) || *ts >= 3 * BLOCK_MS { &before } else { &after };
@@ -254,7 +254,7 @@ async fn lose_lists(node: &TestNode) {
     }
 }
 
-/// What a list says of its files, whenever they came into it and whatever more of their slices they stand for.
+/// What a list says of its files, whenever they came into it and whatever more of their blocks they stand for.
 fn entries(manifest: &Manifest) -> Vec<FileEntry> {
     let entry =
         |file: &FileEntry| FileEntry { read_at_version: 0, start_ms: file.min_ts, end_ms: file.max_ts, ..file.clone() };
@@ -262,7 +262,7 @@ fn entries(manifest: &Manifest) -> Vec<FileEntry> {
 }
 
 #[tokio::test]
-async fn a_slice_with_lost_chunks_waits_and_is_then_sealed_with_what_is_left() {
+async fn a_block_with_lost_chunks_waits_and_is_then_sealed_with_what_is_left() {
     let mut node = TestNode::new();
     let series = ["a", "b"].map(|job| labels(&[("__name__", "lossy"), ("job", job)]));
     for ts in (0..6 * BLOCK_MS).step_by(500) {

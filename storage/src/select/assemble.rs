@@ -76,7 +76,7 @@ impl Assembly<'_> {
         mut from_files: impl FnMut(usize, &LabelSet, &mut DecodedSeries) -> Result<(), ReadError>,
     ) -> Result<DecodedSeries, ReadError> {
         let Self { head, files, sources, range } = *self;
-        // A head that was looked at before its slice was compacted has the samples that a copy stands for.
+        // A head that was looked at before its block was compacted has the samples that a copy stands for.
         let copied =
             files.iter().filter(|selected| selected.is_copy).map(|selected| selected.file.index().max_ts).max();
         let in_head =

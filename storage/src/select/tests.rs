@@ -14,7 +14,7 @@ use crate::manifest::Edit;
 use crate::test_histograms::{counter, packed};
 use crate::test_node::{BLOCK_MS, TestNode, labels, owner, request, tenant};
 
-/// Three slices, the first two sealed. `old` lives in the first, `new` in the last, `both` throughout.
+/// Three blocks, the first two sealed. `old` lives in the first, `new` in the last, `both` throughout.
 async fn sealed_node() -> TestNode {
     let node = TestNode::new();
     for ts in (0..3 * BLOCK_MS).step_by(10_000) {
@@ -65,7 +65,7 @@ async fn an_estimate_is_near_what_is_read() {
     }
 }
 
-/// Where samples up to the end of the second slice have changed in the course of something.
+/// Where samples up to the end of the second block have changed in the course of something.
 async fn changed_ranges(node: &TestNode, change: impl Future<Output = ()>) -> Vec<TimeRange> {
     let (before, _) = node.reader().changes_since(&tenant(), 2 * BLOCK_MS - 1, None).await.unwrap();
     change.await;
@@ -309,7 +309,7 @@ async fn histograms_are_the_same_from_the_head_and_from_files() {
     assert_eq!((&from_both.0, &from_both.1, &from_both.2), (&from_head.0, &from_head.1, &from_head.2));
     for ((ts, before), after) in from_head.2.iter().zip(&from_head.3).zip(&from_both.3) {
         assert!(after.has_data_of(before));
-        // A slice knows nothing of the sample before its first one.
+        // A block knows nothing of the sample before its first one.
         let expected = if ts % BLOCK_MS == 0 { before.hint_alone() } else { before.hint };
         assert_eq!(after.hint, expected, "at {ts}");
     }

@@ -19,7 +19,7 @@ async fn a_copy_serves_the_same_samples_without_the_head() {
     let expected = node.dump().await;
     let target = memory_bucket(Arc::new(InMemory::new()));
     let manifest = snapshot(&node).write(&tenant(), &target).await.unwrap();
-    assert_eq!(manifest.files.len(), 3, "two sealed slices and the head's");
+    assert_eq!(manifest.files.len(), 3, "two sealed blocks and the head's");
 
     let other = node_of_copy(target).await;
     assert_eq!(PartitionReader::file_stats(&other.reader(), &tenant()).await.unwrap().files, 3);
@@ -37,7 +37,7 @@ async fn node_of_copy(copy: Bucket) -> TestNode {
 }
 
 #[tokio::test]
-async fn a_node_that_goes_on_from_a_copy_keeps_what_comes_into_the_slices_of_the_copy() {
+async fn a_node_that_goes_on_from_a_copy_keeps_what_comes_into_the_blocks_of_the_copy() {
     let series = labels(&[("__name__", "m"), ("job", "x")]);
     let (node, all) = (TestNode::new(), TestNode::new());
     for ts in (0..BLOCK_MS / 2).step_by(10_000) {
@@ -53,7 +53,7 @@ async fn a_node_that_goes_on_from_a_copy_keeps_what_comes_into_the_slices_of_the
         all.append(&series, ts, 2.0);
     }
     let sealed = other.sealer().run(&tenant(), owner(1), 0).await.unwrap();
-    assert_eq!(sealed.files, 2, "the rest of the first slice, and the second");
+    assert_eq!(sealed.files, 2, "the rest of the first block, and the second");
     assert_eq!(other.dump().await, all.dump().await);
 }
 
@@ -79,11 +79,11 @@ async fn a_head_with_a_hole_of_years_is_copied_whole() {
 }
 
 #[tokio::test]
-async fn a_head_of_too_many_slices_is_not_copied_in_part() {
+async fn a_head_of_too_many_blocks_is_not_copied_in_part() {
     let node = TestNode::new();
     let series = labels(&[("__name__", "m"), ("job", "x")]);
-    for slice in 0..=HEAD_BLOCKS_MAX as i64 {
-        node.append(&series, slice * BLOCK_MS, 1.0);
+    for block in 0..=HEAD_BLOCKS_MAX as i64 {
+        node.append(&series, block * BLOCK_MS, 1.0);
     }
     let target = memory_bucket(Arc::new(InMemory::new()));
     let refused = snapshot(&node).write(&tenant(), &target).await.unwrap_err();

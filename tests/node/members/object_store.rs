@@ -49,7 +49,7 @@ impl Cluster {
                 format!("--cluster.listen-address=127.0.0.1:{port}"),
                 format!("--cluster.initial-nodes={}", list(&peers)),
                 "--web.enable-admin-api".to_owned(),
-                // Slices of a minute are joined by twelve.
+                // Blocks of a minute are joined by twelve.
                 "--storage.seal-interval=1m".to_owned(),
                 "--query.timeout=20s".to_owned(),
                 "--object-store.delete-delay=21s".to_owned(),

@@ -3,7 +3,7 @@
 use super::*;
 
 /// The samples of a body as name, labels and start, those without labels and start by their names alone.
-fn starts(body: &str) -> Vec<String> {
+fn start_timestamps(body: &str) -> Vec<String> {
     let body = format!("{body}# EOF\n");
     let read = entries_of(Parser::new(body.as_bytes(), Format::OpenMetrics).reading_starts());
     let samples = read.into_iter().filter(|entry| entry.starts_with('{') || entry.contains("line "));
@@ -19,7 +19,7 @@ fn starts(body: &str) -> Vec<String> {
 
 #[track_caller]
 fn check(body: &str, expected: &[&str]) {
-    assert_eq!(starts(body), expected);
+    assert_eq!(start_timestamps(body), expected);
 }
 
 #[test]

@@ -59,16 +59,19 @@ const BODY: &str = "# TYPE a counter\na_total 1\na_created 4\n# TYPE g gauge\ng 
 fn starts_come_with_samples_by_label_and_by_handle() {
     let mut bench = Bench::new(STARTS);
     let first = bench.read("", BODY);
-    assert_eq!((first.fresh.len(), first.starts.fresh), (2, vec![(0, 4_000)]));
+    assert_eq!((first.fresh.len(), first.start_timestamps.fresh), (2, vec![(0, 4_000)]));
     bench.cache.commit();
     let second = bench.read("", BODY);
-    assert_eq!((second.known.len(), second.starts.known, second.starts.fresh), (2, vec![(0, 4_000)], vec![]));
+    assert_eq!(
+        (second.known.len(), second.start_timestamps.known, second.start_timestamps.fresh),
+        (2, vec![(0, 4_000)], vec![])
+    );
 }
 
 #[test]
 fn without_the_feature_a_created_line_is_a_sample_like_any_other() {
     let reading = Bench::new(ScrapeFeatures::default()).read("", BODY);
-    assert_eq!((reading.fresh.len(), reading.starts), (3, Default::default()));
+    assert_eq!((reading.fresh.len(), reading.start_timestamps), (3, Default::default()));
 }
 
 #[test]
@@ -84,7 +87,7 @@ fn starts_are_found_again_when_the_store_has_forgotten_a_series() {
     let rules = SampleRules { target: &target, config: &config, features: STARTS };
     let body = Body { bytes: BODY.as_bytes(), format: Format::OpenMetrics, scraped_at: 9, now: 9, samples_max: 1_000 };
     let again = rules.read_forgotten(body, &mut bench.cache);
-    assert_eq!((again.fresh.len(), again.starts.fresh), (1, vec![(0, 4_000)]));
+    assert_eq!((again.fresh.len(), again.start_timestamps.fresh), (1, vec![(0, 4_000)]));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Tables that files have in common, held once: from one slice of time to the next, most labels of a partition have the same values.
+//! Tables that files have in common, held once: from one block of time to the next, most labels of a partition have the same values.
 
 use std::sync::Arc;
 

@@ -62,7 +62,7 @@ impl Change<'_> {
         }
         let mut files: Vec<_> =
             found.iter().filter(|file| !found.iter().any(|of| says_all_of(of, file))).cloned().collect();
-        // Whether a file had all of its slice is not known any more, so what a head still has of it is sealed once more.
+        // Whether a file had all of its block is not known any more, so what a head still has of it is sealed once more.
         files.iter_mut().for_each(FileEntry::narrow);
         files.sort_by_key(|file| (file.start_ms, file.level, file.owner.term, file.owner.node));
         let downsampled = files.extract_if(.., |file| file.resolution_ms > 0).collect();
@@ -84,7 +84,7 @@ impl Change<'_> {
     }
 }
 
-/// Whether a file was compacted of another one, or is what a later leader made of the same samples. Two of one slice that differ both count: a cluster that
+/// Whether a file was compacted of another one, or is what a later leader made of the same samples. Two of one block that differ both count: a cluster that
 /// goes on from a copy has one with what there was, and one with what came after. Of an imported one it is not known, and what two files have is read
 /// once.
 fn says_all_of(of: &FileEntry, file: &FileEntry) -> bool {

@@ -144,18 +144,18 @@ fn only_samples_make_a_head() {
 }
 
 #[test]
-fn a_slice_is_ordered_by_labels_and_leaves_out_its_end() {
+fn a_block_is_ordered_by_labels_and_leaves_out_its_end() {
     let dir = TempDir::new().unwrap();
     let partition = open(dir.path()).partition;
     append(&partition, HOUR_MS, &[(5, 100, 1.0), (1, 99, 1.0), (3, 50, 1.0), (3, 100, 2.0), (2, 20, 0.0)]);
     partition.apply(&delete_series(&tenant(), &[Matcher::equal("i", "2")], TimeRange::ALL).unwrap());
     let span = BlockSpan::new(50, 100);
-    let slice = partition.slice(&tenant(), span);
+    let block = partition.select_block(&tenant(), span);
     let mut samples = SampleColumns::default();
     let mut read = Vec::new();
-    for i in 0..slice.len() {
-        slice.read(i, TimeRange::ALL, &mut samples).unwrap();
-        read.push((slice.labels(i), samples.ts.clone()));
+    for i in 0..block.len() {
+        block.read(i, TimeRange::ALL, &mut samples).unwrap();
+        read.push((block.labels(i), samples.ts.clone()));
     }
     assert_eq!(read, [(labels(3), vec![50]), (labels(1), vec![99]), (labels(5), vec![])]);
 }

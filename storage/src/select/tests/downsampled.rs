@@ -9,9 +9,9 @@ use crate::select::ResolutionRead;
 use crate::select::resolution::files_of;
 use crate::test_node::Dump;
 
-/// A fifth of a slice, and a slice.
+/// A fifth of a block, and a block.
 const RESOLUTIONS_MS: [i64; 2] = [20_000, 100_000];
-/// Slices of a file that is compacted.
+/// Blocks of a file that is compacted.
 const DAY: i64 = 12;
 
 /// What is left of a window: its end, the value, and how many samples it stands for.
@@ -25,7 +25,7 @@ fn value(ts: i64) -> f64 {
     (ts / 1_000 % 250) as f64 / 4.0
 }
 
-/// A day that is compacted, with its copies, and two slices behind it.
+/// A day that is compacted, with its copies, and two blocks behind it.
 async fn compacted_node() -> TestNode {
     let mut node = TestNode::new();
     node.resolutions_ms = RESOLUTIONS_MS.to_vec();
@@ -198,8 +198,8 @@ async fn whoever_needs_all_samples_is_told_that_there_are_copies_alone() {
 async fn files_of_later_levels_bring_copies_of_their_own() {
     let mut node = TestNode::new();
     node.resolutions_ms = RESOLUTIONS_MS.to_vec();
-    for slice in 0..7 * DAY + 3 {
-        node.append(&series(), slice * BLOCK_MS + 5, value(slice));
+    for block in 0..7 * DAY + 3 {
+        node.append(&series(), block * BLOCK_MS + 5, value(block));
     }
     node.sealer().run(&tenant(), owner(1), 0).await.unwrap();
     let expected: Dump = node.dump().await;

@@ -1,9 +1,9 @@
-//! The queries under way on all nodes, the last slow ones, and ending one of them wherever it runs.
+//! The queries under way on all nodes, the last slow ones, who has asked for a metric, and ending a query wherever it runs.
 
 use std::sync::Arc;
 
-use pharos_model::NodeId;
-use pharos_query::engine::{ActiveQuery, Engine, SlowQuery};
+use pharos_model::{NodeId, TenantId};
+use pharos_query::engine::{ActiveQuery, Engine, MetricUse, SlowQuery};
 use pharos_query::memory::MemoryKind;
 use serde::{Deserialize, Serialize};
 
@@ -12,13 +12,17 @@ use super::peer_client::method;
 use super::targets::ClusterAnswer;
 
 /// What is asked of a node.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ActiveQueriesRequest {
     List,
     Cancel(u64),
-    /// Older releases refuse it.
+    /// Older releases refuse it, and what follows.
     Slow,
+    Usage {
+        tenant: String,
+        metric: String,
+    },
 }
 
 /// What a node has under way, or whether what was to be ended was there.
@@ -28,12 +32,17 @@ pub(crate) enum ActiveQueriesResponse {
     Queries(Vec<ActiveQuery>),
     Canceled(bool),
     Slow(Vec<SlowQuery>),
+    Usage(Vec<MetricUse>),
 }
 
 pub(crate) fn respond(engine: &Engine, request: ActiveQueriesRequest) -> ActiveQueriesResponse {
     match request {
         ActiveQueriesRequest::List => ActiveQueriesResponse::Queries(engine.active_queries()),
         ActiveQueriesRequest::Slow => ActiveQueriesResponse::Slow(engine.slow_queries()),
+        ActiveQueriesRequest::Usage { tenant, metric } => {
+            let uses = TenantId::new(&tenant).map(|tenant| engine.metric_usage(&tenant, &metric));
+            ActiveQueriesResponse::Usage(uses.unwrap_or_default())
+        }
         ActiveQueriesRequest::Cancel(number) => ActiveQueriesResponse::Canceled(engine.cancel(number)),
     }
 }
@@ -59,13 +68,21 @@ impl Node {
         self.queries_of_all(ActiveQueriesRequest::Slow, pick).await
     }
 
+    /// The clients that have asked any node for a metric, the latest first.
+    pub async fn metric_usage(&self, tenant: &TenantId, metric: &str) -> ClusterAnswer<Vec<MetricUse>> {
+        let pick = |response| if let ActiveQueriesResponse::Usage(uses) = response { uses } else { Vec::new() };
+        let request = ActiveQueriesRequest::Usage { tenant: tenant.as_str().to_owned(), metric: metric.to_owned() };
+        let ClusterAnswer { merged, warnings } = self.queries_of_all(request, pick).await;
+        ClusterAnswer { merged: MetricUse::merge(merged.into_iter().map(|(_, seen)| seen)), warnings }
+    }
+
     async fn queries_of_all<T>(
         &self,
         request: ActiveQueriesRequest,
         pick: fn(ActiveQueriesResponse) -> Vec<T>,
     ) -> ClusterAnswer<Vec<(NodeId, T)>> {
         let memory = self.memory.account(MemoryKind::Metadata);
-        let own = self.peer_api.active_queries(request).map_err(|error| error.to_string());
+        let own = self.peer_api.active_queries(request.clone()).map_err(|error| error.to_string());
         let others = self.ask_others(method::ACTIVE_QUERIES, &request, &memory).await;
         let mut gathered = ClusterAnswer { merged: Vec::new(), warnings: Vec::new() };
         for (node, answer) in std::iter::once((self.id(), own)).chain(others) {

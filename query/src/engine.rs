@@ -11,13 +11,14 @@ mod result;
 mod run;
 mod samples;
 mod task;
+mod usage;
 mod workers;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Once, RwLock};
 use pharos_model::{Clock, TenantId, TimestampMs};
 use pharos_promql::{Expr, ParserOptions};
 use tokio::runtime::Handle;
@@ -31,6 +32,8 @@ pub use self::log::{EndedQuery, QueryLog, QueryOrigin};
 pub use self::metrics::Metrics;
 use self::metrics::{QueryPhase, RunningQuery};
 use self::run::QueryRun;
+use self::usage::MetricUsage;
+pub use self::usage::MetricUse;
 use crate::distributed::{Channels, Placement};
 use crate::error::QueryError;
 use crate::exec::SharedScans;
@@ -148,6 +151,7 @@ pub struct Engine {
     threads: Option<Handle>,
     gate: Gate,
     active: ActiveQueries,
+    usage: MetricUsage,
     log: RwLock<Option<Arc<dyn QueryLog>>>,
     metrics: Metrics,
     results_cache: Option<Arc<ResultsCache>>,
@@ -207,6 +211,7 @@ impl Engine {
             threads: None,
             gate: Gate::new(options.max_concurrency),
             active: ActiveQueries::default(),
+            usage: MetricUsage::default(),
             log: RwLock::default(),
             metrics,
             results_cache: kept,
@@ -251,6 +256,11 @@ impl Engine {
     /// The last ones that took a second or more, the newest first.
     pub fn slow_queries(&self) -> Vec<SlowQuery> {
         self.active.slow()
+    }
+
+    /// The clients that have sent this engine queries which name a metric.
+    pub fn metric_usage(&self, tenant: &TenantId, metric: &str) -> Vec<MetricUse> {
+        self.usage.of(tenant, metric)
     }
 
     /// Ends a query that [`Engine::active_queries`] has named. Whether it was still there.
@@ -355,8 +365,14 @@ impl Engine {
         let started = self.clock.monotonic();
         let ends = tokio::time::Instant::now() + timeout;
         let listed = self.active.add(query, times, &self.clock, options.origin.clone());
-        let begun =
-            RegisteredQuery { started, ends, deadline: started + timeout, listed, _counted: self.metrics.begin() };
+        let begun = RegisteredQuery {
+            started,
+            ends,
+            deadline: started + timeout,
+            listed,
+            usage: Once::new(),
+            _counted: self.metrics.begin(),
+        };
         (begun, QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options })
     }
 
@@ -382,6 +398,8 @@ struct RegisteredQuery {
     /// The same as `ends`, on the clock's monotonic axis.
     deadline: Duration,
     listed: Listed,
+    /// It counts once, however often it is run.
+    usage: Once,
     _counted: RunningQuery,
 }
 

@@ -54,6 +54,8 @@ fn every_page_shows_what_the_node_has() {
     let alert = br#"[{"labels": {"alertname": "Down", "job": "api"}}]"#;
     assert_eq!(node.post("/api/v2/alerts", &[("content-type", "application/json")], alert).0, 200);
 
+    node.query("drawn", None);
+
     let drawn = "drawn{job=\"<b>a</b>\"}";
     look(
         &node,
@@ -70,7 +72,7 @@ fn every_page_shows_what_the_node_has() {
             ("status", &["Configuration loaded"]),
             ("config", &["job_name: nobody", "receiver: night-shift"]),
             ("flags", &["--storage.path"]),
-            ("explore?metric=drawn", &["1 series", "No rule needs it"]),
+            ("explore?metric=drawn", &["1 series", "No rule needs it", "Asked for by 1 client"]),
             ("tsdb-status", &["Metrics with the most series", "drawn"]),
             ("service-discovery", &["nobody", "1 target, 0 dropped"]),
             // As mails of the Alertmanager have them.

@@ -19,6 +19,7 @@ pub struct Metrics {
     concurrent_max: IntGauge,
     samples: IntCounter,
     retries: IntCounter,
+    pub(super) usage_evictions: IntCounter,
     durations: SummaryVec,
     pub(super) shared_scans: IntCounterVec,
     pub(super) results_cache: results_cache::Metrics,
@@ -70,6 +71,11 @@ impl Metrics {
                 "Queries that were run again because a worker was lost.",
             )
             .expect(VALID),
+            usage_evictions: IntCounter::new(
+                "pharos_query_metric_usage_evictions_total",
+                "Pairs of metric and client that were forgotten, because 20,000 are kept of who asks for what.",
+            )
+            .expect(VALID),
             durations: SummaryVec::new(
                 "prometheus_engine_query_duration_seconds",
                 "Query timings.",
@@ -110,12 +116,13 @@ impl Metrics {
         self.retries.inc();
     }
 
-    fn parts(&self) -> [&dyn Collector; 7] {
+    fn parts(&self) -> [&dyn Collector; 8] {
         [
             &self.queries,
             &self.concurrent_max,
             &self.samples,
             &self.retries,
+            &self.usage_evictions,
             &self.durations,
             &self.shared_scans,
             &self.results_cache,

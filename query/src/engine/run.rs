@@ -13,7 +13,7 @@ use pharos_promql::{Expr, Span};
 use super::metrics::QueryPhase;
 use super::result::{self, ResultForm};
 use super::task::on_task;
-use super::{Engine, Expression, QueryOptions, RegisteredQuery, Times, positive_ms};
+use super::{Engine, Expression, QueryOptions, QueryOrigin, RegisteredQuery, Times, positive_ms};
 use crate::batch::{RowBatch, RowBuffer};
 use crate::distributed::{PlacementSnapshot, inline_shared};
 use crate::error::QueryError;
@@ -67,6 +67,7 @@ impl QueryRun<'_> {
         let prepared = self.now();
         metrics.took(QueryPhase::PrepareTime, prepared - begun);
         let (tree, lowered) = lowered?;
+        self.begun.usage.call_once(|| self.record_usage(&tree));
         let remote = self.evaluate_with_remote(&tree, &lowered).await?;
         let (query, evaluated) = match remote.evaluated {
             Some(evaluated) => evaluated,
@@ -92,6 +93,15 @@ impl QueryRun<'_> {
             ..QueryStats::default()
         };
         Ok(QueryOutcome { value, warnings, infos, stats, memory: query.take_answer_memory() })
+    }
+
+    /// Rules are left out: which metrics they need is in their expressions.
+    fn record_usage(&self, tree: &Expr) {
+        if let Some(QueryOrigin::HttpRequest { client_ip, .. }) = self.options.origin.as_deref() {
+            let Engine { usage, clock, metrics, .. } = self.engine;
+            let evicted = usage.record(self.tenant, client_ip, (self.expression.text, tree), clock.now_ms());
+            metrics.usage_evictions.inc_by(evicted as u64);
+        }
     }
 
     pub(super) fn lowered(&self) -> Result<(Cow<'_, Expr>, Lowered), QueryError> {

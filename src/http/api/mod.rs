@@ -8,7 +8,8 @@ pub mod documents;
 pub mod explain;
 pub mod features;
 pub mod import;
-pub mod notifications;
+pub mod metric_usage;
+mod notifications;
 pub mod query;
 pub mod relabel_steps;
 pub mod retention;
@@ -67,6 +68,7 @@ pub fn routes() -> Router<HttpState> {
         .route("/status/active_queries", get(active_queries::list))
         .route("/status/active_queries/cancel", post(active_queries::cancel).put(active_queries::cancel))
         .route("/status/slow_queries", get(active_queries::slow))
+        .route("/status/metric_usage", get(metric_usage::list))
         .route("/status/self_metrics", get(self_metrics::self_metrics))
         .route("/status/walreplay", get(status::wal_replay))
         .route("/features", get(features::features))

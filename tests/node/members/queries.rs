@@ -40,3 +40,17 @@ fn a_query_is_ended_from_any_node() {
     let slow = slow.as_array().unwrap().iter().find(|query| query["id"] == id).unwrap();
     assert!(slow["state"] == "failed" && slow["error"].as_str().unwrap().contains("canceled"), "{slow}");
 }
+
+#[test]
+fn any_node_knows_who_has_asked_for_a_metric() {
+    let cluster = Cluster::of(3);
+    cluster.nodes[0].query("sum(wanted)", None);
+    cluster.nodes[1].query("wanted / wanted", None);
+    let usage = |metric: &str| cluster.nodes[2].data(&format!("/api/v1/status/metric_usage?metric={metric}"));
+    let found = usage("wanted");
+    assert_eq!(found.as_array().map(Vec::len), Some(1), "{found}");
+    assert_eq!((&found[0]["clientIP"], &found[0]["queries"]), (&"127.0.0.1".into(), &2.into()));
+    assert_eq!(found[0]["lastQuery"], "wanted / wanted");
+    assert_eq!(usage("unwanted"), serde_json::json!([]));
+    assert_eq!(cluster.nodes[2].get("/api/v1/status/metric_usage").0, 400);
+}

@@ -1,4 +1,4 @@
-/** One metric: its type and help, labels, queries that suit it, and the rules that need it. */
+/** One metric: its type and help, labels, queries that suit it, the rules that need it and the clients that ask for it. */
 import { rules, type Rule } from "../alerts/api";
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
@@ -7,6 +7,7 @@ import { selector, type Labels } from "../lib/series";
 import { ExpressionLink, queryAddress } from "../parts/expression_link";
 import { Note } from "../parts/notes";
 import { labelUses, type Metadata } from "./api";
+import { Clients, type Client } from "./clients";
 import { suggestions } from "./suggestions";
 
 const EVERY_MS = 60_000;
@@ -18,10 +19,11 @@ export function uses(expr: string, metric: string): boolean {
 }
 
 async function details(name: string) {
-  const [series, groups] = await Promise.all([
+  const [series, groups, clients] = await Promise.all([
     get<Labels[]>("series", { "match[]": `{__name__=${JSON.stringify(name)}}`, limit: SERIES_MAX }), rules({ exclude_alerts: "true" }),
+    get<Client[]>("status/metric_usage", { metric: name }),
   ]);
-  return { series: series.data, needed: groups.flatMap((group) => group.rules).filter((rule) => uses(rule.query, name)) };
+  return { series: series.data, clients, needed: groups.flatMap((group) => group.rules).filter((rule) => uses(rule.query, name)) };
 }
 
 export function MetricDetails({ name, about }: { name: string; about: Metadata | undefined }) {
@@ -34,6 +36,7 @@ export function MetricDetails({ name, about }: { name: string; about: Metadata |
       <li key={text}><span class="soft">{text}</span> <a class="mono expression" href={queryAddress(panel)}>{panel.expr}</a></li>)}</ul>
     {error && <Note kind="error">{error}</Note>}
     {data && <Uses name={name} series={data.series} needed={data.needed} />}
+    {data && <Clients clients={data.clients.data} warnings={data.clients.warnings} />}
   </section>;
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use crate::harness::{NO_SCRAPES, Node, WrittenSeries, eventually, now_ms, send, write_request};
+use crate::harness::{NO_SCRAPES, Node, WrittenSeries, aligned_past_ms, eventually, now_ms, send, write_request};
 
 const WRITE_HEADERS: [(&str, &str); 2] = [("content-encoding", "snappy"), ("content-type", "application/x-protobuf")];
 
@@ -30,7 +30,7 @@ fn feed(address: &str, start: i64, next: &AtomicI64, stop: &AtomicBool) -> i64 {
 fn acknowledged_samples_survive_kills() {
     // Checkpoints and seals happen within the test, so that kills hit those too.
     let mut node = Node::start(NO_SCRAPES, &["--storage.checkpoint-interval=1s", "--storage.seal-interval=1m"]);
-    let start = now_ms() / 60_000 * 60_000 - 3 * 3600 * 1000;
+    let start = aligned_past_ms(3);
     let next = AtomicI64::new(0);
     for round in 0..6 {
         let stop = AtomicBool::new(false);
@@ -92,7 +92,7 @@ fn late_samples_within_the_window_are_kept_in_order() {
 #[test]
 fn sealed_data_is_read_together_with_the_head() {
     let node = Node::start(NO_SCRAPES, &["--storage.seal-interval=1m"]);
-    let start = now_ms() / 60_000 * 60_000 - 3 * 3600 * 1000;
+    let start = aligned_past_ms(3);
     for minute in 0..100 {
         let samples: Vec<(i64, f64)> =
             (0..6).map(|i| (start + minute * 60_000 + i * 10_000, (minute * 6 + i) as f64)).collect();

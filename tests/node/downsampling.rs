@@ -3,9 +3,7 @@
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{NO_SCRAPES, Node, eventually, now_ms};
-
-const MINUTE_MS: i64 = 60_000;
+use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, eventually};
 
 /// With a counter whose first 24 minutes are sealed, compacted and copied. Also answers when it begins, in seconds, and where its files are.
 fn node_with_copies(flags: &[&str]) -> (Node, i64, TempDir) {
@@ -16,7 +14,7 @@ fn node_with_copies(flags: &[&str]) -> (Node, i64, TempDir) {
         NO_SCRAPES,
         &[&[url.as_str(), "--storage.seal-interval=1m", "--storage.downsampling"], flags].concat(),
     );
-    let start_ms = (now_ms() / (60 * MINUTE_MS) - 3) * 60 * MINUTE_MS;
+    let start_ms = aligned_past_ms(3);
     let labels = [("__name__", "m_total"), ("instance", "a"), ("job", "b")];
     // A block is sealed once the newest sample is 65 minutes later.
     let samples: Vec<_> = (0..95 * 6).map(|at| (start_ms + at * 10_000, (at * at) as f64)).collect();

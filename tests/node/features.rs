@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 
-use crate::harness::{Node, eventually, now_ms};
+use crate::harness::{Node, aligned_past_ms, eventually};
 
 const STEP_MS: i64 = 15_000;
 /// Of more time than late samples may be behind, so that blocks are sealed.
@@ -47,7 +47,7 @@ fn scraping(address: &str) -> String {
 
 #[test]
 fn start_timestamps_types_and_units_are_kept() {
-    let start = now_ms() / 60_000 * 60_000 - 3 * 3600 * 1000;
+    let start = aligned_past_ms(3);
     let features = "--enable-feature=st-storage,use-start-timestamps,type-and-unit-labels";
     let arguments = ["--storage.checkpoint-interval=1s", "--storage.seal-interval=1m", features];
     let mut node = Node::start(&scraping(&expose(counter(start))), &arguments);
@@ -72,7 +72,7 @@ fn start_timestamps_types_and_units_are_kept() {
 
 #[test]
 fn a_zero_sample_is_where_a_counter_began() {
-    let start = now_ms() / 60_000 * 60_000 - 3 * 3600 * 1000;
+    let start = aligned_past_ms(3);
     let node = Node::start(&scraping(&expose(counter(start))), &["--enable-feature=created-timestamp-zero-ingestion"]);
     let time = |ms: i64| Some(ms as f64 / 1000.0);
     eventually("the target is scraped", || node.number("a_seconds_total", time(start)).is_some());

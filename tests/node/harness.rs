@@ -397,6 +397,14 @@ pub fn now_ms() -> i64 {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as i64
 }
 
+/// A time at least `hours` ago from which samples are sealed and compacted alike whenever a test runs: the start of an hour, and of the
+/// widest window of compaction for `--storage.seal-interval=1m`, which has 336 minutes.
+pub fn aligned_past_ms(hours: i64) -> i64 {
+    const HOUR_MS: i64 = 3_600_000;
+    const PERIOD_MS: i64 = 28 * HOUR_MS;
+    (now_ms() - hours * HOUR_MS) / PERIOD_MS * PERIOD_MS
+}
+
 /// Prints why a test does nothing here. Past the capture of a test's output, which nobody sees when the test passes.
 pub fn skipped(reason: &str) {
     let _ = writeln!(std::io::stderr(), "skipped: {reason}");

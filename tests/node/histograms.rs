@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, compress, eventually, field, now_ms, varint};
+use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, aligned_past_ms, compress, eventually, field, varint};
 
 const STEP_MS: i64 = 15_000;
 /// Of more time than late samples may be behind, so that blocks are sealed.
@@ -47,7 +47,7 @@ fn request(start: i64) -> Vec<u8> {
 #[test]
 fn histograms_are_the_same_in_the_head_in_files_and_after_a_kill() {
     let mut node = Node::start(NO_SCRAPES, &["--storage.checkpoint-interval=1s", "--storage.seal-interval=1m"]);
-    let start = now_ms() / 60_000 * 60_000 - 3 * 3600 * 1000;
+    let start = aligned_past_ms(3);
     let last = HISTOGRAMS - 1;
     let end = (start + last * STEP_MS) as f64 / 1000.0;
     assert_eq!(node.post("/api/v1/write", &WRITE_HEADERS, &request(start)).0, 204);

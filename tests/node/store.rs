@@ -6,7 +6,7 @@ use std::process::Output;
 use serde_json::Value;
 
 use crate::command_line::text;
-use crate::harness::{NO_SCRAPES, Node, binary, eventually, now_ms};
+use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, binary, eventually};
 use crate::import::{blocks, check, found, import, kept_block};
 
 const ADMIN: &str = "--web.enable-admin-api";
@@ -119,7 +119,7 @@ fn series_are_kept_as_long_as_their_rule_says() {
     const MINUTES: i64 = 80;
     const SEALED: i64 = 12;
     let node = Node::start(NO_SCRAPES, &[ADMIN, "--storage.seal-interval=1m"]);
-    let start_ms = now_ms() / 60_000 * 60_000 - 3 * 3_600_000;
+    let start_ms = aligned_past_ms(3);
     let labels = ["kept", "more", "debug"].map(|name| [("__name__", name), ("instance", "a"), ("job", "b")]);
     for ts in (start_ms..start_ms + MINUTES * 60_000).step_by(10_000) {
         let sample = [(ts, (ts as f64).sin())];

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{PARTITIONS, list, wait_at_rest};
-use crate::harness::{BINARY, NO_SCRAPES, Node, binary, eventually, eventually_within, free_port, now_ms};
+use crate::harness::{BINARY, NO_SCRAPES, Node, aligned_past_ms, binary, eventually, eventually_within, free_port};
 
 const BUCKET: &str = "s3://test/some/prefix";
 const SERIES: usize = 8;
@@ -119,7 +119,7 @@ fn assert_whole(node: &Node, start_ms: i64, minutes: i64, series: usize) {
 #[test]
 fn a_bucket_at_a_bad_time_loses_nothing_doubles_nothing_and_keeps_no_rest() {
     let Some(mut cluster) = Cluster::start() else { return };
-    let start_ms = now_ms() / MINUTE_MS * MINUTE_MS - 5 * 60 * MINUTE_MS;
+    let start_ms = aligned_past_ms(5);
     let mut minutes = 0;
     // Ninety minutes: the first ones are sealed once the newest sample is 65 minutes later.
     for round in 0..3 {

@@ -172,6 +172,10 @@ impl Log {
         true
     }
 
+    pub fn entries(&self) -> usize {
+        self.entries.len()
+    }
+
     pub fn get(&self, key: &LogKey) -> Option<&Arc<Entry>> {
         self.entries.get(key).map(|(_, entry)| entry)
     }

@@ -82,6 +82,11 @@ impl Now {
                 plain("alertmanager_dispatcher_aggregation_groups", "Number of active aggregation groups", |it| {
                     it.groups
                 })?,
+                plain(
+                    "pharos_notification_log_entries",
+                    "Entries of the notification log on this node: one for each group of alerts and integration. Nodes that hear each other have the same.",
+                    |it| it.log_entries,
+                )?,
                 plain("alertmanager_receivers", "Number of configured receivers.", |it| it.receivers)?,
                 plain("alertmanager_integrations", "Number of configured integrations.", |it| it.integrations)?,
                 plain("alertmanager_inhibition_rules", "Number of configured inhibition rules.", |it| {

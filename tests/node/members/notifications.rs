@@ -96,6 +96,10 @@ fn receivers_are_told_once_and_hear_the_end_though_a_node_dies() {
     eventually("every node has the alert", || {
         cluster.nodes.iter().all(|node| metric(node, "alertmanager_alerts{state=\"active\"}") == Some(1.0))
     });
+    // What only one node knows to have sent dies with it (ADR 7).
+    eventually("every node knows of the notification", || {
+        cluster.nodes.iter().all(|node| metric(node, "pharos_notification_log_entries ") == Some(1.0))
+    });
 
     let evaluates = |node: &Node| node.get("/metrics").1.contains("prometheus_rule_group_rules{");
     let leader = cluster.nodes.iter().position(evaluates).expect("a node evaluates the group");

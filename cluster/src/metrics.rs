@@ -1,6 +1,6 @@
 //! What the crate counts. Names that Prometheus uses for its write-ahead log are kept where the meaning is the same.
 
-use pharos_model::metrics::{counter, counters, gauge};
+use pharos_model::metrics::{counter, counters, gauge, register};
 use pharos_wal::metrics::LogMetrics;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Registry};
 
@@ -229,7 +229,5 @@ impl ControllerMetrics {
 
 fn histogram(registry: &Registry, name: &str, help: &str) -> prometheus::Result<Histogram> {
     let buckets = prometheus::exponential_buckets(0.0001, 4.0, 10)?;
-    let histogram = Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets))?;
-    registry.register(Box::new(histogram.clone()))?;
-    Ok(histogram)
+    register(registry, Histogram::with_opts(HistogramOpts::new(name, help).buckets(buckets))?)
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pharos_model::TimestampMs;
+use pharos_model::metrics;
 use pharos_model::summary::SummaryVec;
 use prometheus::{
     GaugeVec, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
@@ -41,84 +42,104 @@ impl DiscoveryMetrics {
     pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let metrics = Self {
             name: "scrape",
-            failed_configs: IntGaugeVec::new(
-                Opts::new(
-                    "prometheus_sd_failed_configs",
-                    "Current number of service discovery configurations that failed to load.",
-                ),
+            failed_configs: metrics::gauges(
+                registry,
+                "prometheus_sd_failed_configs",
+                "Current number of service discovery configurations that failed to load.",
                 &["name"],
             )?,
-            discovered_targets: IntGaugeVec::new(
-                Opts::new("prometheus_sd_discovered_targets", "Current number of discovered targets."),
+            discovered_targets: metrics::gauges(
+                registry,
+                "prometheus_sd_discovered_targets",
+                "Current number of discovered targets.",
                 &["name", "config"],
             )?,
-            received_updates: IntCounterVec::new(
-                Opts::new(
-                    "prometheus_sd_received_updates_total",
-                    "Total number of update events received from the SD providers.",
-                ),
+            received_updates: metrics::counters(
+                registry,
+                "prometheus_sd_received_updates_total",
+                "Total number of update events received from the SD providers.",
                 &["name"],
             )?,
-            refresh_failures: IntCounterVec::new(
-                Opts::new(
-                    "prometheus_sd_refresh_failures_total",
-                    "Number of refresh failures for the given SD mechanism.",
-                ),
+            refresh_failures: metrics::counters(
+                registry,
+                "prometheus_sd_refresh_failures_total",
+                "Number of refresh failures for the given SD mechanism.",
                 &["mechanism", "config"],
             )?,
-            dns_lookups: IntCounter::new("prometheus_sd_dns_lookups_total", "The number of DNS-SD lookups.")?,
-            dns_lookup_failures: IntCounter::new(
+            dns_lookups: metrics::counter(
+                registry,
+                "prometheus_sd_dns_lookups_total",
+                "The number of DNS-SD lookups.",
+            )?,
+            dns_lookup_failures: metrics::counter(
+                registry,
                 "prometheus_sd_dns_lookup_failures_total",
                 "The number of DNS-SD lookup failures.",
             )?,
-            http_failures: IntCounter::new(
+            http_failures: metrics::counter(
+                registry,
                 "prometheus_sd_http_failures_total",
                 "Number of HTTP service discovery refresh failures.",
             )?,
-            file_read_errors: IntCounter::new(
+            file_read_errors: metrics::counter(
+                registry,
                 "prometheus_sd_file_read_errors_total",
                 "The number of File-SD read errors.",
             )?,
-            file_watcher_errors: IntCounter::new(
+            file_watcher_errors: metrics::counter(
+                registry,
                 "prometheus_sd_file_watcher_errors_total",
                 "The number of File-SD errors caused by filesystem watch failures.",
             )?,
-            file_mtime: GaugeVec::new(
-                Opts::new(
-                    "prometheus_sd_file_mtime_seconds",
-                    "Timestamp (mtime) of files read by FileSD. Timestamp is set at read time.",
-                ),
-                &["filename"],
+            file_mtime: metrics::register(
+                registry,
+                GaugeVec::new(
+                    Opts::new(
+                        "prometheus_sd_file_mtime_seconds",
+                        "Timestamp (mtime) of files read by FileSD. Timestamp is set at read time.",
+                    ),
+                    &["filename"],
+                )?,
             )?,
             consul: ConsulMetrics::register(registry, &QUANTILES)?,
             kubernetes: KubernetesMetrics::register(registry)?,
-            updates: IntCounterVec::new(
-                Opts::new("prometheus_sd_updates_total", "Total number of update events sent to the SD consumers."),
+            updates: metrics::counters(
+                registry,
+                "prometheus_sd_updates_total",
+                "Total number of update events sent to the SD consumers.",
                 &["name"],
             )?,
-            last_update: GaugeVec::new(
-                Opts::new(
-                    "prometheus_sd_last_update_timestamp_seconds",
-                    "Timestamp of the last update sent to the SD consumers.",
-                ),
-                &["name", "config"],
+            last_update: metrics::register(
+                registry,
+                GaugeVec::new(
+                    Opts::new(
+                        "prometheus_sd_last_update_timestamp_seconds",
+                        "Timestamp of the last update sent to the SD consumers.",
+                    ),
+                    &["name", "config"],
+                )?,
             )?,
-            refresh_duration: SummaryVec::new(
-                "prometheus_sd_refresh_duration_seconds",
-                "The duration of a refresh in seconds for the given SD mechanism.",
-                ["mechanism", "config"],
-                &QUANTILES,
+            refresh_duration: metrics::register(
+                registry,
+                SummaryVec::new(
+                    "prometheus_sd_refresh_duration_seconds",
+                    "The duration of a refresh in seconds for the given SD mechanism.",
+                    ["mechanism", "config"],
+                    &QUANTILES,
+                )?,
             )?,
-            refresh_duration_histogram: HistogramVec::new(
-                HistogramOpts::new(
-                    "prometheus_sd_refresh_duration_histogram_seconds",
-                    "The duration of a refresh for the given SD mechanism.",
-                )
-                .buckets(vec![0.01, 0.1, 1.0, 10.0]),
-                &["mechanism"],
+            refresh_duration_histogram: metrics::register(
+                registry,
+                HistogramVec::new(
+                    HistogramOpts::new(
+                        "prometheus_sd_refresh_duration_histogram_seconds",
+                        "The duration of a refresh for the given SD mechanism.",
+                    )
+                    .buckets(vec![0.01, 0.1, 1.0, 10.0]),
+                    &["mechanism"],
+                )?,
             )?,
         };
-        metrics.register(registry)?;
         Ok(metrics.there_from_the_start())
     }
 
@@ -133,23 +154,6 @@ impl DiscoveryMetrics {
         self.received_updates.with_label_values(&[self.name]);
         self.updates.with_label_values(&[self.name]);
         self
-    }
-
-    fn register(&self, registry: &Registry) -> Result<(), prometheus::Error> {
-        registry.register(Box::new(self.failed_configs.clone()))?;
-        registry.register(Box::new(self.discovered_targets.clone()))?;
-        registry.register(Box::new(self.received_updates.clone()))?;
-        registry.register(Box::new(self.refresh_failures.clone()))?;
-        registry.register(Box::new(self.dns_lookups.clone()))?;
-        registry.register(Box::new(self.dns_lookup_failures.clone()))?;
-        registry.register(Box::new(self.http_failures.clone()))?;
-        registry.register(Box::new(self.file_read_errors.clone()))?;
-        registry.register(Box::new(self.file_watcher_errors.clone()))?;
-        registry.register(Box::new(self.file_mtime.clone()))?;
-        registry.register(Box::new(self.updates.clone()))?;
-        registry.register(Box::new(self.last_update.clone()))?;
-        registry.register(Box::new(self.refresh_duration.clone()))?;
-        registry.register(Box::new(self.refresh_duration_histogram.clone()))
     }
 
     pub(super) fn refreshed(&self, mechanism: &str, job: &str, took: Duration) {

@@ -12,6 +12,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::metrics;
 use parking_lot::Mutex;
 use prometheus::{IntCounterVec, Opts, Registry};
 
@@ -101,8 +102,7 @@ impl Supervisor {
             "pharos_task_restarts_total",
             "How often a background task of the node was restarted after a panic or an error.",
         );
-        let restarts = IntCounterVec::new(restarts, &["task"])?;
-        registry.register(Box::new(restarts.clone()))?;
+        let restarts = metrics::register(registry, IntCounterVec::new(restarts, &["task"])?)?;
         Ok(Self { shared: Arc::new(Shared { clock, sleep, restarts, failures: Mutex::default() }) })
     }
 

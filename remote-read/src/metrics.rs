@@ -1,6 +1,7 @@
 //! `prometheus_remote_read_client_*`, as Prometheus names them.
 
-use prometheus::{DEFAULT_BUCKETS, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
+use pharos_model::metrics;
+use prometheus::{DEFAULT_BUCKETS, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
 /// The metrics of all stores.
 #[derive(Clone, Debug)]
@@ -13,23 +14,27 @@ pub struct Metrics {
 impl Metrics {
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let name = |name: &str| format!("prometheus_remote_read_client_{name}");
-        let total = IntCounterVec::new(
-            Opts::new(name("queries_total"), "The total number of remote read queries."),
+        let total = metrics::counters(
+            registry,
+            &name("queries_total"),
+            "The total number of remote read queries.",
             &["remote_name", "url", "response_type", "code"],
         )?;
-        let running = IntGaugeVec::new(
-            Opts::new(name("queries"), "The number of in-flight remote read queries."),
+        let running = metrics::gauges(
+            registry,
+            &name("queries"),
+            "The number of in-flight remote read queries.",
             &["remote_name", "url"],
         )?;
         let help = "Histogram of the latency for remote read requests. Note that for streamed responses this is only the duration of the initial call and does not include the processing of the stream.";
         let buckets = DEFAULT_BUCKETS.iter().copied().chain([25.0, 60.0]).collect();
-        let duration = HistogramVec::new(
-            HistogramOpts::new(name("request_duration_seconds"), help).buckets(buckets),
-            &["remote_name", "url", "response_type"],
+        let duration = metrics::register(
+            registry,
+            HistogramVec::new(
+                HistogramOpts::new(name("request_duration_seconds"), help).buckets(buckets),
+                &["remote_name", "url", "response_type"],
+            )?,
         )?;
-        registry.register(Box::new(total.clone()))?;
-        registry.register(Box::new(running.clone()))?;
-        registry.register(Box::new(duration.clone()))?;
         Ok(Self { total, running, duration })
     }
 

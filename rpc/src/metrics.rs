@@ -1,7 +1,7 @@
 //! What the network counts. Per-node metrics are labelled with the node's id and go with the node.
 
 use pharos_model::NodeId;
-use pharos_model::metrics::{counter, counters, gauge, gauges};
+use pharos_model::metrics::{counter, counters, gauge, gauges, register};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
 use crate::peers::{CallError, Method};
@@ -123,11 +123,13 @@ impl RpcMetrics {
             &["direction"],
         )?;
         let peer = &["node"];
-        let throttled = prometheus::Counter::new(
-            "pharos_rpc_upload_throttled_seconds_total",
-            "Time that uploads waited because of their rate limit.",
+        let throttled = register(
+            registry,
+            prometheus::Counter::new(
+                "pharos_rpc_upload_throttled_seconds_total",
+                "Time that uploads waited because of their rate limit.",
+            )?,
         )?;
-        registry.register(Box::new(throttled.clone()))?;
         let class = |direction: &str| Classes {
             groups: calls.with_label_values(&[direction, "groups"]),
             application: calls.with_label_values(&[direction, "application"]),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use pharos_cluster::meta::Documents;
 use pharos_cluster::status::NodeName;
 use pharos_config::{ConfigError, Loaded};
+use pharos_model::metrics;
 use pharos_model::{Clock, TimestampMs};
 use pharos_node::{Node, RetentionRules};
 use prometheus::{Gauge, IntGauge, Opts, Registry};
@@ -77,26 +78,32 @@ pub(super) struct Metrics {
 
 impl Metrics {
     pub(super) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let successful = Gauge::with_opts(Opts::new(
-            "prometheus_config_last_reload_successful",
-            "Whether the last configuration reload attempt was successful.",
-        ))?;
-        let success_timestamp = Gauge::with_opts(Opts::new(
-            "prometheus_config_last_reload_success_timestamp_seconds",
-            "Timestamp of the last successful configuration reload.",
-        ))?;
-        let hash = Gauge::with_opts(Opts::new(
-            "pharos_config_hash",
-            "Hash of the configuration in force: where nodes differ in it, they go by different ones.",
-        ))?;
-        let document_version = IntGauge::new(
+        let successful = metrics::register(
+            registry,
+            Gauge::with_opts(Opts::new(
+                "prometheus_config_last_reload_successful",
+                "Whether the last configuration reload attempt was successful.",
+            ))?,
+        )?;
+        let success_timestamp = metrics::register(
+            registry,
+            Gauge::with_opts(Opts::new(
+                "prometheus_config_last_reload_success_timestamp_seconds",
+                "Timestamp of the last successful configuration reload.",
+            ))?,
+        )?;
+        let hash = metrics::register(
+            registry,
+            Gauge::with_opts(Opts::new(
+                "pharos_config_hash",
+                "Hash of the configuration in force: where nodes differ in it, they go by different ones.",
+            ))?,
+        )?;
+        let document_version = metrics::gauge(
+            registry,
             "pharos_config_document_version",
             "Version of the document that the configuration in force is from, 0 if it is from a file.",
         )?;
-        registry.register(Box::new(successful.clone()))?;
-        registry.register(Box::new(success_timestamp.clone()))?;
-        registry.register(Box::new(hash.clone()))?;
-        registry.register(Box::new(document_version.clone()))?;
         Ok(Self { successful, success_timestamp, hash, document_version })
     }
 

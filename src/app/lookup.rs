@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use pharos_model::metrics;
 use pharos_query::QueryError;
 use pharos_query::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
 use pharos_query::memory::{Account, MEMORY_WAIT_MAX, MemoryKind, MemoryWaits};
@@ -21,11 +22,11 @@ pub struct LookupGate {
 
 impl LookupGate {
     pub fn new(concurrency_max: usize, registry: &Registry) -> Result<Self, prometheus::Error> {
-        let requests = IntGauge::new(
+        let requests = metrics::gauge(
+            registry,
             "pharos_metadata_requests",
             "Requests about series and targets that are being answered or wait. As many are answered at a time as queries are.",
         )?;
-        registry.register(Box::new(requests.clone()))?;
         Ok(Self { turns: Semaphore::new(concurrency_max.min(Semaphore::MAX_PERMITS)), requests })
     }
 }

@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 
 use chrono::{DateTime, SecondsFormat, Utc};
+use pharos_model::metrics;
 use pharos_model::{Clock, TimestampMs};
 use pharos_query::engine::{EndedQuery, QueryLog};
 use pharos_query::{Engine, QueryStats};
@@ -38,11 +39,12 @@ struct QueryLogFile {
 
 impl QueryLogs {
     pub fn register(clock: Arc<dyn Clock>, registry: &Registry) -> Result<Self, prometheus::Error> {
-        let enabled = IntGauge::new("prometheus_engine_query_log_enabled", "State of the query log.")?;
-        let failures =
-            IntCounter::new("prometheus_engine_query_log_failures_total", "The number of query log failures.")?;
-        registry.register(Box::new(enabled.clone()))?;
-        registry.register(Box::new(failures.clone()))?;
+        let enabled = metrics::gauge(registry, "prometheus_engine_query_log_enabled", "State of the query log.")?;
+        let failures = metrics::counter(
+            registry,
+            "prometheus_engine_query_log_failures_total",
+            "The number of query log failures.",
+        )?;
         Ok(Self { clock, enabled, failures })
     }
 

@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use http_body::Body as _;
 use http_body_util::BodyExt;
+use pharos_model::metrics;
 use prometheus::{IntCounter, Registry};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -64,11 +65,11 @@ impl BodyError {
 impl BodyReader {
     /// `timeout` is for one whole body.
     pub fn new(timeout: Duration, registry: &Registry) -> Result<Self, prometheus::Error> {
-        let refused = IntCounter::new(
+        let refused = metrics::counter(
+            registry,
             "pharos_http_bodies_refused_total",
             "Requests rejected because the memory for request bodies was in use.",
         )?;
-        registry.register(Box::new(refused.clone()))?;
         Ok(Self { budget: Arc::new(Semaphore::new(BUFFERED_BYTES_MAX)), timeout, refused })
     }
 

@@ -8,9 +8,8 @@ use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
-use prometheus::{
-    Histogram, HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, TextEncoder, exponential_buckets,
-};
+use pharos_model::metrics;
+use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounterVec, Registry, TextEncoder, exponential_buckets};
 
 use super::guarded_body::observed_until_sent;
 use crate::app::App;
@@ -27,23 +26,34 @@ pub struct HttpMetrics {
 
 impl HttpMetrics {
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let requests = IntCounterVec::new(
-            Opts::new("prometheus_http_requests_total", "Counter of HTTP requests."),
+        let requests = metrics::counters(
+            registry,
+            "prometheus_http_requests_total",
+            "Counter of HTTP requests.",
             &["handler", "code"],
         )?;
-        let duration = HistogramVec::new(
-            HistogramOpts::new("prometheus_http_request_duration_seconds", "Histogram of latencies for HTTP requests.")
+        let duration = metrics::register(
+            registry,
+            HistogramVec::new(
+                HistogramOpts::new(
+                    "prometheus_http_request_duration_seconds",
+                    "Histogram of latencies for HTTP requests.",
+                )
                 .buckets(vec![0.1, 0.2, 0.4, 1.0, 3.0, 8.0, 20.0, 60.0, 120.0]),
-            &["handler"],
+                &["handler"],
+            )?,
         )?;
-        let size = HistogramVec::new(
-            HistogramOpts::new("prometheus_http_response_size_bytes", "Histogram of response size for HTTP requests.")
+        let size = metrics::register(
+            registry,
+            HistogramVec::new(
+                HistogramOpts::new(
+                    "prometheus_http_response_size_bytes",
+                    "Histogram of response size for HTTP requests.",
+                )
                 .buckets(exponential_buckets(100.0, 10.0, 8)?),
-            &["handler"],
+                &["handler"],
+            )?,
         )?;
-        registry.register(Box::new(requests.clone()))?;
-        registry.register(Box::new(duration.clone()))?;
-        registry.register(Box::new(size.clone()))?;
         Ok(Self { requests, duration, size, alertmanager: alertmanager::Metrics::register(registry)? })
     }
 }

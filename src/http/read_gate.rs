@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pharos_model::metrics;
 use prometheus::{IntGauge, Registry};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -16,11 +17,11 @@ pub struct ReadGate {
 
 impl ReadGate {
     pub fn new(limits: ReadLimits, registry: &Registry) -> Result<Self, prometheus::Error> {
-        let queries = IntGauge::new(
+        let queries = metrics::gauge(
+            registry,
             "prometheus_remote_read_handler_queries",
             "The current number of remote read queries that are either in execution or queued on the handler.",
         )?;
-        registry.register(Box::new(queries.clone()))?;
         let turns = limits.concurrent_max.unwrap_or(Semaphore::MAX_PERMITS).min(Semaphore::MAX_PERMITS);
         Ok(Self { turns: Arc::new(Semaphore::new(turns)), queries })
     }

@@ -15,6 +15,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
+use pharos_model::metrics;
 use prometheus::{IntCounter, Registry};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
@@ -36,11 +37,11 @@ pub struct SendTimeout {
 
 impl SendTimeout {
     pub fn register(limit: Duration, registry: &Registry) -> Result<Self, prometheus::Error> {
-        let given_up = IntCounter::new(
+        let given_up = metrics::counter(
+            registry,
             "pharos_http_unread_answers_total",
             "Answers that were given up because the client read nothing of them for --web.read-timeout.",
         )?;
-        registry.register(Box::new(given_up.clone()))?;
         Ok(Self { limit, given_up })
     }
 

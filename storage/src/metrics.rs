@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use pharos_model::metrics;
 use pharos_model::{PartitionId, TenantId, duration};
-use prometheus::core::Collector;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, IntGaugeVec, Opts, Registry};
 
 use crate::tenant_labels::TenantLabels;
@@ -90,15 +90,15 @@ impl FileTotals {
 impl StorageMetrics {
     /// Registers all of them. Fails only when they are registered already.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let counter = |name, help| keep(registry, IntCounter::new(name, help)?);
-        let gauge = |name, help| keep(registry, IntGauge::new(name, help)?);
+        let counter = |name, help| metrics::counter(registry, name, help);
+        let gauge = |name, help| metrics::gauge(registry, name, help);
         Ok(Self {
             blocks_loaded: gauge("prometheus_tsdb_blocks_loaded", "Number of data files in the current manifests.")?,
             blocks_bytes: gauge(
                 "prometheus_tsdb_storage_blocks_bytes",
                 "Bytes of all data files and their indexes in the current manifests.",
             )?,
-            tenant_bytes: keep(
+            tenant_bytes: metrics::register(
                 registry,
                 IntGaugeVec::new(
                     Opts::new(
@@ -129,7 +129,7 @@ impl StorageMetrics {
                 "pharos_storage_compaction_pending_files",
                 "Data files that wait to be compacted in the partitions that this node leads.",
             )?,
-            compaction_seconds: keep(registry, Histogram::with_opts(compaction_seconds())?)?,
+            compaction_seconds: metrics::register(registry, Histogram::with_opts(compaction_seconds())?)?,
             compaction_read_bytes: counter(
                 "pharos_storage_compaction_read_bytes_total",
                 "Bytes of data files that were compacted.",
@@ -169,7 +169,7 @@ impl StorageMetrics {
                 "pharos_storage_files_with_deleted_samples",
                 "Data files that may still have samples which were deleted by request. They are being written anew.",
             )?,
-            files: keep(
+            files: metrics::register(
                 registry,
                 IntGaugeVec::new(
                     Opts::new(
@@ -201,7 +201,7 @@ impl StorageMetrics {
 }
 
 fn by_resolution(registry: &Registry, name: &str, help: &str) -> prometheus::Result<IntGaugeVec> {
-    keep(registry, IntGaugeVec::new(Opts::new(name, help), &["resolution"])?)
+    metrics::gauges(registry, name, help, &["resolution"])
 }
 
 /// A merge takes from milliseconds to hours.
@@ -248,9 +248,4 @@ impl StorageMetrics {
             self.downsampled_bytes.with_label_values(&[&resolution]).add(*bytes);
         }
     }
-}
-
-pub(crate) fn keep<M: Collector + Clone + 'static>(registry: &Registry, metric: M) -> prometheus::Result<M> {
-    registry.register(Box::new(metric.clone()))?;
-    Ok(metric)
 }

@@ -1,6 +1,6 @@
 //! What the log counts. Names that Prometheus uses for its write-ahead log are kept where the meaning is the same.
 
-use pharos_model::metrics::{counter, gauge};
+use pharos_model::metrics::{counter, gauge, register};
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, Registry};
 
 /// All metrics of a log. Clones share the same counters.
@@ -30,8 +30,7 @@ impl LogMetrics {
         let sync =
             HistogramOpts::new("prometheus_tsdb_wal_fsync_duration_seconds", "Duration of write-ahead log fsync.")
                 .buckets(prometheus::exponential_buckets(0.0001, 2.0, 16)?);
-        let sync_seconds = Histogram::with_opts(sync)?;
-        registry.register(Box::new(sync_seconds.clone()))?;
+        let sync_seconds = register(registry, Histogram::with_opts(sync)?)?;
         Ok(Self {
             sync_seconds,
             corruptions: counter(

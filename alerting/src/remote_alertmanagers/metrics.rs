@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use pharos_model::metrics;
 use pharos_model::summary::SummaryVec;
 use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
 
@@ -46,28 +47,23 @@ pub(super) struct AlertmanagerMetrics {
 impl Metrics {
     /// Creates the metrics and registers them. Fails when the registry has them already.
     pub(super) fn register(registry: &Registry, queue_capacity: usize) -> Result<Self, prometheus::Error> {
-        let counter = |name: &str, help: &str| -> Result<IntCounterVec, prometheus::Error> {
-            let counter = IntCounterVec::new(Opts::new(name, help), &[LABEL])?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
-        };
-        let gauge = |name: &str, help: &str| -> Result<IntGauge, prometheus::Error> {
-            let gauge = IntGauge::new(name, help)?;
-            registry.register(Box::new(gauge.clone()))?;
-            Ok(gauge)
-        };
+        let counter = |name: &str, help: &str| metrics::counters(registry, name, help, &[LABEL]);
+        let gauge = |name: &str, help: &str| metrics::gauge(registry, name, help);
         let queue_length = Opts::new("prometheus_notifications_queue_length", "Alerts that wait to be sent.");
-        let queue_length = IntGaugeVec::new(queue_length, &[LABEL])?;
-        registry.register(Box::new(queue_length.clone()))?;
+        let queue_length = metrics::register(registry, IntGaugeVec::new(queue_length, &[LABEL])?)?;
         let latency = "prometheus_notifications_latency_seconds";
-        let latency = SummaryVec::new(latency, "How long requests with alerts take.", [LABEL], &QUANTILES)?;
-        registry.register(Box::new(latency.clone()))?;
+        let latency = metrics::register(
+            registry,
+            SummaryVec::new(latency, "How long requests with alerts take.", [LABEL], &QUANTILES)?,
+        )?;
         let latency_histogram = HistogramOpts::new(
             "prometheus_notifications_latency_histogram_seconds",
             "How long requests with alerts take, as a histogram.",
         );
-        let latency_histogram = HistogramVec::new(latency_histogram.buckets(vec![0.01, 0.1, 1.0, 10.0]), &[LABEL])?;
-        registry.register(Box::new(latency_histogram.clone()))?;
+        let latency_histogram = metrics::register(
+            registry,
+            HistogramVec::new(latency_histogram.buckets(vec![0.01, 0.1, 1.0, 10.0]), &[LABEL])?,
+        )?;
         gauge("prometheus_notifications_queue_capacity", "Most alerts that wait for one Alertmanager.")?
             .set(i64::try_from(queue_capacity).unwrap_or(i64::MAX));
         let families = Families {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pharos_model::TimestampMs;
+use pharos_model::metrics;
 use pharos_model::summary::SummaryVec;
 use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, Opts, Registry};
 
@@ -50,20 +51,20 @@ pub(super) struct GroupMetrics {
 impl RuleMetrics {
     /// Fails when the registry has them already.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let counter = |name: &str, help: &str| -> Result<IntCounterVec, prometheus::Error> {
-            let counter = IntCounterVec::new(Opts::new(format!("prometheus_rule_{name}_total"), help), &[GROUP_LABEL])?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
+        let counter = |name: &str, help: &str| {
+            metrics::counters(registry, &format!("prometheus_rule_{name}_total"), help, &[GROUP_LABEL])
         };
-        let gauge = |name: &str, help: &str| -> Result<GaugeVec, prometheus::Error> {
-            let gauge = GaugeVec::new(Opts::new(format!("prometheus_rule_group_{name}"), help), &[GROUP_LABEL])?;
-            registry.register(Box::new(gauge.clone()))?;
-            Ok(gauge)
+        let gauge = |name: &str, help: &str| {
+            metrics::register(
+                registry,
+                GaugeVec::new(Opts::new(format!("prometheus_rule_group_{name}"), help), &[GROUP_LABEL])?,
+            )
         };
-        let summary = |name: &str, help: &str, quantiles| -> Result<SummaryVec<0>, prometheus::Error> {
-            let summary = SummaryVec::new(&format!("prometheus_rule_{name}_duration_seconds"), help, [], quantiles)?;
-            registry.register(Box::new(summary.clone()))?;
-            Ok(summary)
+        let summary = |name: &str, help: &str, quantiles| {
+            metrics::register(
+                registry,
+                SummaryVec::new(&format!("prometheus_rule_{name}_duration_seconds"), help, [], quantiles)?,
+            )
         };
         Ok(Self {
             rule_duration: summary("evaluation", "The duration for a rule to execute.", &RULE_QUANTILES)?,

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry};
+use pharos_model::metrics;
+use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Registry};
 
 use super::{FailureReason, SendResult};
 use crate::config::KINDS;
@@ -25,23 +26,18 @@ pub struct Metrics {
 impl Metrics {
     /// Creates the metrics and registers them. Fails when the registry has them already.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let counter = |name: &str, help: &str, labels: &[&str]| -> Result<IntCounterVec, prometheus::Error> {
-            let counter = IntCounterVec::new(Opts::new(name, help), labels)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
-        };
+        let counter = |name: &str, help: &str, labels: &[&str]| metrics::counters(registry, name, help, labels);
         let latency = HistogramOpts::new(
             "alertmanager_notification_latency_seconds",
             "How long attempts to tell a receiver take.",
         )
         .buckets(vec![1.0, 5.0, 10.0, 15.0, 20.0]);
-        let latency = HistogramVec::new(latency, &[LABEL])?;
-        registry.register(Box::new(latency.clone()))?;
-        let recipients_rejected = IntCounter::new(
+        let latency = metrics::register(registry, HistogramVec::new(latency, &[LABEL])?)?;
+        let recipients_rejected = metrics::counter(
+            registry,
             "pharos_notification_recipients_refused_total",
             "Recipients of mail that the mail server refused while it accepted others.",
         )?;
-        registry.register(Box::new(recipients_rejected.clone()))?;
         let metrics = Self {
             recipients_rejected,
             notifications: counter("alertmanager_notifications_total", "Notifications that were begun.", &[LABEL])?,

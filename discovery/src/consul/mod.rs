@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use pharos_config::TargetGroup;
 use pharos_config::discovery::ConsulSdConfig;
+use pharos_model::metrics;
 use prometheus::{IntCounter, Registry};
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -201,21 +202,22 @@ pub(super) struct ConsulMetrics {
 
 impl ConsulMetrics {
     pub(super) fn register(registry: &Registry, quantiles: &'static [f64]) -> Result<Self, prometheus::Error> {
-        let metrics = Self {
-            failures: IntCounter::new(
+        Ok(Self {
+            failures: metrics::counter(
+                registry,
                 "prometheus_sd_consul_rpc_failures_total",
                 "The number of Consul RPC call failures.",
             )?,
-            duration: pharos_model::summary::SummaryVec::new(
-                "prometheus_sd_consul_rpc_duration_seconds",
-                "The duration of a Consul RPC call in seconds.",
-                ["endpoint", "call"],
-                quantiles,
+            duration: metrics::register(
+                registry,
+                pharos_model::summary::SummaryVec::new(
+                    "prometheus_sd_consul_rpc_duration_seconds",
+                    "The duration of a Consul RPC call in seconds.",
+                    ["endpoint", "call"],
+                    quantiles,
+                )?,
             )?,
-        };
-        registry.register(Box::new(metrics.failures.clone()))?;
-        registry.register(Box::new(metrics.duration.clone()))?;
-        Ok(metrics)
+        })
     }
 }
 

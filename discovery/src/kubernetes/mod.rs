@@ -23,6 +23,7 @@ mod tests;
 use std::time::Duration;
 
 use pharos_config::discovery::{AttachMetadata, KubernetesSdConfig};
+use pharos_model::metrics;
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -124,16 +125,14 @@ impl KubernetesMetrics {
             "Total number of HTTP requests to the Kubernetes API by status code.",
         );
         let metrics = Self {
-            events: IntCounterVec::new(events, &["role", "event"])?,
-            failures: IntCounter::new(
+            events: metrics::register(registry, IntCounterVec::new(events, &["role", "event"])?)?,
+            failures: metrics::counter(
+                registry,
                 "prometheus_sd_kubernetes_failures_total",
                 "The number of failed WATCH/LIST requests.",
             )?,
-            requests: IntCounterVec::new(requests, &["status_code"])?,
+            requests: metrics::register(registry, IntCounterVec::new(requests, &["status_code"])?)?,
         };
-        registry.register(Box::new(metrics.events.clone()))?;
-        registry.register(Box::new(metrics.failures.clone()))?;
-        registry.register(Box::new(metrics.requests.clone()))?;
         for kind in [Kind::Node, Kind::Pod, Kind::Service, Kind::Endpoints, Kind::EndpointSlice, Kind::Ingress] {
             Change::ALL.iter().for_each(|change| metrics.count_by(kind, *change, 0));
         }

@@ -1,6 +1,7 @@
 //! What the receiver counts about itself.
 
-use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
+use pharos_model::metrics;
+use prometheus::{IntCounter, IntCounterVec, IntGauge, Registry};
 
 /// Registered once for each node.
 #[derive(Clone, Debug)]
@@ -19,21 +20,9 @@ pub struct Metrics {
 impl Metrics {
     /// Fails when the registry has metrics of these names already.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let counter = |name: &str, help: &str| -> prometheus::Result<IntCounter> {
-            let counter = IntCounter::with_opts(Opts::new(name, help))?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
-        };
-        let by = |name: &str, help: &str, label: &str| -> prometheus::Result<IntCounterVec> {
-            let counter = IntCounterVec::new(Opts::new(name, help), &[label])?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
-        };
-        let gauge = |name: &str, help: &str| -> prometheus::Result<IntGauge> {
-            let gauge = IntGauge::with_opts(Opts::new(name, help))?;
-            registry.register(Box::new(gauge.clone()))?;
-            Ok(gauge)
-        };
+        let counter = |name: &str, help: &str| metrics::counter(registry, name, help);
+        let by = |name: &str, help: &str, label: &str| metrics::counters(registry, name, help, &[label]);
+        let gauge = |name: &str, help: &str| metrics::gauge(registry, name, help);
         Ok(Self {
             samples: counter(
                 "pharos_remote_write_samples_total",

@@ -1,7 +1,8 @@
 //! Metrics of scraping under the names that Prometheus' dashboards and alerts use.
 
+use pharos_model::metrics;
 use pharos_model::summary::SummaryVec;
-use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry};
+use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 
 const QUANTILES: [f64; 5] = [0.01, 0.05, 0.5, 0.9, 0.99];
 
@@ -54,36 +55,20 @@ pub struct ScrapeMetrics {
 impl ScrapeMetrics {
     /// Creates the metrics and registers them. Fails when the registry has them already.
     pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let counter = |name: &str, help: &str| -> Result<IntCounter, prometheus::Error> {
-            let counter = IntCounter::new(name, help)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
+        let counter = |name: &str, help: &str| metrics::counter(registry, name, help);
+        let by_job = |name: &str, help: &str| metrics::counters(registry, name, help, &["scrape_job"]);
+        let gauge = |name: &str, help: &str| metrics::gauges(registry, name, help, &["scrape_job"]);
+        let summary = |name: &str, help: &str, label| {
+            metrics::register(registry, SummaryVec::new(name, help, [label], &QUANTILES)?)
         };
-        let by_job = |name: &str, help: &str| -> Result<IntCounterVec, prometheus::Error> {
-            let counter = IntCounterVec::new(Opts::new(name, help), &["scrape_job"])?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
+        let histogram = |name: &str, help: &str, label, buckets| {
+            metrics::register(registry, HistogramVec::new(HistogramOpts::new(name, help).buckets(buckets), &[label])?)
         };
-        let gauge = |name: &str, help: &str| -> Result<IntGaugeVec, prometheus::Error> {
-            let gauge = IntGaugeVec::new(Opts::new(name, help), &["scrape_job"])?;
-            registry.register(Box::new(gauge.clone()))?;
-            Ok(gauge)
-        };
-        let summary = |name: &str, help: &str, label| -> Result<SummaryVec, prometheus::Error> {
-            let summary = SummaryVec::new(name, help, [label], &QUANTILES)?;
-            registry.register(Box::new(summary.clone()))?;
-            Ok(summary)
-        };
-        let histogram = |name: &str, help: &str, label, buckets| -> Result<HistogramVec, prometheus::Error> {
-            let histogram = HistogramVec::new(HistogramOpts::new(name, help).buckets(buckets), &[label])?;
-            registry.register(Box::new(histogram.clone()))?;
-            Ok(histogram)
-        };
-        let body_bytes = IntGauge::new(
+        let body_bytes = metrics::gauge(
+            registry,
             "pharos_target_scrape_body_bytes",
             "Memory of the scraped bodies that are being read or stored.",
         )?;
-        registry.register(Box::new(body_bytes.clone()))?;
         let interval_buckets = vec![0.01, 0.1, 1.0, 10.0, 60.0, 120.0];
         Ok(Self {
             interval_length: summary(

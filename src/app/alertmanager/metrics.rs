@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use pharos_alerting::alertmanager::{Alertmanager, Counts};
 use pharos_model::TimestampMs;
+use pharos_model::metrics;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, IntGauge, IntGaugeVec, Opts, Registry};
@@ -33,11 +34,7 @@ struct Now {
 
 impl Metrics {
     pub(super) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let gauge = |name: &str, help: &str| -> Result<Gauge, prometheus::Error> {
-            let gauge = Gauge::new(name, help)?;
-            registry.register(Box::new(gauge.clone()))?;
-            Ok(gauge)
-        };
+        let gauge = |name: &str, help: &str| metrics::register(registry, Gauge::new(name, help)?);
         let watched = Arc::default();
         registry.register(Box::new(Now::new(Arc::clone(&watched))?))?;
         Ok(Self {

@@ -7,6 +7,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use pharos_alerting::alerts::merge::PostedAlert;
 use pharos_model::TimestampMs;
+use pharos_model::metrics;
 use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
 use super::HttpMetrics;
@@ -39,33 +40,40 @@ impl Metrics {
             "Histogram of latencies for HTTP requests.",
         );
         let metrics = Self {
-            duration: HistogramVec::new(duration, &["handler", "method", "code"])?,
-            in_flight: IntGauge::with_opts(
-                opts("alertmanager_http_requests_in_flight", "Current number of HTTP requests being processed.")
-                    .const_label("method", "get"),
+            duration: metrics::register(registry, HistogramVec::new(duration, &["handler", "method", "code"])?)?,
+            in_flight: metrics::register(
+                registry,
+                IntGauge::with_opts(
+                    opts("alertmanager_http_requests_in_flight", "Current number of HTTP requests being processed.")
+                        .const_label("method", "get"),
+                )?,
             )?,
-            received: IntCounterVec::new(
-                of_version("alertmanager_alerts_received_total", "The total number of received alerts."),
-                &["status"],
+            received: metrics::register(
+                registry,
+                IntCounterVec::new(
+                    of_version("alertmanager_alerts_received_total", "The total number of received alerts."),
+                    &["status"],
+                )?,
             )?,
-            invalid: IntCounter::with_opts(of_version(
-                "alertmanager_alerts_invalid_total",
-                "The total number of received alerts that were invalid.",
-            ))?,
-            limited: IntCounter::with_opts(opts(
-                "alertmanager_alerts_limited_total",
-                "Alerts that were dropped because as many fire under their name as may.",
-            ))?,
+            invalid: metrics::register(
+                registry,
+                IntCounter::with_opts(of_version(
+                    "alertmanager_alerts_invalid_total",
+                    "The total number of received alerts that were invalid.",
+                ))?,
+            )?,
+            limited: metrics::register(
+                registry,
+                IntCounter::with_opts(opts(
+                    "alertmanager_alerts_limited_total",
+                    "Alerts that were dropped because as many fire under their name as may.",
+                ))?,
+            )?,
         };
         for status in ["firing", "resolved"] {
             metrics.received.with_label_values(&[status]);
         }
         registry.register(Box::new(build))?;
-        registry.register(Box::new(metrics.duration.clone()))?;
-        registry.register(Box::new(metrics.in_flight.clone()))?;
-        registry.register(Box::new(metrics.received.clone()))?;
-        registry.register(Box::new(metrics.invalid.clone()))?;
-        registry.register(Box::new(metrics.limited.clone()))?;
         Ok(metrics)
     }
 

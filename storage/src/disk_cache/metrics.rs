@@ -1,9 +1,9 @@
 //! Metrics of the disk cache.
 
+use pharos_model::metrics::register;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
 use super::Piece;
-use crate::metrics::keep;
 
 #[derive(Clone, Debug)]
 pub struct DiskCacheMetrics {
@@ -16,11 +16,11 @@ pub struct DiskCacheMetrics {
 
 impl DiskCacheMetrics {
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let counter = |name, help| keep(registry, IntCounter::new(name, help)?);
-        let gauge = |name, help| keep(registry, IntGauge::new(name, help)?);
+        let counter = |name, help| register(registry, IntCounter::new(name, help)?);
+        let gauge = |name, help| register(registry, IntGauge::new(name, help)?);
         let requests =
             Opts::new("pharos_storage_disk_cache_requests_total", "Indexes and pages looked for in the disk cache.");
-        let requests = keep(registry, IntCounterVec::new(requests, &["kind", "result"])?)?;
+        let requests = register(registry, IntCounterVec::new(requests, &["kind", "result"])?)?;
         for kind in ["index", "page"] {
             ["hit", "miss"].iter().for_each(|result| drop(requests.with_label_values(&[kind, result])));
         }

@@ -1,6 +1,7 @@
 //! Counts what is asked of the store, and for whom: what a tenant's data costs where requests and traffic are paid for.
 
-use prometheus::{IntCounterVec, IntGauge, Opts, Registry};
+use pharos_model::metrics;
+use prometheus::{IntCounterVec, IntGauge, Registry};
 
 use crate::keys::ROOT;
 use crate::tenant_labels::TenantLabels;
@@ -23,16 +24,12 @@ pub struct ObjectMetrics {
 impl ObjectMetrics {
     /// Registers the counters. Fails only when they are registered already.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
-        let counters = |name: &str, help: &str, labels: &[&str]| {
-            let counters = IntCounterVec::new(Opts::new(name, help), labels)?;
-            registry.register(Box::new(counters.clone()))?;
-            Ok::<_, prometheus::Error>(counters)
-        };
-        let retries = IntGauge::new(
+        let counters = |name: &str, help: &str, labels: &[&str]| metrics::counters(registry, name, help, labels);
+        let retries = metrics::gauge(
+            registry,
             "pharos_object_store_pending_retries",
             "Objects that could not be deleted, listed or copied and are tried again. Nothing waits for them.",
         )?;
-        registry.register(Box::new(retries.clone()))?;
         Ok(Self {
             retries,
             tenants: TenantLabels::default(),

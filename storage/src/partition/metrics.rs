@@ -4,9 +4,10 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
 use pharos_append::RejectReason;
+use pharos_model::metrics;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
-use prometheus::{Gauge, IntCounter, IntCounterVec, IntGauge, Opts, Registry};
+use prometheus::{Gauge, IntCounter, IntGauge, Registry};
 
 use super::state::State;
 use crate::head::AppendCounts;
@@ -48,14 +49,9 @@ pub(super) struct Counters {
 impl Metrics {
     /// Makes the metrics and registers them. Once for each registry.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let counter = |name: &str, help: &str| {
-            let counter = IntCounter::new(name, help)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok::<_, prometheus::Error>(counter)
-        };
+        let counter = |name: &str, help: &str| metrics::counter(registry, name, help);
         let float_counter = |name: &str, help: &str| {
-            let counters = IntCounterVec::new(Opts::new(name, help), &["type"])?;
-            registry.register(Box::new(counters.clone()))?;
+            let counters = metrics::counters(registry, name, help, &["type"])?;
             Ok::<_, prometheus::Error>(counters.with_label_values(&[FLOAT]))
         };
         let heads = Arc::default();

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use pharos_config::fs::Disk;
+use pharos_fs::Disk;
 use pharos_model::Clock;
 use pharos_model::clock::SystemClock;
 use prometheus::Registry;

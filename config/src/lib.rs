@@ -3,7 +3,7 @@
 //!
 //! Reads and describes only: scraping, discovery and HTTP clients are built from these types elsewhere. Sections that
 //! nothing uses yet are checked and kept all the same, and [`Loaded::warnings`] names them. What a section means whoever
-//! uses it is here too: [`relabel`] applies its rules, [`fs`] is where files named in it come from.
+//! uses it is here too: [`relabel`] applies its rules.
 
 pub mod load;
 
@@ -21,7 +21,6 @@ pub mod label_limits;
 pub mod relabel;
 
 pub mod error;
-pub mod fs;
 pub mod scalar;
 
 pub mod block;

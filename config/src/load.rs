@@ -15,7 +15,7 @@ use super::scrape::{PROTOBUF_FIRST_PROTOCOLS, ScrapeConfig};
 use super::server::RetentionConfig;
 use super::yaml::parse_first;
 use super::{Config, error::Invalid, unused};
-use crate::fs::{FileSystem, read_text};
+use pharos_fs::{ConfigFiles, read_text};
 
 pub use super::yaml::parse;
 
@@ -50,14 +50,14 @@ pub struct Defaults {
 }
 
 /// Loads `path`. A failure names the file and, where it lies in its text, the line; nothing has been changed then.
-pub fn load(path: &Path, fs: &dyn FileSystem, environment: &Lookup<'_>) -> Result<Loaded, ConfigError> {
+pub fn load(path: &Path, fs: &dyn ConfigFiles, environment: &Lookup<'_>) -> Result<Loaded, ConfigError> {
     load_with(path, fs, environment, Defaults::default())
 }
 
 /// As [`load`], where feature flags changed defaults.
 pub fn load_with(
     path: &Path,
-    fs: &dyn FileSystem,
+    fs: &dyn ConfigFiles,
     environment: &Lookup<'_>,
     defaults: Defaults,
 ) -> Result<Loaded, ConfigError> {
@@ -79,7 +79,7 @@ pub struct ConfigText<'a> {
 /// As [`load_with`], for a text that is in no file.
 pub fn load_text(
     ConfigText { name, dir, text }: ConfigText<'_>,
-    fs: &dyn FileSystem,
+    fs: &dyn ConfigFiles,
     environment: &Lookup<'_>,
     defaults: Defaults,
 ) -> Result<Loaded, ConfigError> {
@@ -144,7 +144,7 @@ impl Validate for ScrapeConfigFile {}
 
 fn all_scrape_configs(
     config: &Config,
-    fs: &dyn FileSystem,
+    fs: &dyn ConfigFiles,
     texts: &mut XxHash3_64,
 ) -> Result<Vec<Arc<ScrapeConfig>>, ConfigError> {
     let mut jobs: Vec<Arc<ScrapeConfig>> = config.scrape_configs.iter().cloned().map(Arc::new).collect();
@@ -173,7 +173,7 @@ fn all_scrape_configs(
     Ok(jobs)
 }
 
-fn all_matches(what: &'static str, patterns: &[String], fs: &dyn FileSystem) -> Result<Vec<PathBuf>, ConfigError> {
+fn all_matches(what: &'static str, patterns: &[String], fs: &dyn ConfigFiles) -> Result<Vec<PathBuf>, ConfigError> {
     let mut paths = Vec::new();
     for pattern in patterns {
         let found = fs.glob(pattern).map_err(|source| ConfigError::Glob { what, pattern: pattern.clone(), source })?;

@@ -7,7 +7,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use super::*;
-use crate::fs::{Disk, FileSystem as _};
+use pharos_fs::{ConfigFiles as _, Disk};
 
 const MODULE: &str = "github.com/prometheus/prometheus@v0.316.0";
 

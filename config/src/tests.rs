@@ -6,8 +6,8 @@ use std::path::Path;
 
 use super::server::RetentionConfig;
 use super::*;
-use crate::fs::InMemory;
 use crate::scrape_protocol::ScrapeProtocol;
+use pharos_fs::InMemory;
 
 fn load_text(text: &str) -> Result<Loaded, ConfigError> {
     let fs = InMemory::new([("/etc/p/prometheus.yml", text)]);

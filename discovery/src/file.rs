@@ -9,8 +9,8 @@ use std::time::Duration;
 use notify::{EventKind, RecommendedWatcher, RecursiveMode, Watcher};
 use pharos_config::TargetGroup;
 use pharos_config::discovery::{FileSdConfig, groups_from_json};
-use pharos_config::fs::{FileSystem, read_text};
 use pharos_config::load::parse;
+use pharos_fs::{ConfigFiles, read_text};
 use tokio::sync::Notify;
 use tracing::error;
 
@@ -21,7 +21,7 @@ const FILE_LABEL: &str = "__meta_filepath";
 
 pub(super) struct FileDiscovery {
     config: FileSdConfig,
-    fs: Arc<dyn FileSystem>,
+    fs: Arc<dyn ConfigFiles>,
     metrics: DiscoveryMetrics,
     groups: BTreeMap<PathBuf, Vec<TargetGroup>>,
     /// Told by the watcher's thread; many changes make one refresh.
@@ -129,7 +129,7 @@ impl FileDiscovery {
 }
 
 /// The groups of a file, which is JSON or YAML by its name.
-pub fn read_groups(fs: &dyn FileSystem, path: &Path) -> Result<Vec<TargetGroup>, String> {
+pub fn read_groups(fs: &dyn ConfigFiles, path: &Path) -> Result<Vec<TargetGroup>, String> {
     let text = read_text(fs, path).map_err(|error| error.to_string())?;
     if path.extension().is_some_and(|ext| ext.eq_ignore_ascii_case("json")) {
         return groups_from_json(&text).map_err(|error| error.to_string());

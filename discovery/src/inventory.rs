@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue};
-use pharos_config::fs::read_text;
 use pharos_config::{HttpClientConfig, Secret, TargetGroup};
+use pharos_fs::read_text;
 use pharos_http_client::ClientContext;
 use pharos_http_client::cloud::{self, CloudError, Clouds};
 use pharos_model::LabelSet;

@@ -1,9 +1,10 @@
-//! All access to the files of a node's storage folder: log, head, checkpoints, caches.
+//! All access to files: [`FileSystem`] for a node's storage folder (log, head, checkpoints, caches), [`ConfigFiles`] for the operator's.
 //!
 //! [`Disk`] is the machine's. For tests, `sim` is a disk in memory that loses power, and `faults` the machine's with a full disk or bad
 //! sectors in its way. What is promised is what POSIX does: written bytes survive power loss after [`File::sync_data`], names (created,
 //! renamed, removed) after [`FileSystem::sync_dir`] of their directory.
 
+mod config_files;
 mod disk;
 #[cfg(any(test, feature = "simulation"))]
 pub mod faults;
@@ -18,6 +19,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+pub use config_files::{ConfigFiles, FILE_BYTES_MAX, InMemory, problem, read_text};
 pub use disk::Disk;
 pub use map::Map;
 

@@ -2,8 +2,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::HeaderValue;
-use pharos_config::fs::FileSystem;
 use pharos_config::{HttpClientConfig, Secret};
+use pharos_fs::ConfigFiles;
 
 use super::{ClientError, secret_file};
 
@@ -20,7 +20,7 @@ impl SecretSource {
         if path.is_empty() { Self::Inline(inline) } else { Self::File { what, path } }
     }
 
-    pub(super) fn fetch(&self, fs: &dyn FileSystem) -> Result<Secret, ClientError> {
+    pub(super) fn fetch(&self, fs: &dyn ConfigFiles) -> Result<Secret, ClientError> {
         match self {
             Self::Inline(secret) => Ok(secret.clone()),
             Self::File { what, path } => secret_file(fs, path, || format!("{what}: unable to read file {path}")),
@@ -53,7 +53,7 @@ impl Credentials {
         }
     }
 
-    pub(super) fn header(&self, fs: &dyn FileSystem) -> Result<Option<HeaderValue>, ClientError> {
+    pub(super) fn header(&self, fs: &dyn ConfigFiles) -> Result<Option<HeaderValue>, ClientError> {
         match self {
             Self::None => Ok(None),
             Self::Basic { username, password } => basic(&username.fetch(fs)?, &password.fetch(fs)?).map(Some),

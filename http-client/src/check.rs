@@ -46,8 +46,8 @@ fn each_client(
 mod tests {
     use std::path::Path;
 
-    use pharos_config::fs::Disk;
     use pharos_config::{ConfigText, Defaults, load_text};
+    use pharos_fs::Disk;
     use pharos_model::clock::SystemClock;
 
     use super::*;

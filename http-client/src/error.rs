@@ -4,7 +4,6 @@ use std::error::Error as _;
 use std::io;
 
 use hyper_util::client::legacy;
-use pharos_config::fs;
 use pharos_model::labels::quote;
 use reqwest::Url;
 
@@ -13,7 +12,7 @@ use super::shown;
 /// Why a client cannot be built or a request not be made ready. Never contains a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    #[error("unable to read {what}: open {path}: {}", fs::problem(source))]
+    #[error("unable to read {what}: open {path}: {}", pharos_fs::problem(source))]
     SecretFile { what: String, path: String, source: io::Error },
     /// Fails requests and not the configuration.
     #[error("the proxy speaks {0}, and only HTTP and SOCKS5 are supported")]

@@ -28,9 +28,9 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 use parking_lot::Mutex;
-use pharos_config::fs::{FileSystem, read_text};
 use pharos_config::http::ProxyConfig;
 use pharos_config::{HttpClientConfig, RedactedUrl, Secret};
+use pharos_fs::{ConfigFiles, read_text};
 use pharos_model::Clock;
 use reqwest::{Client, RequestBuilder, Response, Url};
 
@@ -60,7 +60,7 @@ const IDLE_CONNECTIONS_PER_HOST_MAX: usize = 1000;
 #[derive(Clone, Debug)]
 pub struct ClientContext {
     /// Where secrets and certificates are read.
-    pub fs: Arc<dyn FileSystem>,
+    pub fs: Arc<dyn ConfigFiles>,
     /// Tells when OAuth 2.0 tokens expire.
     pub clock: Arc<dyn Clock>,
     /// Proxies that the process' environment names; used by clients with `proxy_from_environment`.
@@ -169,7 +169,7 @@ impl HttpClient {
 }
 
 /// A secret in a file, without the white space around it. `what` it is, for the error.
-fn secret_file(fs: &dyn FileSystem, path: &str, what: impl FnOnce() -> String) -> Result<Secret, ClientError> {
+fn secret_file(fs: &dyn ConfigFiles, path: &str, what: impl FnOnce() -> String) -> Result<Secret, ClientError> {
     let text = read_text(fs, Path::new(path));
     let text = text.map_err(|source| ClientError::SecretFile { what: what(), path: path.to_owned(), source })?;
     Ok(Secret::new(text.trim()))

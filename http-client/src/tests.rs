@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::HeaderMap;
-use pharos_config::fs::InMemory;
 use pharos_config::load::parse;
+use pharos_fs::InMemory;
 use pharos_model::clock::ManualClock;
 use pharos_test_server::{TestServer, redirect, respond};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};

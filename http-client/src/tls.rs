@@ -7,8 +7,8 @@
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
-use pharos_config::fs::FileSystem;
 use pharos_config::http::{TlsConfig, TlsVersion};
+use pharos_fs::ConfigFiles;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::CryptoProvider;
@@ -38,7 +38,7 @@ pub(super) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
 
 /// TLS for protocols other than HTTP. Certificates in files are read now.
-pub fn tls_client(config: &TlsConfig, fs: &Arc<dyn FileSystem>) -> Result<ClientConfig, ClientError> {
+pub fn tls_client(config: &TlsConfig, fs: &Arc<dyn ConfigFiles>) -> Result<ClientConfig, ClientError> {
     let material = TlsMaterial::new(config.clone(), fs.clone());
     let mut client = material.load()?.client_config(false)?;
     client.alpn_protocols.clear();
@@ -49,7 +49,7 @@ pub fn tls_client(config: &TlsConfig, fs: &Arc<dyn FileSystem>) -> Result<Client
 #[derive(Debug)]
 pub(super) struct TlsMaterial {
     config: TlsConfig,
-    fs: Arc<dyn FileSystem>,
+    fs: Arc<dyn ConfigFiles>,
 }
 
 /// Certificates and keys as they are now. Not printed: it holds the key.
@@ -63,7 +63,7 @@ pub(super) struct TlsFiles<'a> {
 }
 
 impl TlsMaterial {
-    pub(super) fn new(config: TlsConfig, fs: Arc<dyn FileSystem>) -> Self {
+    pub(super) fn new(config: TlsConfig, fs: Arc<dyn ConfigFiles>) -> Self {
         Self { config, fs }
     }
 

@@ -147,8 +147,8 @@ fn warnings(flags: &RetentionConfig, limits: &RetentionConfig, knows_capacity: b
 mod tests {
     use std::path::Path;
 
-    use pharos_config::fs::InMemory;
     use pharos_config::load_with;
+    use pharos_fs::InMemory;
 
     use super::*;
 

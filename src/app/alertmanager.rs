@@ -19,7 +19,7 @@ use pharos_alerting::rules::configured_group::ConfiguredGroup;
 use pharos_alerting::send;
 use pharos_alerting::template::notification::Templates;
 use pharos_cluster::meta::Documents;
-use pharos_config::fs::{Disk, read_text};
+use pharos_fs::{Disk, read_text};
 use pharos_model::Matcher;
 use pharos_model::supervisor::Need;
 use pharos_node::Node;

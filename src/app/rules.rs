@@ -15,7 +15,7 @@ use pharos_alerting::rules::manager::{Leadership, Ports, RuleManager, Settings};
 use pharos_alerting::rules::metrics::RuleMetrics;
 use pharos_alerting::rules::restore::OutageOptions;
 use pharos_config::Loaded;
-use pharos_config::fs::{Disk, read_text};
+use pharos_fs::{Disk, read_text};
 use pharos_model::LabelSet;
 use pharos_promql::ParserOptions;
 use prometheus::Registry;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use http::HeaderValue;
 use pharos_append::Sink;
 use pharos_config::Loaded;
-use pharos_config::fs::Disk;
 use pharos_discovery::{Discovery, DiscoveryMetrics, DiscoveryOptions, ServiceAccount, system_resolver};
+use pharos_fs::Disk;
 use pharos_http_client::cloud::Clouds;
 use pharos_http_client::{ClientContext, EnvironmentProxies, check_clients};
 use pharos_ingest::scrape::{

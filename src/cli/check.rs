@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use pharos_config::fs::{Disk, FileSystem};
 use pharos_config::{Loaded, PromDuration, load};
+use pharos_fs::{ConfigFiles, Disk};
 use pharos_http_client::check_clients_and_credentials;
 use pharos_ingest::scrape::check::check_files;
 use pharos_model::TimestampMs;
@@ -136,7 +136,7 @@ fn check(file: &Path, alone: bool) -> anyhow::Result<Loaded> {
 #[derive(Debug)]
 struct DiskWithoutGlobs;
 
-impl FileSystem for DiskWithoutGlobs {
+impl ConfigFiles for DiskWithoutGlobs {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         Disk.read(path)
     }

@@ -18,9 +18,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
-use pharos_config::fs::{FileSystem, read_text};
 use pharos_config::load::parse;
 use pharos_config::{ParseError, Secret};
+use pharos_fs::{ConfigFiles, read_text};
 use pharos_model::go_duration;
 use serde::Deserialize;
 
@@ -94,7 +94,7 @@ pub enum WebConfigError {
 }
 
 /// Whether a node would start with a file: it and the certificates that it names are read. Returns warnings.
-pub fn check(path: &Path, fs: &dyn FileSystem) -> Result<Vec<String>, WebConfigError> {
+pub fn check(path: &Path, fs: &dyn ConfigFiles) -> Result<Vec<String>, WebConfigError> {
     let config = WebConfig::parse(path, &read(fs, path)?)?;
     if let Some(tls) = &config.tls {
         tls.server(&tls.read(path.parent().unwrap_or(Path::new("")), fs)?, config.http2)?;
@@ -102,7 +102,7 @@ pub fn check(path: &Path, fs: &dyn FileSystem) -> Result<Vec<String>, WebConfigE
     Ok(config.warnings)
 }
 
-fn read(fs: &dyn FileSystem, path: &Path) -> Result<String, WebConfigError> {
+fn read(fs: &dyn ConfigFiles, path: &Path) -> Result<String, WebConfigError> {
     read_text(fs, path).map_err(|source| WebConfigError::Read { path: path.to_owned(), source })
 }
 

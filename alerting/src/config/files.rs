@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use pharos_config::fs::{FileSystem, read_text};
+use pharos_fs::{ConfigFiles, read_text};
 
 use super::Config;
 use super::print::{ToYamlValue, YamlValue};
@@ -12,7 +12,7 @@ const FREE: [&str; 8] = ["payload", "details", "fields", "headers", "attributes"
 
 impl Config {
     /// A remark on each that cannot be read now.
-    pub fn unreadable_files(&self, fs: &dyn FileSystem) -> Vec<String> {
+    pub fn unreadable_files(&self, fs: &dyn ConfigFiles) -> Vec<String> {
         let mut warnings = Vec::new();
         for receiver in &self.receivers {
             let mut files = Vec::new();
@@ -48,7 +48,7 @@ fn find(key: &str, value: &YamlValue, found: &mut Vec<(String, String)>) {
 
 #[cfg(test)]
 mod tests {
-    use pharos_config::fs::InMemory;
+    use pharos_fs::InMemory;
 
     use super::*;
     use crate::matcher::Grammar;

@@ -119,9 +119,9 @@ mod tests {
     use std::time::Duration;
 
     use ::http::HeaderValue;
-    use pharos_config::fs::Disk;
     use pharos_config::load::parse;
     use pharos_discovery::DiscoveryMetrics;
+    use pharos_fs::Disk;
     use pharos_http_client::EnvironmentProxies;
     use pharos_model::clock::ManualClock;
     use pharos_test_server::{TestServer, respond};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use pharos_config::fs::FileSystem;
+use pharos_fs::ConfigFiles;
 use pharos_model::Clock;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tracing::warn;
@@ -18,7 +18,7 @@ pub(super) struct SenderContext {
     pub(super) kind: &'static str,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) metrics: Metrics,
-    pub(super) files: Arc<dyn FileSystem>,
+    pub(super) files: Arc<dyn ConfigFiles>,
     templates: Arc<Templates>,
 }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use parking_lot::Mutex;
 use pharos_config::Secret;
 use pharos_config::error::MASK;
-use pharos_config::fs::{FileSystem, read_text};
+use pharos_fs::{ConfigFiles, read_text};
 use serde_json::{Map, Value as Json};
 use url::Url;
 
@@ -24,7 +24,7 @@ const SECRET_BYTES_MIN: usize = 4;
 pub(super) struct Renderer<'a> {
     pub(super) message: &'a Message,
     texts: Texts<'a>,
-    files: &'a dyn FileSystem,
+    files: &'a dyn ConfigFiles,
     /// Why templates failed.
     problems: Mutex<Vec<String>>,
     /// What no error may say.
@@ -32,7 +32,7 @@ pub(super) struct Renderer<'a> {
 }
 
 impl<'a> Renderer<'a> {
-    pub(super) fn new(message: &'a Message, texts: Texts<'a>, files: &'a dyn FileSystem) -> Self {
+    pub(super) fn new(message: &'a Message, texts: Texts<'a>, files: &'a dyn ConfigFiles) -> Self {
         Self { message, texts, files, problems: Mutex::default(), hidden: Mutex::default() }
     }
 

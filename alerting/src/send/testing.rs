@@ -7,7 +7,7 @@ use std::sync::Arc;
 use http::HeaderValue;
 use http::request::Parts;
 use parking_lot::Mutex;
-use pharos_config::fs::InMemory;
+use pharos_fs::InMemory;
 use pharos_model::LabelSet;
 use pharos_model::clock::ManualClock;
 use pharos_test_server::{TestServer, respond};

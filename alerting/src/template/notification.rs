@@ -14,7 +14,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use pharos_config::fs::{FileSystem, read_text};
+use pharos_fs::{ConfigFiles, read_text};
 use tracing::warn;
 
 use super::library::{Library, Source};
@@ -80,7 +80,7 @@ impl Default for Templates {
 
 impl Templates {
     /// Reads the files that match any of some patterns. One that finds nothing is no error: its files may come later.
-    pub fn read(fs: &dyn FileSystem, patterns: &[String]) -> Result<Self, String> {
+    pub fn read(fs: &dyn ConfigFiles, patterns: &[String]) -> Result<Self, String> {
         let mut files = Vec::new();
         for pattern in patterns {
             for path in fs.glob(pattern).map_err(|error| format!("{pattern}: {error}"))? {

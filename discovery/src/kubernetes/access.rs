@@ -6,10 +6,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use pharos_config::discovery::KubernetesSdConfig;
-use pharos_config::fs::{FileSystem, read_text};
 use pharos_config::http::{Authorization, ProxyConfig, TlsConfig};
 use pharos_config::scalar::without_password;
 use pharos_config::{HttpClientConfig, ParseError};
+use pharos_fs::{ConfigFiles, read_text};
 use reqwest::Url;
 
 use super::exec::ExecConfig;
@@ -72,7 +72,7 @@ impl Access {
     pub(super) fn new(
         config: &KubernetesSdConfig,
         account: &ServiceAccount,
-        fs: &dyn FileSystem,
+        fs: &dyn ConfigFiles,
     ) -> Result<Self, AccessError> {
         if !config.kubeconfig_file.is_empty() {
             let ClusterClient { server, http, exec } = kubeconfig::read(Path::new(&config.kubeconfig_file), fs)?;
@@ -87,7 +87,7 @@ impl Access {
         }
     }
 
-    fn of_pod(account: &ServiceAccount, wants_namespace: bool, fs: &dyn FileSystem) -> Result<Self, AccessError> {
+    fn of_pod(account: &ServiceAccount, wants_namespace: bool, fs: &dyn ConfigFiles) -> Result<Self, AccessError> {
         let ServiceAccount { api_host: host, api_port: port, .. } = account;
         if host.is_empty() || port.is_empty() {
             return Err(AccessError::NotInPod);
@@ -128,8 +128,8 @@ fn server_url(text: &str, http: &HttpClientConfig) -> Result<Url, AccessError> {
 
 #[cfg(test)]
 mod tests {
-    use pharos_config::fs::InMemory;
     use pharos_config::load::parse;
+    use pharos_fs::InMemory;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use pharos_config::Secret;
-use pharos_config::fs::read_text;
+use pharos_fs::read_text;
 use reqwest::Url;
 use ring::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;

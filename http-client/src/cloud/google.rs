@@ -6,7 +6,7 @@ use std::path::Path;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use pharos_config::Secret;
-use pharos_config::fs::read_text;
+use pharos_fs::read_text;
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Mutex;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use http::header::AUTHORIZATION;
 use pharos_config::Secret;
-use pharos_config::fs::InMemory;
+use pharos_fs::InMemory;
 use pharos_model::clock::ManualClock;
 use pharos_test_server::{TestServer, respond};
 use serde_json::{Value, json};

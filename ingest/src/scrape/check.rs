@@ -3,16 +3,16 @@
 
 use pharos_config::discovery::{FileSdConfig, TargetGroup};
 use pharos_config::error::Invalid;
-use pharos_config::fs::FileSystem;
 use pharos_config::{Loaded, ScrapeConfig};
 use pharos_discovery::read_groups;
+use pharos_fs::ConfigFiles;
 use pharos_model::LabelSet;
 use pharos_model::labels::quote;
 
 use super::target::{discovered_labels, keep, targets_of};
 
 /// Fails where a file or a target cannot be used; texts are of what is odd but holds.
-pub fn check_files(loaded: &Loaded, fs: &dyn FileSystem) -> Result<Vec<String>, Invalid> {
+pub fn check_files(loaded: &Loaded, fs: &dyn ConfigFiles) -> Result<Vec<String>, Invalid> {
     let mut odd = Vec::new();
     for pattern in loaded.config.rule_files.iter().filter(|pattern| !pattern.contains('*')) {
         if glob(fs, pattern)?.is_empty() {
@@ -31,14 +31,14 @@ pub fn check_files(loaded: &Loaded, fs: &dyn FileSystem) -> Result<Vec<String>, 
     Ok(odd)
 }
 
-fn glob(fs: &dyn FileSystem, pattern: &str) -> Result<Vec<std::path::PathBuf>, Invalid> {
+fn glob(fs: &dyn ConfigFiles, pattern: &str) -> Result<Vec<std::path::PathBuf>, Invalid> {
     fs.glob(pattern).map_err(|error| Invalid::new(format!("{}: {error}", quote(pattern))))
 }
 
 fn target_files(
     configs: &[FileSdConfig],
     of: &str,
-    fs: &dyn FileSystem,
+    fs: &dyn ConfigFiles,
     odd: &mut Vec<String>,
 ) -> Result<Vec<TargetGroup>, Invalid> {
     let mut groups = Vec::new();
@@ -89,8 +89,8 @@ pub fn relabelled(group: &TargetGroup, job: &ScrapeConfig) -> Vec<Relabelled> {
 mod tests {
     use std::path::Path;
 
-    use pharos_config::fs::InMemory;
     use pharos_config::load;
+    use pharos_fs::InMemory;
 
     use super::*;
 

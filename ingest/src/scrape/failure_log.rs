@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use pharos_config::fs::FileSystem;
+use pharos_fs::ConfigFiles;
 use pharos_model::TimestampMs;
 use tracing::warn;
 
@@ -24,7 +24,7 @@ pub(super) struct Failure<'a> {
 }
 
 /// Appends the line. That it cannot be written is logged and otherwise ignored: scraping goes on.
-pub(super) fn write(fs: &dyn FileSystem, path: &str, failure: &Failure<'_>) {
+pub(super) fn write(fs: &dyn ConfigFiles, path: &str, failure: &Failure<'_>) {
     let line = Line {
         time: rfc3339(failure.at),
         level: "ERROR",
@@ -57,7 +57,7 @@ fn rfc3339(at: TimestampMs) -> String {
 
 #[cfg(test)]
 mod tests {
-    use pharos_config::fs::InMemory;
+    use pharos_fs::InMemory;
 
     use super::*;
 

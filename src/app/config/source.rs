@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use pharos_cluster::meta::Documents;
-use pharos_config::fs::Disk;
 use pharos_config::{ConfigError, ConfigText, Defaults, Loaded, load_text, load_with};
+use pharos_fs::Disk;
 use pharos_http_client::{check_clients, check_clients_and_credentials};
 use pharos_ingest::scrape::check::check_files;
 use pharos_model::Clock;

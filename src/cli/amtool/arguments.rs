@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Arg, ArgAction, Command};
-use pharos_config::fs::{Disk, read_text};
 use pharos_config::load::parse;
+use pharos_fs::{Disk, read_text};
 
 /// `amtool alert foo` is `amtool alert query foo`.
 const DEFAULTS: [(&str, &str); 4] = [("alert", "query"), ("silence", "query"), ("cluster", "show"), ("config", "show")];

@@ -7,7 +7,7 @@ use anyhow::bail;
 use clap::{ArgMatches, Command};
 use pharos_alerting::matcher::Grammar;
 use pharos_alerting::template::notification::Templates;
-use pharos_config::fs::Disk;
+use pharos_fs::Disk;
 
 use super::super::{eprint_line, files, files_arg, print_line, print_text, want_files};
 use super::{features, grammar, load};

@@ -24,7 +24,7 @@ use anyhow::Context as _;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_alerting::config::Config;
 use pharos_alerting::matcher::Grammar;
-use pharos_config::fs::{Disk, read_text};
+use pharos_fs::{Disk, read_text};
 
 use self::session::{Session, wait_for};
 use super::{EXIT_USAGE, eprint_line, print_text};

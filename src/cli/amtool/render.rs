@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use chrono::{DateTime, TimeDelta, Utc};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_alerting::template::notification::Templates;
-use pharos_config::fs::{Disk, read_text};
+use pharos_fs::{Disk, read_text};
 use serde_json::Value;
 
 use super::super::print_text;

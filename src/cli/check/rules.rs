@@ -7,7 +7,7 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgMatches, Command};
 use pharos_alerting::rules::check::{Checked, UnknownKeys, duplicates, read_groups};
-use pharos_config::fs::{Disk, read_text};
+use pharos_fs::{Disk, read_text};
 use pharos_model::labels::quote;
 use pharos_model::text;
 use pharos_promql::ParserOptions;

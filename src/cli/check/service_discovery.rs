@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
-use pharos_config::fs::Disk;
 use pharos_config::{ScrapeConfig, load};
 use pharos_discovery::{Discovery, DiscoveryMetrics};
+use pharos_fs::Disk;
 use pharos_ingest::scrape::check::{Relabelled, relabelled};
 use pharos_model::clock::SystemClock;
 use pharos_model::{LabelSet, duration};

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
-use pharos_config::fs::Disk;
+use pharos_fs::Disk;
 
 use super::super::{files, files_arg, print_line};
 use crate::http::web_config;

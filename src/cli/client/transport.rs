@@ -10,8 +10,8 @@ use clap::{Arg, ArgMatches, value_parser};
 use http::{HeaderMap, Method, StatusCode};
 use pharos_config::HttpClientConfig;
 use pharos_config::block::Validate as _;
-use pharos_config::fs::{Disk, read_text};
 use pharos_config::load::parse;
+use pharos_fs::{Disk, read_text};
 use pharos_http_client::{HttpClient, RequestError};
 use pharos_model::clock::SystemClock;
 

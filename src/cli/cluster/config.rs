@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::{Arg, ArgMatches, Command, value_parser};
-use pharos_config::fs::{Disk, read_text};
+use pharos_fs::{Disk, read_text};
 use pharos_model::text::decode;
 use serde_json::Value;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use pharos_config::fs::{Disk, read_text};
+use pharos_fs::{Disk, read_text};
 use pharos_model::duration;
 use serde_json::Value;
 

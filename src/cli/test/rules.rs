@@ -12,7 +12,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use pharos_alerting::rules::check::{UnknownKeys, read_groups};
 use pharos_alerting::rules::group::Group;
 use pharos_alerting::unit_test::{self, Run, Test, TestFile};
-use pharos_config::fs::{self, Disk, FileSystem as _, read_text};
+use pharos_fs::{ConfigFiles as _, Disk, read_text};
 use pharos_model::Clock as _;
 use pharos_model::clock::SystemClock;
 use pharos_model::regex::SearchRegex;
@@ -202,7 +202,7 @@ fn rule_files(tests: &Path, file: &TestFile) -> Result<Vec<PathBuf>, String> {
         };
         let files = Disk.glob(&pattern).map_err(|error| match error.kind() {
             io::ErrorKind::InvalidInput => "syntax error in pattern".to_owned(),
-            _ => format!("{pattern}: {}", fs::problem(&error)),
+            _ => format!("{pattern}: {}", pharos_fs::problem(&error)),
         })?;
         if files.is_empty() {
             eprint_line(format_args!("  WARNING: no file match pattern {pattern}"));
@@ -230,5 +230,5 @@ fn clean(path: &Path) -> PathBuf {
 /// Why a file cannot be read, as Go says it.
 fn unreadable(path: &Path, error: &io::Error) -> String {
     let step = if error.kind() == io::ErrorKind::IsADirectory { "read" } else { "open" };
-    format!("{step} {}: {}", path.display(), fs::problem(error))
+    format!("{step} {}: {}", path.display(), pharos_fs::problem(error))
 }

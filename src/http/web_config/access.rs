@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use parking_lot::Mutex;
-use pharos_config::fs::FileSystem;
+use pharos_fs::ConfigFiles;
 use pharos_model::Clock;
 use prometheus::{IntCounterVec, Opts, Registry};
 use rustls::ServerConfig;
@@ -51,7 +51,7 @@ pub struct AccessOptions {
 #[derive(Debug)]
 pub struct Access {
     options: AccessOptions,
-    fs: Arc<dyn FileSystem>,
+    fs: Arc<dyn ConfigFiles>,
     clock: Arc<dyn Clock>,
     uses_tls: bool,
     http2: bool,
@@ -80,7 +80,7 @@ impl Access {
     /// Reads the file and everything that it names.
     pub fn open(
         options: AccessOptions,
-        fs: Arc<dyn FileSystem>,
+        fs: Arc<dyn ConfigFiles>,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, WebConfigError> {
         let text = read(&*fs, &options.file)?;
@@ -288,7 +288,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use pharos_config::fs::InMemory;
+    use pharos_fs::InMemory;
     use pharos_model::clock::SystemClock;
 
     use super::*;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use pharos_config::Secret;
-use pharos_config::fs::FileSystem;
+use pharos_fs::ConfigFiles;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -157,7 +157,7 @@ impl TlsServerConfig {
     }
 
     /// Reads what is in files, relative to `dir`.
-    pub(super) fn read(&self, dir: &Path, fs: &dyn FileSystem) -> Result<Material, TlsError> {
+    pub(super) fn read(&self, dir: &Path, fs: &dyn ConfigFiles) -> Result<Material, TlsError> {
         let text = |key: &'static str, file: &Option<String>, inline: &str| match file.as_deref() {
             Some(file) if !file.is_empty() => {
                 let path = dir.join(file);

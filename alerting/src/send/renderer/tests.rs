@@ -8,7 +8,7 @@ const BROKEN: &str = "a {{ template \"nowhere\" . }}";
 
 /// Calls it with a draft, and answers how many templates failed.
 fn renderer(check: impl FnOnce(&Renderer<'_>)) -> usize {
-    let (message, files) = (message(1), pharos_config::fs::InMemory::default());
+    let (message, files) = (message(1), pharos_fs::InMemory::default());
     let renderer = Renderer::new(&message, Arc::new(Templates::default()).texts(&message), &files);
     check(&renderer);
     renderer.problems().len()

@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use pharos_config::fs::{FileSystem, read_text};
 use pharos_config::http::{Authorization, BasicAuth, ProxyConfig, ProxyUrl, TlsConfig};
 use pharos_config::load::parse;
 use pharos_config::{HttpClientConfig, RedactedUrl, Secret};
+use pharos_fs::{ConfigFiles, read_text};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -76,7 +76,7 @@ pub(super) struct ClusterClient {
     pub exec: Option<ExecConfig>,
 }
 
-pub(super) fn read(path: &Path, fs: &dyn FileSystem) -> Result<ClusterClient, AccessError> {
+pub(super) fn read(path: &Path, fs: &dyn ConfigFiles) -> Result<ClusterClient, AccessError> {
     let shown = || path.display().to_string();
     let text = read_text(fs, path).map_err(|source| AccessError::Unreadable { path: shown(), source })?;
     let file: Option<Kubeconfig> = parse(&text).map_err(|source| AccessError::Text { path: shown(), source })?;
@@ -182,7 +182,7 @@ fn beside(folder: &Path, path: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use pharos_config::fs::InMemory;
+    use pharos_fs::InMemory;
 
     use super::*;
 

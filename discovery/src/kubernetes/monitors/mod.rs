@@ -17,8 +17,8 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use pharos_config::fs::InMemory;
 use pharos_config::load::{ConfigText, Defaults, load_text, print};
+use pharos_fs::InMemory;
 use serde_json::{Map, Value, json};
 
 pub use cluster::{MonitorCluster, MonitorClusterError};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use ::http::HeaderValue;
 use pharos_config::TargetGroup;
-use pharos_config::fs::Disk;
 use pharos_config::load::parse;
+use pharos_fs::Disk;
 use pharos_http_client::{ClientContext, EnvironmentProxies};
 use pharos_model::clock::SystemClock;
 use pharos_test_server::kubernetes::Cluster;

@@ -6,7 +6,7 @@ use chrono::DateTime;
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue, Method};
 use pharos_config::Secret;
-use pharos_config::fs::read_text;
+use pharos_fs::read_text;
 use reqwest::Url;
 use serde::Deserialize;
 use tokio::process::Command;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use pharos_config::fs::{FileSystem, read_text};
+use pharos_fs::{ConfigFiles, read_text};
 
 use super::super::{CloudError, Clouds};
 
@@ -14,7 +14,7 @@ pub(super) struct Profile(BTreeMap<String, String>);
 
 impl Profile {
     /// What both files have of a profile; `None` if neither has it. Where both have a key, that of `credentials` counts.
-    pub(super) fn read(name: &str, clouds: &Clouds, fs: &dyn FileSystem) -> Result<Option<Self>, CloudError> {
+    pub(super) fn read(name: &str, clouds: &Clouds, fs: &dyn ConfigFiles) -> Result<Option<Self>, CloudError> {
         let section = if name == "default" { name.to_owned() } else { format!("profile {name}") };
         let config = section_of(&path(clouds, "AWS_CONFIG_FILE", "config"), &section, fs)?;
         let credentials = section_of(&path(clouds, "AWS_SHARED_CREDENTIALS_FILE", "credentials"), name, fs)?;
@@ -39,7 +39,11 @@ fn path(clouds: &Clouds, variable: &str, name: &str) -> PathBuf {
     }
 }
 
-fn section_of(path: &Path, section: &str, fs: &dyn FileSystem) -> Result<Option<BTreeMap<String, String>>, CloudError> {
+fn section_of(
+    path: &Path,
+    section: &str,
+    fs: &dyn ConfigFiles,
+) -> Result<Option<BTreeMap<String, String>>, CloudError> {
     if path.as_os_str().is_empty() {
         return Ok(None);
     }

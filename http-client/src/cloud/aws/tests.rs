@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::header::AUTHORIZATION;
-use pharos_config::fs::InMemory;
 use pharos_config::load::parse;
+use pharos_fs::InMemory;
 use pharos_model::clock::ManualClock;
 use pharos_test_server::{TestServer, respond};
 

@@ -254,7 +254,7 @@ async fn failures_are_written_to_their_log() {
     let server = TestServer::start(|_| respond(404, "text/plain", "")).await;
     let world = World::scraping(&server, "scrape_failure_log_file: /failures.json").await;
     world.error().await;
-    let log = pharos_config::fs::read_text(&*world.fs, std::path::Path::new("/failures.json")).unwrap();
+    let log = pharos_fs::read_text(&*world.fs, std::path::Path::new("/failures.json")).unwrap();
     let line: serde_json::Value = serde_json::from_str(log.lines().next().unwrap()).unwrap();
     assert_eq!(line["msg"], "server returned HTTP status 404 Not Found");
     assert_eq!(

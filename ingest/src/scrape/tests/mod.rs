@@ -23,9 +23,9 @@ use parking_lot::Mutex;
 use pharos_append::{
     AppendError, AppendOutcome, RejectReason, SampleBatch, SamplePosition, SeriesExemplar, SeriesHandle, Sink,
 };
-use pharos_config::fs::InMemory;
 use pharos_config::{ScrapeConfig, TargetGroup};
 use pharos_discovery::TargetSets;
+use pharos_fs::InMemory;
 use pharos_http_client::{ClientContext, EnvironmentProxies};
 use pharos_model::clock::SystemClock;
 use pharos_model::histogram::packed::PackedHistogram;

@@ -1,4 +1,4 @@
-//! Every file this crate reads or writes goes through [`FileSystem`], so that a test or a simulation can stand in for the disk.
+//! The operator's files: the configuration and what it names. They are read whole, found by patterns, and promise nothing after a crash.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,11 +8,13 @@ use std::path::{Path, PathBuf};
 use parking_lot::Mutex;
 use pharos_model::{TimestampMs, text};
 
+use crate::Disk;
+
 /// Longest file that is read into memory: configuration, target lists, secrets and certificates are all far smaller.
 pub const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// Where configuration, target lists, secrets and certificates come from: the disk ([`Disk`]) or a map ([`InMemory`]).
-pub trait FileSystem: fmt::Debug + Send + Sync {
+pub trait ConfigFiles: fmt::Debug + Send + Sync {
     /// The whole file. Refused when it is longer than [`FILE_BYTES_MAX`].
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
@@ -27,7 +29,7 @@ pub trait FileSystem: fmt::Debug + Send + Sync {
 }
 
 /// Reads text in any encoding that marks itself, see [`text::decode`]. What is no text is [`io::ErrorKind::InvalidData`].
-pub fn read_text(fs: &dyn FileSystem, path: &Path) -> io::Result<String> {
+pub fn read_text(fs: &dyn ConfigFiles, path: &Path) -> io::Result<String> {
     text::decode(fs.read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
@@ -39,11 +41,7 @@ pub fn problem(error: &io::Error) -> String {
     letters.next().map_or(String::new(), |first| first.to_lowercase().chain(letters).collect())
 }
 
-/// The machine's file system.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Disk;
-
-impl FileSystem for Disk {
+impl ConfigFiles for Disk {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let bytes = std::fs::metadata(path)?.len();
         if bytes > FILE_BYTES_MAX {
@@ -98,7 +96,7 @@ impl InMemory {
     }
 }
 
-impl FileSystem for InMemory {
+impl ConfigFiles for InMemory {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
         let files = self.files.lock();
         files.get(path).map(|(_, bytes)| bytes.clone()).ok_or_else(|| io::ErrorKind::NotFound.into())
@@ -148,7 +146,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let memory = InMemory::default();
-        for fs in [&Disk as &dyn FileSystem, &memory] {
+        for fs in [&Disk as &dyn ConfigFiles, &memory] {
             fs.append(&path, b"a").unwrap();
             fs.append(&path, b"b").unwrap();
             assert_eq!(fs.read(&path).unwrap(), b"ab");

@@ -74,10 +74,10 @@ impl Peers for PeersOf {
 }
 
 #[derive(Clone, Debug, Default)]
-struct AlivePeers(Arc<Mutex<Vec<String>>>);
+struct Inbox(Arc<Mutex<Vec<String>>>);
 
 #[async_trait]
-impl Sender for AlivePeers {
+impl Sender for Inbox {
     async fn send(&self, message: &Message) -> SendResult {
         sleep(Duration::from_millis(100)).await;
         let names = |alerts: &[Arc<crate::alerts::Alert>]| {
@@ -88,7 +88,7 @@ impl Sender for AlivePeers {
     }
 }
 
-fn start(id: NodeId, members: usize, dir: &Path, network: &Arc<Network>, alive_peers: &AlivePeers) -> Alertmanager {
+fn start(id: NodeId, members: usize, dir: &Path, network: &Arc<Network>, inbox: &Inbox) -> Alertmanager {
     let options = Options {
         settle_timeout: Duration::from_secs(30),
         retention_ms: 3_600_000,
@@ -98,7 +98,7 @@ fn start(id: NodeId, members: usize, dir: &Path, network: &Arc<Network>, alive_p
     let metrics = Metrics::register(&Registry::new()).unwrap();
     let settings = Settings { options, metrics, gc_interval: Duration::from_secs(1800) };
     let config = Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap();
-    let senders = Senders::from([("team".to_owned(), vec![Arc::new(alive_peers.clone()) as Arc<dyn Sender>])]);
+    let senders = Senders::from([("team".to_owned(), vec![Arc::new(inbox.clone()) as Arc<dyn Sender>])]);
     let peers = Arc::new(PeersOf(id, members, network.clone()));
     let clock = Arc::new(TestClock(Instant::now()));
     let node = Alertmanager::open(id, dir, settings, (config, 1, senders), (peers, clock)).unwrap();
@@ -113,10 +113,9 @@ fn posted(name: &str) -> PostedAlert {
 
 #[tokio::test(start_paused = true)]
 async fn one_of_several_nodes_notifies_and_any_other_sends_the_end() {
-    let (network, alive_peers) = (Arc::default(), AlivePeers::default());
+    let (network, inbox) = (Arc::default(), Inbox::default());
     let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
-    let mut nodes: Vec<_> =
-        (1..).zip(&dirs).map(|(id, dir)| start(id, 3, dir.path(), &network, &alive_peers)).collect();
+    let mut nodes: Vec<_> = (1..).zip(&dirs).map(|(id, dir)| start(id, 3, dir.path(), &network, &inbox)).collect();
     sleep(Duration::from_secs(10)).await;
     // To one node alone.
     let answer = nodes[0].post(vec![posted("Down"), PostedAlert::default()], false).await;
@@ -126,17 +125,17 @@ async fn one_of_several_nodes_notifies_and_any_other_sends_the_end() {
         "it was there when it was accepted"
     );
     sleep(Duration::from_secs(100)).await;
-    assert_eq!(*alive_peers.0.lock(), [r#"{}:{alertname="Down"}: Down/"#]);
+    assert_eq!(*inbox.0.lock(), [r#"{}:{alertname="Down"}: Down/"#]);
     let gone = nodes.remove(0);
     gone.finish().await;
     drop(gone);
     sleep(Duration::from_secs(600)).await;
-    assert_eq!(alive_peers.0.lock()[1..], [r#"{}:{alertname="Down"}: /Down"#]);
+    assert_eq!(inbox.0.lock()[1..], [r#"{}:{alertname="Down"}: /Down"#]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn alerts_of_rules_reach_every_node_and_a_restart_keeps_the_notification_log() {
-    let (network, alive_peers, dir) = (Arc::default(), AlivePeers::default(), tempfile::tempdir().unwrap());
+    let (network, inbox, dir) = (Arc::default(), Inbox::default(), tempfile::tempdir().unwrap());
     let batch = |slot: i64, ends_at: Option<i64>| {
         let alert = Alert {
             labels: LabelSet::from_pairs([("alertname", "Rule")]),
@@ -154,27 +153,27 @@ async fn alerts_of_rules_reach_every_node_and_a_restart_keeps_the_notification_l
             alerts: vec![alert],
         })
     };
-    let node = start(1, 1, dir.path(), &network, &alive_peers);
+    let node = start(1, 1, dir.path(), &network, &inbox);
     node.notify(batch(0, None));
     sleep(Duration::from_secs(20)).await;
-    assert_eq!(alive_peers.0.lock().len(), 1);
+    assert_eq!(inbox.0.lock().len(), 1);
     node.finish().await;
     drop(node);
-    let node = start(1, 1, dir.path(), &network, &alive_peers);
+    let node = start(1, 1, dir.path(), &network, &inbox);
     node.notify(batch(30_000, None));
     sleep(Duration::from_secs(200)).await;
-    assert_eq!(alive_peers.0.lock().len(), 1, "it was told before");
+    assert_eq!(inbox.0.lock().len(), 1, "it was told before");
     node.notify(batch(300_000, Some(START + 290_000)));
     sleep(Duration::from_secs(61)).await;
-    assert_eq!(alive_peers.0.lock()[1..], [r#"{}:{alertname="Rule"}: /Rule"#]);
+    assert_eq!(inbox.0.lock()[1..], [r#"{}:{alertname="Rule"}: /Rule"#]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn what_a_node_sent_alone_is_known_to_its_peers_after_its_restart() {
-    let (network, alive_peers): (Arc<Network>, _) = (Arc::default(), AlivePeers::default());
+    let (network, inbox): (Arc<Network>, _) = (Arc::default(), Inbox::default());
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let one = start(1, 2, dirs[0].path(), &network, &alive_peers);
-    let other = start(2, 2, dirs[1].path(), &network, &alive_peers);
+    let one = start(1, 2, dirs[0].path(), &network, &inbox);
+    let other = start(2, 2, dirs[1].path(), &network, &inbox);
     sleep(Duration::from_secs(10)).await;
     one.post(vec![posted("A")], false).await;
     sleep(Duration::from_secs(30)).await;
@@ -182,11 +181,11 @@ async fn what_a_node_sent_alone_is_known_to_its_peers_after_its_restart() {
     network.0.lock().clear();
     one.post(vec![posted("B"), posted("C")], false).await;
     sleep(Duration::from_secs(30)).await;
-    assert_eq!(alive_peers.0.lock().len(), 3);
+    assert_eq!(inbox.0.lock().len(), 3);
     one.finish().await;
     drop(one);
     network.0.lock().insert(2, Arc::downgrade(&other.0));
-    let one = start(1, 2, dirs[0].path(), &network, &alive_peers);
+    let one = start(1, 2, dirs[0].path(), &network, &inbox);
     sleep(Duration::from_secs(20)).await;
     let known = |node: &Alertmanager| node.inspect(|view| view.dispatcher.log().since(0).count());
     assert_eq!((known(&one), known(&other)), (3, 3));
@@ -194,17 +193,17 @@ async fn what_a_node_sent_alone_is_known_to_its_peers_after_its_restart() {
 
 #[tokio::test(start_paused = true)]
 async fn an_alert_is_not_accepted_while_a_disk_that_fails_may_come_back() {
-    let (network, alive_peers) = (Arc::default(), AlivePeers::default());
+    let (network, inbox) = (Arc::default(), Inbox::default());
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("alerts");
-    let node = start(1, 1, &dir, &network, &alive_peers);
+    let node = start(1, 1, &dir, &network, &inbox);
     std::fs::remove_dir(&dir).unwrap();
     let post = tokio::spawn({
         let node = node.clone();
         async move { node.post(vec![posted("A")], false).await }
     });
     sleep(Duration::from_secs(3)).await;
-    assert!(!post.is_finished() && alive_peers.0.lock().is_empty());
+    assert!(!post.is_finished() && inbox.0.lock().is_empty());
     std::fs::create_dir(&dir).unwrap();
     assert_eq!(post.await.unwrap().accepted.len(), 1);
     assert!(std::fs::read_dir(&dir).unwrap().count() > 0);
@@ -212,12 +211,12 @@ async fn an_alert_is_not_accepted_while_a_disk_that_fails_may_come_back() {
 
 #[tokio::test(start_paused = true)]
 async fn a_disk_that_stays_away_holds_back_no_notification() {
-    let (network, alive_peers) = (Arc::default(), AlivePeers::default());
+    let (network, inbox) = (Arc::default(), Inbox::default());
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("alerts");
-    let node = start(1, 1, &dir, &network, &alive_peers);
+    let node = start(1, 1, &dir, &network, &inbox);
     std::fs::remove_dir(&dir).unwrap();
     assert_eq!(node.post(vec![posted("A")], false).await.accepted.len(), 1);
     sleep(Duration::from_secs(40)).await;
-    assert_eq!(alive_peers.0.lock().len(), 1);
+    assert_eq!(inbox.0.lock().len(), 1);
 }

@@ -139,7 +139,7 @@ impl Dispatcher {
     }
 
     fn rule_group_evaluated(&mut self, group: &Arc<str>, as_of: AsOfEvaluation, ctx: &Context) {
-        self.rule_groups.get_mut(group).into_iter().for_each(|it| it.alive_peers(as_of.slot, ctx.monotonic));
+        self.rule_groups.get_mut(group).into_iter().for_each(|it| it.record_evaluation(as_of.slot, ctx.monotonic));
     }
 
     /// Alerts that nobody has any more keep no others quiet.

@@ -34,7 +34,7 @@ impl RuleGroupHealth {
         Self { interval, ..self }
     }
 
-    pub(super) fn alive_peers(&mut self, slot: TimestampMs, at: Duration) {
+    pub(super) fn record_evaluation(&mut self, slot: TimestampMs, at: Duration) {
         (self.slot, self.last_contact) = (Some(slot), at);
     }
 

@@ -121,6 +121,8 @@ pub struct Dispatcher {
     unevaluated: BTreeMap<Arc<str>, Arc<Alert>>,
     last_now: TimestampMs,
     gossiped_at: Option<Duration>,
+    /// The peers that were alive at the last tick.
+    gossiped_to: Arc<BTreeSet<NodeId>>,
     settling: Settling,
     unsaved: record::Unsaved,
 }
@@ -160,6 +162,7 @@ impl Dispatcher {
             seen: Default::default(),
             last_now: ctx.now,
             gossiped_at: None,
+            gossiped_to: Arc::default(),
             settling: Settling::new(ctx),
             unsaved: record::Unsaved::default(),
         };

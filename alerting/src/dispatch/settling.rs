@@ -131,12 +131,15 @@ impl Dispatcher {
         if self.has_settled(ctx) {
             self.forget_unconfirmed(false, ctx);
         }
-        if self.gossiped_at.is_none_or(|at| ctx.monotonic >= at + GOSSIP_INTERVAL) {
+        let is_due = self.gossiped_at.is_none_or(|at| ctx.monotonic >= at + GOSSIP_INTERVAL);
+        if is_due {
             self.gossiped_at = Some(ctx.monotonic);
             self.check_unevaluated(ctx);
-            let message = PeerMessage::Newest(self.newest());
-            commands.extend(ctx.alive_peers.iter().map(|to| Command::Send { to: *to, message: message.clone() }));
         }
+        // A peer that comes does not wait for the interval: what it has missed may be known here alone, and be lost with this node.
+        let before = std::mem::replace(&mut self.gossiped_to, Arc::clone(&ctx.alive_peers));
+        let peers = ctx.alive_peers.iter().filter(|peer| is_due || !before.contains(peer));
+        commands.extend(peers.map(|to| Command::Send { to: *to, message: PeerMessage::Newest(self.newest()) }));
     }
 }
 

@@ -454,3 +454,18 @@ fn a_former_leader_that_stood_still_does_not_take_its_old_alerts_for_those_of_no
         );
     }
 }
+
+#[test]
+fn a_node_that_comes_gets_at_once_what_was_sent_without_it() {
+    let mut several = TestCluster::new();
+    several.cut_off = Some(2);
+    several.post(0, 0, 600);
+    // To just after a round of gossip.
+    while several.now < 62 {
+        several.pass_a_second();
+    }
+    assert_eq!((several.notified.len(), several.nodes[2].log().entries()), (1, 0));
+    several.cut_off = None;
+    several.pass_a_second();
+    assert_eq!(several.nodes[2].log().entries(), 1);
+}

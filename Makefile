@@ -87,6 +87,7 @@ t:
 
 # Those of whole clusters, random histories, sweeps of crashes and real servers. `make t` and `make test` run them.
 LONG_cluster := controller::model simulation:: ::many:: member::tests placement::tests
+LONG_alerting := simulation::
 LONG_storage := random_histories a_crash_ seaweed tests::size tests::model two_leaders an_old_leader memory_does_not_grow
 quick:
 	$(CARGO) test -p pharos-$(CRATE) --lib -- $(or $(ONLY),$(LONG_$(CRATE):%=--skip %))

@@ -104,7 +104,7 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk free."
           runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdisknearlyfull
       - alert: PharosLogStalled
-        # On a full disk no write of the log fails: what has no room in a segment is refused before.
+        # The second line is for nodes of older releases, whose gauge stays 0 on a full disk.
         expr: >
           pharos_log_stalled{job="pharos"} > 0
           or (rate(pharos_raft_proposals_refused_total{job="pharos"}[5m]) > 0 and pharos_storage_disk_free_bytes{job="pharos"} < 128 * 2^20)

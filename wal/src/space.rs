@@ -46,6 +46,8 @@ struct State {
     reserved: u64,
     /// Why the last attempt to prepare a segment failed.
     prepare_error: Option<String>,
+    /// A proposal was refused for that, and no segment has come since.
+    is_refusing: bool,
     /// Why the writer is held up.
     write_error: Option<String>,
     failed: Option<String>,
@@ -78,10 +80,10 @@ impl LogSpace {
             self.metrics.reserved_bytes.set(state.reserved as i64);
             return Ok(Some(Reservation { space: Arc::clone(self), bytes }));
         }
-        match &state.prepare_error {
-            Some(reason) => Err(SpaceError::DiskFull { reason: reason.clone() }),
-            None => Ok(None),
-        }
+        let Some(reason) = state.prepare_error.clone() else { return Ok(None) };
+        state.is_refusing = true;
+        self.metrics.stalled.set(1);
+        Err(SpaceError::DiskFull { reason })
     }
 
     /// Whether a proposal has a chance now; cheap, for refusing early.
@@ -118,25 +120,32 @@ impl LogSpace {
 
     pub fn set_spares(&self, lens: Vec<u64>) {
         self.metrics.spare_segments.set(lens.len() as i64);
-        self.update(|state| state.spares = lens);
+        self.update(|state| {
+            state.is_refusing &= lens.len() <= state.spares.len();
+            state.spares = lens;
+        });
     }
 
     pub fn set_unprepared(&self, reason: Option<String>) {
-        self.update(|state| state.prepare_error = reason);
+        self.update(|state| {
+            state.is_refusing &= reason.is_some();
+            state.prepare_error = reason;
+        });
     }
 
     pub fn set_stalled(&self, reason: Option<String>) {
-        self.metrics.stalled.set(i64::from(reason.is_some()));
         self.update(|state| state.write_error = reason);
     }
 
     pub fn set_failed(&self, reason: String) {
-        self.metrics.stalled.set(1);
         self.update(|state| state.failed = Some(reason));
     }
 
     fn update(&self, change: impl FnOnce(&mut State)) {
-        change(&mut self.state.lock());
+        let mut state = self.state.lock();
+        change(&mut state);
+        self.metrics.stalled.set(i64::from(state.is_refusing || state.write_error.is_some() || state.failed.is_some()));
+        drop(state);
         self.changed.notify_waiters();
     }
 }
@@ -156,5 +165,30 @@ impl Drop for Reservation {
 impl fmt::Debug for Reservation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Reservation").field("bytes", &self.bytes).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prometheus::Registry;
+
+    use super::*;
+
+    #[test]
+    fn the_log_is_stalled_from_a_refusal_for_lack_of_space_until_a_segment_comes() {
+        let limits = SpaceLimits { record_bytes_max: 0, segment_overhead: 0, housekeeping: 0 };
+        let space = Arc::new(LogSpace::new(limits, LogMetrics::register(&Registry::new()).unwrap()));
+        space.set_current_left(10);
+        space.set_unprepared(Some("no space left on device".to_owned()));
+        let after = |bytes| (space.try_reserve(bytes).is_ok(), space.metrics.stalled.get());
+        assert_eq!(after(10), (true, 0));
+        assert_eq!(after(11), (false, 1));
+        space.set_spares(Vec::new());
+        assert_eq!(space.metrics.stalled.get(), 1);
+        space.set_spares(vec![100]);
+        assert_eq!(after(11), (true, 0));
+        assert_eq!(after(111), (false, 1));
+        space.set_unprepared(None);
+        assert_eq!(space.metrics.stalled.get(), 0);
     }
 }

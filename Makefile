@@ -18,6 +18,8 @@
 
 CARGO ?= cargo
 LISTEN ?= 0.0.0.0:9090
+# What a release says it was built from, so that two builds of one version can be told apart.
+REVISION ?= $(shell git rev-parse HEAD 2>/dev/null || echo unknown)
 FUZZ_SECONDS ?= 60
 DIFFERENTIAL_SECONDS ?= 60
 SEEDS ?= 300
@@ -58,7 +60,7 @@ demo: release
 
 # Backtraces have names and lines where the second file lies beside the first.
 release:
-	$(CARGO) build --release --workspace --bin pharos
+	PHAROS_REVISION=$(REVISION) $(CARGO) build --release --workspace --bin pharos
 	mkdir -p $(DIST)
 	$(OBJCOPY) --only-keep-debug $(BUILT)/pharos $(DIST)/pharos.debug
 	$(OBJCOPY) --strip-all --add-gnu-debuglink=$(DIST)/pharos.debug $(BUILT)/pharos $(DIST)/pharos

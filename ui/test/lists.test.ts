@@ -4,7 +4,7 @@ import { seriesName } from "../src/lib/series";
 import { isAddress } from "../src/alerts/annotations";
 import { matcherText, parseMatchers } from "../src/alerts/matchers";
 import { mutedOf } from "../src/alerts/muted";
-import { problems } from "../src/cluster/problems";
+import { allWell, problems } from "../src/cluster/problems";
 import type { Cluster } from "../src/cluster/api";
 import { formatDuration, parseDuration } from "../src/lib/duration";
 import { ago, parseShown, shownTime, until } from "../src/lib/time";
@@ -76,6 +76,12 @@ test("the worst of a cluster is told first", () => {
     "warning: 0f08feab at a:9090 does not answer. Start it again. If its disk is lost, start an empty node at the same address, or remove it: pharos cluster remove 0f08feab",
     "warning: The clock of 0f08feab is 6 s behind: it goes by the others. Put it right.",
   ]);
+});
+
+test("a cluster that is still adding replicas is not said to have them all", () => {
+  const said = (replicas: number) => allWell({ left: { replicas, leaders: 1 } } as Cluster);
+  assert.match(said(0), /all of their replicas/);
+  assert.match(said(14), /still being added/);
 });
 
 test("a clock that differs is told, and a slow answer is not", () => {

@@ -6,7 +6,7 @@ import { PageHead } from "../parts/page";
 import { cluster, shortNames, type Cluster } from "./api";
 import { Nodes } from "./nodes";
 import { Partitions } from "./partitions";
-import { problems } from "./problems";
+import { allWell, problems } from "./problems";
 import { UnderWay } from "./under_way";
 
 const EVERY_MS = 2000;
@@ -34,7 +34,7 @@ function Shown({ status }: { status: Cluster }) {
   const short = shortNames(status.nodes);
   return <>
     {found.map(({ kind, text }) => <Note key={text} kind={kind}>{text}</Note>)}
-    {!found.length && <Note kind="info">All partitions have a leader and all of their replicas.</Note>}
+    {!found.length && <Note kind="info">{allWell(status)}</Note>}
     <section class="card">
       <h2>{many(status.nodes.length, "node")}</h2>
       <Nodes status={status} short={short} />

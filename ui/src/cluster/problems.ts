@@ -34,6 +34,11 @@ export function problems(status: Cluster): Problem[] {
   ];
 }
 
+/** What is said where nothing is wrong. A partition is well by the replicas that it has so far, and a cluster that grows adds more. */
+export function allWell({ left }: Cluster): string {
+  return left.replicas ? "All partitions have a leader. Replicas are still being added or moved." : "All partitions have a leader and all of their replicas.";
+}
+
 /** One that was never heard of is still starting. */
 function silentNodes({ nodes }: Cluster, short: (id: string) => string): string[] {
   return nodes.filter((node) => !node.alive && node.silence_ms).map(({ id, http, zone }) =>

@@ -64,7 +64,7 @@ troubles() {
 		xargs -n1 -P"${AT_ONCE:-3}" bash -c 'trouble "$1"' - <<<"${names:?}"
 }
 
-# A node makes one checkpoint a second, of one partition, and has to live that long. Where samples' time runs fast, slices are sealed.
+# A node makes one checkpoint a second, of one partition, and has to live that long. Where samples' time runs fast, blocks are sealed.
 often=(--flag=--storage.checkpoint-interval=500ms)
 sealing=(--hours-of-samples=6 --flag=--storage.seal-interval=5m)
 

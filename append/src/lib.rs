@@ -83,7 +83,7 @@ pub enum RejectReason {
     /// Older than the newest sample of its series, and late samples are not taken.
     #[error("out of order sample")]
     OutOfOrder,
-    /// Older than the out-of-order window, or its slice is sealed.
+    /// Older than the out-of-order window, or its block is sealed.
     #[error("too old sample")]
     TooOld,
     /// Too far in the future, or too old where late samples are not taken.

@@ -117,7 +117,7 @@ impl Processes {
 }
 
 /// The time that samples carry. It may begin hours ago and run fast until it meets the wall clock: so a short run fills,
-/// seals and drops slices as a day does.
+/// seals and drops blocks as a day does.
 #[derive(Clone, Copy, Debug)]
 pub struct SampleClock {
     since_ms: i64,

@@ -35,7 +35,7 @@ impl TimeRange {
     }
 }
 
-/// Start in, end out: `start_ms <= t < end_ms`. What a data file or a slice of the head covers.
+/// Start in, end out: `start_ms <= t < end_ms`. What a data file or a block of the head covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct BlockSpan {
     pub start_ms: TimestampMs,

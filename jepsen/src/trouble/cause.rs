@@ -24,7 +24,7 @@ const ALERTMANAGER: &str = "route: {receiver: one, group_wait: 1s, group_interva
                             receivers: [{name: one, webhook_configs: [{url: 'http://SERVICE/hook'}]}]\n";
 /// A node runs so long before it is killed again: it is scraped, and writes checkpoints.
 const LIFE: Duration = Duration::from_secs(3);
-/// The object store is struck when replicas have sealed so many slices, which takes this long at most.
+/// The object store is struck when replicas have sealed so many blocks, which takes this long at most.
 const SEALED: &str = "heads cut after a seal";
 const SEALED_MIN: f64 = 50.0;
 const SEALING_MAX: Duration = Duration::from_secs(120);
@@ -114,7 +114,7 @@ impl<'a> Scene<'a> {
     }
 
     async fn store_is_in_use(&mut self) {
-        while self.environment.coverage.totals().get(SEALED).is_none_or(|&slices| slices < SEALED_MIN) {
+        while self.environment.coverage.totals().get(SEALED).is_none_or(|&blocks| blocks < SEALED_MIN) {
             sleep(Duration::from_secs(1)).await;
             self.environment.observe().await;
         }

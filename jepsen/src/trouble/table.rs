@@ -49,7 +49,7 @@ const ALONE: Trouble = Trouble { nodes: 1, ..CLUSTER };
 
 const SCRAPES: &str = "scrape_configs: [{job_name: a, scrape_interval: 1s, static_configs: [{targets: ['SERVICE']}]}]";
 const REMOTE_WRITE: &str = "remote_write: [{url: 'http://SERVICE/write', queue_config: {batch_send_deadline: 1s}}]";
-/// Slices are sealed without waiting for late samples.
+/// Blocks are sealed without waiting for late samples.
 const IN_ORDER: &str = "storage: {tsdb: {out_of_order_time_window: 0s}}";
 const RULES: &str = "rule_files: [../n1/rules.yml]";
 

@@ -16,7 +16,7 @@ use crate::source::{
 const BOUNDARY_HALF_MINUTES: u64 = 240;
 
 /// Some partitions of a [`MemorySource`], as storage has them: what is older than a boundary in data files, the rest in the
-/// head. The boundary is another for each selection, as when a slice is sealed in between.
+/// head. The boundary is another for each selection, as when a block is sealed in between.
 #[derive(Debug)]
 pub struct SplitSource {
     memory: MemorySource,

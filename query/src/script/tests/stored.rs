@@ -29,7 +29,7 @@ use crate::source::{
 };
 use crate::testing::MemorySource;
 
-/// Most scripts have a sample each minute or half a minute: a slice has a few of them, the head the newest.
+/// Most scripts have a sample each minute or half a minute: a block has a few of them, the head the newest.
 const RULE: SealRule = SealRule {
     block_ms: 240_000,
     out_of_order_window_ms: 0,

@@ -10,7 +10,9 @@ use serde::{Deserialize, Serialize};
 
 /// Pairs of metric and client that are kept. When there are more, the half that was not asked for longest goes.
 const USES_MAX: usize = 20_000;
-/// Longer names are not kept; queries are cut to it.
+/// Names that one query counts for, so that it cannot push out what all others have asked.
+const NAMES_MAX: usize = 1000;
+/// Longer names are not kept; longer queries are cut, and end with `…`.
 const TEXT_BYTES_MAX: usize = 512;
 
 /// What one client has asked of one metric.
@@ -51,16 +53,14 @@ impl MetricUsage {
         (text, tree): (&str, &Expr),
         now: TimestampMs,
     ) -> usize {
-        let (text, mut evicted) = (&text[..text.floor_char_boundary(TEXT_BYTES_MAX)], 0);
-        let names = metric_names(tree);
+        let (kept, rest) = text.split_at(text.floor_char_boundary(TEXT_BYTES_MAX));
+        let text = if rest.is_empty() { kept.to_owned() } else { format!("{kept}…") };
+        let (names, mut evicted) = (metric_names(tree), 0);
         let mut uses = self.0.lock();
-        for name in names {
+        for name in names.into_iter().take(NAMES_MAX) {
             let key = (tenant.clone(), name.to_owned(), client.to_owned());
             let queries = uses.get(&key).map_or(0, |before| before.queries) + 1;
-            uses.insert(
-                key,
-                MetricUse { client: client.to_owned(), queries, last_ms: now, last_query: text.to_owned() },
-            );
+            uses.insert(key, MetricUse { client: client.to_owned(), queries, last_ms: now, last_query: text.clone() });
             if uses.len() > USES_MAX {
                 let mut times: Vec<_> = uses.values().map(|it| it.last_ms).collect();
                 let median_ms = *times.select_nth_unstable(USES_MAX / 2).1;
@@ -114,6 +114,17 @@ mod tests {
         assert_eq!(of("a"), ["x 2 2 max_over_time(a[1h:])", "y 1 3 a + {__name__=~'c'}"]);
         assert_eq!((of("a.b").len(), of("c").len()), (1, 0));
         assert_eq!(usage.of(&TenantId::new("other").unwrap(), "a"), []);
+    }
+
+    #[test]
+    fn a_huge_query_counts_for_some_of_its_metrics_and_is_seen_to_be_cut() {
+        let usage = MetricUsage::default();
+        let sum = |from: usize| (from..from + 40).map(|at| format!("m{at}")).collect::<Vec<_>>().join("+");
+        let sums: Vec<_> = (0..30).map(|at| format!("({})", sum(at * 40))).collect();
+        ask(&usage, "x", &sums.join("+"), 1);
+        assert_eq!(usage.0.lock().len(), NAMES_MAX);
+        let text = usage.of(&TenantId::anonymous(), "m0").remove(0).last_query;
+        assert_eq!(text.strip_suffix('…').map(str::len), Some(TEXT_BYTES_MAX));
     }
 
     #[test]

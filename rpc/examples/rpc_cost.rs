@@ -1,6 +1,6 @@
 //! What a call between two nodes costs: CPU time of both sides together, latency and bytes on the wire, over loopback.
 //!
-//!     cargo run --release -p pharos-cluster --example rpc_cost
+//!     cargo run --release -p pharos-rpc --example rpc_cost
 //!
 //! The service answers with what it was asked, at once or after a task switch, so the figures are those of the network.
 

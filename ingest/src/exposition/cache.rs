@@ -7,11 +7,11 @@
 //! One scrape, in calls:
 //! 1. [`LineCache::look_up`] each sample. For [`Lookup::Fresh`] parse the labels (`Sample::labels`), relabel, and
 //!    either [`LineCache::drop_series`] or append the sample with labels.
-//! 2. After the append [`LineCache::learn`] the handles of the fresh samples; for places in `outcome.stale`
+//! 2. After the append [`LineCache::insert`] the handles of the fresh samples; for positions in `outcome.unknown_handles`
 //!    [`LineCache::forget`] their slots and go over the same body once more: exactly the forgotten ones come back as fresh.
-//! 3. Send staleness markers to [`LineCache::vanished`], then [`LineCache::commit`].
+//! 3. Send staleness markers to [`LineCache::disappeared`], then [`LineCache::commit`].
 //!
-//! When a scrape fails: [`LineCache::abort`] if lookups were made, markers to [`LineCache::vanished`] (then: every
+//! When a scrape fails: [`LineCache::abort`] if lookups were made, markers to [`LineCache::disappeared`] (then: every
 //! series of the scrape before), and [`LineCache::commit`]. When the target goes away: markers to [`LineCache::exposed`].
 //! When its labels or relabelling change: the markers too, then [`LineCache::clear`].
 //!
@@ -43,7 +43,7 @@ pub enum Lookup {
     Known { handle: SeriesHandle, slot: Slot },
     /// Relabelling drops it: nothing to append.
     Dropped,
-    /// Parse and relabel it, then [`LineCache::learn`] or [`LineCache::drop_series`].
+    /// Parse and relabel it, then [`LineCache::insert`] or [`LineCache::drop_series`].
     Fresh(Slot),
 }
 

@@ -305,6 +305,16 @@ pub fn eventually(what: &str, holds: impl FnMut() -> bool) {
     eventually_within(TIMEOUT, what, holds);
 }
 
+/// Waits until something is found. For what a cluster moves from node to node, and nobody has for a moment.
+pub fn eventually_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+    let mut found = None;
+    eventually(what, || {
+        found = find();
+        found.is_some()
+    });
+    found.expect("it was waited for")
+}
+
 pub fn eventually_within(timeout: Duration, what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + timeout;
     while !holds() {

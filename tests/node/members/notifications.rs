@@ -8,7 +8,7 @@ use std::time::Instant;
 use serde_json::Value;
 
 use super::Cluster;
-use crate::harness::{Node, POLL, TIMEOUT, eventually};
+use crate::harness::{Node, POLL, TIMEOUT, eventually, eventually_some};
 
 const RULES: &str = "
 groups:
@@ -102,7 +102,7 @@ fn receivers_are_told_once_and_hear_the_end_though_a_node_dies() {
     });
 
     let evaluates = |node: &Node| node.get("/metrics").1.contains("prometheus_rule_group_rules{");
-    let leader = cluster.nodes.iter().position(evaluates).expect("a node evaluates the group");
+    let leader = eventually_some("a node evaluates the group", || cluster.nodes.iter().position(evaluates));
     let has_told = metric(&cluster.nodes[leader], "alertmanager_notifications_total{integration=\"webhook\"}");
     cluster.nodes[leader].kill();
     let others = [&cluster.nodes[(leader + 1) % 3], &cluster.nodes[(leader + 2) % 3]];

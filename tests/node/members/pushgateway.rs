@@ -1,7 +1,7 @@
 //! What was pushed to any node is at all of them, also at those that have no replica of it, and stays when one dies.
 
 use super::Cluster;
-use crate::harness::{NO_SCRAPES, eventually};
+use crate::harness::{NO_SCRAPES, eventually, eventually_some};
 use crate::pushgateway::push;
 
 #[test]
@@ -20,13 +20,10 @@ fn all_nodes_have_what_was_pushed_to_one_that_died() {
     for node in &cluster.nodes {
         assert_eq!(node.get("/pushgateway/metrics").1, first);
     }
-    let status = cluster.nodes[1].data("/api/v1/status/cluster");
-    let leader = status["nodes"]
-        .as_array()
-        .unwrap()
-        .iter()
-        .find(|node| node["id"] == status["partitions"][0]["leader"])
-        .expect("it has a leader");
+    let leader = eventually_some("partition 0 has a leader", || {
+        let status = cluster.nodes[1].data("/api/v1/status/cluster");
+        status["nodes"].as_array()?.iter().find(|node| node["id"] == status["partitions"][0]["leader"]).cloned()
+    });
     let at = cluster.nodes.iter().position(|node| leader["http"].as_str().unwrap().contains(&node.address)).unwrap();
     cluster.nodes[at].kill();
     for node in cluster.nodes.iter().enumerate().filter(|(i, _)| *i != at).map(|(_, node)| node) {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use serde_json::Value;
 
 use super::Cluster;
-use crate::harness::{Node, eventually, now_ms};
+use crate::harness::{Node, eventually, eventually_some, now_ms};
 
 const RULES: &str = "
 groups:
@@ -146,7 +146,7 @@ fn alerts_that_nobody_could_find_again_outlive_the_node_that_evaluated_them() {
         ends_at.is_some_and(|end| end.timestamp_millis() <= now_ms())
     });
 
-    let evaluating = (0..3).find(|at| evaluates(&cluster.nodes[*at])).unwrap();
+    let evaluating = eventually_some("a node evaluates the group", || cluster.nodes.iter().position(evaluates));
     cluster.nodes[evaluating].kill();
     alertmanager.alerts.lock().unwrap().clear();
     let other = &cluster.nodes[(evaluating + 1) % 3];

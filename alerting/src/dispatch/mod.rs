@@ -113,7 +113,7 @@ pub struct Dispatcher {
     flushes: BTreeSet<(TimestampMs, GroupId)>,
     /// When leases that are under way want to be looked at, by the monotonic clock.
     timers: BTreeSet<(Duration, LogKey)>,
-    /// What leases went by last: other nodes, and whether this one takes leases.
+    /// As of the end of the last tick: the peers that were alive, and whether this one takes leases.
     seen: (Arc<BTreeSet<NodeId>>, bool),
     /// The configured ones.
     rule_groups: BTreeMap<Arc<str>, RuleGroupHealth>,
@@ -121,8 +121,6 @@ pub struct Dispatcher {
     unevaluated: BTreeMap<Arc<str>, Arc<Alert>>,
     last_now: TimestampMs,
     gossiped_at: Option<Duration>,
-    /// The peers that were alive at the last tick.
-    gossiped_to: Arc<BTreeSet<NodeId>>,
     settling: Settling,
     unsaved: record::Unsaved,
 }
@@ -162,7 +160,6 @@ impl Dispatcher {
             seen: Default::default(),
             last_now: ctx.now,
             gossiped_at: None,
-            gossiped_to: Arc::default(),
             settling: Settling::new(ctx),
             unsaved: record::Unsaved::default(),
         };

@@ -137,7 +137,7 @@ impl Dispatcher {
             self.check_unevaluated(ctx);
         }
         // A peer that comes does not wait for the interval: what it has missed may be known here alone, and be lost with this node.
-        let before = std::mem::replace(&mut self.gossiped_to, Arc::clone(&ctx.alive_peers));
+        let (before, _) = &self.seen;
         let peers = ctx.alive_peers.iter().filter(|peer| is_due || !before.contains(peer));
         commands.extend(peers.map(|to| Command::Send { to: *to, message: PeerMessage::Newest(self.newest()) }));
     }

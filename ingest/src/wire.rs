@@ -203,6 +203,23 @@ impl Tag {
     }
 }
 
+/// Name and value of a label, whose message is the same in remote write and in scrapes. Neither is checked.
+#[inline]
+pub(crate) fn label_pair(mut fields: Reader<'_>) -> Result<(&[u8], &[u8]), WireError> {
+    let (mut name, mut value) = (&b""[..], &b""[..]);
+    while let Some(tag) = fields.tag()? {
+        match tag.field {
+            1 | 2 => {
+                tag.expect(BYTES)?;
+                let bytes = fields.bytes(tag.field)?;
+                *(if tag.field == 1 { &mut name } else { &mut value }) = bytes;
+            }
+            _ => fields.skip(tag)?,
+        }
+    }
+    Ok((name, value))
+}
+
 /// Appends a field of bytes.
 pub(crate) fn put_bytes(out: &mut Vec<u8>, field: u32, bytes: &[u8]) {
     binary::put_varint(out, u64::from(field) << 3 | u64::from(BYTES));

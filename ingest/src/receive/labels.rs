@@ -7,7 +7,7 @@ use pharos_config::label_limits::{LabelLimitError, LabelLimits};
 use pharos_model::LabelSet;
 use pharos_model::labels::{METRIC_NAME, is_legacy_label_name, push_label, quote};
 
-use crate::wire::{BYTES, Reader, WireError};
+use crate::wire::{BYTES, Reader, WireError, label_pair};
 
 /// Why a series is refused whatever its samples are. Texts are Prometheus' where it has them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -119,17 +119,7 @@ fn each<'a>(fields: &'a [u8], mut take: impl FnMut(&'a [u8], &'a [u8])) -> Resul
             continue;
         }
         tag.expect(BYTES)?;
-        let (mut label, mut name, mut value) = (reader.message(1)?, &b""[..], &b""[..]);
-        while let Some(tag) = label.tag()? {
-            match tag.field {
-                1 | 2 => {
-                    tag.expect(BYTES)?;
-                    let bytes = label.bytes(tag.field)?;
-                    *(if tag.field == 1 { &mut name } else { &mut value }) = bytes;
-                }
-                _ => label.skip(tag)?,
-            }
-        }
+        let (name, value) = label_pair(reader.message(1)?)?;
         take(name, value);
     }
     Ok(())

@@ -17,7 +17,7 @@ use super::{
     Event, Exemplar, ExemplarSource, Histogram, HistogramConversion, LabelSource, Sample, set_metadata_labels,
 };
 use crate::native_histogram::Native;
-use crate::wire::{BYTES, Reader, VARINT};
+use crate::wire::{BYTES, Reader, VARINT, label_pair};
 
 mod metric;
 
@@ -329,18 +329,8 @@ fn pairs<'m>(message: &'m [u8], limits: &LabelLimits, metric: &str) -> Result<Ve
     Ok(pairs)
 }
 
-fn pair(mut fields: Reader<'_>) -> Result<Pair<'_>, ParseErrorKind> {
-    let (mut name, mut value) = (&b""[..], &b""[..]);
-    while let Some(tag) = fields.tag()? {
-        match tag.field {
-            1 | 2 => {
-                tag.expect(BYTES)?;
-                let bytes = fields.bytes(tag.field)?;
-                *(if tag.field == 1 { &mut name } else { &mut value }) = bytes;
-            }
-            _ => fields.skip(tag)?,
-        }
-    }
+fn pair(fields: Reader<'_>) -> Result<Pair<'_>, ParseErrorKind> {
+    let (name, value) = label_pair(fields)?;
     let name = match std::str::from_utf8(name) {
         Ok(text) if !text.is_empty() => text,
         _ => return Err(ParseErrorKind::LabelName(lossy(name))),

@@ -355,8 +355,7 @@ struct Make<'a> {
 
 impl Make<'_> {
     fn register<C: Collector + Clone + 'static>(&self, metric: C) -> Result<C, prometheus::Error> {
-        self.registry.register(Box::new(metric.clone()))?;
-        Ok(metric)
+        pharos_model::metrics::register(self.registry, metric)
     }
 
     fn counter(&self, (name, help): (&str, &str), labels: &[&str]) -> Result<IntCounterVec, prometheus::Error> {

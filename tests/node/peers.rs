@@ -13,7 +13,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::harness::{NO_SCRAPES, Node, eventually, free_port, installed, send, skipped};
+use crate::harness::{NO_SCRAPES, Node, eventually, eventually_some, free_port, installed, send, skipped};
 
 /// A peer that ends with the test.
 struct Peer {
@@ -100,12 +100,8 @@ fn survives_kills_under(sender: impl Fn(&Path, &str, &str) -> Peer, compare: imp
     let sender = sender(folder.path(), &exporter.address, &node.address);
     for _ in 0..3 {
         let newest = || node.number("max(timestamp(up{job=\"sent\"}))", None);
-        let mut first = None;
-        eventually("samples arrive", || {
-            first = newest();
-            first.is_some()
-        });
-        eventually("more samples arrive", || newest() > first.map(|at| at + 3.0));
+        let first = eventually_some("samples arrive", newest);
+        eventually("more samples arrive", || newest() > Some(first + 3.0));
         node.kill();
         node.restart();
     }

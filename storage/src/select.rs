@@ -11,6 +11,7 @@ mod in_order;
 mod prefetch;
 mod reader;
 mod resolution;
+mod rows;
 mod series_sources;
 
 #[cfg(test)]

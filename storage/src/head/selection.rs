@@ -40,6 +40,7 @@ pub struct HeadSelection {
     /// Whether buckets may be left out.
     totals_only: bool,
     complete_from_ms: TimestampMs,
+    min_ts: Option<TimestampMs>,
     series: Vec<SelectedSeries>,
     /// Canonical label bytes, open streams and waiting late samples, of all series.
     labels: Vec<u8>,
@@ -76,6 +77,7 @@ impl HeadSelection {
             range,
             totals_only: false,
             complete_from_ms: TimestampMs::MIN,
+            min_ts: None,
             series: Vec::new(),
             labels: Vec::new(),
             streams: Vec::new(),
@@ -114,6 +116,11 @@ impl HeadSelection {
     /// The head holds every sample at or after this time; below it data files are the only source.
     pub fn complete_from_ms(&self) -> TimestampMs {
         self.complete_from_ms
+    }
+
+    /// No sample is older; `None` where no series was selected.
+    pub fn min_ts(&self) -> Option<TimestampMs> {
+        self.min_ts.filter(|_| !self.is_empty())
     }
 
     /// Whether any sample may have a start timestamp that counts.

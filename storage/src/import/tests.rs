@@ -6,7 +6,8 @@ use pharos_model::TimeRange;
 use super::*;
 use crate::deletion::Deletion;
 use crate::manifest::Manifest;
-use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, TestNode, labels, owner, tenant};
+use crate::read::{Aggregate, Downsampling, SelectRequest};
+use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, TestNode, labels, owner, request, tenant};
 
 const DAY_MS: i64 = 12 * BLOCK_MS;
 const BLOCK: &str = "01HF8Q2ZZZ000000000000TEST_0";
@@ -260,4 +261,36 @@ async fn imported_days_are_compacted_without_a_head_and_keep_no_later_sample_fro
     }
     assert_eq!(node.sealer().run(&tenant(), owner(1), 0).await.unwrap().files, 1);
     assert_eq!(node.dump().await, all);
+}
+
+#[tokio::test]
+async fn copies_of_imported_days_neither_hide_nor_repeat_what_the_head_has_of_their_time() {
+    let mut node = TestNode::new();
+    node.resolutions_ms = vec![BLOCK_MS];
+    import(&node, first_day(), owner(1)).await.unwrap();
+    import(&node, second_day(), owner(1)).await.unwrap();
+    node.clock.advance(Duration::from_millis(BLOCK_MS as u64));
+    node.compact(owner(1)).await.unwrap();
+    let counts = async || {
+        let downsampling = Some(Downsampling { aggregate: Aggregate::Sum, resolution_ms: BLOCK_MS });
+        let asked = SelectRequest { downsampling, ..request(Vec::new(), TimeRange::ALL) };
+        let mut selection = node.reader().select(&asked).await.unwrap();
+        let (mut counts, mut scratch) = (Vec::new(), SampleColumns::default());
+        while let Some(batch) = selection.next_batch().await.unwrap() {
+            for i in 0..batch.len() {
+                let samples = batch.samples(i, &mut scratch).unwrap();
+                counts.push(samples.ts.len() as i64 + samples.left_out.iter().sum::<i64>());
+            }
+        }
+        counts.sort_unstable();
+        (counts, selection.resolution().coarsest_ms)
+    };
+    let imported = 2 * DAY_MS / 10_000;
+    node.append(&series("live"), 2 * DAY_MS, 1.0);
+    assert_eq!(counts().await, (vec![1, imported, imported], BLOCK_MS));
+    // Both servers scraped for a while.
+    let ts = 2 * DAY_MS - 30_000;
+    node.append(&series("only_here"), ts, 1.0);
+    node.append(&series("old"), ts, value(0, ts));
+    assert_eq!(counts().await, (vec![1, 1, imported, imported], 0));
 }

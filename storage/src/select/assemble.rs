@@ -76,18 +76,13 @@ impl Assembly<'_> {
         mut from_files: impl FnMut(usize, &LabelSet, &mut DecodedSeries) -> Result<(), ReadError>,
     ) -> Result<DecodedSeries, ReadError> {
         let Self { head, files, sources, range } = *self;
-        // A head that was looked at before its block was compacted has the samples that a copy stands for.
-        let copied =
-            files.iter().filter(|selected| selected.is_copy).map(|selected| selected.file.index().max_ts).max();
-        let in_head =
-            TimeRange::new(range.start_ms.max(copied.map_or(range.start_ms, |last_ms| last_ms + 1)), range.end_ms);
         let mut scratch = SampleColumns::default();
         for (member, sources) in sources.iter().enumerate() {
             let labels = labels_of(head, files, sources[0], &mut Vec::new());
             from_files(member, &labels, &mut batch)?;
             let of_head = sources.last().filter(|source| source.origin == HEAD);
-            if let Some((head, source)) = head.zip(of_head).filter(|_| !in_head.is_empty()) {
-                head.read(source.row as usize, in_head, &mut scratch)?;
+            if let Some((head, source)) = head.zip(of_head) {
+                head.read(source.row as usize, range, &mut scratch)?;
                 batch.merge(scratch.slices());
             }
             batch.end_series(&labels);

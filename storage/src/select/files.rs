@@ -6,7 +6,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::matcher::all_match;
 use pharos_model::{LabelSet, Matcher, TimeRange};
 
-use super::resolution::ResolutionRead;
+use super::resolution::{ResolutionRead, original_of};
 use crate::datafile::{DataFile, FileCache, FileIdentity};
 use crate::downsample::window_end;
 use crate::manifest::{FileEntry, LostSamples, Manifest, ManifestError, Tombstone};
@@ -26,13 +26,17 @@ pub(crate) struct SelectedFile {
     /// The version that names the file: as long as it lives, the file is not deleted.
     pub _manifest: Arc<Manifest>,
     pub hidden: Vec<(Vec<Matcher>, TimeRange)>,
-    /// Whether it is a [downsampled](crate::downsample) one.
-    pub is_copy: bool,
-    /// Whether all samples of its time are still there: in it or in the file that it is a copy of.
-    pub has_all_samples: bool,
+    /// Of a [downsampled](crate::downsample) copy; 0 where it has all samples.
+    pub resolution_ms: i64,
+    /// Whether it is a copy, and the file that it is a copy of is still there.
+    pub has_original: bool,
 }
 
 impl SelectedFile {
+    pub(crate) fn is_copy(&self) -> bool {
+        self.resolution_ms > 0
+    }
+
     /// Ranges of a series that are deleted.
     pub(crate) fn deleted_ranges(&self, labels: &LabelSet) -> Vec<TimeRange> {
         self.hidden.iter().filter(|(matchers, _)| all_match(matchers, labels)).map(|(_, range)| *range).collect()
@@ -59,8 +63,25 @@ impl SelectedFile {
 #[derive(Debug, Default)]
 pub(super) struct OpenedFiles {
     pub files: Vec<SelectedFile>,
-    pub resolution: ResolutionRead,
+    /// Whether each copy that has an original is followed by it.
+    pub with_originals: bool,
+    /// See [`ResolutionRead::is_past_raw`].
+    pub is_past_raw: bool,
     pub lost: Vec<LostSamples>,
+}
+
+impl OpenedFiles {
+    /// The copy that a file is there for, as its original.
+    pub(super) fn copy_of(&self, at: usize) -> Option<&SelectedFile> {
+        Some(&self.files[at.checked_sub(1)?]).filter(|before| self.with_originals && before.has_original)
+    }
+
+    /// How fine the files are that these rows are read from. A copy that leaves all to its original does not count.
+    pub(super) fn resolution(&self, rows: &[Vec<u32>]) -> ResolutionRead {
+        let is_read = |at: &usize| !(self.with_originals && self.files[*at].has_original && rows[*at].is_empty());
+        let coarsest_ms = (0..self.files.len()).filter(is_read).map(|at| self.files[at].resolution_ms).max();
+        ResolutionRead { coarsest_ms: coarsest_ms.unwrap_or_default(), is_past_raw: self.is_past_raw }
+    }
 }
 
 /// Opens files of a manifest, in their order.
@@ -73,16 +94,16 @@ pub(crate) async fn open_files(
     let opens = entries.into_iter().map(|entry| {
         let manifest = Arc::clone(manifest);
         async move {
-            let is_copy = entry.resolution_ms > 0;
+            let resolution_ms = entry.resolution_ms;
             let opened = cache.open(bucket, &FileIdentity::from(&entry)).await;
             let file = opened.inspect_err(|error| {
-                if is_copy {
+                if resolution_ms > 0 {
                     cache.set_unreadable(&entry.key, manifest.version, error);
                 }
             })?;
             let hidden = tombstones_in(&manifest, &entry)?;
-            let has_all_samples = !is_copy || manifest.files.iter().any(|file| entry.is_copy_of(file));
-            Ok(SelectedFile { file, _manifest: manifest, hidden, is_copy, has_all_samples })
+            let has_original = original_of(&manifest, &entry).is_some();
+            Ok(SelectedFile { file, _manifest: manifest, hidden, resolution_ms, has_original })
         }
     });
     stream::iter(opens).buffered(OPENS_AT_ONCE).try_collect().await

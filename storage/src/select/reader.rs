@@ -11,7 +11,7 @@ use pharos_model::{LabelSet, StringList, TenantId, TimeRange, TimestampMs};
 
 pub use self::selection::{BATCH_SAMPLES_MAX, BATCH_SERIES_MAX, Selection};
 use super::files::{OpenedFiles, ROWS_PER_CHECK, SelectedFile, open_files};
-use super::resolution::files_of;
+use super::resolution::{self, files_of};
 use crate::change_log::Revision;
 use crate::datafile::FileCache;
 use crate::head::HeadSelection;
@@ -92,22 +92,23 @@ impl PartitionReader {
     /// [`Self::select`] of several partitions, in their order: of the first ones, as many as may be held together. Goes to a blocking thread once for all heads that may have
     /// something and once for all files, not once for each partition.
     pub async fn select_some(readers: Vec<Self>, request: &SelectRequest) -> Result<Vec<Selection>, ReadError> {
-        let selected = Self::try_select(readers.clone(), request).await?;
-        match (request.downsampling, selected.iter().any(Selection::needs_all_samples)) {
-            (Some(downsampling), true) => {
-                let downsampling = Some(Downsampling { resolution_ms: 0, ..downsampling });
-                Self::try_select(readers, &SelectRequest { downsampling, ..request.clone() }).await
-            }
-            _ => Ok(selected),
+        if let Some(selected) = Self::try_select(readers.clone(), request, false).await? {
+            return Ok(selected);
         }
+        Ok(Self::try_select(readers, request, true).await?.expect("with originals nothing is missing"))
     }
 
-    async fn try_select(mut readers: Vec<Self>, request: &SelectRequest) -> Result<Vec<Selection>, ReadError> {
+    /// `None` where copies do not have all that is asked for. Their originals are not opened before that is known.
+    async fn try_select(
+        mut readers: Vec<Self>,
+        request: &SelectRequest,
+        with_originals: bool,
+    ) -> Result<Option<Vec<Selection>>, ReadError> {
         readers.truncate(count_within(readers.iter().map(|reader| reader.known_index_bytes(request))));
         // Before the manifests: see the module.
         let heads = Self::select_heads(&readers, request).await?;
         readers.truncate(heads.len());
-        let files = Self::open_many(&readers, request, request.downsampling).await?;
+        let files = Self::open_many(&readers, request, request.downsampling, with_originals).await?;
         let are_heads_alone = files.iter().all(|opened| opened.files.is_empty());
         let request = request.clone();
         let join = move |caller: &CancelCheck| {
@@ -227,7 +228,7 @@ impl PartitionReader {
         let heads = off_thread_for(ask).await?;
         // Series whose samples are out of retention are still there in downsampled files.
         let any = Downsampling { aggregate: Aggregate::Last, resolution_ms: 0 };
-        let files = Self::open_many(&readers, request, Some(any)).await?;
+        let files = Self::open_many(&readers, request, Some(any), false).await?;
         if files.iter().all(|opened| opened.files.is_empty()) {
             return Ok((heads, F::default()));
         }
@@ -268,12 +269,13 @@ impl PartitionReader {
         readers: &[Self],
         SelectRequest { tenant, range, .. }: &SelectRequest,
         downsampling: Option<Downsampling>,
+        with_originals: bool,
     ) -> Result<Vec<OpenedFiles>, ReadError> {
         let catalogs: Vec<_> = readers.iter().map(|reader| &reader.catalog).collect();
         let manifests = Catalog::current_of(&catalogs, tenant).await?;
         let opens = readers.iter().cloned().zip(manifests).map(|(reader, manifest)| async move {
             match manifest.all_files().next() {
-                Some(_) => reader.open(&manifest, *range, downsampling).await,
+                Some(_) => reader.open(&manifest, *range, downsampling, with_originals).await,
                 None => Ok(OpenedFiles { lost: manifest.lost_in(*range).collect(), ..OpenedFiles::default() }),
             }
         });
@@ -285,24 +287,26 @@ impl PartitionReader {
         manifest: &Arc<Manifest>,
         range: TimeRange,
         downsampling: Option<Downsampling>,
+        with_originals: bool,
     ) -> Result<OpenedFiles, ReadError> {
         let files_of = || {
             let is_usable = |file: &FileEntry| self.cache.is_readable(&file.key, manifest.version);
-            files_of(manifest, range, downsampling, is_usable)
+            let (files, is_past_raw) = files_of(manifest, range, downsampling, is_usable);
+            (if with_originals { resolution::with_originals(manifest, &files) } else { files }, is_past_raw)
         };
-        let (mut entries, mut resolution) = files_of();
+        let (mut entries, mut is_past_raw) = files_of();
         loop {
             match open_files(self.catalog.bucket(), &self.cache, manifest, entries.clone()).await {
                 Ok(files) => {
                     let lost = manifest.lost_in(range).collect();
-                    return Ok(OpenedFiles { files, resolution, lost });
+                    return Ok(OpenedFiles { files, with_originals, is_past_raw, lost });
                 }
                 Err(error) => {
                     let others = files_of();
                     if others.0 == entries {
                         return Err(error);
                     }
-                    (entries, resolution) = others;
+                    (entries, is_past_raw) = others;
                 }
             }
         }

@@ -27,7 +27,7 @@ impl ResolutionRead {
     }
 }
 
-/// The files that are read for a range of time, oldest first.
+/// The files that are read for a range of time, oldest first, and whether some of it has copies alone.
 ///
 /// A copy stands in for its file only where the two say the same: not where another file has samples of the same time, of which a query reads each
 /// once, nor where samples were deleted since. `is_usable` says no to a copy that could not be read before.
@@ -36,12 +36,12 @@ pub(super) fn files_of(
     range: TimeRange,
     downsampling: Option<Downsampling>,
     is_usable: impl Fn(&FileEntry) -> bool,
-) -> (Vec<FileEntry>, ResolutionRead) {
+) -> (Vec<FileEntry>, bool) {
     let in_range = |file: &&FileEntry| TimeRange::new(file.min_ts, file.max_ts).overlaps(range);
     let mut files: Vec<&FileEntry> = manifest.files_in(range).collect();
     let copies: Vec<&FileEntry> = manifest.downsampled.iter().filter(in_range).collect();
     if copies.is_empty() {
-        return (files.into_iter().cloned().collect(), ResolutionRead::default());
+        return (files.into_iter().cloned().collect(), false);
     }
     let past_raw = past_raw(manifest, &copies, &is_usable);
     if let Some(Downsampling { resolution_ms, .. }) = downsampling {
@@ -51,9 +51,19 @@ pub(super) fn files_of(
         files.extend(&past_raw);
         files.sort_by_key(|file| (file.start_ms, file.level));
     }
-    let coarsest_ms = files.iter().map(|file| file.resolution_ms).max().unwrap_or_default();
-    let read = ResolutionRead { coarsest_ms, is_past_raw: !past_raw.is_empty() };
-    (files.into_iter().cloned().collect(), read)
+    (files.into_iter().cloned().collect(), !past_raw.is_empty())
+}
+
+/// The file that a copy was made of, unless that is past retention.
+pub(super) fn original_of<'a>(manifest: &'a Manifest, copy: &FileEntry) -> Option<&'a FileEntry> {
+    Some(copy)
+        .filter(|copy| copy.resolution_ms > 0)
+        .and_then(|copy| manifest.files.iter().find(|file| copy.is_copy_of(file)))
+}
+
+/// The same files, each copy followed by its original.
+pub(super) fn with_originals(manifest: &Manifest, files: &[FileEntry]) -> Vec<FileEntry> {
+    files.iter().flat_map(|file| std::iter::once(file).chain(original_of(manifest, file))).cloned().collect()
 }
 
 /// The coarsest copy that says the same as a file.
@@ -64,7 +74,8 @@ fn stand_in<'a>(
     resolution_ms: i64,
     is_usable: &impl Fn(&FileEntry) -> bool,
 ) -> Option<&'a FileEntry> {
-    let own = copies.iter().copied().filter(|copy| copy.resolution_ms <= resolution_ms && copy.is_copy_of(file));
+    let is_own = |copy: &&FileEntry| copy.is_copy_of(file) && copy.rows == file.rows;
+    let own = copies.iter().copied().filter(|copy| copy.resolution_ms <= resolution_ms).filter(is_own);
     let coarsest = own.filter(|copy| is_usable(copy)).max_by_key(|copy| copy.resolution_ms)?;
     (!manifest.has_tombstone_for(coarsest) && !overlaps_others(manifest, file)).then_some(coarsest)
 }
@@ -76,9 +87,7 @@ fn past_raw<'a>(
     copies: &[&'a FileEntry],
     is_usable: &impl Fn(&FileEntry) -> bool,
 ) -> Vec<&'a FileEntry> {
-    let is_left = |copy: &&&FileEntry| {
-        !manifest.files.iter().any(|file| copy.is_copy_of(file)) && !overlaps_others(manifest, copy)
-    };
+    let is_left = |copy: &&&FileEntry| original_of(manifest, copy).is_none() && !overlaps_others(manifest, copy);
     let mut left: Vec<&FileEntry> = copies.iter().filter(is_left).copied().collect();
     // Copies of one file end at other times once samples were deleted from them, and a list that is made anew goes by those.
     let rank = |copy: &FileEntry| (!is_usable(copy), copy.resolution_ms);

@@ -21,6 +21,7 @@ impl Head {
             segments: segments.clone(),
             totals_only: request.totals_only,
             complete_from_ms: self.dropped_until_ms,
+            min_ts: self.min_ts,
             has_start_timestamps: request.start_timestamps && self.start_timestamps.any,
             ..HeadSelection::empty(request.range)
         };

@@ -15,12 +15,13 @@ use crate::head::HeadSelection;
 use crate::manifest::LostSamples;
 use crate::object::Bucket;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
-use crate::read::{Aggregate, Downsampling, Estimate, ReadError, SelectRequest};
 use crate::read::{CancelCheck, run_blocking};
+use crate::read::{Downsampling, Estimate, ReadError, SelectRequest};
 use crate::select::assemble::Assembly;
 use crate::select::batch::{DecodedSeries, HeadSeries};
 use crate::select::file_samples::FileSamples;
 use crate::select::files::{OpenedFiles, SelectedFile};
+use crate::select::rows::rows_of;
 use crate::select::series_sources::{HEAD, SeriesGrouper, SeriesSources, Source, fill_label_bytes};
 use crate::select::{ResolutionRead, SeriesBatch};
 
@@ -59,7 +60,6 @@ pub struct Selection {
     series_sources: Option<SeriesSources>,
     next_series: usize,
     resolution: ResolutionRead,
-    needs_all_samples: bool,
     /// What it was selected by, where it reads copies: without them it can be selected again.
     origin: Option<Box<(PartitionReader, SelectRequest)>>,
     /// What is missing of the range, whatever was asked for: files that cannot be read any more.
@@ -68,25 +68,22 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Finds the matching series. CPU work in proportion to the series of the files, not their samples.
+    /// Finds the matching series; `None` where that takes originals which are not open. CPU work in proportion to the series of the files, not
+    /// their samples.
     pub(super) fn new(
         reader: PartitionReader,
         head: Option<HeadSelection>,
-        OpenedFiles { files, resolution, lost }: OpenedFiles,
+        opened: OpenedFiles,
         request: &SelectRequest,
         caller: &CancelCheck,
-    ) -> Result<Self, ReadError> {
+    ) -> Result<Option<Self>, ReadError> {
+        let head_min_ts = head.as_ref().and_then(HeadSelection::min_ts);
+        let Some(rows) = rows_of(&opened, head_min_ts, request, caller)? else { return Ok(None) };
+        let resolution = opened.resolution(&rows);
+        let OpenedFiles { files, lost, .. } = opened;
         let aggregate = request.downsampling.map(|downsampling| downsampling.aggregate).unwrap_or_default();
-        let mut needs_all_samples = false;
         let mut grouping = SeriesGrouper::new(head.as_ref(), &files);
-        for (origin, selected) in files.iter().enumerate() {
-            let mut rows = selected.file.index().select_for(&request.matchers, request.range, caller)?;
-            if selected.is_copy && aggregate == Aggregate::Sum {
-                // Nobody has summed up histograms.
-                let (index, count) = (selected.file.index(), rows.len());
-                rows.retain(|row| !index.row_layout(*row).histograms);
-                needs_all_samples |= rows.len() < count && selected.has_all_samples;
-            }
+        for (origin, rows) in rows.into_iter().enumerate() {
             grouping.add_all(origin as u32, rows.into_iter(), caller)?;
         }
         // A head has each series once, so without rows of files there is nothing to bring together.
@@ -102,8 +99,8 @@ impl Selection {
             .iter()
             .map(|selected| RowReader::new(Arc::clone(&selected.file), request.start_timestamps, aggregate))
             .collect();
-        let origin = files.iter().any(|selected| selected.is_copy).then(|| Box::new((reader.clone(), request.clone())));
-        Ok(Self {
+        let origin = files.iter().any(SelectedFile::is_copy).then(|| Box::new((reader.clone(), request.clone())));
+        Ok(Some(Self {
             bucket: reader.catalog().bucket().clone(),
             range: request.range,
             totals_only: request.totals_only,
@@ -113,11 +110,10 @@ impl Selection {
             series_sources,
             next_series: 0,
             resolution,
-            needs_all_samples,
             origin,
             lost,
             fetched_bytes: AtomicU64::new(0),
-        })
+        }))
     }
 
     /// Series that match and may have samples in the range. One whose samples in the range are all deleted, or that has
@@ -156,11 +152,6 @@ impl Selection {
     /// How fine the files are that it reads.
     pub fn resolution(&self) -> ResolutionRead {
         self.resolution
-    }
-
-    /// Whether copies that were selected do not have what is asked for, and the files that they are copies of do.
-    pub(super) fn needs_all_samples(&self) -> bool {
-        self.needs_all_samples
     }
 
     /// The next series with their samples; `None` after the last. Each series comes once, in no particular order.

@@ -1,0 +1,47 @@
+//! Which rows of which file a selection reads: those of a [downsampled](crate::downsample) copy where it says what is asked for, else
+//! those of its original, the file that it is a copy of. The two have the same series in the same rows.
+
+use pharos_model::TimestampMs;
+
+use super::files::{OpenedFiles, SelectedFile};
+use crate::read::{Aggregate, CancelCheck, ReadError, SelectRequest};
+
+/// The matching rows of each file; `None` where originals are needed, and not open. `head_min_ts` is that of a head that takes part.
+pub(super) fn rows_of(
+    opened: &OpenedFiles,
+    head_min_ts: Option<TimestampMs>,
+    request: &SelectRequest,
+    caller: &CancelCheck,
+) -> Result<Option<Vec<Vec<u32>>>, ReadError> {
+    let aggregate = request.downsampling.map(|downsampling| downsampling.aggregate).unwrap_or_default();
+    // Samples that the head has too are read once, which cannot be done with what stands for several.
+    let serves = |copy: &SelectedFile, row: u32| {
+        head_min_ts.is_none_or(|min_ts| copy.file.index().max_ts < min_ts) && has(copy, row, aggregate)
+    };
+    let mut all = Vec::with_capacity(opened.files.len());
+    for (at, selected) in opened.files.iter().enumerate() {
+        let mut rows = selected.file.index().select_for(&request.matchers, request.range, caller)?;
+        let matching = rows.len();
+        if let Some(copy) = opened.copy_of(at) {
+            rows.retain(|row| !serves(copy, *row));
+        } else if selected.has_original {
+            rows.retain(|row| serves(selected, *row));
+            if rows.len() < matching && !opened.with_originals {
+                return Ok(None);
+            }
+        } else if selected.is_copy() {
+            rows.retain(|row| has(selected, *row, aggregate));
+        }
+        all.push(rows);
+    }
+    Ok(Some(all))
+}
+
+fn has(copy: &SelectedFile, row: u32, aggregate: Aggregate) -> bool {
+    let layout = copy.file.index().row_layout(row);
+    match aggregate {
+        Aggregate::Last | Aggregate::Min | Aggregate::Max => true,
+        // Nobody has summed up histograms.
+        Aggregate::Sum => !layout.histograms,
+    }
+}

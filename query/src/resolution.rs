@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use pharos_model::duration;
 use pharos_storage::downsample::RESOLUTIONS_MS;
-use pharos_storage::select::Downsampling;
+use pharos_storage::select::{Aggregate, Downsampling};
 
 use self::accuracy::{Accuracy, accuracy_of};
 use crate::functions::Grid;
@@ -15,6 +15,8 @@ use crate::plan::{Read, Scan};
 /// Samples of a copy that each step has at least, and each range, where [`Resolution::Step`] reads it.
 const SAMPLES_PER_STEP_MIN: i64 = 2;
 const SAMPLES_PER_RANGE_MIN: i64 = 5;
+/// By how much a range may be longer than whole windows, where their ends are read: Grafana's `$__rate_interval` is a step and a scrape interval.
+const TAIL_MS_MAX: i64 = 60_000;
 
 /// What a query may read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -71,31 +73,47 @@ impl Resolution {
     }
 }
 
-/// What a scan makes of downsampled samples; `None` where it needs all of them.
-pub(crate) fn downsampling(scan: &Scan, grid: &Grid, wanted: Resolution) -> Option<Downsampling> {
+/// What a scan makes of downsampled samples; `None` where it needs all of them. `start_timestamps` says whether it looks at those.
+pub(crate) fn downsampling(
+    scan: &Scan,
+    grid: &Grid,
+    wanted: Resolution,
+    start_timestamps: bool,
+) -> Option<Downsampling> {
     let (accuracy, aggregate) = accuracy_of(&scan.read)?;
-    let resolution_ms = match (wanted, accuracy) {
+    let range_ms = if let Read::Range { range_ms, .. } = scan.read { range_ms } else { 0 };
+    let near_ms = match (wanted, accuracy) {
         (Resolution::Raw, _) => return None,
-        (Resolution::UpTo(resolution_ms), _) => resolution_ms,
-        (Resolution::Auto, Accuracy::Near) => 0,
-        (Resolution::Step, Accuracy::Near) => {
-            let range_ms = if let Read::Range { range_ms, .. } = scan.read { range_ms } else { 0 };
+        (Resolution::UpTo(resolution_ms), _) => Some(resolution_ms),
+        (Resolution::Step, Accuracy::Near | Accuracy::ExactByEnds) => {
             let of_step_ms = if grid.n == 1 { i64::MAX } else { grid.step_ms / SAMPLES_PER_STEP_MIN };
-            coarsest_within(of_step_ms.min(range_ms / SAMPLES_PER_RANGE_MIN)).unwrap_or(0)
+            coarsest_within(of_step_ms.min(range_ms / SAMPLES_PER_RANGE_MIN))
         }
-        (Resolution::Auto | Resolution::Step, Accuracy::Exact | Accuracy::ExactForWholeWindows) => {
-            let whole_range_ms = match &scan.read {
-                Read::Range { range_ms, .. } if accuracy == Accuracy::ExactForWholeWindows => *range_ms,
-                _ => 0,
-            };
-            let step_ms = if grid.n == 1 || scan.selector.shift.at.is_some() { 0 } else { grid.step_ms };
-            let first_ms = scan.selector.shift.reference(grid.start_ms);
-            let fits =
-                |resolution_ms: &i64| [first_ms, step_ms, whole_range_ms].iter().all(|ms| ms % resolution_ms == 0);
-            RESOLUTIONS_MS.into_iter().rev().find(fits).unwrap_or(0)
-        }
+        (Resolution::Auto | Resolution::Step, _) => None,
     };
-    Some(Downsampling { aggregate, resolution_ms })
+    let at = |resolution_ms| Downsampling { aggregate, resolution_ms };
+    let exact = |resolution_ms: i64| match accuracy {
+        Accuracy::Exact => Some(at(resolution_ms)),
+        Accuracy::ExactForWholeWindows => (range_ms % resolution_ms == 0).then(|| at(resolution_ms)),
+        Accuracy::ExactByEnds => {
+            let tail_ms = range_ms % resolution_ms;
+            let fits = range_ms >= resolution_ms && tail_ms <= TAIL_MS_MAX && !start_timestamps;
+            let aggregate = Aggregate::Ends { tail_secs: tail_ms.unsigned_abs().div_ceil(1_000) as u8 };
+            fits.then_some(Downsampling { aggregate, resolution_ms })
+        }
+        Accuracy::Near => None,
+    };
+    Some(near_ms.map(at).or_else(|| aligned(scan, grid).find_map(exact)).unwrap_or(at(0)))
+}
+
+/// The resolutions, coarsest first, of which a window ends at each time that a scan looks at.
+fn aligned(scan: &Scan, grid: &Grid) -> impl Iterator<Item = i64> {
+    let step_ms = if grid.n == 1 || scan.selector.shift.at.is_some() { 0 } else { grid.step_ms };
+    let first_ms = scan.selector.shift.reference(grid.start_ms);
+    RESOLUTIONS_MS
+        .into_iter()
+        .rev()
+        .filter(move |resolution_ms| first_ms % resolution_ms == 0 && step_ms % resolution_ms == 0)
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Of each series and window the last sample is kept, as it was scraped, and those around each reset of a counter: whoever reads them
 //! as if they were all sees the newest sample at each window's end, and every reset. Beside each stands what the others said: how many there were, their
 //! sum, the least and the greatest ([`Aggregates`](crate::datafile::Aggregates)). A window ends with its last millisecond: `(end - resolution, end]`, as that of a
-//! range selector.
+//! range selector. A counter does not fall between two of them, so the least is the first; with its time, that is all that `rate` needs.
 //!
 //! Copies are made where data files are compacted ([`crate::compact`]), of the rows that are open there.
 //!

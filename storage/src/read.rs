@@ -49,6 +49,10 @@ pub enum Aggregate {
     Sum,
     Min,
     Max,
+    /// Of counters, the first sample too: all that `rate` looks at, where its range ends with a window and begins at most so many seconds before one.
+    Ends {
+        tail_secs: u8,
+    },
 }
 
 /// What reading a selection is reckoned to take.

@@ -32,9 +32,10 @@ fn path(query: &str, start: i64, more: &str) -> String {
 #[test]
 fn the_answer_names_the_resolution_that_was_read() {
     let (node, start, _store) = node_with_copies(&[]);
-    let (exact, near) = ("max_over_time(m_total[10m])", "rate(m_total[30m])");
+    let (exact, near) = ("rate(m_total[10m10s])", "rate(m_total[32m])");
     for (query, asked, read) in [
         (exact, "", Some("5m")),
+        ("max_over_time(m_total[10m])", "", Some("5m")),
         (exact, "resolution=raw", None),
         (near, "", None),
         (near, "resolution=step", Some("5m")),

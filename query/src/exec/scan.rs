@@ -75,7 +75,7 @@ impl Scanner {
         let Op::Scan(scan) = &*call.op else { unreachable!("planned as a scan") };
         let mut request = request_of(scan, &call.grid, &call.query.tenant);
         request.start_timestamps &= call.query.use_start_timestamps;
-        request.downsampling = downsampling(scan, &call.grid, call.query.resolution);
+        request.downsampling = downsampling(scan, &call.grid, call.query.resolution, request.start_timestamps);
         Ok(Self {
             evaluator: Evaluator::new(&call).await?,
             threads: threads(&call, &request)?,

@@ -21,7 +21,7 @@ pub(crate) fn accuracy_of(read: &Read) -> Option<(Accuracy, Aggregate)> {
 
 /// The rows of the manual's table: the functions of range vectors, by accuracy and name.
 pub fn table() -> Vec<(Option<Accuracy>, Vec<&'static str>)> {
-    let kinds = [Some(Accuracy::Exact), Some(Accuracy::ExactForWholeWindows), Some(Accuracy::Near), None];
+    let kinds = [Accuracy::Exact, Accuracy::ExactForWholeWindows, Accuracy::ExactByEnds, Accuracy::Near];
     let of_kind = |kind: Option<Accuracy>| {
         let functions =
             Function::all().iter().filter_map(|function| Some((function.name, RangeFunction::of(function.id)?)));
@@ -30,5 +30,5 @@ pub fn table() -> Vec<(Option<Accuracy>, Vec<&'static str>)> {
         names.sort_unstable();
         names
     };
-    kinds.into_iter().map(|kind| (kind, of_kind(kind))).collect()
+    kinds.into_iter().map(Some).chain([None]).map(|kind| (kind, of_kind(kind))).collect()
 }

@@ -61,7 +61,7 @@ const GAINS_MIN: [u32; 4] = [20, 20, 10, 10];
 const GAIN_SPREAD: u32 = 4;
 
 /// Series that change by bounded amounts, so that it is known what a window can have: the same observations as a classic and as a native
-/// histogram, which are reset, and a gauge.
+/// histogram, which are reset, a gauge, and a counter that is scraped each 10 s.
 fn push_bounded(record: &mut AppendRecordBuilder) {
     let labels = |name: &str| LabelSet::from_pairs([("__name__", name), ("job", "y")]);
     let mut random = fastrand::Rng::with_seed(8);
@@ -88,6 +88,9 @@ fn push_bounded(record: &mut AppendRecordBuilder) {
         record.push_fresh_histogram(&labels("native_seconds"), ts, &PackedHistogram::try_from(&histogram).unwrap());
         length += f64::from(random.u32(..=GAIN_SPREAD)) - 1.0;
         record.push_fresh(&labels("queue_length"), ts, length);
+        for ts in (ts..ts + 60_000).step_by(10_000) {
+            record.push_fresh(&labels("frequent_total"), ts, ((ts - BEGAN_MS) as f64).powf(1.1));
+        }
     }
 }
 
@@ -254,7 +257,7 @@ async fn what_is_exact_is_so_to_the_last_bit_and_reads_copies() {
     ];
     for (accuracy, functions) in table() {
         let any_range = accuracy == Some(Accuracy::Exact);
-        if any_range || accuracy == Some(Accuracy::ExactForWholeWindows) {
+        if any_range || matches!(accuracy, Some(Accuracy::ExactForWholeWindows | Accuracy::ExactByEnds)) {
             queries.extend(functions.iter().map(|function| (call(function, "2h"), true)));
             queries.extend(functions.iter().map(|function| (call(function, "37m"), any_range)));
         }
@@ -282,6 +285,36 @@ async fn what_is_exact_is_so_to_the_last_bit_and_reads_copies() {
 }
 
 #[tokio::test]
+async fn the_rate_of_a_counter_is_exact_from_copies_where_its_range_is_a_scrape_interval_longer() {
+    let store = Store::new().await;
+    for (query, resolution_ms) in [
+        ("rate(requests_total[1h15s])", HOUR_MS),
+        ("increase(requests_total[5h1m])", HOUR_MS),
+        ("delta(requests_total[2h54s] offset 3h)", HOUR_MS),
+        ("rate(requests_total[11m])", 300_000),
+        ("histogram_quantile(0.9, rate(classic_seconds_bucket[1h1m]))", HOUR_MS),
+        ("max_over_time(rate(requests_total[5m])[2h:5m])", 300_000),
+        ("rate(requests_total[1h61s])", 0),
+        ("rate(requests_total[1m])", 0),
+        // Copies lack what these need.
+        ("rate(temperature[1h])", 0),
+        ("rate(latency[1h])", 0),
+        // A window has two samples in its last 15 s.
+        ("rate(frequent_total[1h])", HOUR_MS),
+        ("rate(frequent_total[1h13s])", HOUR_MS),
+        ("rate(frequent_total[1h13s1ms])", 0),
+        ("rate(frequent_total[1h15s])", 0),
+    ] {
+        let (all, found) = (
+            store.ask(query, (HOUR_MS, 0), Resolution::Raw).await,
+            store.ask(query, (HOUR_MS, 0), Resolution::Auto).await,
+        );
+        assert_eq!((bits(&found.value), found.stats.resolution_ms), (bits(&all.value), resolution_ms), "{query}");
+        assert_eq!(bits(&all.value).len(), usize::from(query != "rate(requests_total[1m])"), "{query}");
+    }
+}
+
+#[tokio::test]
 async fn what_needs_all_samples_reads_them() {
     let store = Store::new().await;
     let (_, functions) = table().into_iter().find(|(accuracy, _)| accuracy.is_none()).unwrap();
@@ -305,7 +338,7 @@ async fn what_is_near_reads_copies_on_request_and_differs_by_the_windows_at_its_
         ("rate(requests_total[10h])", 0.02),
     ] {
         let all = store.ask(query, (HOUR_MS, 0), Resolution::Auto).await;
-        assert_eq!(all.stats.resolution_ms, 0, "{query}");
+        assert_eq!(all.stats.resolution_ms, if query.contains("_over_time") { 0 } else { HOUR_MS }, "{query}");
         let found = store.ask(query, (HOUR_MS, 0), Resolution::UpTo(300_000)).await;
         assert_eq!(found.stats.resolution_ms, 300_000, "{query}");
         let (Value::Matrix(all), Value::Matrix(found)) = (all.value, found.value) else { panic!("{query}") };
@@ -360,7 +393,7 @@ async fn by_step_an_explanation_of_short_steps_reads_all_samples_as_the_query_do
     let start_ms = BEGAN_MS + 20 * HOUR_MS;
     let range = QueryRange { start_ms, end_ms: start_ms + HOUR_MS, step: std::time::Duration::from_secs(60) };
     // The steps of the subquery alone would be long enough for copies.
-    let text = "max_over_time(rate(requests_total[5h])[6h:2h])";
+    let text = "max_over_time(rate(requests_total[5h2m])[6h:2h])";
     let request = ExplainRequest { text, times: ExplainTimes::Range(range), analyze: true };
     let explain = async |resolution| {
         let options = QueryOptions { resolution, ..QueryOptions::default() };
@@ -378,8 +411,9 @@ async fn by_step_a_step_has_two_samples_and_a_range_five_and_the_rest_is_exact()
         ("rate(requests_total[5h])", (2 * HOUR_MS, 1), HOUR_MS),
         ("rate(requests_total[5h])", (HOUR_MS, 1), 300_000),
         ("rate(requests_total[4h])", (2 * HOUR_MS, 1), 300_000),
-        ("rate(requests_total[20m])", (2 * HOUR_MS, 0), 0),
-        ("rate(requests_total[5h])", (300_000, 0), 0),
+        ("rate(requests_total[20m])", (2 * HOUR_MS, 1), 0),
+        ("rate(requests_total[5h])", (300_000, 1), 0),
+        ("rate(requests_total[20m])", (2 * HOUR_MS, 0), 300_000),
     ] {
         assert_eq!(store.ask(query, steps, Resolution::Step).await.stats.resolution_ms, resolution_ms, "{query}");
     }
@@ -405,11 +439,14 @@ async fn where_all_samples_are_out_of_retention_copies_are_read_and_the_answer_s
     let store = Store::new().await;
     let tenant = TenantId::anonymous();
     let before = store.ask("requests_total", (HOUR_MS, 0), Resolution::Raw).await;
+    let rate_before = store.ask("rate(requests_total[1h15s])", (HOUR_MS, 0), Resolution::Raw).await;
     let keys = vec![store.catalog.current(&tenant).await.unwrap().files[0].key.clone()];
     store.catalog.begin_change(&tenant).await.commit(&Edit::RemoveRaw(keys), OWNER, 0).await.unwrap();
     let after = store.ask("requests_total", (HOUR_MS, 0), Resolution::Auto).await;
     assert_eq!(bits(&after.value), bits(&before.value));
     assert!(after.warnings[0].contains("read at a resolution of 5m"), "{:?}", after.warnings);
+    let after = store.ask("rate(requests_total[1h15s])", (HOUR_MS, 0), Resolution::Auto).await;
+    assert_eq!((bits(&after.value), after.warnings.len()), (bits(&rate_before.value), 1));
     let lacks = store.ask("deriv(requests_total[1h])", (HOUR_MS, 0), Resolution::Auto).await;
     assert!(lacks.warnings[0].contains("do not have what is asked for"), "{:?}", lacks.warnings);
 }
@@ -435,7 +472,7 @@ fn a_resolution_is_named_as_in_thanos_too() {
 #[test]
 fn the_manual_has_the_table() {
     let page = include_str!("../../../docs/manual/downsampling.md");
-    let beginnings = ["| exact |", "| exact where", "| near", "| needs all samples |"];
+    let beginnings = ["| exact |", "| exact where", "| exact for counters", "| near", "| needs all samples |"];
     let all: Vec<_> = table().into_iter().flat_map(|(_, functions)| functions).collect();
     for ((accuracy, functions), beginning) in table().into_iter().zip(beginnings) {
         let row = page.lines().find(|line| line.starts_with(beginning)).expect("a row");

@@ -44,13 +44,13 @@ pub(super) fn rewrite(
     finish(writer)
 }
 
-/// What is left is what a query read while they were hidden.
+/// What is left is what a query read while they were hidden, but for the first of the samples that a hidden one stood for.
 fn leave_out(hidden: &[TimeRange], samples: &mut SampleColumns, aggregates: &mut Aggregates) {
     let is_visible = |ts: TimestampMs| !hidden.iter().any(|range| range.contains(ts));
     let visible = |times: &[TimestampMs]| times.iter().map(|ts| is_visible(*ts)).collect::<Vec<_>>();
     let (floats, of_histograms) = (visible(&samples.ts), visible(&samples.histogram_ts));
-    let Aggregates { counts, sums, mins, maxs, histogram_counts } = aggregates;
-    [&mut samples.ts, &mut samples.start_ts, counts].into_iter().for_each(|list| retain(list, &floats));
+    let Aggregates { counts, sums, mins, maxs, histogram_counts, durations_ms, tail_secs: _ } = aggregates;
+    [&mut samples.ts, &mut samples.start_ts, counts, durations_ms].into_iter().for_each(|list| retain(list, &floats));
     [&mut samples.values, sums, mins, maxs].into_iter().for_each(|list| retain(list, &floats));
     retain(histogram_counts, &of_histograms);
     histograms::retain(samples, is_visible);

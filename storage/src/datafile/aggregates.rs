@@ -26,6 +26,10 @@ pub struct Aggregates {
     pub maxs: Vec<f64>,
     /// One for each histogram.
     pub histogram_counts: Vec<i64>,
+    /// Of a counter of floats, one for each: how long before it the first was that it stands for. That one has the least value. Else empty.
+    pub durations_ms: Vec<i64>,
+    /// Where there are durations: no window lacks a sample of its last so many seconds.
+    pub tail_secs: u8,
 }
 
 impl Aggregates {
@@ -35,6 +39,8 @@ impl Aggregates {
         self.mins.clear();
         self.maxs.clear();
         self.histogram_counts.clear();
+        self.durations_ms.clear();
+        self.tail_secs = 0;
     }
 
     /// All values that are to be exact at the scale of the row.
@@ -69,6 +75,9 @@ pub(crate) struct AggregateLists {
     pub(super) counts: NullableList<i64>,
     pub(super) mantissas: [NullableList<i64>; 3],
     pub(super) doubles: [NullableList<f64>; 3],
+    pub(super) durations: NullableList<i64>,
+    /// Where there are durations.
+    pub(super) tail_secs: Option<u8>,
 }
 
 /// A sample that others are written beside.
@@ -84,6 +93,8 @@ impl AggregateLists {
         self.counts.clear();
         self.mantissas.iter_mut().for_each(NullableList::clear);
         self.doubles.iter_mut().for_each(NullableList::clear);
+        self.durations.clear();
+        self.tail_secs = None;
     }
 
     /// Takes what the samples of a row stand for, which are split already: `defs` say which have a mantissa and which are histograms.
@@ -94,6 +105,8 @@ impl AggregateLists {
         mantissas: &[i64],
         (samples, aggregates): (&SampleColumns, &Aggregates),
     ) {
+        aggregates.durations_ms.iter().for_each(|duration_ms| self.durations.push(Some(*duration_ms)));
+        self.tail_secs = Some(aggregates.tail_secs).filter(|_| !aggregates.durations_ms.is_empty());
         let (mut mantissas, mut histograms) = (mantissas.iter(), aggregates.histogram_counts.iter());
         let mut float = 0;
         for (has_mantissa, is_histogram) in mantissa_def.iter().zip(histogram_def) {

@@ -11,7 +11,9 @@
 
 mod builder;
 mod codec;
+mod durations;
 mod matching;
+mod pages;
 mod rows;
 mod shared_tables;
 mod usage;
@@ -66,7 +68,7 @@ struct Row {
 }
 
 /// How a row's values are stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct RowLayout {
     /// Scale of the mantissas; `None` when the row has none.
     pub scale: Option<u8>,
@@ -76,6 +78,8 @@ pub(crate) struct RowLayout {
     pub histograms: bool,
     /// Whether the row has a list of start timestamps.
     pub start_timestamps: bool,
+    /// Where the row has a list of durations: see [`Aggregates`](super::Aggregates).
+    pub tail_secs: Option<u8>,
 }
 
 /// One label's values and which row has which.

@@ -6,6 +6,7 @@
 
 mod aggregates;
 mod decoded;
+mod ends;
 mod fetch;
 mod mixed;
 mod open;
@@ -46,6 +47,7 @@ pub(crate) struct RowReader {
     histograms: Option<RowPage<DeltaLengthByteArray>>,
     start_timestamps: Option<RowPage<DeltaBinaryPacked>>,
     aggregates: AggregatePages,
+    durations: Option<RowPage<DeltaBinaryPacked>>,
     /// Only where a copy is read as a whole.
     all_aggregates: Option<AllAggregatePages>,
 }
@@ -70,6 +72,7 @@ impl RowReader {
             histograms: None,
             start_timestamps: None,
             aggregates: AggregatePages::default(),
+            durations: None,
             all_aggregates: None,
         }
     }
@@ -120,7 +123,7 @@ impl RowReader {
             .file
             .columns_of(row)
             .filter(move |column| with_start_timestamps || *column != SampleColumn::StartTimestamps);
-        own.chain(self.aggregate_columns(row)).chain(self.whole_copy_columns())
+        own.chain(self.aggregate_columns(row).iter().copied()).chain(self.whole_copy_columns(row))
     }
 
     /// Whether a row comes as times and values, with nothing beside them.
@@ -140,6 +143,7 @@ impl RowReader {
             + self.histograms.as_ref().map_or(0, RowPage::memory_bytes)
             + self.start_timestamps.as_ref().map_or(0, RowPage::memory_bytes)
             + self.aggregates.memory_bytes()
+            + self.durations.as_ref().map_or(0, RowPage::memory_bytes)
     }
 
     /// Gives up the open pages, which are what takes memory.
@@ -150,6 +154,7 @@ impl RowReader {
         self.histograms = None;
         self.start_timestamps = None;
         self.aggregates = AggregatePages::default();
+        self.durations = None;
     }
 
     /// Takes pages that [`DataFile::fetch`] has verified.
@@ -201,8 +206,10 @@ impl RowReader {
                 self.read_mixed(row, &ts, &kept, HistogramRun::new(wanted, out))?;
             }
         }
-        if !self.aggregate_columns(row).is_empty() {
-            self.read_aggregates((row, self.aggregate), &kept, before.0, out)?;
+        match self.aggregate {
+            _ if self.aggregate_columns(row).is_empty() => {}
+            Aggregate::Ends { .. } => self.read_ends(row, (&kept, range.start_ms), before.0, out)?,
+            aggregate => self.read_aggregates((row, aggregate), &kept, before.0, out)?,
         }
         if layout.start_timestamps && self.with_start_timestamps {
             self.read_start_timestamps(row, &kept, before, out)

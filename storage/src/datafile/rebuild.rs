@@ -179,6 +179,7 @@ impl GroupBytes {
         let has_doubles = of_each_row(doubles, rows, rows_with_values(&self.levels::<DoubleType>(doubles, rows)?))?;
         let has_histograms = self.rows_of_optional::<ByteArrayType>(SampleColumn::Histograms, rows)?;
         let has_start_timestamps = self.rows_of_optional::<Int64Type>(SampleColumn::StartTimestamps, rows)?;
+        let tails = self.tails(rows)?;
         if scales.iter().any(|scale| !(0..=i32::from(SCALE_MAX)).contains(scale)) {
             return Err(ParquetError::General(format!("a scale is not from 0 to {SCALE_MAX}")));
         }
@@ -192,6 +193,7 @@ impl GroupBytes {
                 doubles: has_doubles[row],
                 histograms: has_histograms[row],
                 start_timestamps: has_start_timestamps[row],
+                tail_secs: tails[row],
             };
             let facts =
                 RowMetadata { first_ts: first_ts[row], last_ts: last_ts[row], samples: counts[row] as u32, layout };
@@ -201,7 +203,7 @@ impl GroupBytes {
         let has = |column: SampleColumn| self.chunk(column.path()).is_some();
         let is_there = |column: SampleColumn| match column {
             SampleColumn::Timestamps | SampleColumn::Mantissas | SampleColumn::Doubles => true,
-            SampleColumn::Histograms | SampleColumn::StartTimestamps => has(column),
+            SampleColumn::Histograms | SampleColumn::StartTimestamps | SampleColumn::Durations => has(column),
             // All of them or none.
             _ => has(SampleColumn::Counts),
         };
@@ -209,6 +211,16 @@ impl GroupBytes {
             self.pages(column, pages, rows)?.into_iter().for_each(|page| builder.push_page(column, page));
         }
         Ok((builder, samples))
+    }
+
+    /// Of each row that has durations.
+    fn tails(&self, rows: usize) -> Result<Vec<Option<u8>>> {
+        let has_durations = self.rows_of_optional::<Int64Type>(SampleColumn::Durations, rows)?;
+        if !has_durations.contains(&true) {
+            return Ok(vec![None; rows]);
+        }
+        let tails = of_each_row("tail", rows, self.levels::<Int32Type>("tail", rows)?.values)?;
+        Ok(tails.into_iter().zip(has_durations).map(|(secs, has)| u8::try_from(secs).ok().filter(|_| has)).collect())
     }
 
     /// For each row, whether it has values in a column that the file may lack: `h` in files of the first version, `st` where

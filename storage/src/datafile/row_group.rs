@@ -45,6 +45,8 @@ struct AggregateColumns {
     counts: Column<Int64Type>,
     mantissas: [Column<Int64Type>; 3],
     doubles: [Column<DoubleType>; 3],
+    durations: Column<Int64Type>,
+    tails: Column<Int32Type>,
 }
 
 /// A finished column chunk.
@@ -89,6 +91,8 @@ impl RowGroup {
                 counts: Column::new(find(SampleColumn::Counts.path()), &samples),
                 mantissas: AGGREGATES.map(|[column, _]| Column::new(find(column.path()), &samples)),
                 doubles: AGGREGATES.map(|[_, column]| Column::new(find(column.path()), &samples)),
+                durations: Column::new(find(SampleColumn::Durations.path()), &samples),
+                tails: Column::new(find("tail"), &labels),
             }),
         })
     }
@@ -185,7 +189,7 @@ impl RowGroup {
         if let Some(start_timestamps) = self.start_timestamps {
             closed.push(start_timestamps.close(Some(SampleColumn::StartTimestamps))?);
         }
-        if let Some(AggregateColumns { counts, mantissas, doubles }) = self.aggregates {
+        if let Some(AggregateColumns { counts, mantissas, doubles, durations, tails }) = self.aggregates {
             closed.push(counts.close(Some(SampleColumn::Counts))?);
             for (column, [of, _]) in mantissas.into_iter().zip(AGGREGATES) {
                 closed.push(column.close(Some(of))?);
@@ -193,6 +197,8 @@ impl RowGroup {
             for (column, [_, of]) in doubles.into_iter().zip(AGGREGATES) {
                 closed.push(column.close(Some(of))?);
             }
+            closed.push(durations.close(Some(SampleColumn::Durations))?);
+            closed.push(tails.close(None)?);
         }
         Ok(closed)
     }
@@ -207,7 +213,9 @@ impl AggregateColumns {
         for (column, list) in self.doubles.iter_mut().zip(&row.doubles) {
             column.write_nullable_list(&list.values, &list.def)?;
         }
-        Ok(())
+        self.durations.write_nullable_list(&row.durations.values, &row.durations.def)?;
+        self.tails.push(row.tail_secs.map_or(0, i32::from));
+        self.tails.flush()
     }
 }
 

@@ -51,6 +51,8 @@ const AGGREGATE_COLUMNS: &str = "
     optional group sum (LIST) { repeated group list { optional double element; } }
     optional group min (LIST) { repeated group list { optional double element; } }
     optional group max (LIST) { repeated group list { optional double element; } }
+    optional group duration (LIST) { repeated group list { optional int64 element; } }
+    required int32 tail (INTEGER(8, false));
 ";
 
 /// Definition level of a value in `m`, `v`, `h` and `st`: list there, element there, not null.
@@ -75,10 +77,11 @@ pub(crate) enum SampleColumn {
     Sums,
     Mins,
     Maxs,
+    Durations,
 }
 
 impl SampleColumn {
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Timestamps,
         Self::Mantissas,
         Self::Doubles,
@@ -91,6 +94,7 @@ impl SampleColumn {
         Self::Sums,
         Self::Mins,
         Self::Maxs,
+        Self::Durations,
     ];
 
     pub(crate) fn path(self) -> &'static str {
@@ -107,12 +111,13 @@ impl SampleColumn {
             Self::Sums => "sum.list.element",
             Self::Mins => "min.list.element",
             Self::Maxs => "max.list.element",
+            Self::Durations => "duration.list.element",
         }
     }
 
     pub(crate) fn encoding(self) -> Encoding {
         match self {
-            Self::Timestamps | Self::StartTimestamps | Self::Counts => Encoding::DELTA_BINARY_PACKED,
+            Self::Timestamps | Self::StartTimestamps | Self::Counts | Self::Durations => Encoding::DELTA_BINARY_PACKED,
             Self::Mantissas | Self::SumMantissas | Self::MinMantissas | Self::MaxMantissas => {
                 Encoding::BYTE_STREAM_SPLIT
             }
@@ -252,6 +257,7 @@ pub(crate) fn sample_properties() -> WriterPropertiesPtr {
             .set_column_data_page_size_limit(path(SampleColumn::Timestamps), TIMESTAMP_PAGE_BYTES)
             .set_column_data_page_size_limit(path(SampleColumn::StartTimestamps), TIMESTAMP_PAGE_BYTES)
             .set_column_data_page_size_limit(path(SampleColumn::Counts), TIMESTAMP_PAGE_BYTES)
+            .set_column_data_page_size_limit(path(SampleColumn::Durations), TIMESTAMP_PAGE_BYTES)
             .set_data_page_row_count_limit(SAMPLE_PAGE_ROWS)
             .build(),
     )

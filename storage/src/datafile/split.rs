@@ -166,6 +166,7 @@ impl RowColumns {
             doubles: !self.doubles.is_empty(),
             histograms: !self.histograms.is_empty(),
             start_timestamps: !self.start_timestamps.is_empty(),
+            tail_secs: self.aggregates.tail_secs,
         }
     }
 }

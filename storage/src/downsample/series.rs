@@ -52,6 +52,9 @@ impl Downsampled {
         let is_break = |a, b| self.is_counter && is_break(a, b);
         let kept = kept(ts, resolution_ms, |i| is_stale(values[i]), is_break);
         let (samples, aggregates) = (&mut self.samples, &mut self.aggregates);
+        if self.is_counter && from.histogram_ts.is_empty() {
+            fill_durations((from, parts), &kept, resolution_ms, aggregates);
+        }
         let mut next = 0;
         for at in kept {
             samples.ts.push(ts[at]);
@@ -91,6 +94,28 @@ impl Downsampled {
         let kept: Vec<TimestampMs> = kept.into_iter().map(|at| ts[at]).collect();
         histograms::retain(samples, |ts| kept.binary_search(&ts).is_ok());
     }
+}
+
+/// Says when the samples were that the kept ones of a counter stand for.
+fn fill_durations(
+    (from, parts): (&SampleColumns, Option<&Aggregates>),
+    kept: &[usize],
+    resolution_ms: i64,
+    out: &mut Aggregates,
+) {
+    let is_live = |i: &usize| !is_stale(from.values[*i]);
+    // Each window ends with one of the finer resolution.
+    let mut tail_ms = i64::from(parts.map_or(u8::MAX, |parts| parts.tail_secs)) * 1_000;
+    let mut next = 0;
+    for &at in kept {
+        let first = (next..at).find(is_live).unwrap_or(at);
+        out.durations_ms.push(from.ts[at] - from.ts[first] + parts.map_or(0, |parts| parts.durations_ms[first]));
+        if let Some(left_out_ms) = (next..at).rfind(is_live).map(|i| from.ts[i]) {
+            tail_ms = tail_ms.min(window_end(left_out_ms, resolution_ms) - left_out_ms);
+        }
+        next = at + 1;
+    }
+    out.tail_secs = (tail_ms / 1_000) as u8;
 }
 
 /// Places of the samples that are kept, ascending: the first, the last of each window, the staleness marker behind that, and those on both

@@ -55,7 +55,7 @@ fn aggregates_in(ts: &[i64], of: &Aggregates, start: i64, end: i64) -> (i64, f64
 fn of_all(samples: &SampleColumns) -> Aggregates {
     let counts = samples.values.iter().map(|value| i64::from(!is_stale(*value))).collect();
     let values = || samples.values.clone();
-    Aggregates { counts, sums: values(), mins: values(), maxs: values(), histogram_counts: Vec::new() }
+    Aggregates { counts, sums: values(), mins: values(), maxs: values(), ..Aggregates::default() }
 }
 
 fn newest(samples: &SampleColumns, end: i64, takes_markers: bool) -> Option<(i64, u64)> {
@@ -92,6 +92,26 @@ proptest! {
                 }
             }
             prop_assert!(fewer.samples.ts.is_sorted_by(|a, b| a < b));
+        }
+    }
+
+    #[test]
+    fn the_first_sample_of_each_window_of_a_counter_is_known_and_its_tail_is_whole(samples in floats()) {
+        // Seconds apart, so that there are tails.
+        let samples = SampleColumns { ts: samples.ts.iter().map(|ts| ts * 50).collect(), ..samples };
+        let fine = take("a_total", &samples, 50 * FINE_MS);
+        let mut coarse = Downsampled::default();
+        coarse.take_from(&fine, 50 * COARSE_MS);
+        for (Downsampled { samples: fewer, aggregates, .. }, resolution_ms) in [(fine, 50 * FINE_MS), (coarse, 50 * COARSE_MS)] {
+            let mut live = samples.ts.iter().zip(&samples.values).filter(|(_, value)| !is_stale(**value));
+            for at in (0..fewer.ts.len()).filter(|at| aggregates.counts[*at] > 0) {
+                let run: Vec<_> = live.by_ref().take(aggregates.counts[at] as usize).collect();
+                let first = (fewer.ts[at] - aggregates.durations_ms[at], aggregates.mins[at].to_bits());
+                prop_assert_eq!(first, (*run[0].0, run[0].1.to_bits()));
+                for (ts, _) in &run[..run.len() - 1] {
+                    prop_assert!(window_end(**ts, resolution_ms) - **ts >= i64::from(aggregates.tail_secs) * 1_000);
+                }
+            }
         }
     }
 

@@ -193,6 +193,11 @@ impl<V: Clone> Column<'_, V> {
             return merge_column(start, (ts, values), (more_ts, more_values));
         }
         start_timestamps.resize(ts.len(), 0);
+        if ts[start..].last() < more_ts.first() {
+            start_timestamps.extend_from_slice(more_start_timestamps);
+            start_timestamps.resize(ts.len() + more_ts.len(), 0);
+            return merge_column(start, (ts, values), (more_ts, more_values));
+        }
         let (mut own_ts, mut own_values, mut own_start_timestamps) =
             (ts.split_off(start), values.split_off(start), start_timestamps.split_off(start));
         let more_start_timestamps = more_start_timestamps.iter().copied().chain(std::iter::repeat(0));

@@ -11,7 +11,7 @@ use crate::datafile::{DataFile, FileCache, FileIdentity};
 use crate::downsample::window_end;
 use crate::manifest::{FileEntry, LostSamples, Manifest, ManifestError, Tombstone};
 use crate::object::Bucket;
-use crate::read::ReadError;
+use crate::read::{Aggregate, Downsampling, ReadError};
 
 /// Files whose indexes are opened at one time.
 const OPENS_AT_ONCE: usize = 16;
@@ -35,6 +35,18 @@ pub(crate) struct SelectedFile {
 impl SelectedFile {
     pub(crate) fn is_copy(&self) -> bool {
         self.resolution_ms > 0
+    }
+
+    /// What is read of its samples. Ends mislead where a range begins in the middle of a window.
+    pub(super) fn aggregate(&self, asked: Option<Downsampling>) -> Aggregate {
+        match asked {
+            Some(Downsampling { aggregate: Aggregate::Ends { .. }, resolution_ms })
+                if self.resolution_ms > resolution_ms =>
+            {
+                Aggregate::Last
+            }
+            _ => asked.map(|asked| asked.aggregate).unwrap_or_default(),
+        }
     }
 
     /// Ranges of a series that are deleted.

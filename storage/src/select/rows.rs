@@ -29,7 +29,8 @@ pub(super) fn rows_of(
             if rows.len() < matching && !opened.with_originals {
                 return Ok(None);
             }
-        } else if selected.is_copy() {
+        } else if selected.is_copy() && aggregate == Aggregate::Sum {
+            // Of the others the last sample is better than nothing.
             rows.retain(|row| has(selected, *row, aggregate));
         }
         all.push(rows);
@@ -43,5 +44,6 @@ fn has(copy: &SelectedFile, row: u32, aggregate: Aggregate) -> bool {
         Aggregate::Last | Aggregate::Min | Aggregate::Max => true,
         // Nobody has summed up histograms.
         Aggregate::Sum => !layout.histograms,
+        Aggregate::Ends { tail_secs } => layout.tail_secs >= Some(tail_secs),
     }
 }

@@ -20,13 +20,15 @@ const TOLERANCE: f64 = 0.05;
 const BY_STEP: [(&str, &str); 2] = [("resolution", "step"), ("max_source_resolution", "auto")];
 
 /// `RANGE` is twice the step.
-const EXPRESSIONS: [(&str, &str); 4] = [
+const EXPRESSIONS: [(&str, &str); 5] = [
     (
         "rate, 1 series",
         r#"rate(node_cpu_seconds_total{job="node",instance="host-000:9100",cpu="0",mode="idle"}[RANGE])"#,
     ),
     ("rate, 10 series", r#"rate(node_cpu_seconds_total{instance=~"host-00.:9100",cpu="0",mode="idle"}[RANGE])"#),
     ("rate, all series", r#"count by (instance) (rate({job="node"}[RANGE]) >= 0)"#),
+    // As Grafana asks, with a scrape interval more.
+    ("rate, all counters", r#"sum by (instance) (rate({job="node",__name__=~".*_total"}[RANGE1m]) >= 0)"#),
     ("max_over_time, all series", r#"max by (instance) (max_over_time({job="node"}[RANGE]))"#),
 ];
 

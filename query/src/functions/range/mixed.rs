@@ -44,9 +44,7 @@ impl RangeKernel {
         let ended = Cell::new(None);
         let is_over = || (around.go_on)().map_err(|error| ended.set(Some(error))).is_err();
         if !series.left_out.is_empty() && left_out::counts(self.function) {
-            self.samples_read = 0;
-            let windows = Windows::new(series.floats.ts, &self.grid, &self.window, &mut self.samples_read);
-            left_out::eval(self.function, windows.until(&is_over), series.floats, series.left_out, &mut out.floats());
+            self.eval_left_out(&is_over, (series.floats, series.left_out), &mut out.floats());
         } else if series.float_start_ts.is_empty() || !self.function.knows_start_timestamps() {
             self.eval_until(&is_over, series.floats, out.floats(), report.annotations)?;
         } else {

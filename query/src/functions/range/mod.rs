@@ -143,6 +143,7 @@ struct Scratch {
     counts: Vec<u32>,
     values: Vec<f64>,
     queue: VecDeque<usize>,
+    totals: Vec<i64>,
 }
 
 impl RangeKernel {
@@ -191,7 +192,7 @@ impl RangeKernel {
         use RangeFunction as F;
         self.samples_read = 0;
         let windows = Windows::new(samples.ts, &self.grid, &self.window, &mut self.samples_read).until(is_over);
-        let Scratch { rate, counts, values, queue } = &mut self.scratch;
+        let Scratch { rate, counts, values, queue, .. } = &mut self.scratch;
         let range_secs = self.window.range_secs();
         let selection = self.window.selection;
         let out = &mut out;

@@ -40,8 +40,19 @@ pub(super) struct Scratch {
 
 /// `COUNTER`: the value only falls by a reset and never was below zero. `RATE`: by second of the range.
 pub(super) fn extrapolated<const COUNTER: bool, const RATE: bool>(
-    mut windows: Windows<'_>,
+    windows: Windows<'_>,
     samples: Samples<'_>,
+    range_secs: f64,
+    scratch: &mut Scratch,
+    out: &mut StepWriter<'_>,
+) {
+    with_gaps::<COUNTER, RATE>(windows, (samples, |first, last| (last - first) as f64), range_secs, scratch, out);
+}
+
+/// The same of samples of which some were left out. `gaps` counts those between two samples.
+pub(super) fn with_gaps<const COUNTER: bool, const RATE: bool>(
+    mut windows: Windows<'_>,
+    (samples, gaps): (Samples<'_>, impl Fn(usize, usize) -> f64),
     range_secs: f64,
     scratch: &mut Scratch,
     out: &mut StepWriter<'_>,
@@ -54,15 +65,15 @@ pub(super) fn extrapolated<const COUNTER: bool, const RATE: bool>(
     // Without resets a window takes one subtraction, and a look at whether the query is over would add 6 % to it.
     if resets.is_empty() {
         let unchecked = std::iter::from_fn(move || windows.next_unchecked());
-        in_blocks::<COUNTER, RATE>(unchecked, (samples, &[]), range_secs, block, out);
+        in_blocks::<COUNTER, RATE>(unchecked, (samples, &[], gaps), range_secs, block, out);
     } else {
-        in_blocks::<COUNTER, RATE>(windows, (samples, resets), range_secs, block, out);
+        in_blocks::<COUNTER, RATE>(windows, (samples, resets, gaps), range_secs, block, out);
     }
 }
 
 fn in_blocks<const COUNTER: bool, const RATE: bool>(
     mut windows: impl Iterator<Item = Window>,
-    (samples, resets): (Samples<'_>, &[u32]),
+    (samples, resets, gaps): (Samples<'_>, &[u32], impl Fn(usize, usize) -> f64),
     range_secs: f64,
     block: &mut Block,
     out: &mut StepWriter<'_>,
@@ -83,7 +94,7 @@ fn in_blocks<const COUNTER: bool, const RATE: bool>(
             block.to_start[at] = (samples.ts[first] - window.start_ms) as f64 / 1000.0;
             block.to_end[at] = (window.end_ms - samples.ts[last]) as f64 / 1000.0;
             block.sampled[at] = (samples.ts[last] - samples.ts[first]) as f64 / 1000.0;
-            block.gaps[at] = (last - first) as f64;
+            block.gaps[at] = gaps(first, last);
             out.present[window.step / 64] |= 1 << (window.step % 64);
         }
         block.extrapolate::<COUNTER, RATE>(range_secs, &mut out.values[done..done + steps]);

@@ -10,6 +10,8 @@ pub enum Accuracy {
     Exact,
     /// The same, where the range is a multiple of it, too.
     ExactForWholeWindows,
+    /// The same, where the range is a multiple of it or a little more, and [`Aggregate::Ends`] are read. Else as [`Self::Near`].
+    ExactByEnds,
     /// Differs by what the windows at both ends of the range have, or in the last digits of a sum.
     Near,
 }
@@ -51,9 +53,9 @@ macro_rules! range_functions {
 
 // The number between nodes, which never changes; the name; what it makes of downsampled samples, if anything.
 range_functions! {
-    0 = Rate(Near, Last),
-    1 = Increase(Near, Last),
-    2 = Delta(Near, Last),
+    0 = Rate(ExactByEnds, Last),
+    1 = Increase(ExactByEnds, Last),
+    2 = Delta(ExactByEnds, Last),
     3 = Irate,
     4 = Idelta,
     5 = Resets,

@@ -12,8 +12,9 @@ use pharos_model::labels::LABEL_BYTES_MAX;
 use super::super::page::PageMetadata;
 use super::super::schema::SampleColumn;
 use super::builder::build_runs;
+use super::pages::{put_pages, read_pages};
 use super::rows::RowTable;
-use super::{FileChecksum, Ids, Index, LabelColumn, Row, RowLayout, StringTable};
+use super::{FileChecksum, Ids, Index, LabelColumn, Row, RowLayout, StringTable, durations};
 use crate::datafile::decimal::SCALE_MAX;
 
 const MAGIC: &[u8; 8] = b"PHARIDX2";
@@ -60,8 +61,8 @@ impl Index {
         self.put_file(&mut body);
         self.put_labels(&mut body);
         self.put_rows(&mut body);
-        self.put_pages(&mut body);
-        seal_envelope(self.magic(), &body)
+        self.pages[..columns_of(self.magic())].iter().for_each(|pages| put_pages(&mut body, pages));
+        seal_envelope(self.magic(), &body, &durations::encode(self))
     }
 
     fn magic(&self) -> &'static [u8; 8] {
@@ -113,21 +114,9 @@ impl Index {
         out.extend(self.rows.iter().map(|row| row.layout.byte()));
     }
 
-    fn put_pages(&self, out: &mut Vec<u8>) {
-        for pages in &self.pages[..columns_of(self.magic())] {
-            put_varint(out, pages.len() as u64);
-            for page in pages {
-                put_varint(out, page.offset);
-                put_varint(out, u64::from(page.len));
-                put_varint(out, u64::from(page.rows));
-                out.extend_from_slice(&page.crc.to_le_bytes());
-            }
-        }
-    }
-
     /// Opens the bytes of an index object, checking every invariant of [`Index`].
     pub fn open(bytes: &[u8]) -> Result<Self, IndexError> {
-        let (magic, body) = open_envelope(bytes)?;
+        let Envelope { magic, body, appendix } = open_envelope(bytes)?;
         let mut reader = Reader::new(&body);
         let file = FileChecksum {
             bytes: reader.varint("file size")?,
@@ -143,8 +132,12 @@ impl Index {
             let present = column.segments.iter().map(|segment| (segment.end - segment.start) as usize).sum();
             column.ids = Arc::new(read_ids(&mut reader, present, values)?);
         }
-        let rows = RowTable::of(read_rows(&mut reader, rows, min_ts, max_ts)?);
+        let mut rows = read_rows(&mut reader, rows, min_ts, max_ts)?;
         let mut pages = <[Vec<PageMetadata>; SampleColumn::ALL.len()]>::default();
+        if magic == *MAGIC_DOWNSAMPLED {
+            pages[SampleColumn::Durations as usize] = durations::read(appendix, &mut rows, file.bytes)?;
+        }
+        let rows = RowTable::of(rows);
         let of_histograms = SampleColumn::Histograms as usize;
         for list in &mut pages[..of_histograms] {
             *list = read_pages(&mut reader, rows.len() as u64, file.bytes)?;
@@ -181,28 +174,37 @@ impl Index {
     }
 }
 
-/// How many of the sample columns have their pages listed.
+/// How many of the sample columns have their pages listed in the body.
 fn columns_of(magic: &[u8; 8]) -> usize {
     match magic {
-        MAGIC_DOWNSAMPLED => SampleColumn::ALL.len(),
+        MAGIC_DOWNSAMPLED => SampleColumn::Maxs as usize + 1,
         MAGIC_START_TIMESTAMPS => SampleColumn::StartTimestamps as usize + 1,
         _ => SampleColumn::Histograms as usize + 1,
     }
 }
 
+/// What an index object holds.
+pub(super) struct Envelope<'a> {
+    pub magic: [u8; 8],
+    pub body: Vec<u8>,
+    /// Frames behind that of the body, which zstd skips.
+    pub appendix: &'a [u8],
+}
+
 /// Compresses the body and puts magic, length and checksum around it.
-pub(super) fn seal_envelope(magic: &[u8; 8], body: &[u8]) -> Vec<u8> {
+pub(super) fn seal_envelope(magic: &[u8; 8], body: &[u8], appendix: &[u8]) -> Vec<u8> {
     let compressed = zstd::bulk::compress(body, ZSTD_LEVEL).expect("compressing into memory has no way to fail");
-    let mut out = Vec::with_capacity(MAGIC.len() + 12 + compressed.len());
+    let mut out = Vec::with_capacity(MAGIC.len() + 12 + compressed.len() + appendix.len());
     out.extend_from_slice(magic);
     out.extend_from_slice(&(body.len() as u64).to_le_bytes());
     out.extend_from_slice(&compressed);
+    out.extend_from_slice(appendix);
     out.extend_from_slice(&crc32fast::hash(&out).to_le_bytes());
     out
 }
 
-/// Checks the envelope and decompresses the body. Returns the magic too.
-pub(super) fn open_envelope(bytes: &[u8]) -> Result<([u8; 8], Vec<u8>), IndexError> {
+/// Checks the envelope and decompresses the body.
+pub(super) fn open_envelope(bytes: &[u8]) -> Result<Envelope<'_>, IndexError> {
     let short = || IndexError::Short(bytes.len());
     let (content, crc) = bytes.split_last_chunk::<4>().ok_or_else(short)?;
     let (magic, rest) = content.split_first_chunk::<8>().ok_or_else(short)?;
@@ -224,7 +226,8 @@ pub(super) fn open_envelope(bytes: &[u8]) -> Result<([u8; 8], Vec<u8>), IndexErr
     if body.len() as u64 != body_len {
         return Err(IndexError::Compression);
     }
-    Ok((*magic, body))
+    let body_end = zstd::zstd_safe::find_frame_compressed_size(compressed).map_err(|_| IndexError::Compression)?;
+    Ok(Envelope { magic: *magic, body, appendix: &compressed[body_end..] })
 }
 
 /// A number of things that take at least one byte each, so that it is bounded by what is left.
@@ -329,8 +332,8 @@ fn read_rows(reader: &mut Reader<'_>, count: u32, min_ts: i64, max_ts: i64) -> R
         return Err(Malformed("row count"));
     }
     let span = max_ts.checked_sub(min_ts).and_then(|span| u32::try_from(span).ok()).ok_or(Malformed("file times"))?;
-    let none = RowLayout { scale: None, doubles: false, histograms: false, start_timestamps: false };
-    let mut rows = vec![Row { first_offset_ms: 0, last_offset_ms: 0, samples: 0, layout: none }; count as usize];
+    let mut rows =
+        vec![Row { first_offset_ms: 0, last_offset_ms: 0, samples: 0, layout: RowLayout::default() }; count as usize];
     for row in &mut rows {
         row.samples = reader.varint32("samples of a row")?;
     }
@@ -346,33 +349,6 @@ fn read_rows(reader: &mut Reader<'_>, count: u32, min_ts: i64, max_ts: i64) -> R
         row.layout = RowLayout::from_byte(reader.u8("row layout")?).ok_or(Malformed("row layout"))?;
     }
     Ok(rows)
-}
-
-/// The pages of one column: they cover the rows exactly, in order, and lie within the file.
-fn read_pages(reader: &mut Reader<'_>, rows: u64, file_bytes: u64) -> Result<Vec<PageMetadata>, Malformed> {
-    const FIELD: &str = "page";
-    let mut pages = Vec::new();
-    let mut covered = 0_u64;
-    let mut end = 0_u64;
-    for _ in 0..read_count(reader, "page count")? {
-        let page = PageMetadata {
-            offset: reader.varint(FIELD)?,
-            len: reader.varint32(FIELD)?,
-            rows: reader.varint32(FIELD)?,
-            crc: reader.u32(FIELD)?,
-        };
-        let page_end = page.offset.checked_add(u64::from(page.len)).ok_or(Malformed(FIELD))?;
-        if page.rows == 0 || page.offset < end || page_end > file_bytes {
-            return Err(Malformed(FIELD));
-        }
-        end = page_end;
-        covered += u64::from(page.rows);
-        pages.push(page);
-    }
-    if covered != rows {
-        return Err(Malformed(FIELD));
-    }
-    Ok(pages)
 }
 
 impl RowLayout {
@@ -395,6 +371,7 @@ impl RowLayout {
             doubles: has(HAS_DOUBLES),
             histograms: has(HAS_HISTOGRAMS),
             start_timestamps: has(HAS_START_TIMESTAMPS),
+            tail_secs: None,
         })
     }
 }

@@ -63,7 +63,7 @@ mod tests {
     proptest! {
         #[test]
         fn rows_are_as_they_were(samples in prop::collection::vec(0..5_u32, 0..40)) {
-            let layout = RowLayout { scale: None, doubles: true, histograms: false, start_timestamps: false };
+            let layout = RowLayout { scale: None, doubles: true, ..RowLayout::default() };
             let row = |samples| Row { first_offset_ms: 1, last_offset_ms: 2, samples, layout };
             let rows: Vec<Row> = samples.into_iter().map(row).collect();
             let table = RowTable::of(rows.clone());
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn rows_that_are_alike_take_a_byte() {
-        let layout = RowLayout { scale: Some(0), doubles: false, histograms: false, start_timestamps: false };
+        let layout = RowLayout { scale: Some(0), ..RowLayout::default() };
         let rows = (0..10_000).map(|i| Row { first_offset_ms: i % 100, last_offset_ms: i % 100, samples: 7, layout });
         assert!(RowTable::of(rows.collect()).memory_bytes() < 13_000);
     }

@@ -11,6 +11,7 @@ fn facts(row: usize) -> RowMetadata {
         doubles: row.is_multiple_of(3),
         histograms: row.is_multiple_of(5),
         start_timestamps: row.is_multiple_of(2),
+        tail_secs: (row % 7 < 4).then_some((row * 5) as u8),
     };
     RowMetadata { first_ts, last_ts: first_ts + row as i64 % 7, samples: 1 + row as u32 % 5, layout }
 }
@@ -91,10 +92,12 @@ proptest! {
     #[test]
     fn hostile_bodies_are_refused_or_harmless(rows in label_sets(), at in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let good = build(&rows).encode();
-        let (magic, mut body) = codec::open_envelope(&good).unwrap();
-        let at = at.index(body.len());
-        body[at] = byte;
-        if let Ok(index) = Index::open(&codec::seal_envelope(&magic, &body)) {
+        let codec::Envelope { magic, body, appendix } = codec::open_envelope(&good).unwrap();
+        let mut both = [&body, appendix].concat();
+        let at = at.index(both.len());
+        both[at] = byte;
+        let (body, appendix) = both.split_at(body.len());
+        if let Ok(index) = Index::open(&codec::seal_envelope(&magic, body, appendix)) {
             let mut bytes = Vec::new();
             for row in index.select(&[Matcher::new(MatchOp::Regex, "job", ".*").unwrap()], TimeRange::ALL) {
                 index.label_bytes(row, &mut bytes);

@@ -34,6 +34,7 @@ impl Index {
             SampleColumn::Doubles => layout.doubles,
             SampleColumn::Histograms => layout.histograms,
             SampleColumn::StartTimestamps => layout.start_timestamps,
+            SampleColumn::Durations => layout.tail_secs.is_some(),
             // Of windows, in downsampled files alone.
             _ => true,
         }

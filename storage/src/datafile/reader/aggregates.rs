@@ -28,7 +28,7 @@ impl AggregatePages {
 /// The place of an aggregate in [`AGGREGATES`].
 fn position_of(aggregate: Aggregate) -> Option<usize> {
     match aggregate {
-        Aggregate::Last => None,
+        Aggregate::Last | Aggregate::Ends { .. } => None,
         Aggregate::Sum => Some(0),
         Aggregate::Min => Some(1),
         Aggregate::Max => Some(2),
@@ -37,11 +37,19 @@ fn position_of(aggregate: Aggregate) -> Option<usize> {
 
 impl RowReader {
     /// The columns that are read besides those of the samples: none of a row with histograms, which has all of its floats.
-    pub(super) fn aggregate_columns(&self, row: u32) -> Vec<SampleColumn> {
+    pub(super) fn aggregate_columns(&self, row: u32) -> &'static [SampleColumn] {
+        use SampleColumn as C;
         let index = self.file.index();
-        match position_of(self.aggregate).filter(|_| index.is_downsampled() && !index.row_layout(row).histograms) {
-            Some(slot) => std::iter::once(SampleColumn::Counts).chain(AGGREGATES[slot]).collect(),
-            None => Vec::new(),
+        let layout = index.row_layout(row);
+        match self.aggregate {
+            _ if !index.is_downsampled() || layout.histograms => &[],
+            Aggregate::Sum => &[C::Counts, C::SumMantissas, C::Sums],
+            Aggregate::Min => &[C::Counts, C::MinMantissas, C::Mins],
+            Aggregate::Max => &[C::Counts, C::MaxMantissas, C::Maxs],
+            Aggregate::Ends { .. } if layout.tail_secs.is_some() => {
+                &[C::Counts, C::MinMantissas, C::Mins, C::Durations]
+            }
+            Aggregate::Last | Aggregate::Ends { .. } => &[],
         }
     }
 

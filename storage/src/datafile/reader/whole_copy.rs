@@ -19,8 +19,11 @@ impl RowReader {
     }
 
     /// The columns that such a reader needs besides those of the samples.
-    pub(super) fn whole_copy_columns(&self) -> impl Iterator<Item = SampleColumn> {
-        let all = || std::iter::once(SampleColumn::Counts).chain(AGGREGATES.into_iter().flatten());
+    pub(super) fn whole_copy_columns(&self, row: u32) -> impl Iterator<Item = SampleColumn> {
+        let all = || {
+            let durations = self.file.index().row_layout(row).tail_secs.map(|_| SampleColumn::Durations);
+            std::iter::once(SampleColumn::Counts).chain(AGGREGATES.into_iter().flatten()).chain(durations)
+        };
         self.all_aggregates.is_some().then(all).into_iter().flatten()
     }
 
@@ -36,6 +39,11 @@ impl RowReader {
 
     fn all_aggregates_of(&mut self, row: u32, samples: &SampleColumns) -> Result<Aggregates, String> {
         let (counts, histogram_counts) = self.counts_of(row, samples)?;
+        let all = WantedSamples { len: samples.len(), kept: 0..samples.len() };
+        let (durations_ms, tail_secs) = match self.file.index().row_layout(row).tail_secs {
+            Some(tail_secs) => (self.durations_of(row, &all)?.to_vec(), tail_secs),
+            None => (Vec::new(), 0),
+        };
         let mut of = |slot: usize, aggregate| {
             let mut floats = SampleColumns { values: samples.values.clone(), ..SampleColumns::default() };
             // A row with histograms has all of its floats: each stands for itself.
@@ -45,14 +53,13 @@ impl RowReader {
                     std::mem::swap(&mut all[slot], &mut reader.aggregates);
                 };
                 swap(self);
-                let all = WantedSamples { len: samples.len(), kept: 0..samples.len() };
                 self.read_aggregates((row, aggregate), &all, 0, &mut floats)?;
                 swap(self);
             }
             Ok::<_, String>(floats.values)
         };
         let (sums, mins, maxs) = (of(0, Aggregate::Sum)?, of(1, Aggregate::Min)?, of(2, Aggregate::Max)?);
-        Ok(Aggregates { counts, sums, mins, maxs, histogram_counts })
+        Ok(Aggregates { counts, sums, mins, maxs, histogram_counts, durations_ms, tail_secs })
     }
 
     /// Of floats and of histograms, which are in one list by their times.

@@ -1,5 +1,7 @@
 //! Downsampled files: what their samples stand for comes back.
 
+use std::collections::BTreeSet;
+
 use super::*;
 use crate::datafile::Aggregates;
 use crate::downsample::Downsampled;
@@ -106,6 +108,25 @@ async fn a_range_has_what_its_samples_stand_for() {
     );
 }
 
+#[tokio::test]
+async fn the_ends_of_a_counter_are_its_first_and_last_sample_of_each_window_within_the_range() {
+    let ts: Vec<i64> = (0..12).map(|i| 10_000 + i * 15_000).collect();
+    let values = vec![1.0, 2.0, 3.0, 4.0, 5.0, 6.0, 7.0, 0.5, 1.5, 2.5, 3.5, 4.5];
+    let rows =
+        Rows::from([(labels(&[("__name__", "a_total")]), SampleColumns { ts, values, ..SampleColumns::default() })]);
+    let (summary, file) = write_downsampled(&downsampled(&rows));
+    for index in [Some(summary.index.clone()), None] {
+        let (bucket, identity) = (bucket_with(file.clone(), index).await, identity(&summary));
+        let (opened, _) = DataFile::open(&bucket, None, &identity).await.unwrap();
+        assert_eq!(opened.index().row_layout(0).tail_secs, Some(20));
+        let range = TimeRange::new(RESOLUTION_MS - 20_000 + 1, 3 * RESOLUTION_MS);
+        let found = read(&bucket, &identity, Aggregate::Ends { tail_secs: 20 }, range).await.remove(0);
+        assert_eq!(found.ts, [55_000, 70_000, 100_000, 115_000, 130_000, 175_000]);
+        assert_eq!(found.values, [4.0, 5.0, 7.0, 0.5, 1.5, 4.5]);
+        assert_eq!(found.left_out, [2, 0, 1, 0, 0, 2]);
+    }
+}
+
 /// As exporters have them: counters of whole and of broken numbers, gauges, constants.
 fn value_of(series: usize, round: i64) -> f64 {
     let noise = (round as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15 ^ series as u64) >> 40;
@@ -140,26 +161,40 @@ fn copies_take_a_small_part_of_all_samples() {
     assert!(shares[0] <= 0.3 && shares[1] <= 0.03, "{shares:?}");
 }
 
-/// The kept file of this version of the format. With `PHAROS_KEEP_FILES` set it is written anew, for the next version.
+/// The kept files of each version of the format. With `PHAROS_KEEP_FILES` set the newest is written anew, for the next version.
 #[tokio::test]
-async fn the_kept_downsampled_file_is_read() {
-    let path = |suffix: &str| format!("{}/testdata/downsampled.{suffix}", env!("CARGO_MANIFEST_DIR"));
-    let fewer = downsampled(&kept_rows_with_starts());
+async fn the_kept_downsampled_files_are_read() {
+    let path = |name: &str, suffix: &str| format!("{}/testdata/{name}.{suffix}", env!("CARGO_MANIFEST_DIR"));
+    let ts: Vec<i64> = (0..40).map(|i| 1_700_000_000_000 + i * 15_000 + i % 3).collect();
+    let counter =
+        SampleColumns { ts, values: (0..40).map(|i| f64::from(i % 23) / 2.0).collect(), ..SampleColumns::default() };
+    let (first, mut newest) = (downsampled(&kept_rows_with_starts()), kept_rows_with_starts());
+    newest.insert(labels(&[("__name__", "requests_total")]), counter);
+    let newest = downsampled(&newest);
     if std::env::var_os("PHAROS_KEEP_FILES").is_some() {
-        let (summary, file) = write_downsampled(&fewer);
-        std::fs::write(path("parquet"), file).unwrap();
-        std::fs::write(path("idx"), summary.index).unwrap();
+        let (summary, file) = write_downsampled(&newest);
+        std::fs::write(path("durations", "parquet"), file).unwrap();
+        std::fs::write(path("durations", "idx"), summary.index).unwrap();
     }
-    let [file, index] = ["parquet", "idx"].map(|suffix| std::fs::read(path(suffix)).unwrap());
-    let (bytes, crc, rows) = (file.len() as u64, crc32fast::hash(&file), fewer.len() as u64);
-    let identity = FileIdentity { key: KEY.to_owned(), index_key: index_key(KEY), bytes, crc, rows };
-    for index in [Some(index), None] {
-        let bucket = bucket_with(file.clone(), index).await;
-        for aggregate in AGGREGATES {
-            for (row, found) in fewer.values().zip(read(&bucket, &identity, aggregate, TimeRange::ALL).await) {
-                let (values, left_out) = expected(row, aggregate);
-                assert_eq!((&found.ts, &found.left_out), (&row.samples.ts, &left_out));
-                assert!(found.values.iter().zip(&values).all(|(found, value)| is_same(aggregate, *found, *value)));
+    assert!(newest.values().any(|row| row.aggregates.durations_ms.iter().any(|duration_ms| *duration_ms > 0)));
+    for (name, fewer, has_durations) in [("downsampled", first, false), ("durations", newest, true)] {
+        let [file, index] = ["parquet", "idx"].map(|suffix| std::fs::read(path(name, suffix)).unwrap());
+        let (bytes, crc, rows) = (file.len() as u64, crc32fast::hash(&file), fewer.len() as u64);
+        let identity = FileIdentity { key: KEY.to_owned(), index_key: index_key(KEY), bytes, crc, rows };
+        for index in [Some(index), None] {
+            let bucket = bucket_with(file.clone(), index).await;
+            for aggregate in AGGREGATES {
+                for (row, found) in fewer.values().zip(read(&bucket, &identity, aggregate, TimeRange::ALL).await) {
+                    let (values, left_out) = expected(row, aggregate);
+                    assert_eq!((&found.ts, &found.left_out), (&row.samples.ts, &left_out));
+                    assert!(found.values.iter().zip(&values).all(|(found, value)| is_same(aggregate, *found, *value)));
+                }
+            }
+            let ends = read(&bucket, &identity, Aggregate::Ends { tail_secs: 0 }, TimeRange::ALL).await;
+            for (row, found) in fewer.values().zip(ends) {
+                let firsts = row.samples.ts.iter().zip(&row.aggregates.durations_ms).map(|(ts, ms)| ts - ms);
+                let all: BTreeSet<_> = firsts.filter(|_| has_durations).chain(row.samples.ts.clone()).collect();
+                assert_eq!(found.ts, Vec::from_iter(all), "{name}");
             }
         }
     }

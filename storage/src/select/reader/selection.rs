@@ -81,7 +81,6 @@ impl Selection {
         let Some(rows) = rows_of(&opened, head_min_ts, request, caller)? else { return Ok(None) };
         let resolution = opened.resolution(&rows);
         let OpenedFiles { files, lost, .. } = opened;
-        let aggregate = request.downsampling.map(|downsampling| downsampling.aggregate).unwrap_or_default();
         let mut grouping = SeriesGrouper::new(head.as_ref(), &files);
         for (origin, rows) in rows.into_iter().enumerate() {
             grouping.add_all(origin as u32, rows.into_iter(), caller)?;
@@ -97,7 +96,13 @@ impl Selection {
         let head = head.map(|head| if series_sources.is_some() { head.with_buckets() } else { head });
         let readers = files
             .iter()
-            .map(|selected| RowReader::new(Arc::clone(&selected.file), request.start_timestamps, aggregate))
+            .map(|selected| {
+                RowReader::new(
+                    Arc::clone(&selected.file),
+                    request.start_timestamps,
+                    selected.aggregate(request.downsampling),
+                )
+            })
             .collect();
         let origin = files.iter().any(SelectedFile::is_copy).then(|| Box::new((reader.clone(), request.clone())));
         Ok(Some(Self {

@@ -56,7 +56,7 @@ async fn windows(node: &TestNode, aggregate: Aggregate, resolution_ms: i64) -> (
                 let window = found.entry(end).or_insert((*value, 0));
                 window.1 += count;
                 window.0 = match aggregate {
-                    Aggregate::Last => *value,
+                    Aggregate::Last | Aggregate::Ends { .. } => *value,
                     Aggregate::Sum if window.1 == count => *value,
                     Aggregate::Sum => window.0 + value,
                     Aggregate::Min => window.0.min(*value),
@@ -71,7 +71,8 @@ async fn windows(node: &TestNode, aggregate: Aggregate, resolution_ms: i64) -> (
 #[tokio::test]
 async fn copies_say_the_same_of_whole_windows_as_all_samples() {
     let node = compacted_node().await;
-    for aggregate in [Aggregate::Last, Aggregate::Sum, Aggregate::Min, Aggregate::Max] {
+    for aggregate in [Aggregate::Last, Aggregate::Sum, Aggregate::Min, Aggregate::Max, Aggregate::Ends { tail_secs: 0 }]
+    {
         let (all, _) = windows(&node, aggregate, 0).await;
         assert_eq!(all.values().map(|(_, count)| count).sum::<i64>(), (DAY + 3) * BLOCK_MS / 5_000 - 1);
         for resolution_ms in RESOLUTIONS_MS {
@@ -169,6 +170,11 @@ async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted(
         assert_eq!((after.span(), after.resolution_ms), (before.span(), before.resolution_ms));
     }
     assert_eq!(read().await, hidden);
+    let counts = async |aggregate| {
+        let (found, _) = windows(&node, aggregate, RESOLUTIONS_MS[0]).await;
+        found.into_values().map(|(_, count)| count).collect::<Vec<_>>()
+    };
+    assert_eq!(counts(Aggregate::Ends { tail_secs: 0 }).await, counts(Aggregate::Sum).await, "durations are kept");
 
     // As in a snapshot that is restored: what each file stands for is narrowed to its samples.
     let mut restored = Manifest::clone(&after);

@@ -1,0 +1,55 @@
+//! The part of an index object that is about the column `duration`. Layout: `docs/format/index-object.md`.
+//!
+//! It follows the body as a frame that zstd skips, so releases that do not know it open the object all the same.
+
+use pharos_model::binary::{Malformed, Reader, put_prefixed32, put_u32};
+
+use super::super::page::PageMetadata;
+use super::super::schema::SampleColumn;
+use super::pages::{put_pages, read_pages};
+use super::{Index, Row};
+
+const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
+const MAGIC: &[u8; 8] = b"PHARDUR1";
+const FIELD: &str = "durations";
+
+/// The frame; nothing where the data file lacks the column.
+pub(super) fn encode(index: &Index) -> Vec<u8> {
+    let pages = index.pages(SampleColumn::Durations);
+    if pages.is_empty() {
+        return Vec::new();
+    }
+    let mut content = MAGIC.to_vec();
+    put_pages(&mut content, pages);
+    let mut has_durations = vec![0; index.len().div_ceil(8)];
+    let mut tails = Vec::new();
+    for (at, row) in index.rows.iter().enumerate() {
+        has_durations[at / 8] |= u8::from(row.layout.tail_secs.is_some()) << (at % 8);
+        tails.extend(row.layout.tail_secs);
+    }
+    content.extend([has_durations, tails].concat());
+    let mut frame = Vec::new();
+    put_u32(&mut frame, SKIPPABLE_FRAME);
+    put_prefixed32(&mut frame, &content);
+    frame
+}
+
+/// The pages of the column, from what follows the body. Tells the rows what they have of it.
+pub(super) fn read(frames: &[u8], rows: &mut [Row], file_bytes: u64) -> Result<Vec<PageMetadata>, Malformed> {
+    if frames.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut frames = Reader::new(frames);
+    let (kind, content) = (frames.u32(FIELD)?, frames.prefixed32(FIELD)?);
+    let content = content.strip_prefix(MAGIC).filter(|_| kind == SKIPPABLE_FRAME);
+    // Another version is skipped as this one is by older releases.
+    let Some(mut reader) = content.map(Reader::new) else { return Ok(Vec::new()) };
+    let pages = read_pages(&mut reader, rows.len() as u64, file_bytes)?;
+    let has_durations = reader.bytes(rows.len().div_ceil(8), FIELD)?;
+    for (at, row) in rows.iter_mut().enumerate() {
+        if has_durations[at / 8] >> (at % 8) & 1 == 1 {
+            row.layout.tail_secs = Some(reader.u8(FIELD)?);
+        }
+    }
+    reader.end().map(|()| pages)
+}

@@ -1,0 +1,42 @@
+//! The pages of one column as an index object lists them.
+
+use pharos_model::binary::{Malformed, Reader, put_varint};
+
+use super::super::page::PageMetadata;
+
+pub(super) fn put_pages(out: &mut Vec<u8>, pages: &[PageMetadata]) {
+    put_varint(out, pages.len() as u64);
+    for page in pages {
+        put_varint(out, page.offset);
+        put_varint(out, u64::from(page.len));
+        put_varint(out, u64::from(page.rows));
+        out.extend_from_slice(&page.crc.to_le_bytes());
+    }
+}
+
+/// The pages of one column: they cover the rows exactly, in order, and lie within the file.
+pub(super) fn read_pages(reader: &mut Reader<'_>, rows: u64, file_bytes: u64) -> Result<Vec<PageMetadata>, Malformed> {
+    const FIELD: &str = "page";
+    let mut pages = Vec::new();
+    let mut covered = 0_u64;
+    let mut end = 0_u64;
+    for _ in 0..reader.varint32("page count")? {
+        let page = PageMetadata {
+            offset: reader.varint(FIELD)?,
+            len: reader.varint32(FIELD)?,
+            rows: reader.varint32(FIELD)?,
+            crc: reader.u32(FIELD)?,
+        };
+        let page_end = page.offset.checked_add(u64::from(page.len)).ok_or(Malformed(FIELD))?;
+        if page.rows == 0 || page.offset < end || page_end > file_bytes {
+            return Err(Malformed(FIELD));
+        }
+        end = page_end;
+        covered += u64::from(page.rows);
+        pages.push(page);
+    }
+    if covered != rows {
+        return Err(Malformed(FIELD));
+    }
+    Ok(pages)
+}

@@ -1,0 +1,52 @@
+//! The first of the samples that each float of a downsampled counter stands for, read before it.
+
+use pharos_model::TimestampMs;
+
+use super::super::schema::SampleColumn;
+use super::{RowReader, WantedSamples};
+use crate::read::{Aggregate, SampleColumns};
+
+impl RowReader {
+    /// Adds them to the floats of a row, which were read behind so many others. None is before `start_ms`.
+    pub(super) fn read_ends(
+        &mut self,
+        row: u32,
+        (kept, start_ms): (&WantedSamples, TimestampMs),
+        floats: usize,
+        out: &mut SampleColumns,
+    ) -> Result<(), String> {
+        let (last_ts, last_values) = (out.ts.split_off(floats), out.values.split_off(floats));
+        let mut firsts = SampleColumns { values: last_values.clone(), ..SampleColumns::default() };
+        self.read_aggregates((row, Aggregate::Min), kept, 0, &mut firsts)?;
+        firsts.left_out.resize(last_ts.len(), 0);
+        let durations_ms = &self.durations_of(row, kept)?[kept.kept.clone()];
+        out.left_out.resize(floats, 0);
+        let mut push = |ts, value, left_out| {
+            out.ts.push(ts);
+            out.values.push(value);
+            out.left_out.push(left_out);
+        };
+        let mut before_ms = TimestampMs::MIN;
+        for (at, (ts, value)) in last_ts.into_iter().zip(last_values).enumerate() {
+            let (first_ts, mut left_out) = (ts.saturating_sub(durations_ms[at]), firsts.left_out[at]);
+            if first_ts <= before_ms || first_ts > ts || (first_ts < ts) != (left_out > 0) {
+                return Err(format!("durations of row {row} do not fit its samples"));
+            }
+            if (start_ms..ts).contains(&first_ts) {
+                push(first_ts, firsts.values[at], 0);
+                left_out -= 1;
+            }
+            push(ts, value, left_out);
+            before_ms = ts;
+        }
+        Ok(())
+    }
+
+    /// Of all samples of a row that has them.
+    pub(super) fn durations_of(&mut self, row: u32, kept: &WantedSamples) -> Result<&[i64], String> {
+        let open = self.durations.take();
+        let page = self.page_with(SampleColumn::Durations, row, open)?;
+        let durations_ms = self.durations.insert(page).row(row)?.values;
+        kept.check(durations_ms.len()).map(|()| durations_ms)
+    }
+}

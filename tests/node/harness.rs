@@ -244,7 +244,6 @@ pub fn launched(launcher: &[&str], program: &Path) -> Command {
     command
 }
 
-/// Lines that a node wrote to standard error.
 /// What a process writes to its standard error.
 struct Log {
     text: Arc<Mutex<String>>,

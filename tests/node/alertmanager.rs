@@ -19,17 +19,18 @@ fn a_node_by_that_name_takes_its_flags() {
         ["--data.retention=1.5h", "--cluster.listen-address=", "--cluster.peer-timeout=5s", "--log.format=logfmt"];
     let mut node = launch(folder.path(), &arguments);
     eventually("the node is ready", || node.get("/-/ready").0 == 200);
-    assert_eq!(node.logged().matches("--cluster.peer-timeout has no effect").count(), 1);
+    let log = node.wait_for_log("Server is ready to receive web requests.");
+    assert_eq!(log.matches("--cluster.peer-timeout has no effect").count(), 1, "{log}");
     assert_eq!(node.data("/api/v1/targets")["activeTargets"].as_array().unwrap().len(), 0);
     let samples = write_request(&[(&[("__name__", "a")], &[(1, 1.0)])]);
     assert_eq!(node.post("/api/v1/write", &WRITE_HEADERS, &samples).0, 404);
 
     // Anybody may reload it, nobody ends it.
     assert_eq!((node.post("/-/reload", &[], b"").0, node.post("/-/quit", &[], b"").0), (200, 403));
-    let reloads = || node.logged().matches("Completed loading of configuration file").count();
-    let before = reloads();
+    let reloaded = "Completed loading of configuration file";
+    let before = node.wait_for_log(reloaded).matches(reloaded).count();
     node.signal("HUP");
-    eventually("it has reloaded", || reloads() > before);
+    eventually("it has reloaded", || node.logged().matches(reloaded).count() > before);
     assert_eq!(node.terminate(), 0);
 }
 

@@ -138,10 +138,11 @@ fn check_web_config_reads_the_certificates_too() {
 fn the_log_follows_the_level_of_the_configuration() {
     let node = Node::start(NO_SCRAPES, &["--web.enable-lifecycle"]);
     node.get("/api/v1/labels");
-    assert!(!node.logged().contains("level=DEBUG"));
     node.reconfigure("runtime: {log_level: debug}\n");
     node.get("/api/v1/labels");
-    eventually("the request is logged", || node.logged().contains("msg=\"request answered\""));
+    let log = node.wait_for_log("msg=\"request answered\"");
+    let (before, _) = log.split_once("Loading configuration file").unwrap_or_else(|| panic!("no reload: {log}"));
+    assert!(!before.contains("level=DEBUG"), "{log}");
 }
 
 #[test]

@@ -148,9 +148,22 @@ impl Node {
         self.wait()
     }
 
-    /// What the node has logged since it was last started.
+    /// What the node has logged since it was last started, as far as it was read: while it runs, see [`Node::wait_for_log`].
     pub fn logged(&self) -> String {
         self.log.text.lock().unwrap().clone()
+    }
+
+    /// Waits until the log has a text, and returns the log. Whatever was written before that text is in it too.
+    pub fn wait_for_log(&self, text: &str) -> String {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let log = self.logged();
+            if log.contains(text) {
+                return log;
+            }
+            assert!(Instant::now() < deadline, "not logged within {TIMEOUT:?}: {text}\n{log}");
+            std::thread::sleep(POLL);
+        }
     }
 
     /// Status and body.

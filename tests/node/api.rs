@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::harness::{NO_SCRAPES, Node, eventually, exchange, now_ms};
+use crate::harness::{NO_SCRAPES, Node, eventually, eventually_some, exchange, now_ms};
 
 #[test]
 fn a_node_that_scrapes_itself_shows_up() {
@@ -25,7 +25,11 @@ fn a_node_that_scrapes_itself_shows_up() {
     assert_eq!(target["labels"]["instance"], format!("127.0.0.1:{port}"));
     assert_eq!(target["scrapeInterval"], "1s");
     assert_eq!(node.data("/api/v1/scrape_pools")["scrapePools"], serde_json::json!(["self"]));
-    let metadata = node.data("/api/v1/metadata?metric=prometheus_http_requests_total");
+    // The metric is there once a request was answered, and the first one may have been the scrape.
+    let metadata = eventually_some("requests are among what is scraped", || {
+        let metadata = node.data("/api/v1/metadata?metric=prometheus_http_requests_total");
+        metadata.get("prometheus_http_requests_total").is_some().then_some(metadata)
+    });
     assert_eq!(metadata["prometheus_http_requests_total"][0]["type"], "counter", "{metadata}");
     let families = |query: &str| node.data(&format!("/api/v1/metadata?{query}")).as_object().unwrap().len();
     assert_eq!((families("limit=0"), families("limit=2")), (0, 2));

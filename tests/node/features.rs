@@ -38,9 +38,10 @@ fn counter(start_ms: i64) -> String {
     format!("# TYPE a_seconds counter\n# UNIT a_seconds seconds\n{samples}{created}# EOF\n")
 }
 
+/// The first scrape has to succeed: after `up` of one that failed, the samples are too old for good. So it has time.
 fn scraping(address: &str) -> String {
     format!(
-        "global: {{scrape_interval: 1s, scrape_timeout: 1s}}\nscrape_configs:\n  - job_name: j\n    static_configs:\n      \
+        "global: {{scrape_interval: 10s, scrape_timeout: 10s}}\nscrape_configs:\n  - job_name: j\n    static_configs:\n      \
          - targets: ['{address}']\n"
     )
 }

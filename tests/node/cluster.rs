@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use tempfile::TempDir;
 
-use crate::harness::{NO_SCRAPES, Node, binary, eventually, free_port};
+use crate::harness::{NO_SCRAPES, Node, binary, eventually, eventually_some, free_port};
 
 const ADMIN: &str = "--web.enable-admin-api";
 
@@ -182,8 +182,11 @@ fn a_node_is_drained_and_removed_and_all_nodes_go_by_one_document() {
     assert!(output.status.code() == Some(1) && text(&output.stderr).contains("is alive"), "{output:?}");
     let output = several.run(&["drain", &id, "--timeout=2m"]);
     assert!(output.status.success() && text(&output.stdout).contains("nothing is left on node"), "{output:?}");
-    let status = several.nodes[0].1.data("/api/v1/status/cluster");
-    assert!(status["drains"][0]["done"] == true && status["drains"][0]["node"] == id.as_str(), "{status}");
+    // Each status is gathered anew, and lacks what a node does not report in time.
+    eventually("the status says that the drain is done", || {
+        let status = several.nodes[0].1.data("/api/v1/status/cluster");
+        status["drains"][0]["done"] == true && status["drains"][0]["node"] == id.as_str()
+    });
 
     let file = several.home.path().join("new.yml");
     std::fs::write(&file, "global: {scrape_interval: 32s}\n").unwrap();
@@ -192,7 +195,11 @@ fn a_node_is_drained_and_removed_and_all_nodes_go_by_one_document() {
     assert!(text(&output.stdout).contains("in force on all nodes"), "{output:?}");
     let in_force = |(_, node): &(u16, Node)| node.get("/api/v1/status/config").1.contains("scrape_interval: 32s");
     assert!(several.nodes.iter().all(in_force));
-    let status = several.nodes[1].1.data("/api/v1/status/cluster");
+    let status = eventually_some("all nodes say what they go by", || {
+        let status = several.nodes[1].1.data("/api/v1/status/cluster");
+        let is_whole = status["nodes"].as_array()?.iter().all(|node| node["config"].is_object());
+        is_whole.then_some(status)
+    });
     let configs: Vec<&Value> = status["nodes"].as_array().unwrap().iter().map(|node| &node["config"]).collect();
     assert!(configs.len() == 4 && configs.iter().all(|config| config["version"] == 1), "{status}");
     assert_eq!(status["config_differences"], serde_json::json!([]), "{status}");

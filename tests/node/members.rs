@@ -104,7 +104,7 @@ impl Cluster {
     }
 }
 
-/// Until each partition has so many replicas and nothing moves.
+/// Until each partition has so many replicas, nothing moves, and nothing is going to: neither a replica nor a leader.
 fn wait_at_rest(asked: &Node, replicas: usize) {
     eventually("all partitions are at rest", || {
         let status = asked.data("/api/v1/status/cluster");
@@ -114,7 +114,8 @@ fn wait_at_rest(asked: &Node, replicas: usize) {
                 && partition["move"].is_null()
                 && partition["replicas"].as_array().unwrap().len() == replicas
         };
-        partitions.len() == PARTITIONS && partitions.iter().all(rests)
+        let is_balanced = status["left"]["replicas"] == 0 && status["left"]["leaders"] == 0;
+        partitions.len() == PARTITIONS && partitions.iter().all(rests) && is_balanced
     });
 }
 

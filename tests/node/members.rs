@@ -169,8 +169,11 @@ fn any_node_takes_writes_and_answers_for_all() {
     assert!(status == 400 && body.contains("series"), "{body}");
     assert_eq!(push(b"default: {series_limit: 1}").0, 200);
     for (at, node) in cluster.nodes.iter().enumerate() {
-        let name = format!("over{at}");
+        let mut attempt = 0;
         let refused = || {
+            // New series each time: those that were taken before the limit came are never refused.
+            attempt += 1;
+            let name = format!("over{at}_{attempt}");
             let written: Vec<u16> = (0..8)
                 .map(|i| node.write(&[(&[("__name__", &*name), ("i", &*i.to_string())], &[(now_ms(), 1.0)])]).0)
                 .collect();

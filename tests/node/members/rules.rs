@@ -45,12 +45,10 @@ fn for_goes_on_when_the_node_dies_that_evaluates_a_group() {
     eventually("all nodes tell of the alerts", || cluster.nodes.iter().all(|node| group(node).is_some()));
     let before = group(&cluster.nodes[0]).unwrap();
     assert_eq!([&alerts(&before)[0].0, &alerts(&before)[1].0], ["pending", "firing"]);
-    let mut evaluating = Vec::new();
-    eventually("one node evaluates the group", || {
-        evaluating = (0..3).filter(|at| evaluates(&cluster.nodes[*at])).collect();
-        evaluating.len() == 1
+    let leader = eventually_some("one node evaluates the group", || {
+        let evaluating: Vec<usize> = (0..3).filter(|at| evaluates(&cluster.nodes[*at])).collect();
+        (evaluating.len() == 1).then(|| evaluating[0])
     });
-    let leader = evaluating[0];
 
     cluster.nodes[leader].kill();
     let others = [&cluster.nodes[(leader + 1) % 3], &cluster.nodes[(leader + 2) % 3]];
@@ -132,18 +130,15 @@ fn alerts_that_nobody_could_find_again_outlive_the_node_that_evaluated_them() {
     set(&cluster.nodes[0], 1.0);
     eventually("both alerts fire", || ["Kept", "Over"].iter().all(|name| alertmanager.course(name).is_some()));
     set(&cluster.nodes[0], 0.0);
-    let mut kept = Value::Null;
-    eventually("one is kept firing", || {
-        kept = alerts(&cluster.nodes[0]).unwrap_or_default();
-        kept[0]["keepFiringSince"].is_string()
+    let kept = eventually_some("one is kept firing", || {
+        alerts(&cluster.nodes[0]).filter(|kept| kept[0]["keepFiringSince"].is_string())
     });
     assert_eq!(kept[0]["annotations"]["summary"], "was 1");
-    let mut over = None;
-    eventually("the other one is over", || {
-        over = alertmanager.course("Over");
+    let over = eventually_some("the other one is over", || {
+        let over = alertmanager.course("Over")?;
         // One that fires has an end far ahead.
-        let ends_at = over.as_ref().and_then(|(_, end)| end.as_str()?.parse::<chrono::DateTime<chrono::Utc>>().ok());
-        ends_at.is_some_and(|end| end.timestamp_millis() <= now_ms())
+        let ends_at = over.1.as_str()?.parse::<chrono::DateTime<chrono::Utc>>().ok()?;
+        (ends_at.timestamp_millis() <= now_ms()).then_some(over)
     });
 
     let evaluating = eventually_some("a node evaluates the group", || cluster.nodes.iter().position(evaluates));
@@ -151,7 +146,7 @@ fn alerts_that_nobody_could_find_again_outlive_the_node_that_evaluated_them() {
     alertmanager.alerts.lock().unwrap().clear();
     let other = &cluster.nodes[(evaluating + 1) % 3];
     eventually("another node tells of what is over", || alertmanager.course("Over").is_some());
-    assert_eq!(alertmanager.course("Over"), over);
+    assert_eq!(alertmanager.course("Over"), Some(over));
     eventually("the other node has evaluated the group", || alerts(other).is_some());
     assert_eq!(alerts(other), Some(kept), "annotations and times are those of before");
 }

@@ -43,7 +43,7 @@ fn for_goes_on_when_the_node_dies_that_evaluates_a_group() {
     std::fs::write(own.path().join("my.rules"), RULES).unwrap();
     let mut cluster = Cluster::with(own, 3, "rule_files: [../my.rules]\n", |_| Vec::new());
     eventually("all nodes tell of the alerts", || cluster.nodes.iter().all(|node| group(node).is_some()));
-    let before = group(&cluster.nodes[0]).unwrap();
+    let before = eventually_some("a good evaluation", || group(&cluster.nodes[0]));
     assert_eq!([&alerts(&before)[0].0, &alerts(&before)[1].0], ["pending", "firing"]);
     let leader = eventually_some("one node evaluates the group", || {
         let evaluating: Vec<usize> = (0..3).filter(|at| evaluates(&cluster.nodes[*at])).collect();
@@ -55,10 +55,10 @@ fn for_goes_on_when_the_node_dies_that_evaluates_a_group() {
     eventually("another node evaluates the group", || others.iter().any(|node| evaluates(node)));
     let since = before["lastEvaluation"].as_str().unwrap();
     for node in others {
-        eventually("a later evaluation", || {
-            group(node).is_some_and(|group| group["lastEvaluation"].as_str().unwrap() > since)
+        let later = eventually_some("a later evaluation", || {
+            group(node).filter(|group| group["lastEvaluation"].as_str().unwrap() > since)
         });
-        assert_eq!(alerts(&group(node).unwrap()), alerts(&before), "state and start are the same");
+        assert_eq!(alerts(&later), alerts(&before), "state and start are the same");
     }
 }
 
@@ -147,6 +147,6 @@ fn alerts_that_nobody_could_find_again_outlive_the_node_that_evaluated_them() {
     let other = &cluster.nodes[(evaluating + 1) % 3];
     eventually("another node tells of what is over", || alertmanager.course("Over").is_some());
     assert_eq!(alertmanager.course("Over"), Some(over));
-    eventually("the other node has evaluated the group", || alerts(other).is_some());
-    assert_eq!(alerts(other), Some(kept), "annotations and times are those of before");
+    let resumed = eventually_some("the other node has evaluated the group", || alerts(other));
+    assert_eq!(resumed, kept, "annotations and times are those of before");
 }

@@ -136,8 +136,8 @@ fn a_bucket_at_a_bad_time_loses_nothing_doubles_nothing_and_keeps_no_rest() {
         cluster.nodes[0].post("/api/v1/admin/tsdb/delete_series?match%5B%5D=fed{instance=%22i0%22}", &[], b"");
     assert_eq!(deleted.0, 204, "{}", deleted.1);
     cluster.nodes.iter().for_each(|node| assert_whole(node, start_ms, minutes, SERIES - 1));
-    let faults = cluster.proxy.faults();
-    assert!(faults.iter().all(|(_, count)| *count > 0), "{faults:?}");
+    // Two of them come only to objects that are created, and nodes seal in their own time.
+    eventually("each kind of fault has happened", || cluster.proxy.faults().iter().all(|(_, count)| *count > 0));
     cluster.proxy.heal();
 
     let is_joined = || {

@@ -79,8 +79,10 @@ fn node_exporter_and_prometheus_are_scraped() {
     eventually("rates can be taken", || {
         node.query("rate(node_cpu_seconds_total[30s])", None).as_array().is_some_and(|list| !list.is_empty())
     });
-    assert_eq!(node.number("count(node_uname_info)", None), Some(1.0));
-    assert_eq!(node.number("prometheus_build_info{job=\"prometheus\"}", None), Some(1.0));
+    // A scrape that takes more than its second ends the series of its target until the next one.
+    for expr in ["count(node_uname_info)", "prometheus_build_info{job=\"prometheus\"}"] {
+        eventually(expr, || node.number(expr, None) == Some(1.0));
+    }
     assert_eq!(node.data("/api/v1/metadata?metric=node_load1")["node_load1"][0]["type"], "gauge");
 }
 

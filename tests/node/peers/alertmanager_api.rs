@@ -122,6 +122,13 @@ const REQUESTS: &[(&str, &str)] = &[
     ),
 ];
 
+/// It groups and inhibits after it has answered. Of the posted alerts, the last one that fires is the only one for `all`.
+fn wait_dispatched(real: &Peer) {
+    for path in ["/api/v2/alerts/groups?receiver=all", "/api/v2/alerts?active=false"] {
+        eventually(path, || real.get(path).is_some_and(|(_, body)| body.contains("Slow")));
+    }
+}
+
 #[test]
 fn a_node_answers_as_an_alertmanager() {
     if !installed("prometheus-alertmanager") {
@@ -132,6 +139,9 @@ fn a_node_answers_as_an_alertmanager() {
     for request in REQUESTS {
         let expected = answer(&real.address, *request);
         assert_eq!(answer(&node.address, *request), expected, "{} {}", request.0, request.1);
+        if request.0 == "POST /api/v2/alerts" && expected.0 == 200 {
+            wait_dispatched(&real);
+        }
     }
     let (head, _) = crate::harness::exchange("GET /api/v2/status HTTP/1.1", &node.address, &[], b"").unwrap();
     assert!(head.contains("cache-control: no-store"), "{head}");

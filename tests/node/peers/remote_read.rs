@@ -145,18 +145,22 @@ fn prometheus_and_we_read_another_store_alike() {
     let folder = tempfile::tempdir().unwrap();
     let there = Node::start(NO_SCRAPES, &[]);
     let url = there.url("/api/v1/read");
+    let write = |address: &str, request: &[u8]| {
+        let (status, text) = send("POST /api/v1/write HTTP/1.1", address, &WRITE_HEADERS, request).unwrap();
+        assert_eq!(status, 204, "{text}");
+    };
+    // A whole second, so that no window begins at a sample or at a step of a subquery: Prometheus 2 takes that in.
+    let start = now_ms() / 1000 * 1000 - 300_000;
+    let [own, far] = samples_of_both(start);
+    write(&there.address, &far);
     for options in ["read_recent: true", "filter_external_labels: false", "required_matchers: {job: b}"] {
         let config = format!("global: {{external_labels: {{zone: z}}}}\nremote_read: [{{url: '{url}', {options}}}]\n");
         let folder = folder.path().join(options.split(':').next().unwrap());
         std::fs::create_dir_all(&folder).unwrap();
         let (peer, node) = (receiving_prometheus(&folder, &config), Node::start(&config, &[]));
         eventually("Prometheus is ready", || peer.get("/-/ready").is_some_and(|(status, _)| status == 200));
-        let start = now_ms() - 300_000;
-        let [own, far] = samples_of_both(start);
-        for (address, request) in [(&peer.address, &own), (&node.address, &own), (&there.address, &far)] {
-            let (status, text) = send("POST /api/v1/write HTTP/1.1", address, &WRITE_HEADERS, request).unwrap();
-            assert_eq!(status, 204, "{text}");
-        }
+        write(&peer.address, &own);
+        write(&node.address, &own);
         let (from, until) = (start as f64 / 1000.0 + 0.5, start as f64 / 1000.0 + 99.5);
         for expr in [
             "{job=~\".+\"}",

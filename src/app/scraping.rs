@@ -88,6 +88,7 @@ impl Scraping {
             hasher: SeriesHasher::new(context.secret),
             metrics: ScrapeMetrics::new(registry)?,
             sync_pause: SYNC_PAUSE_DEFAULT,
+            timeout_min: Duration::ZERO,
             runtimes: context.threads.runtimes(),
             features: context.features,
         };

@@ -41,7 +41,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub(super) fn new(config: &ScrapeConfig, timeout: Duration, budget: BodyBudget) -> Self {
+    pub(super) fn new(config: &ScrapeConfig, timeout: Duration, timeout_min: Duration, budget: BodyBudget) -> Self {
         let mut headers = HeaderMap::new();
         let accept = accept_header(&config.scrape_protocols, config.escaping());
         let seconds = pharos_model::number::format_f(timeout.as_secs_f64());
@@ -50,6 +50,7 @@ impl Request {
         headers.insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding));
         headers.insert(TIMEOUT_HEADER, HeaderValue::try_from(seconds).expect("a number is printable"));
         let limit = if config.body_size_limit.0 == 0 { BODY_BYTES_MAX_DEFAULT } else { config.body_size_limit.0 };
+        let timeout = timeout.max(timeout_min);
         Self { headers, timeout, body_bytes_max: usize::try_from(limit).unwrap_or(usize::MAX), budget }
     }
 

@@ -78,6 +78,8 @@ pub struct ScrapeOptions {
     pub metrics: ScrapeMetrics,
     /// [`SYNC_PAUSE_DEFAULT`] unless a test is in a hurry.
     pub sync_pause: Duration,
+    /// Least time that a target has to answer, whatever its timeout. Zero unless a test scrapes every few milliseconds.
+    pub timeout_min: Duration,
     /// The runtimes that targets are dealt over, at least one. A scrape stays on its own from the request to the store.
     pub runtimes: Arc<[Handle]>,
     pub features: ScrapeFeatures,

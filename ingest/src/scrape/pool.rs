@@ -201,7 +201,7 @@ impl ScrapePool {
     }
 
     fn spec(&self, target: Arc<Target>) -> Arc<Spec> {
-        let request = Request::new(&self.config, target.timeout, self.budget.clone());
+        let request = Request::new(&self.config, target.timeout, self.options.timeout_min, self.budget.clone());
         let client = match &target.socket {
             None => self.client.clone(),
             Some(socket) => self.client.over_socket(socket),

@@ -123,6 +123,14 @@ async fn broken_gzip_is_an_error() {
     }
 }
 
+/// Scrapes a target that has no more time than its job gives it.
+async fn scraping_with_timeout(address: &str) -> World {
+    let world = World::within(Setting { timeout_min: Duration::ZERO, ..Setting::default() });
+    world.discover(&[("j", address)]);
+    world.apply(&[job("j", "")]).await;
+    world
+}
+
 /// A body that comes a byte at a time does not hold the target longer than its timeout.
 #[tokio::test]
 async fn a_slow_body_ends_with_the_timeout() {
@@ -134,17 +142,17 @@ async fn a_slow_body_ends_with_the_timeout() {
         streamed("text/plain", bytes)
     })
     .await;
-    assert_eq!(World::scraping(&server, "").await.timeout().await, "context deadline exceeded");
+    let world = scraping_with_timeout(&server.address.to_string()).await;
+    // On a busy machine the time of a scrape may be over before its body begins, which is another error.
+    world.error_where(|error| error == "context deadline exceeded").await;
 }
 
 #[tokio::test]
 async fn a_target_that_never_answers_ends_with_the_timeout() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let world = World::new();
-    world.discover(&[("j", &address)]);
-    world.apply(&[job("j", "")]).await;
-    assert_eq!(world.timeout().await, format!("Get \"http://{address}/metrics\": context deadline exceeded"));
+    let world = scraping_with_timeout(&address).await;
+    assert_eq!(world.error().await, format!("Get \"http://{address}/metrics\": context deadline exceeded"));
 }
 
 #[tokio::test]

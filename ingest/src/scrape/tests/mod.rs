@@ -227,12 +227,20 @@ struct Setting {
     clock: Arc<dyn Clock>,
     ownership: Arc<dyn Ownership>,
     sync_pause: Duration,
+    /// A timeout is no longer than its interval, and a busy machine stands still for longer than that.
+    timeout_min: Duration,
 }
 
 impl Default for Setting {
     fn default() -> Self {
         let (clock, ownership) = (Arc::new(SystemClock::default()), Arc::new(OwnsAll));
-        Self { sink: Arc::default(), clock, ownership, sync_pause: Duration::ZERO }
+        Self {
+            sink: Arc::default(),
+            clock,
+            ownership,
+            sync_pause: Duration::ZERO,
+            timeout_min: Duration::from_secs(60),
+        }
     }
 }
 
@@ -241,7 +249,7 @@ impl World {
         Self::within(Setting::default())
     }
 
-    fn within(Setting { sink, clock, ownership, sync_pause }: Setting) -> Self {
+    fn within(Setting { sink, clock, ownership, sync_pause, timeout_min }: Setting) -> Self {
         let (registry, fs) = (Registry::new(), Arc::new(InMemory::default()));
         let options = ScrapeOptions {
             context: ClientContext {
@@ -257,6 +265,7 @@ impl World {
             hasher: SeriesHasher::new(7),
             metrics: ScrapeMetrics::new(&registry).unwrap(),
             sync_pause,
+            timeout_min,
             runtimes: [Handle::current()].into(),
             features: ScrapeFeatures::default(),
         };
@@ -301,13 +310,9 @@ impl World {
         self.manager.status().pools().values().flat_map(|pool| pool.active.clone()).next().expect("one target")
     }
 
-    /// The last error of a target, once it failed by more than a timeout, which any scrape of a busy machine may have.
+    /// The last error of a target, once it failed.
     async fn error(&self) -> String {
-        self.error_where(|error| !error.ends_with(TIMEOUT)).await
-    }
-
-    async fn timeout(&self) -> String {
-        self.error_where(|error| error.ends_with(TIMEOUT)).await
+        self.error_where(|_| true).await
     }
 
     async fn error_where(&self, is_wanted: impl Fn(&str) -> bool) -> String {
@@ -327,7 +332,6 @@ impl World {
     }
 }
 
-const TIMEOUT: &str = "context deadline exceeded";
 const UP: &str = r#"{__name__="up", instance="x", job="j"}"#;
 
 /// A job that is scraped every 20 ms.

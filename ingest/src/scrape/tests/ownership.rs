@@ -51,7 +51,8 @@ impl Node {
             Arc::new(Share { owns: Mutex::new(owns), changes: watch::channel(0).0, asked: AtomicUsize::new(0) });
         let sync_pause = Duration::from_secs(3600);
         let (sink, clock, ownership) = (sink.clone(), clock.clone(), share.clone());
-        let node = Self { world: World::within(Setting { sink, clock, ownership, sync_pause }), share };
+        let setting = Setting { sink, clock, ownership, sync_pause, ..Setting::default() };
+        let node = Self { world: World::within(setting), share };
         node.find(targets).await;
         node
     }

@@ -1,13 +1,17 @@
 //! What is logged on the thread of a test.
 
 use std::fmt::{Debug, Write as _};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
-use tracing::subscriber::DefaultGuard;
-use tracing::{Event, Metadata, Subscriber};
+use tracing::subscriber::{DefaultGuard, NoSubscriber};
+use tracing::{Dispatch, Event, Metadata, Subscriber};
+
+/// While there is one subscriber, `tracing` asks that of the thread which first comes to an event whether it is wanted, and keeps the
+/// answer for all threads: a test that does not listen would turn the event off for one that does. Of two, it asks both.
+static SECOND_SUBSCRIBER: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::default()));
 
 /// The events since [`Log::start`], one line each: the message, then the fields.
 #[derive(Clone, Default)]
@@ -16,6 +20,7 @@ pub(super) struct Log(Arc<Mutex<Vec<String>>>);
 impl Log {
     /// Listens until the guard is dropped.
     pub(super) fn start() -> (Self, DefaultGuard) {
+        LazyLock::force(&SECOND_SUBSCRIBER);
         let log = Self::default();
         (log.clone(), tracing::subscriber::set_default(log))
     }

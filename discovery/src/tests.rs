@@ -208,21 +208,15 @@ async fn labels_that_only_discovery_sees_are_news_and_empty_files_have_no_target
 }
 
 #[tokio::test]
-async fn a_http_server_is_asked_and_its_failures_change_nothing() {
-    let fails = Arc::new(AtomicBool::new(false));
-    let failing = fails.clone();
-    let server = TestServer::start(move |_| match failing.load(Ordering::SeqCst) {
-        false => {
-            respond(200, "application/json; charset=utf-8", r#"[{"targets": ["h:1", "h:2"], "labels": {"x": "1"}}]"#)
-        }
-        true => respond(500, "application/json", "[]"),
-    })
-    .await;
+async fn a_http_server_is_asked() {
+    let body = r#"[{"targets": ["h:1", "h:2"], "labels": {"x": "1"}}]"#;
+    let server = TestServer::start(move |_| respond(200, "application/json; charset=utf-8", body)).await;
     let (options, registry) = options();
     let discovery = Discovery::start(options);
     let url = server.url("/targets");
+    // The interval is the time that an answer may take too.
     let config =
-        format!("{{job_name: h, http_sd_configs: [{{url: '{url}', refresh_interval: 20ms, bearer_token: t}}]}}");
+        format!("{{job_name: h, http_sd_configs: [{{url: '{url}', refresh_interval: 1m500ms, bearer_token: t}}]}}");
     discovery.apply(&[job(&config)]).await;
     let mut targets = discovery.targets();
     let expected = format!(
@@ -230,7 +224,7 @@ async fn a_http_server_is_asked_and_its_failures_change_nothing() {
     );
     await_targets(&mut targets, "h", &expected).await;
     assert_eq!(server.last_header("accept"), "application/json");
-    assert_eq!(server.last_header("x-prometheus-refresh-interval-seconds"), "0.02");
+    assert_eq!(server.last_header("x-prometheus-refresh-interval-seconds"), "60.5");
     assert_eq!(server.last_header("authorization"), "Bearer t");
     for line in [
         "prometheus_sd_refresh_failures_total{config=\"h\",mechanism=\"http\"} 0",
@@ -246,10 +240,28 @@ async fn a_http_server_is_asked_and_its_failures_change_nothing() {
     ] {
         assert!(text.lines().any(|line| line.starts_with(start)), "{start} in {text}");
     }
+}
+
+#[tokio::test]
+async fn failures_of_a_http_server_change_nothing() {
+    let fails = Arc::new(AtomicBool::new(false));
+    let failing = fails.clone();
+    let server = TestServer::start(move |_| match failing.load(Ordering::SeqCst) {
+        false => respond(200, "application/json", r#"[{"targets": ["h:1"]}]"#),
+        true => respond(500, "application/json", "[]"),
+    })
+    .await;
+    let (options, registry) = options();
+    let discovery = Discovery::start(options);
+    let url = server.url("/targets");
+    let config = format!("{{job_name: h, http_sd_configs: [{{url: '{url}', refresh_interval: 20ms}}]}}");
+    discovery.apply(&[job(&config)]).await;
+    let mut targets = discovery.targets();
+    let expected = format!("{{__address__=\"h:1\", __meta_url=\"{url}\"}}");
+    await_targets(&mut targets, "h", &expected).await;
     fails.store(true, Ordering::SeqCst);
-    while sample(&registry, "prometheus_sd_http_failures_total 0") {
-        tokio::task::yield_now().await;
-    }
+    await_failures(&registry, "http", "h").await;
+    assert!(!sample(&registry, "prometheus_sd_http_failures_total 0"));
     await_targets(&mut targets, "h", &expected).await;
 }
 

@@ -1,6 +1,7 @@
 //! Calls and their answers.
 
 use super::*;
+use crate::transport::memory::Memory;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_of_many_parallel_calls_gets_its_own_answer() {
@@ -53,12 +54,20 @@ async fn a_call_given_up_by_its_caller_is_dropped_by_its_service() {
     let waits = one.spawn_call(NodeId(2), WAIT, Bytes::new());
     until("the call waits", || two.script.held() == 1).await;
     waits.abort();
+    assert!(waits.await.expect_err("given up").is_cancelled());
     until("the service's future is dropped", || two.script.held() == 0).await;
     assert_eq!(one.metric("pharos_rpc_failures_total", &[("reason", "given_up")]), 1.0);
+}
 
+#[tokio::test(start_paused = true)]
+async fn a_call_whose_time_is_over_is_dropped_by_its_service() {
+    let (book, memory) = (AddressBook::default(), Memory::default());
+    let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
+    one.reaches(NodeId(2)).await;
     let late = one.network.call(NodeId(2), WAIT, Bytes::new(), Duration::from_millis(20)).await;
     assert!(matches!(&late, Err(CallError::NoAnswer { reason, .. }) if reason.contains("20ms")), "{late:?}");
-    until("that one too", || two.script.begun.load(Ordering::SeqCst) == 2 && two.script.held() == 0).await;
+    let dropped = || two.script.begun.load(Ordering::SeqCst) == 1 && two.script.held() == 0;
+    until("the service's future is dropped", dropped).await;
     assert_eq!(one.metric("pharos_rpc_failures_total", &[("reason", "timed_out")]), 1.0);
 }
 

@@ -293,19 +293,23 @@ async fn timeouts_tell_what_was_written_from_what_was_not() {
     let proposer = running.node.proposer(PartitionId(0));
     let short = Duration::from_millis(20);
     // Two entries may be in flight, so the third command stays in the queue.
-    let (first, second) = tokio::join!(proposer.propose_within(Bytes::from("a"), Duration::ZERO, short), async {
-        tokio::task::yield_now().await;
-        proposer.propose_within(Bytes::from("b"), Duration::ZERO, short).await
-    });
-    assert!(matches!(first, Err(ProposeError::OutcomeUnknown { .. })), "{first:?}");
+    for command in ["a", "b"] {
+        let mut proposed = Box::pin(proposer.propose_within(Bytes::from(command), Duration::ZERO, short));
+        assert!(futures::poll!(&mut proposed).is_pending());
+        // It notices its timeout only when it is polled again.
+        while running.metrics.raft.queued_proposals.get() > 0 {
+            tokio::task::yield_now().await;
+        }
+        let outcome = proposed.await;
+        assert!(matches!(outcome, Err(ProposeError::OutcomeUnknown { .. })), "{outcome:?}");
+    }
     let third = proposer.propose_within(Bytes::from("c"), Duration::ZERO, short).await;
-    let fourth = proposer.propose_within(Bytes::from("d"), Duration::ZERO, short).await;
-    assert_eq!(fourth, Err(ProposeError::TimedOut { waited: short }), "{second:?} {third:?}");
+    assert_eq!(third, Err(ProposeError::TimedOut { waited: short }));
     sim.hold_syncs(false);
     running.propose(0, "e").await.unwrap();
     let commands = running.commands(0);
     assert!(commands.contains(&Bytes::from("a")), "an unknown outcome may be that it was written");
-    assert!(!commands.contains(&Bytes::from("d")), "a command that was taken back is never written");
+    assert!(!commands.contains(&Bytes::from("c")), "a command that was taken back is never written");
     stop(running).await;
 }
 

@@ -209,13 +209,16 @@ async fn commands_that_wait_join_one_entry_and_two_are_in_flight() {
     let entries_before = running.metrics.raft.entries.get();
     sim.hold_syncs(true);
     let proposer = running.node.proposer(PartitionId(0));
-    let waiting: Vec<_> = numbered(100)
-        .into_iter()
-        .map(|command| {
-            let proposer = proposer.clone();
-            tokio::spawn(async move { proposer.propose(command).await })
-        })
-        .collect();
+    let mut proposing = numbered(100).into_iter().map(|command| {
+        let proposer = proposer.clone();
+        tokio::spawn(async move { proposer.propose(command).await })
+    });
+    let mut waiting = vec![proposing.next().unwrap()];
+    // A proposer that comes late finds all of them, and needs one entry.
+    while running.metrics.raft.entries.get() == entries_before {
+        tokio::task::yield_now().await;
+    }
+    waiting.extend(proposing);
     while running.metrics.raft.proposals.get() < 101 {
         tokio::task::yield_now().await;
     }

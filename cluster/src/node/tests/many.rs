@@ -55,6 +55,10 @@ impl TestCluster {
         for partition in 0..partitions {
             town.group(nodes[0], partition).change_voters(voters.clone(), RemovedVoters::Entirely).await.unwrap();
         }
+        // A majority knows by now; a node that is cut off next has to know too.
+        for group in nodes.iter().flat_map(|&node| town.node(node).groups()) {
+            eventually(async || group.status().voters == [voters.clone()]).await;
+        }
         town
     }
 

@@ -69,7 +69,8 @@ async fn a_leader_that_cannot_read_what_it_has_hands_over_and_is_made_anew() {
     node.set_unreadable([partition].into());
     eventually("its replica is dropped", async || node.damaged_replicas().is_empty()).await;
     village.rests(&ports).await;
-    assert!(node.meta().topology().borrow().placement[0].epoch >= before + 2, "out and in again");
+    eventually("it is out and in again", async || node.meta().topology().borrow().placement[0].epoch >= before + 2)
+        .await;
     village.write(2, "y").await;
     village.has(&ports, &["x", "y"]).await;
     village.stop().await;

@@ -108,7 +108,7 @@ async fn a_leader_whose_disk_takes_no_writes_is_replaced() {
     .await;
     town.sims[&NodeId(1)].set_write_error(None);
     town.wait_for_commands(NodeId(1), 0, &[Bytes::from("before"), Bytes::from("after")]).await;
-    assert_eq!(town.group(NodeId(1), 0).status().leader, Some(next));
+    eventually(async || town.group(NodeId(1), 0).status().leader == Some(next)).await;
     drop(held.await);
     town.stop().await;
 }

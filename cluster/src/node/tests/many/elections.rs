@@ -24,8 +24,8 @@ async fn a_leader_that_is_cut_off_answers_nothing_and_another_takes_over() {
     let refused = lone.await.unwrap().unwrap_err();
     assert!(matches!(refused, ProposeError::NotLeader { .. }), "{refused}");
     town.wait_for_commands(NodeId(1), 0, &[Bytes::from("before"), Bytes::from("after")]).await;
-    let status = town.group(NodeId(1), 0).status();
-    assert!(!status.is_leader && status.leader == Some(next), "{status:?}");
+    eventually(async || town.group(NodeId(1), 0).status().leader == Some(next)).await;
+    assert!(!town.group(NodeId(1), 0).status().is_leader);
     town.stop().await;
 }
 

@@ -41,7 +41,7 @@ pub enum ImportError {
          more parts once they are deleted"
     )]
     Busy { objects: usize },
-    #[error("block {block} is imported up to another place than this part begins at: somebody else imports it too")]
+    #[error("block {block} is imported up to another position than this part begins at: somebody else imports it too")]
     Elsewhere { block: String },
 }
 

@@ -36,7 +36,7 @@ impl LogMetrics {
             corruptions: counter(
                 registry,
                 "prometheus_tsdb_wal_corruptions_total",
-                "Total number of damaged places found in the write-ahead log.",
+                "Total number of corruptions found in the write-ahead log.",
             )?,
             writes_failed: counter(
                 registry,

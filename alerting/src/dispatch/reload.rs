@@ -16,13 +16,13 @@ impl Dispatcher {
         let warning = |((receiver, kind, index), alerts): ((String, String, usize), usize)| {
             let now = configured(&self.active_config, &receiver, &kind, index)?;
             let name = format!("{kind}[{index}] of receiver {receiver:?}");
-            // Integrations are told apart by their place in the list.
+            // Integrations are told apart by their position in the list.
             let mut positions = next.integrations(&receiver).iter().filter(|it| it.kind == kind).map(|it| it.index);
             let moved = positions.find(|at| configured(next, &receiver, &kind, *at) == Some(now));
             match (moved, next.integration(&receiver, &kind, index)) {
                 (Some(at), _) if at == index => None,
                 (Some(at), Some(_)) => Some(format!(
-                    "{name} is {kind}[{at}] now, and {alerts} alerts fire that it was told of: that counts for the one in its place. New ones belong below the others"
+                    "{name} is {kind}[{at}] now, and {alerts} alerts fire that it was told of: that counts for the one at its old position. New ones belong below the others"
                 )),
                 (_, None) => Some(format!(
                     "{name} is removed while {alerts} alerts fire that it was told of: it will not hear of their end"

@@ -240,7 +240,7 @@ fn a_receiver_that_is_removed_or_moved_while_it_believes_that_alerts_fire_is_nam
     assert_eq!(node.dispatcher.warnings_for(&without), [warning]);
     assert_eq!(node.dispatcher.warnings_for(&active_config(CONFIG)), Vec::<String>::new());
     let above = active_config(&CONFIG.replace(r#"[{url: "http://a"}]"#, r#"[{url: "http://new"}, {url: "http://a"}]"#));
-    let warning = "webhook[0] of receiver \"all\" is webhook[1] now, and 2 alerts fire that it was told of: that counts for the one in its place. New ones belong below the others";
+    let warning = "webhook[0] of receiver \"all\" is webhook[1] now, and 2 alerts fire that it was told of: that counts for the one at its old position. New ones belong below the others";
     assert_eq!(node.dispatcher.warnings_for(&above), [warning]);
     let changed = active_config(&CONFIG.replace("http://a", "http://changed"));
     assert_eq!(node.dispatcher.warnings_for(&changed), Vec::<String>::new());

@@ -185,7 +185,7 @@ impl Head {
             let number = reader.varint32("number of a label pair")? as usize;
             scratch.pairs.push(*scratch.known_pairs.get(number).ok_or(Malformed("number of a label pair"))?);
         }
-        let last_chunk = ChunkPtr::from_bits(reader.varint("place of a chunk")?);
+        let last_chunk = ChunkPtr::from_bits(reader.varint("location of a chunk")?);
         let chunk = decode_open_chunk(reader, &mut self.pool)?;
         self.open_chunks += usize::from(chunk.count() > 0);
         let slot = self.index.insert_pairs(&scratch.pairs, &mut scratch.labels);

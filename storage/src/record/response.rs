@@ -134,8 +134,8 @@ fn decode_stale(reader: &mut Reader<'_>) -> Result<Vec<u32>, Malformed> {
 }
 
 fn decode_rejected(reader: &mut Reader<'_>) -> Result<RejectedSample, Malformed> {
-    let tagged = reader.varint("place of a refused sample")?;
-    let index = u32::try_from(tagged >> 1).map_err(|_| Malformed("place of a refused sample"))? as usize;
+    let tagged = reader.varint("position of a refused sample")?;
+    let index = u32::try_from(tagged >> 1).map_err(|_| Malformed("position of a refused sample"))? as usize;
     let position = if tagged & 1 == 0 { SamplePosition::Known(index) } else { SamplePosition::Fresh(index) };
     let number = usize::from(reader.u8("refusal")?);
     let reason = *REJECT_REASONS.get(number).ok_or(Malformed("refusal"))?;

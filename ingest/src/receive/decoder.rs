@@ -58,7 +58,7 @@ pub struct Decoder {
     cache: Arc<SeriesCache>,
     hasher: SeriesHasher,
     limits: RequestLimits,
-    options: DecodeOptions,
+    metadata_labels: bool,
 }
 
 /// Buffers of one decoding, to be used again. Holds the decompressed body until the answer is known.
@@ -156,14 +156,17 @@ impl Decoder {
     /// The decompressed size is held under 4 GiB whatever the limit says.
     pub fn new(cache: Arc<SeriesCache>, hasher: SeriesHasher, mut limits: RequestLimits) -> Self {
         limits.body.decompressed_bytes_max = limits.body.decompressed_bytes_max.min(u32::MAX as usize);
-        let options = DecodeOptions { body: limits.body, metadata_labels: false };
-        Self { cache, hasher, limits, options }
+        Self { cache, hasher, limits, metadata_labels: false }
     }
 
     /// Gives series of version 2.0 what is known of their type and unit as labels.
     pub fn with_metadata_labels(mut self, metadata_labels: bool) -> Self {
-        self.options.metadata_labels = metadata_labels;
+        self.metadata_labels = metadata_labels;
         self
+    }
+
+    pub(super) fn body_limits(&self) -> BodyLimits {
+        self.limits.body
     }
 
     /// Decodes the next part of a request. Samples later than `ts_max` are refused.
@@ -176,7 +179,8 @@ impl Decoder {
     ) -> Result<Decoded, WriteError> {
         let (mut buffer, mut rejections) = (std::mem::take(&mut scratch.body), Rejections::default());
         let is_delta = request.is_delta();
-        let body = request.decode(self.options, &mut buffer, &mut rejections);
+        let options = DecodeOptions { body: self.limits.body, metadata_labels: self.metadata_labels };
+        let body = request.decode(options, &mut buffer, &mut rejections);
         let decoded = body.and_then(|body| self.decode_body(tenant, (body, rejections), ts_max, scratch));
         scratch.body = buffer;
         let mut decoded = decoded?;

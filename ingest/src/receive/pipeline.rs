@@ -69,7 +69,6 @@ pub struct Receiver {
     clock: Arc<dyn Clock>,
     metrics: Metrics,
     in_flight: Arc<Semaphore>,
-    body_limits: BodyLimits,
     in_flight_max: usize,
     ahead_ms: TimestampMs,
     senders: Senders,
@@ -97,7 +96,6 @@ impl Receiver {
             clock,
             metrics,
             in_flight: Arc::new(Semaphore::new(config.requests_in_flight_max)),
-            body_limits: config.limits.body,
             in_flight_max: config.requests_in_flight_max,
             ahead_ms: config.ahead_max.as_millis() as TimestampMs,
             senders: Senders::default(),
@@ -113,11 +111,11 @@ impl Receiver {
 
     /// Largest body, as it is sent, that is not refused for its size.
     pub fn body_bytes_max(&self) -> usize {
-        self.body_limits.compressed_bytes_max
+        self.body_limits().compressed_bytes_max
     }
 
     pub(crate) fn body_limits(&self) -> BodyLimits {
-        self.body_limits
+        self.decoder.body_limits()
     }
 
     /// Lets a request in unless too many are served.

@@ -1,4 +1,4 @@
-//! Time, network, disks and clocks.
+//! Time, disks and clocks: carries out what is planned, and what nodes ask for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,8 +22,6 @@ use crate::mute::silence::{Silence, Silences};
 use crate::send::SendResult;
 
 const STEP: Ms = 250;
-/// How long a node that is gone is still taken for alive.
-const PEER_TIMEOUT: Ms = 5 * SECOND;
 /// A message that nobody takes is given up after this time.
 const MESSAGE_TIMEOUT: Ms = 10 * SECOND;
 /// How often nodes forget what is outdated.
@@ -84,14 +82,14 @@ pub(super) struct Cluster {
     pub nodes: BTreeMap<NodeId, Node>,
     /// Counts the starts of all nodes, so that nothing reaches a node that was meant for its predecessor.
     pub runs: BTreeMap<NodeId, u64>,
-    side: Vec<NodeId>,
+    pub side: Vec<NodeId>,
     /// From one to another the last message was lost: the next one is not.
-    lost: BTreeSet<(NodeId, NodeId)>,
-    last_contact: BTreeMap<(NodeId, NodeId), Ms>,
+    pub lost: BTreeSet<(NodeId, NodeId)>,
+    pub last_contact: BTreeMap<(NodeId, NodeId), Ms>,
     /// Each second anew.
-    alive_peers: BTreeMap<NodeId, Arc<BTreeSet<NodeId>>>,
+    pub alive_peers: BTreeMap<NodeId, Arc<BTreeSet<NodeId>>>,
     /// When each node last had contact with most others.
-    quorum_at: BTreeMap<NodeId, Ms>,
+    pub quorum_at: BTreeMap<NodeId, Ms>,
     pub receiver: Receiver,
     /// How long whoever sends something next is away then, and whether what it sent is over.
     dies_after_notifying: Option<(Ms, bool)>,
@@ -324,55 +322,9 @@ impl Cluster {
         self.nodes.get(&node).is_some_and(|it| it.paused_until > self.now)
     }
 
-    fn are_connected(&self, one: NodeId, other: NodeId) -> bool {
-        self.nodes.contains_key(&one)
-            && self.nodes.contains_key(&other)
-            && self.side.contains(&one) == self.side.contains(&other)
-    }
-
-    /// Other nodes.
-    pub(super) fn reached_by(&self, node: NodeId) -> Vec<NodeId> {
-        self.nodes.keys().copied().filter(|other| *other != node && self.are_connected(node, *other)).collect()
-    }
-
-    pub(super) fn has_quorum(&self, node: NodeId) -> bool {
-        let others = self.reached_by(node).into_iter().filter(|other| !self.is_paused(*other)).count();
-        !self.is_paused(node) && (others + 1) * 2 > self.plan.nodes.len()
-    }
-
-    /// Gossip.
-    fn gossip(&mut self) {
-        for node in self.plan.nodes.clone().into_iter().filter(|node| !self.is_paused(*node)).collect::<Vec<_>>() {
-            for other in self.plan.nodes.clone().into_iter().filter(|other| *other != node) {
-                if self.are_connected(node, other) && !self.is_paused(other) {
-                    self.last_contact.insert((node, other), self.now);
-                }
-            }
-            let alive_peers = self.last_contact.range((node, 0)..=(node, NodeId::MAX));
-            let alive_peers: BTreeSet<_> =
-                alive_peers.filter(|(_, at)| self.now - **at < PEER_TIMEOUT).map(|((_, other), _)| *other).collect();
-            if (alive_peers.len() + 1) * 2 > self.plan.nodes.len() {
-                self.quorum_at.insert(node, self.now);
-            }
-            self.alive_peers.insert(node, Arc::new(alive_peers));
-        }
-    }
-
     pub(super) fn later(&mut self, at: Ms, due: Scheduled) {
         self.scheduled_count += 1;
         self.due.insert((at, self.scheduled_count), due);
-    }
-
-    pub(super) fn post(&mut self, from: NodeId, to: NodeId, message: PeerMessage) {
-        if self.rng.f64() < self.plan.loss && self.lost.insert((from, to)) {
-            return;
-        }
-        self.lost.remove(&(from, to));
-        let copies = if self.rng.f64() < self.plan.loss { 2 } else { 1 };
-        for _ in 0..copies {
-            let at = self.now + self.rng.i64(1..=self.plan.message_delay_max);
-            self.later(at, Scheduled::PeerMessage { from, to, message: message.clone() });
-        }
     }
 
     pub(super) fn carry_out(&mut self, due: Scheduled) {

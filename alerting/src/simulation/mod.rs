@@ -1,8 +1,8 @@
 //! Several nodes that notify receivers of groups of alerts, while nodes, network, clocks and receivers fail. All of it follows from a seed.
 //!
-//! [`plan`] says what happens and [`cluster`] has time, network and disks. [`node`] is a [`crate::dispatch::Dispatcher`] in it, [`rules`] and
-//! [`sources`] say which alerts fire, [`receiver`] takes what is sent. [`checker`] looks at what receivers noted and knows the true course of the
-//! alerts. A planted [`fault::Fault`] has to be found.
+//! [`plan`] says what happens, [`cluster`] has time and disks, and [`network`] says who reaches whom.
+//! [`node`] is a [`crate::dispatch::Dispatcher`] in it, [`rules`] and [`sources`] say which alerts fire, [`receiver`] takes what is sent.
+//! [`checker`] looks at what receivers noted and knows the true course of the alerts. A planted [`fault::Fault`] has to be found.
 //!
 //! `PHAROS_SIM_SEEDS` sets how many seeds of each kind of plan are run, `PHAROS_SIM_FROM` the first one, and `PHAROS_SIM_SEED` runs one of them.
 
@@ -10,6 +10,7 @@ mod checker;
 mod cluster;
 mod fault;
 mod knowledge;
+mod network;
 mod node;
 mod plan;
 mod receiver;

@@ -365,6 +365,43 @@ tests:
             exp_annotations:
               summary: "u lacks the newest samples of a."
               runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewritebehind
+  - name: only old samples come, and the destination takes none
+    interval: 1m
+    input_series:
+      - {series: 'prometheus_remote_storage_queue_highest_timestamp_seconds{job="pharos", instance="floats", remote_name="r", url="u"}', values: '1000+60x60'}
+      - {series: 'prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="pharos", instance="floats", remote_name="r", url="u"}', values: '20000x60'}
+      - {series: 'prometheus_remote_storage_samples_retried_total{job="pharos", instance="floats", remote_name="r", url="u"}', values: '0+100x60'}
+      - {series: 'prometheus_remote_storage_histograms_retried_total{job="pharos", instance="floats", remote_name="r", url="u"}', values: '0x60'}
+      - {series: 'prometheus_remote_storage_bytes_total{job="pharos", instance="floats", remote_name="r", url="u"}', values: '500x60'}
+      - {series: 'prometheus_remote_storage_queue_highest_timestamp_seconds{job="pharos", instance="histograms", remote_name="r", url="u"}', values: '1000+60x60'}
+      - {series: 'prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="pharos", instance="histograms", remote_name="r", url="u"}', values: '20000x60'}
+      - {series: 'prometheus_remote_storage_samples_retried_total{job="pharos", instance="histograms", remote_name="r", url="u"}', values: '0x60'}
+      - {series: 'prometheus_remote_storage_histograms_retried_total{job="pharos", instance="histograms", remote_name="r", url="u"}', values: '0+100x60'}
+      - {series: 'prometheus_remote_storage_bytes_total{job="pharos", instance="histograms", remote_name="r", url="u"}', values: '500x60'}
+      # Some requests fail and others succeed.
+      - {series: 'prometheus_remote_storage_queue_highest_timestamp_seconds{job="pharos", instance="flaky", remote_name="r", url="u"}', values: '1000+60x60'}
+      - {series: 'prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="pharos", instance="flaky", remote_name="r", url="u"}', values: '20000x60'}
+      - {series: 'prometheus_remote_storage_samples_retried_total{job="pharos", instance="flaky", remote_name="r", url="u"}', values: '0+100x60'}
+      - {series: 'prometheus_remote_storage_histograms_retried_total{job="pharos", instance="flaky", remote_name="r", url="u"}', values: '0x60'}
+      - {series: 'prometheus_remote_storage_bytes_total{job="pharos", instance="flaky", remote_name="r", url="u"}', values: '0+500x60'}
+      # Nothing is to be sent.
+      - {series: 'prometheus_remote_storage_queue_highest_timestamp_seconds{job="pharos", instance="idle", remote_name="r", url="u"}', values: '1000+60x60'}
+      - {series: 'prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="pharos", instance="idle", remote_name="r", url="u"}', values: '20000x60'}
+      - {series: 'prometheus_remote_storage_samples_retried_total{job="pharos", instance="idle", remote_name="r", url="u"}', values: '100x60'}
+      - {series: 'prometheus_remote_storage_histograms_retried_total{job="pharos", instance="idle", remote_name="r", url="u"}', values: '0x60'}
+      - {series: 'prometheus_remote_storage_bytes_total{job="pharos", instance="idle", remote_name="r", url="u"}', values: '500x60'}
+    alert_rule_test:
+      - eval_time: 45m
+        alertname: PharosRemoteWriteBehind
+        exp_alerts:
+          - exp_labels: {instance: "floats", job: "pharos", remote_name: "r", url: "u", severity: "warning"}
+            exp_annotations:
+              summary: "u lacks the newest samples of floats."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewritebehind
+          - exp_labels: {instance: "histograms", job: "pharos", remote_name: "r", url: "u", severity: "warning"}
+            exp_annotations:
+              summary: "u lacks the newest samples of histograms."
+              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewritebehind
   - name: PharosRemoteWriteRefused
     interval: 1m
     input_series:

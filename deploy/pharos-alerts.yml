@@ -191,9 +191,15 @@ groups:
           summary: "{{ $labels.instance }} refuses samples: a tenant has as many series as it may."
           runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosserieslimitreached
       - alert: PharosRemoteWriteBehind
+        # Samples that come late do not move the timestamps: of them it only shows that requests fail and none succeeds.
         expr: >
           prometheus_remote_storage_queue_highest_timestamp_seconds{job="pharos"}
           - prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="pharos"} > 300
+          or (
+            rate(prometheus_remote_storage_samples_retried_total{job="pharos"}[5m])
+            + rate(prometheus_remote_storage_histograms_retried_total{job="pharos"}[5m]) > 0
+            and rate(prometheus_remote_storage_bytes_total{job="pharos"}[5m]) == 0
+          )
         for: 15m
         labels: {severity: warning}
         annotations:

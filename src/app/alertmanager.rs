@@ -278,10 +278,13 @@ impl OwnAlertmanager {
         self.take_over_log(&alertmanager);
         let supervisor = self.node.supervisor();
         let (running, following, node) = (alertmanager.clone(), alertmanager.clone(), self.node.clone());
+        // Before the first flush, which would tell of what is silenced.
+        let (follower, texts) = (Arc::new(Mutex::new(Follower::default())), node.meta().silences().borrow().clone());
+        alertmanager.change_silences(|silences| follower.lock().update(silences, &texts));
         let tasks = [
             tokio::spawn(supervisor.run("alertmanager-dispatch", Need::Optional, move || running.clone().run())),
             tokio::spawn(supervisor.run("alertmanager-silences", Need::Optional, move || {
-                follow_silences(node.clone(), following.clone())
+                follow_silences(node.clone(), following.clone(), follower.clone())
             })),
         ];
         self.node.receive_alert_messages(alertmanager.clone());
@@ -324,12 +327,11 @@ impl Notifier for OwnAlertmanager {
     }
 }
 
-async fn follow_silences(node: Arc<Node>, alertmanager: Alertmanager) {
+async fn follow_silences(node: Arc<Node>, alertmanager: Alertmanager, follower: Arc<Mutex<Follower>>) {
     let mut texts = node.meta().silences();
-    let mut follower = Follower::default();
     loop {
         let now = texts.borrow_and_update().clone();
-        alertmanager.change_silences(|silences| follower.update(silences, &now));
+        alertmanager.change_silences(|silences| follower.lock().update(silences, &now));
         if texts.changed().await.is_err() {
             return;
         }

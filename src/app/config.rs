@@ -107,7 +107,7 @@ impl Metrics {
         Ok(Self { successful, success_timestamp, hash, document_version })
     }
 
-    fn show(&self, config: &Config) {
+    pub(super) fn show(&self, config: &Config) {
         self.successful.set(f64::from(u8::from(config.last_reload_successful)));
         self.success_timestamp.set(config.loaded_ms as f64 / 1000.0);
         // A float holds no more digits without rounding.
@@ -163,9 +163,8 @@ pub(super) fn first(
     }
 }
 
-/// Says in metrics and to other nodes which configuration is in force.
-pub(super) fn publish(config: &Config, metrics: &Metrics, node: &Node) {
-    metrics.show(config);
+/// Tells other nodes which configuration is in force.
+pub(super) fn publish(config: &Config, node: &Node) {
     let report = config_report(config);
     node.publish_config(&report, report.short());
 }
@@ -283,9 +282,12 @@ impl App {
     }
 
     fn show(&self, config: Config) {
-        publish(&config, &self.config_metrics, &self.node);
+        let config = Arc::new(config);
+        self.config_metrics.show(&config);
         *self.otlp.write() = otlp::settings(&self.flags, &config.loaded.config.otlp);
-        *self.config.write() = Arc::new(config);
+        *self.config.write() = Arc::clone(&config);
+        // Last, for whoever hears of it may ask at once.
+        publish(&config, &self.node);
     }
 
     /// What `pharos check config` finds wrong with the text of a document; else what should be said about it. Documents other than the

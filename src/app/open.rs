@@ -173,7 +173,8 @@ pub async fn open(
     let rules = Rules::new(store, (led, notifiers), &flags, external_url, &registry)?;
     rules.apply(rule_files, loaded).await;
     node.serve_scrapes(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });
-    config::publish(&config, &config_metrics, &node);
+    config_metrics.show(&config);
+    config::publish(&config, &node);
     Ok(Arc::new(App {
         parser_options: parser_options(|name| flags.feature(name)),
         otlp: RwLock::new(otlp::settings(&flags, &config.loaded.config.otlp)),

@@ -132,7 +132,9 @@ impl State {
         }
         let is_creation = request.head.to_ascii_lowercase().contains("\r\nif-none-match:");
         let kinds = if is_creation { Fault::ALL.len() } else { Fault::ALL.len() - 2 };
-        let at = (drawn / FAULTS_EVERY) as usize % kinds;
+        // Creations are few: each kind comes once before any comes again.
+        let unseen = (0..kinds).rev().find(|at| self.faults[*at].load(Ordering::SeqCst) == 0);
+        let at = unseen.unwrap_or((drawn / FAULTS_EVERY) as usize % kinds);
         self.faults[at].fetch_add(1, Ordering::SeqCst);
         Some(Fault::ALL[at])
     }

@@ -98,12 +98,14 @@ fn classic_bucket(le: &str) -> LabelSet {
     LabelSet::from_pairs([("__name__", "classic_seconds_bucket"), ("job", "y"), ("le", le)])
 }
 
-/// A minute apart: a counter that is reset and has gaps, a gauge with NaN and staleness markers, a native histogram that is reset.
+/// A minute apart: a counter that is reset and has gaps, a gauge with NaN and staleness markers, a native histogram that is reset, and
+/// floats that become one after the day that has copies.
 fn fill(partition: &Partition) {
     let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
     let mut record = AppendRecordBuilder::new(TenantId::anonymous(), limits);
     let labels = |name: &str| LabelSet::from_pairs([("__name__", name), ("job", "x"), ("of", name)]);
     let (counter, gauge, native) = (labels("requests_total"), labels("temperature"), labels("latency"));
+    let converted = labels("converted");
     let mut random = fastrand::Rng::with_seed(7);
     let (mut total, mut observed) = (0, 0.0);
     for minute in 0..30 * 60 {
@@ -121,7 +123,13 @@ fn fill(partition: &Partition) {
         observed = if random.u32(..400) == 0 { 0.0 } else { observed + f64::from(random.u8(..9)) };
         let histogram =
             FloatHistogram { count: observed, zero_count: observed, sum: observed / 2.0, ..FloatHistogram::default() };
-        record.push_fresh_histogram(&native, ts, &PackedHistogram::try_from(&histogram).unwrap());
+        let histogram = PackedHistogram::try_from(&histogram).unwrap();
+        record.push_fresh_histogram(&native, ts, &histogram);
+        if minute < 24 * 60 {
+            record.push_fresh(&converted, ts, observed);
+        } else {
+            record.push_fresh_histogram(&converted, ts, &histogram);
+        }
     }
     push_bounded(&mut record);
     let answer = AppendResponse::decode(&partition.apply(&record.finish())).unwrap();

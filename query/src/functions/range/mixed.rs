@@ -146,7 +146,10 @@ impl RangeKernel {
             F::Idelta => StepOutcome::of(histogram::last_two::between_last_two(false, seen, report)),
             F::Resets => self.decide_count(window, seen, histogram::counts::resets),
             F::Changes => self.decide_count(window, seen, histogram::counts::changes),
-            F::CountOverTime => StepOutcome::of(Some((seen.floats.ts.len() + ts.len()) as f64)),
+            F::CountOverTime => {
+                let left_out: i64 = seen.left_out.iter().sum();
+                StepOutcome::of(Some((seen.floats.ts.len() + ts.len()) as f64 + left_out as f64))
+            }
             F::PresentOverTime => StepOutcome::of(Some(1.0)),
             F::FirstOverTime if first_float.is_some_and(|float| *float < first) => StepOutcome::Floats,
             F::FirstOverTime => StepOutcome::of(list.first().cloned()),

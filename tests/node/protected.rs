@@ -115,7 +115,8 @@ fn over_tls_only_known_clients_are_served_and_a_changed_certificate_is_shown_at_
     };
     eventually("a client with a certificate is answered", || asked_as("client", "ca.pem") == Ok("{} 7".to_owned()));
     let refused = asked_as("stranger", "ca.pem").unwrap_err();
-    assert!(refused.contains("alert") || refused.contains("reset") || refused.contains("closed"), "{refused}");
+    // With TLS 1.3 it hears of that while it writes its request, or while it waits for the answer.
+    assert!(["alert", "reset", "closed", "Broken pipe"].iter().any(|text| refused.contains(text)), "{refused}");
     let (status, text) = node.get("/metrics");
     assert_eq!((status, text.trim()), (400, "Client sent an HTTP request to an HTTPS server."));
 

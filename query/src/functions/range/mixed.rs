@@ -275,7 +275,7 @@ mod tests {
     fn an_evaluation_of_long_windows_of_floats_ends_with_the_query() {
         const SAMPLES: i64 = 400_000;
         let ts: Vec<i64> = (1..=SAMPLES).collect();
-        // With resets, for which a counter's window is read sample by sample.
+        // With resets, which a counter's window adds up one by one.
         let floats: Vec<f64> = ts.iter().map(|ts| (ts % 7) as f64).collect();
         let starts = vec![0; ts.len()];
         for (function, selection, float_start_ts) in [

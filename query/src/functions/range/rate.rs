@@ -1,8 +1,8 @@
 //! `rate`, `increase` and `delta`: what happened between the first and the last sample, extrapolated to the window.
 //!
 //! Two loops over blocks of steps: the first looks at samples, the second only computes and has no branches, so that it
-//! runs on vectors of steps. Windows with a counter reset are summed sample by sample in their order, all others take one
-//! subtraction; either way the result is the same to the bit as that of a plain loop over the window.
+//! runs on vectors of steps. A window takes one subtraction, and an addition for each counter reset, in their order:
+//! the result is the same to the bit as that of a plain loop over the window.
 
 use super::counts;
 use super::windows::{Window, Windows};
@@ -33,9 +33,30 @@ impl Default for Block {
 
 #[derive(Debug, Default)]
 pub(super) struct Scratch {
-    /// Number of resets up to each sample; empty when there is none.
-    resets: Vec<u32>,
+    resets: Resets,
     block: Box<Block>,
+}
+
+/// Those of one series.
+#[derive(Debug, Default)]
+struct Resets {
+    /// How many there are up to each sample.
+    counts: Vec<u32>,
+    /// The value before each.
+    lost: Vec<f64>,
+}
+
+impl Resets {
+    fn find(&mut self, values: &[f64]) {
+        counts::count_resets(values, &mut self.counts);
+        // Without a branch: each value stays in its slot if a reset follows, else the next one takes it.
+        self.lost.resize(self.counts.last().map_or(0, |count| *count as usize) + 1, 0.0);
+        self.counts.iter().zip(values).for_each(|(count, value)| self.lost[*count as usize] = *value);
+    }
+
+    fn lost_between(&self, first: usize, last: usize) -> &[f64] {
+        &self.lost[self.counts[first] as usize..self.counts[last] as usize]
+    }
 }
 
 /// `COUNTER`: the value only falls by a reset and never was below zero. `RATE`: by second of the range.
@@ -58,22 +79,19 @@ pub(super) fn with_gaps<const COUNTER: bool, const RATE: bool>(
     out: &mut StepWriter<'_>,
 ) {
     let Scratch { resets, block } = scratch;
-    resets.clear();
     if COUNTER && counts::has_reset(samples.values) {
-        counts::count_resets(samples.values, resets);
-    }
-    // Without resets a window takes one subtraction, and a look at whether the query is over would add 6 % to it.
-    if resets.is_empty() {
-        let unchecked = std::iter::from_fn(move || windows.next_unchecked());
-        in_blocks::<COUNTER, RATE>(unchecked, (samples, &[], gaps), range_secs, block, out);
+        resets.find(samples.values);
+        in_blocks::<COUNTER, RATE>(windows, (samples, Some(resets), gaps), range_secs, block, out);
     } else {
-        in_blocks::<COUNTER, RATE>(windows, (samples, resets, gaps), range_secs, block, out);
+        // A window takes one subtraction, and a look at whether the query is over would add 6 % to it.
+        let unchecked = std::iter::from_fn(move || windows.next_unchecked());
+        in_blocks::<COUNTER, RATE>(unchecked, (samples, None, gaps), range_secs, block, out);
     }
 }
 
 fn in_blocks<const COUNTER: bool, const RATE: bool>(
     mut windows: impl Iterator<Item = Window>,
-    (samples, resets, gaps): (Samples<'_>, &[u32], impl Fn(usize, usize) -> f64),
+    (samples, resets, gaps): (Samples<'_>, Option<&Resets>, impl Fn(usize, usize) -> f64),
     range_secs: f64,
     block: &mut Block,
     out: &mut StepWriter<'_>,
@@ -87,8 +105,9 @@ fn in_blocks<const COUNTER: bool, const RATE: bool>(
             }
             let (first, last, at) = (window.first, window.end - 1, window.step - done);
             block.increase[at] = samples.values[last] - samples.values[first];
-            if COUNTER && !resets.is_empty() && resets[first] != resets[last] {
-                add_what_resets_lost(&samples.values[first..=last], &mut block.increase[at]);
+            if let Some(resets) = resets {
+                let lost = resets.lost_between(first, last);
+                block.increase[at] = lost.iter().fold(block.increase[at], |increase, lost| increase + lost);
             }
             block.first_value[at] = samples.values[first];
             block.to_start[at] = (samples.ts[first] - window.start_ms) as f64 / 1000.0;
@@ -99,14 +118,6 @@ fn in_blocks<const COUNTER: bool, const RATE: bool>(
         }
         block.extrapolate::<COUNTER, RATE>(range_secs, &mut out.values[done..done + steps]);
         done += steps;
-    }
-}
-
-fn add_what_resets_lost(values: &[f64], increase: &mut f64) {
-    for pair in values.windows(2) {
-        if pair[1] < pair[0] {
-            *increase += pair[0];
-        }
     }
 }
 

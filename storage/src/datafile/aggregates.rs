@@ -156,6 +156,7 @@ impl Base {
     }
 
     /// The aggregate that the two columns have.
+    #[inline]
     pub(super) fn join(self, aggregate: usize, distance: Option<i64>, double: Option<f64>, scale: u8) -> Option<f64> {
         match (distance, double) {
             (None, None) => Some(self.own(aggregate)),

@@ -30,6 +30,7 @@ use super::schema::SampleColumn;
 use crate::read::histograms::{HistogramRequest, HistogramRun};
 use crate::read::{Aggregate, ReadError, SampleColumns};
 use bytes::Bytes;
+use pharos_model::TimeRange;
 
 /// Pages of one file, fetched and not yet used up, and one of each column open.
 #[derive(Debug)]
@@ -126,11 +127,16 @@ impl RowReader {
         own.chain(self.aggregate_columns(row).iter().copied()).chain(self.whole_copy_columns(row))
     }
 
-    /// Whether a row comes as times and values, with nothing beside them.
+    /// Whether a row comes as floats without start timestamps.
     pub(crate) fn reads_plain_floats(&self, row: u32) -> bool {
-        let is_plain =
-            |column| matches!(column, SampleColumn::Timestamps | SampleColumn::Mantissas | SampleColumn::Doubles);
-        self.columns_of(row).all(is_plain)
+        self.columns_of(row).all(|column| !matches!(column, SampleColumn::Histograms | SampleColumn::StartTimestamps))
+    }
+
+    /// How many floats of a row are reckoned to be read in a range.
+    pub(crate) fn floats_within(&self, row: u32, range: TimeRange) -> usize {
+        let (index, has_ends) = (self.file.index(), self.aggregate_columns(row).contains(&SampleColumn::Durations));
+        let samples = if index.row_layout(row).histograms { 0 } else { index.samples_within(row, range) as usize };
+        if has_ends { 2 * samples } else { samples }
     }
 
     /// Bytes held in memory: of pages that were fetched, and of open ones.

@@ -43,10 +43,9 @@ impl Assembly<'_> {
         let in_files = |member: usize| self.sources[member].iter().filter(|source| source.origin != HEAD);
         let index = |source: &Source| self.files[source.origin as usize].file.index();
         let (mut batch, mut scratch) = (DecodedSeries::default(), SampleColumns::default());
-        let all = (0..self.sources.len())
-            .flat_map(in_files)
-            .filter(|source| !index(source).row_layout(source.row).histograms);
-        let floats: usize = all.map(|source| index(source).samples_within(source.row, self.range) as usize).sum();
+        let all = (0..self.sources.len()).flat_map(in_files);
+        let floats: usize =
+            all.map(|source| readers[source.origin as usize].floats_within(source.row, self.range)).sum();
         // The count is an estimate where a row reaches beyond the range.
         batch.reserve(floats + floats / 16);
         self.assemble(batch, |member, labels, batch| {
@@ -57,7 +56,10 @@ impl Assembly<'_> {
                 let hidden = self.files[file].deleted_ranges(labels);
                 let is_plain = hidden.is_empty() && reader.reads_plain_floats(row);
                 match batch.floats_from(index(source).row_range(row).start_ms).filter(|_| is_plain) {
-                    Some(samples) => reader.read(row, wanted, samples)?,
+                    Some(samples) => {
+                        reader.read(row, wanted, samples)?;
+                        samples.complete_start_timestamps();
+                    }
                     None => {
                         scratch.clear();
                         reader.read(row, wanted, &mut scratch)?;

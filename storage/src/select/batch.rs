@@ -160,10 +160,10 @@ impl DecodedSeries {
         self.samples.values.reserve(floats);
     }
 
-    /// Where floats that begin at a time can be put as they are: behind all of the series being built, and nothing is kept beside any.
+    /// Where floats that begin at a time can be put as they are: behind all of the series being built, and none has a start timestamp.
     pub(super) fn floats_from(&mut self, start_ms: i64) -> Option<&mut SampleColumns> {
         let follows = self.samples.ts[self.open_start().floats..].last().is_none_or(|last| *last < start_ms);
-        (follows && self.samples.start_ts.is_empty() && self.samples.left_out.is_empty()).then_some(&mut self.samples)
+        (follows && self.samples.start_ts.is_empty()).then_some(&mut self.samples)
     }
 
     /// Ends the series being built. One without samples is left out.

@@ -20,11 +20,15 @@ impl RowReader {
         self.read_aggregates((row, Aggregate::Min), kept, 0, &mut firsts)?;
         firsts.left_out.resize(last_ts.len(), 0);
         let durations_ms = &self.durations_of(row, kept)?[kept.kept.clone()];
-        out.left_out.resize(floats, 0);
+        let most = floats + 2 * last_ts.len();
+        out.ts.resize(most, 0);
+        out.values.resize(most, 0.0);
+        out.left_out.resize(most, 0);
+        let (all_ts, values, all_left_out) = (&mut out.ts[..most], &mut out.values[..most], &mut out.left_out[..most]);
+        let mut len = floats;
         let mut push = |ts, value, left_out| {
-            out.ts.push(ts);
-            out.values.push(value);
-            out.left_out.push(left_out);
+            (all_ts[len], values[len], all_left_out[len]) = (ts, value, left_out);
+            len += 1;
         };
         let mut before_ms = TimestampMs::MIN;
         for (at, (ts, value)) in last_ts.into_iter().zip(last_values).enumerate() {
@@ -39,6 +43,9 @@ impl RowReader {
             push(ts, value, left_out);
             before_ms = ts;
         }
+        out.ts.truncate(len);
+        out.values.truncate(len);
+        out.left_out.truncate(len);
         Ok(())
     }
 

@@ -18,6 +18,8 @@ use crate::versus::process::{Kind, Server};
 const BLOCK_MS: i64 = 14 * DAY_MS;
 /// Longer than a node waits after an import, and between two looks for files to compact.
 const QUIET: Duration = Duration::from_secs(400);
+/// VictoriaMetrics has its index on disk by then. It is killed next, and would lack series of the last days.
+const INDEX_FLUSH: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_secs(5);
 
 /// Says how many samples it was.
@@ -88,6 +90,7 @@ pub(super) async fn wait_until_compacted(server: &Server) -> Result<u64> {
 /// Has VictoriaMetrics merge its parts, and says how large they are then.
 pub(super) async fn merged_bytes(server: &Server) -> Result<u64> {
     server.flush().await?;
+    tokio::time::sleep(INDEX_FLUSH).await;
     reqwest::get(server.url("/internal/force_merge")).await?;
     loop {
         tokio::time::sleep(POLL).await;

@@ -50,7 +50,7 @@ impl Rows {
         let def = definitions(def, present)?;
         let values = |elements: Range<usize>| match &def {
             None => elements.len(),
-            Some(def) => def[elements].iter().filter(|level| **level == present).count(),
+            Some(def) => count(&def[elements], present),
         };
         let mut end = RowEnd::default();
         let ends = starts.into_iter().skip(1).chain([rep.len]).map(|next| {
@@ -87,6 +87,12 @@ impl Rows {
     pub(crate) fn memory_bytes(&self) -> usize {
         self.ends.len() * size_of::<RowEnd>() + self.def.as_ref().map_or(0, Vec::len)
     }
+}
+
+/// Counted in bytes, of which a vector instruction takes eight times as many as of words.
+fn count(levels: &[u8], wanted: u8) -> usize {
+    let of_chunk = |chunk: &[u8]| chunk.iter().fold(0, |count: u8, level| count + u8::from(*level == wanted));
+    levels.chunks(128).map(|chunk| usize::from(of_chunk(chunk))).sum()
 }
 
 /// The places of the elements that begin a row: those of repetition level 0.

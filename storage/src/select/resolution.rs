@@ -6,7 +6,10 @@ use pharos_model::TimeRange;
 
 use crate::keys::stem;
 use crate::manifest::{FileEntry, Manifest};
-use crate::read::Downsampling;
+use crate::read::{Aggregate, Downsampling};
+
+/// Reading the ends of a window costs as much as reading so many samples.
+const SAMPLES_PER_ENDS_MIN: u64 = 6;
 
 /// How fine the files of a selection are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,9 +47,9 @@ pub(super) fn files_of(
         return (files.into_iter().cloned().collect(), false);
     }
     let past_raw = past_raw(manifest, &copies, &is_usable);
-    if let Some(Downsampling { resolution_ms, .. }) = downsampling {
+    if let Some(downsampling) = downsampling {
         let stand_ins: Vec<_> =
-            files.iter().map(|file| stand_in(manifest, file, &copies, resolution_ms, &is_usable)).collect();
+            files.iter().map(|file| stand_in(manifest, file, &copies, downsampling, &is_usable)).collect();
         files.iter_mut().zip(stand_ins).for_each(|(file, copy)| *file = copy.unwrap_or(file));
         files.extend(&past_raw);
         files.sort_by_key(|file| (file.start_ms, file.level));
@@ -66,18 +69,20 @@ pub(super) fn with_originals(manifest: &Manifest, files: &[FileEntry]) -> Vec<Fi
     files.iter().flat_map(|file| std::iter::once(file).chain(original_of(manifest, file))).cloned().collect()
 }
 
-/// The coarsest copy that says the same as a file.
+/// The coarsest copy that says the same as a file, at less cost.
 fn stand_in<'a>(
     manifest: &'a Manifest,
     file: &FileEntry,
     copies: &[&'a FileEntry],
-    resolution_ms: i64,
+    Downsampling { aggregate, resolution_ms }: Downsampling,
     is_usable: &impl Fn(&FileEntry) -> bool,
 ) -> Option<&'a FileEntry> {
     let is_own = |copy: &&FileEntry| copy.is_copy_of(file) && copy.rows == file.rows;
     let own = copies.iter().copied().filter(|copy| copy.resolution_ms <= resolution_ms).filter(is_own);
     let coarsest = own.filter(|copy| is_usable(copy)).max_by_key(|copy| copy.resolution_ms)?;
-    (!manifest.has_tombstone_for(coarsest) && !overlaps_others(manifest, file)).then_some(coarsest)
+    let is_cheaper =
+        !matches!(aggregate, Aggregate::Ends { .. }) || coarsest.samples * SAMPLES_PER_ENDS_MIN <= file.samples;
+    (is_cheaper && !manifest.has_tombstone_for(coarsest) && !overlaps_others(manifest, file)).then_some(coarsest)
 }
 
 /// The finest copies of files that are gone, where no file has samples of their time. One that is not usable comes all the same where there is no other:

@@ -77,7 +77,9 @@ async fn copies_say_the_same_of_whole_windows_as_all_samples() {
         assert_eq!(all.values().map(|(_, count)| count).sum::<i64>(), (DAY + 3) * BLOCK_MS / 5_000 - 1);
         for resolution_ms in RESOLUTIONS_MS {
             let (found, coarsest_ms) = windows(&node, aggregate, resolution_ms).await;
-            assert_eq!(coarsest_ms, resolution_ms);
+            // The ends of four samples are not worth it.
+            let is_read = !matches!(aggregate, Aggregate::Ends { .. }) || resolution_ms == RESOLUTIONS_MS[1];
+            assert_eq!(coarsest_ms, if is_read { resolution_ms } else { 0 });
             if aggregate == Aggregate::Last {
                 let values = |of: &Windows| of.iter().map(|(end, (value, _))| (*end, *value)).collect::<Vec<_>>();
                 assert_eq!(values(&found), values(&all));

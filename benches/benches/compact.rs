@@ -84,7 +84,7 @@ async fn seal(catalog: &Catalog, tenant: &TenantId, start_ms: TimestampMs) -> u6
     let span = BlockSpan { start_ms, end_ms: start_ms + BLOCK_MS };
     let labels_with_column = ["instance", "job"].map(str::to_owned).into();
     let mut writer =
-        Writer::new(Vec::new(), FileColumns { labels_with_column, start_timestamps: false, aggregates: false })
+        Writer::new(Vec::new(), FileColumns { labels_with_column, start_timestamps: false, aggregates: None })
             .expect("a schema");
     for series in 0..SERIES {
         let ts: Vec<i64> = (span.start_ms..span.end_ms).step_by(INTERVAL_MS as usize).collect();

@@ -117,7 +117,7 @@ impl Fixture {
         let mut census = LabelFrequency::default();
         rows.keys().for_each(|labels| census.count(labels));
         let columns =
-            FileColumns { labels_with_column: census.labels_with_column(), start_timestamps: true, aggregates: false };
+            FileColumns { labels_with_column: census.labels_with_column(), start_timestamps: true, aggregates: None };
         let mut writer = Writer::new(Vec::new(), columns).expect("a schema of a few labels");
         for (labels, samples) in &samples {
             writer.append(labels, samples).expect("sorted rows");

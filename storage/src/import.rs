@@ -157,7 +157,7 @@ fn encode(part: &ImportPart, sink: UploadWriter, caller: &CancelCheck) -> Result
     let columns = FileColumns {
         labels_with_column: census.labels_with_column(),
         start_timestamps: part.has_start_timestamps,
-        aggregates: false,
+        aggregates: None,
     };
     let mut writer = Writer::new(sink, columns)?;
     let mut samples = SampleColumns::default();

@@ -1,6 +1,9 @@
 //! Writes the series of some data files as one, row by row, and its downsampled copies beside it.
 
 use std::io::Write;
+use std::num::NonZeroUsize;
+
+use pharos_model::TimeRange;
 
 use super::CompactError;
 use crate::datafile::{FileColumns, FileSummary, Index, LabelFrequency, UploadWriter, Writer};
@@ -24,10 +27,11 @@ pub(super) fn encode(
     caller: &CancelCheck,
 ) -> Result<Vec<FileSummary>, CompactError> {
     let columns = columns_of(series.indexes());
+    let span_ms = span_ms(series.indexes());
     let mut sinks = sinks.into_iter();
     let mut writer = Writer::new(sinks.next().expect("there is a sink for the file"), columns.clone())?;
     let copies = resolutions_ms.iter().zip(sinks).map(|(resolution_ms, sink)| {
-        let writer = Writer::new(sink, FileColumns { aggregates: true, ..columns.clone() })?;
+        let writer = Writer::new(sink, of_copy(columns.clone(), span_ms, *resolution_ms))?;
         Ok::<_, CompactError>(CopyWriter { resolution_ms: *resolution_ms, writer, row: Downsampled::default() })
     });
     let mut copies = copies.collect::<Result<Vec<_>, _>>()?;
@@ -54,7 +58,18 @@ pub(super) fn columns_of<'a>(indexes: impl IntoIterator<Item = &'a Index>) -> Fi
         index.count_labels(&mut census);
         start_timestamps |= index.has_start_timestamps();
     }
-    FileColumns { labels_with_column: census.labels_with_column(), start_timestamps, aggregates: false }
+    FileColumns { labels_with_column: census.labels_with_column(), start_timestamps, aggregates: None }
+}
+
+/// From the first sample of some files to their last.
+pub(super) fn span_ms<'a>(indexes: impl IntoIterator<Item = &'a Index>) -> i64 {
+    let times = indexes.into_iter().map(|index| TimeRange::new(index.min_ts, index.max_ts)).reduce(TimeRange::union);
+    times.map_or(0, |times| times.end_ms - times.start_ms)
+}
+
+/// The same columns, and those of a copy.
+pub(super) fn of_copy(columns: FileColumns, span_ms: i64, resolution_ms: i64) -> FileColumns {
+    FileColumns { aggregates: Some(NonZeroUsize::MIN.saturating_add((span_ms / resolution_ms) as usize)), ..columns }
 }
 
 pub(super) fn finish(writer: Writer<UploadWriter>) -> Result<FileSummary, CompactError> {

@@ -6,8 +6,8 @@ use pharos_model::{LabelSet, TimeRange, TimestampMs};
 use tokio::runtime::Handle;
 
 use super::CompactError;
-use super::encode::{columns_of, finish};
-use crate::datafile::{Aggregates, FileColumns, FileSummary, RowReader, UploadWriter, Writer};
+use super::encode::{columns_of, finish, of_copy, span_ms};
+use crate::datafile::{Aggregates, FileSummary, RowReader, UploadWriter, Writer};
 use crate::object::Bucket;
 use crate::read::{CancelCheck, SampleColumns, histograms};
 use crate::select::SelectedFile;
@@ -24,7 +24,7 @@ pub(super) fn rewrite(
     caller: &CancelCheck,
 ) -> Result<FileSummary, CompactError> {
     let index = copy.file.index();
-    let mut writer = Writer::new(sink, FileColumns { aggregates: true, ..columns_of([index]) })?;
+    let mut writer = Writer::new(sink, of_copy(columns_of([index]), span_ms([index]), copy.resolution_ms))?;
     let mut reader = RowReader::of_whole_copy(Arc::clone(&copy.file));
     let (rows, mut label_bytes) = ((0..index.len() as u32).collect::<Vec<_>>(), Vec::new());
     for (at, &row) in rows.iter().enumerate() {

@@ -60,7 +60,7 @@ pub(crate) struct ClosedColumn {
 impl RowGroup {
     pub(crate) fn new(columns: &FileColumns) -> Result<Self> {
         let schema = FileSchema::new(columns)?.descriptor();
-        let (labels, samples) = (label_properties(), sample_properties());
+        let (labels, samples) = (label_properties(), sample_properties(columns));
         let find = |path: &str| {
             let column = schema.columns().iter().find(|column| column.path().string() == path);
             column.cloned().expect("a column of the schema")
@@ -87,7 +87,7 @@ impl RowGroup {
             start_timestamps: columns
                 .start_timestamps
                 .then(|| Column::new(find(SampleColumn::StartTimestamps.path()), &samples)),
-            aggregates: columns.aggregates.then(|| AggregateColumns {
+            aggregates: columns.aggregates.map(|_| AggregateColumns {
                 counts: Column::new(find(SampleColumn::Counts.path()), &samples),
                 mantissas: AGGREGATES.map(|[column, _]| Column::new(find(column.path()), &samples)),
                 doubles: AGGREGATES.map(|[_, column]| Column::new(find(column.path()), &samples)),

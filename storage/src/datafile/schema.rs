@@ -1,6 +1,7 @@
 //! The columns of a data file, and how each is encoded. The layout and its reasons are in `docs/format/data-file.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
 use std::sync::{Arc, LazyLock};
 
 use parquet::basic::{Compression, Encoding, ZstdLevel};
@@ -23,6 +24,9 @@ const SAMPLE_PAGE_BYTES: usize = 512 << 10;
 const TIMESTAMP_PAGE_BYTES: usize = 96 << 10;
 /// A page of short series is cut by rows.
 const SAMPLE_PAGE_ROWS: usize = 2_048;
+/// Samples of a page of a copy, and its rows at least. Most of its columns take next to no bytes, but whoever wants one row opens a page of each.
+const COPY_PAGE_SAMPLES: usize = 16 << 10;
+const COPY_PAGE_ROWS_MIN: usize = 8;
 const LABEL_PAGE_BYTES: usize = 256 << 10;
 
 /// The columns of every row after its labels, in file order.
@@ -129,7 +133,11 @@ impl SampleColumn {
     /// The column as the schema of every file that has it describes it.
     pub(crate) fn descriptor(self) -> ColumnDescPtr {
         static COLUMNS: LazyLock<SchemaDescriptor> = LazyLock::new(|| {
-            let columns = FileColumns { labels_with_column: BTreeSet::new(), start_timestamps: true, aggregates: true };
+            let columns = FileColumns {
+                labels_with_column: BTreeSet::new(),
+                start_timestamps: true,
+                aggregates: Some(NonZeroUsize::MIN),
+            };
             FileSchema::new(&columns).expect("the schema without promoted labels is valid").descriptor()
         });
         let all = COLUMNS.columns();
@@ -183,8 +191,8 @@ pub struct FileColumns {
     pub labels_with_column: BTreeSet<String>,
     /// Whether samples have start timestamps.
     pub start_timestamps: bool,
-    /// Whether samples stand for others, as in [downsampled](crate::downsample) files.
-    pub aggregates: bool,
+    /// Where samples stand for others, as in [downsampled](crate::downsample) files: how many a row is reckoned to have.
+    pub aggregates: Option<NonZeroUsize>,
 }
 
 /// The schema of one file.
@@ -206,7 +214,7 @@ impl FileSchema {
         if columns.start_timestamps {
             message.push_str(START_TIMESTAMPS_COLUMN);
         }
-        if columns.aggregates {
+        if columns.aggregates.is_some() {
             message.push_str(AGGREGATE_COLUMNS);
         }
         message.push('}');
@@ -245,7 +253,9 @@ pub(crate) fn label_properties() -> WriterPropertiesPtr {
 }
 
 /// How sample columns are written: no dictionary and no statistics.
-pub(crate) fn sample_properties() -> WriterPropertiesPtr {
+pub(crate) fn sample_properties(columns: &FileColumns) -> WriterPropertiesPtr {
+    let of_copy =
+        |row_samples: NonZeroUsize| (COPY_PAGE_SAMPLES / row_samples).clamp(COPY_PAGE_ROWS_MIN, SAMPLE_PAGE_ROWS);
     let path = |column: SampleColumn| column.descriptor().path().clone();
     let properties = SampleColumn::ALL.into_iter().fold(common_properties(), |properties, column| {
         properties.set_column_encoding(path(column), column.encoding())
@@ -258,7 +268,7 @@ pub(crate) fn sample_properties() -> WriterPropertiesPtr {
             .set_column_data_page_size_limit(path(SampleColumn::StartTimestamps), TIMESTAMP_PAGE_BYTES)
             .set_column_data_page_size_limit(path(SampleColumn::Counts), TIMESTAMP_PAGE_BYTES)
             .set_column_data_page_size_limit(path(SampleColumn::Durations), TIMESTAMP_PAGE_BYTES)
-            .set_data_page_row_count_limit(SAMPLE_PAGE_ROWS)
+            .set_data_page_row_count_limit(columns.aggregates.map_or(SAMPLE_PAGE_ROWS, of_copy))
             .build(),
     )
 }

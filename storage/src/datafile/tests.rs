@@ -31,7 +31,7 @@ fn write(rows: &Rows) -> (FileSummary, Vec<u8>) {
         rows.values().any(|samples| !(samples.start_ts.is_empty() && samples.histogram_start_ts.is_empty()));
     let mut writer = Writer::new(
         Vec::new(),
-        FileColumns { labels_with_column: census.labels_with_column(), start_timestamps, aggregates: false },
+        FileColumns { labels_with_column: census.labels_with_column(), start_timestamps, aggregates: None },
     )
     .unwrap();
     rows.iter().for_each(|(labels, samples)| writer.append(labels, samples).unwrap());

@@ -50,7 +50,7 @@ impl BlockFile {
         let columns = FileColumns {
             labels_with_column: census.labels_with_column(),
             start_timestamps: self.series.has_start_timestamps(),
-            aggregates: false,
+            aggregates: None,
         };
         let mut writer = Writer::new(sink, columns)?;
         let mut samples = SampleColumns::default();

@@ -1,9 +1,11 @@
 //! Downsampled files: what their samples stand for comes back.
 
 use std::collections::BTreeSet;
+use std::num::NonZeroUsize;
 
 use super::*;
-use crate::datafile::Aggregates;
+use crate::datafile::schema::SampleColumn;
+use crate::datafile::{Aggregates, Index};
 use crate::downsample::Downsampled;
 
 const RESOLUTION_MS: i64 = 60_000;
@@ -23,7 +25,8 @@ fn downsampled(rows: &Rows) -> Fewer {
 fn write_downsampled(rows: &Fewer) -> (FileSummary, Vec<u8>) {
     let start_timestamps =
         rows.values().any(|row| !(row.samples.start_ts.is_empty() && row.samples.histogram_start_ts.is_empty()));
-    let columns = FileColumns { start_timestamps, aggregates: true, ..FileColumns::default() };
+    let aggregates = NonZeroUsize::new(rows.values().map(|row| row.samples.len()).max().unwrap_or(1));
+    let columns = FileColumns { start_timestamps, aggregates, ..FileColumns::default() };
     let mut writer = Writer::new(Vec::new(), columns).unwrap();
     for (labels, row) in rows {
         writer.append_downsampled(labels, &row.samples, &row.aggregates).unwrap();
@@ -159,6 +162,9 @@ fn copies_take_a_small_part_of_all_samples() {
     let shares = [&fine, &coarse].map(|rows| bytes(write_downsampled(rows)) / whole);
     println!("5 min: {:.4}, 1 h: {:.4} of {whole} bytes", shares[0], shares[1]);
     assert!(shares[0] <= 0.3 && shares[1] <= 0.03, "{shares:?}");
+    let index = Index::open(&write_downsampled(&fine).0.index).unwrap();
+    let rows = SampleColumn::ALL.iter().flat_map(|column| index.pages(*column)).map(|page| page.rows);
+    assert_eq!(rows.max(), Some(8), "one series is read without many others");
 }
 
 /// The kept files of each version of the format. With `PHAROS_KEEP_FILES` set the newest is written anew, for the next version.

@@ -1,9 +1,8 @@
 //! Functions that count samples, of some that stand for others.
 
 use super::windows::{IsOver, Windows};
-use super::{RangeFunction, RangeKernel, Scratch, rate};
+use super::{RangeFunction, RangeKernel, Scratch, rate, sum};
 use crate::functions::grid::{Samples, StepWriter};
-use crate::functions::kahan::KahanSum;
 
 /// Whether the function looks at how many there were.
 pub(super) fn counts(function: RangeFunction) -> bool {
@@ -52,10 +51,4 @@ fn count_up(left_out: &[i64], totals: &mut Vec<i64>) {
         total += 1 + left_out;
         total
     }));
-}
-
-fn sum(values: &[f64]) -> f64 {
-    let mut sum = KahanSum::default();
-    values.iter().for_each(|value| sum.add(*value));
-    if sum.sum.is_infinite() { sum.sum } else { sum.value() }
 }

@@ -233,11 +233,7 @@ impl RangeKernel {
                 seen.values[1..].iter().for_each(|&value| mean.add(value));
                 Some(mean.value())
             }),
-            (F::SumOverTime, _) => each(windows, samples, out, |_, seen| {
-                let mut sum = KahanSum::default();
-                seen.values.iter().for_each(|&value| sum.add(value));
-                Some(if sum.sum.is_infinite() { sum.sum } else { sum.value() })
-            }),
+            (F::SumOverTime, _) => each(windows, samples, out, |_, seen| Some(sum(seen.values))),
             (F::StddevOverTime, _) => each(windows, samples, out, |_, seen| Some(variance(seen.values).sqrt())),
             (F::StdvarOverTime, _) => each(windows, samples, out, |_, seen| Some(variance(seen.values))),
             (F::CountOverTime, _) => each(windows, samples, out, |window, _| Some(window.len() as f64)),
@@ -303,6 +299,13 @@ fn each(
             out.set(window.step, value);
         }
     }
+}
+
+#[inline]
+fn sum(values: &[f64]) -> f64 {
+    let mut sum = KahanSum::default();
+    values.iter().for_each(|&value| sum.add(value));
+    if sum.sum.is_infinite() { sum.sum } else { sum.value() }
 }
 
 fn variance(values: &[f64]) -> f64 {

@@ -8,28 +8,28 @@ use std::path::Path;
 
 /// Each crate with the crates of ours that it may use.
 const ALLOWED: &[(&str, &[&str])] = &[
-    ("model", &[]),
-    ("promql", &["model"]),
-    ("append", &["model"]),
-    ("fs", &["model"]),
+    ("common/model", &[]),
+    ("query/promql", &["model"]),
+    ("common/append", &["model"]),
+    ("common/fs", &["model"]),
     ("storage", &["append", "fs", "model"]),
-    ("wal", &["fs", "model"]),
-    ("rpc", &["model"]),
-    ("gossip", &["model", "rpc"]),
+    ("cluster/wal", &["fs", "model"]),
+    ("cluster/rpc", &["model"]),
+    ("cluster/gossip", &["model", "rpc"]),
     ("cluster", &["fs", "gossip", "model", "rpc", "wal"]),
-    ("yaml", &[]),
-    ("config", &["fs", "model", "yaml"]),
-    ("http-client", &["config", "fs", "model"]),
-    ("discovery", &["config", "fs", "http-client", "model"]),
+    ("common/yaml", &[]),
+    ("common/config", &["fs", "model", "yaml"]),
+    ("common/http-client", &["config", "fs", "model"]),
+    ("ingest/discovery", &["config", "fs", "http-client", "model"]),
     ("ingest", &["append", "config", "discovery", "fs", "http-client", "model"]),
     ("query", &["model", "promql", "storage"]),
     ("alerting", &["append", "config", "discovery", "fs", "http-client", "model", "promql", "yaml"]),
-    ("tsdb-block", &["model"]),
-    ("pushgateway", &["model"]),
-    ("remote-read", &["config", "http-client", "model", "tsdb-block"]),
-    ("remote-write", &["config", "http-client", "model"]),
+    ("storage/tsdb-block", &["model"]),
+    ("ingest/pushgateway", &["model"]),
+    ("storage/remote-read", &["config", "http-client", "model", "tsdb-block"]),
+    ("storage/remote-write", &["config", "http-client", "model"]),
     (
-        "node",
+        "src/node",
         &[
             "alerting",
             "append",
@@ -50,7 +50,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "wal",
         ],
     ),
-    ("test-server", &[]),
+    ("common/test-server", &[]),
     ("jepsen", &[]),
 ];
 
@@ -88,7 +88,7 @@ fn only_query_names_datafusion() {
 
 #[test]
 fn model_has_no_runtime_and_no_io() {
-    let names = dependencies("model");
+    let names = dependencies("common/model");
     for foreign in ["tokio", "object_store", "hyper", "reqwest", "rustix"] {
         assert!(!names.contains(foreign), "model uses {foreign}");
     }

@@ -23,7 +23,7 @@ const END: Option<f64> = Some((START_MS / 1000 + 24 * 3600) as f64);
 
 /// The block with chunks of every encoding, which Prometheus has written.
 pub fn kept_block() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tsdb-block/testdata/encodings")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("storage/tsdb-block/testdata/encodings")
 }
 
 pub fn import(folder: &Path, node: &Node, arguments: &[&str]) -> Output {

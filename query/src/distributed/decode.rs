@@ -62,7 +62,7 @@ mod tests {
     use crate::value::HistogramSample;
 
     /// What the fuzzer begins with: a line each, in the escapes of printf's `%b`.
-    const SEEDS: &str = include_str!("../../../fuzz/seeds/query_part.txt");
+    const SEEDS: &str = include_str!("../../../tests/fuzz/seeds/query_part.txt");
 
     /// Expressions whose operators are all that there are.
     const EXPRESSIONS: &[&str] = &[
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn the_fuzzer_begins_with_what_is_written_today() {
         let seeds: Vec<String> = examples().iter().map(|bytes| escaped(bytes)).collect();
-        assert!(SEEDS.lines().eq(&seeds), "fuzz/seeds/query_part.txt should be\n{}\n", seeds.join("\n"));
+        assert!(SEEDS.lines().eq(&seeds), "tests/fuzz/seeds/query_part.txt should be\n{}\n", seeds.join("\n"));
     }
 
     #[test]

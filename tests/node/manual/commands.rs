@@ -70,7 +70,7 @@ fn prepare(folder: &Path) {
     let block = folder.join("prometheus/01HF8Q2ZZZ000000000000TEST");
     fs::create_dir_all(block.join("chunks")).unwrap();
     for name in ["meta.json", "index", "tombstones", "chunks/000001"] {
-        fs::copy(root().join("tsdb-block/testdata/encodings").join(name), block.join(name)).unwrap();
+        fs::copy(root().join("storage/tsdb-block/testdata/encodings").join(name), block.join(name)).unwrap();
     }
     fs::create_dir(folder.join("bin")).unwrap();
     for name in ["pharos", "amtool"] {

@@ -131,7 +131,7 @@ mod tests {
     use super::super::tests::promtool::assert_recorded_labels;
     use super::*;
 
-    /// `benches/alike/clouds.py` compares what is expected with promtool.
+    /// `tests/compat/clouds.py` compares what is expected with promtool.
     #[tokio::test]
     async fn labels_are_those_of_prometheus() {
         let server = TestServer::start(recorded_answers(include_str!("../testdata/gce/answers.json"))).await;

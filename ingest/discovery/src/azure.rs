@@ -304,7 +304,7 @@ mod tests {
     const ANSWERS: &str = include_str!("../testdata/azure/answers.json");
     const ACCOUNT: &str = "subscription_id: s1, tenant_id: t, client_id: c, client_secret: s";
 
-    /// `benches/alike/clouds.py` compares what is expected with promtool.
+    /// `tests/compat/clouds.py` compares what is expected with promtool.
     #[tokio::test]
     async fn labels_are_those_of_prometheus() {
         let server = TestServer::start(recorded_answers(ANSWERS)).await;

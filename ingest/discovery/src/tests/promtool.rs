@@ -19,7 +19,7 @@ pub(crate) async fn assert_labels(name: &str, config: &str) {
     assert_found(options().0, name, config, expected).await;
 }
 
-/// The same for services whose address promtool cannot be told: `benches/alike/clouds.py` compares these files with it.
+/// The same for services whose address promtool cannot be told: `tests/compat/clouds.py` compares these files with it.
 pub(crate) async fn assert_recorded_labels(options: DiscoveryOptions, name: &str, config: &str) {
     assert_found(options, name, config, recorded_labels(name)).await;
 }

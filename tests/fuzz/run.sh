@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs every fuzz target, or those named, for the given number of seconds (default 60):
-#     fuzz/run.sh [seconds [target...]]
-# A crash ends the run and leaves its input in fuzz/artifacts; `cargo fuzz run --fuzz-dir fuzz TARGET INPUT` repeats it.
+#     tests/fuzz/run.sh [seconds [target...]]
+# A crash ends the run and leaves its input in tests/fuzz/artifacts; `cargo fuzz run --fuzz-dir tests/fuzz TARGET INPUT` repeats it.
 #
 # Works with the stable compiler: RUSTC_BOOTSTRAP lets it take the unstable flags. Without a sanitizer, because nearly all that runs
 # is safe code, and twice as many inputs find more.

@@ -143,7 +143,7 @@ pub enum AppendError {
     TooLarge { reason: String },
 }
 
-/// Where samples go: the node's router (`node/src/write_router`), or a test's recorder.
+/// Where samples go: the node's router (`src/node/src/write_router`), or a test's recorder.
 #[async_trait]
 pub trait Sink: fmt::Debug + Send + Sync {
     /// Stores a batch. Returns when every sample that is not refused is on disk on a majority of its partition's replicas.

@@ -96,7 +96,7 @@ async fn a_file_with_a_key_to_sign_is_read_at_each_refresh() {
     ] {
         let service = Service::start(answers).await;
         let key = tempfile::NamedTempFile::new().unwrap();
-        write(key.path(), include_str!("../../../http-client/src/testdata/rsa.pem"));
+        write(key.path(), include_str!("../../../../common/http-client/src/testdata/rsa.pem"));
         let config = config.replace("SERVER", &format!("http://{}", service.server.address));
         let config = format!("[{{refresh_interval: 5ms, {config}: '{}'}}]", key.path().display());
         let (options, registry) = service.options();

@@ -67,7 +67,7 @@ async fn a_service_account_of_stackit_gets_a_token() {
         folder.path().join(name).display().to_string()
     };
     let account = file("account.json", r#"{"credentials": {"iss": "me", "sub": "id", "aud": "a", "kid": "k"}}"#);
-    let key = file("key.pem", include_str!("../../../http-client/src/testdata/rsa.pem"));
+    let key = file("key.pem", include_str!("../../../../common/http-client/src/testdata/rsa.pem"));
     let mut options = options().0;
     options.clouds = Clouds::at(server.url("/"), |_| None);
     let at = server.url("/stackit");
@@ -80,7 +80,7 @@ async fn a_service_account_of_stackit_gets_a_token() {
 #[tokio::test]
 async fn oracle_is_asked_by_the_key_of_a_user() {
     let service = Service::start("hosters").await;
-    let key = concat!(env!("CARGO_MANIFEST_DIR"), "/../http-client/src/testdata/rsa.pem");
+    let key = concat!(env!("CARGO_MANIFEST_DIR"), "/../../common/http-client/src/testdata/rsa.pem");
     let user = format!("tenancy: t, user: u, fingerprint: f, key_file: '{key}'");
     let config = format!("oci_sd_configs: [{{region: us-phoenix-1, {user}}}]");
     assert_recorded_labels(service.options().0, "hosters/oci", &config).await;

@@ -22,7 +22,7 @@ from typing import Any
 from urllib.parse import unquote
 
 ROOT = Path(__file__).resolve().parents[2]
-TESTDATA = ROOT / "discovery/testdata"
+TESTDATA = ROOT / "ingest/discovery/testdata"
 KEY = ROOT / "http-client/src/testdata/rsa.pem"
 PROXY = "proxy_url: 'http://SERVER'"
 TRITON = "account: a, dns_suffix: triton.example, endpoint: localhost, port: PORT, tls_config: {insecure_skip_verify: true}"
@@ -63,7 +63,7 @@ MORE_ANSWERS: dict[str, dict[str, Any]] = {
 
 
 class Cloud(ThreadingHTTPServer):
-    """Answers as `discovery/src/tests/answers.rs` does: directly, with or without TLS, and as a proxy."""
+    """Answers as `ingest/discovery/src/tests/answers.rs` does: directly, with or without TLS, and as a proxy."""
 
     def __init__(self, name: str, folder: Path) -> None:
         super().__init__(("127.0.0.1", 0), Handler)

@@ -70,7 +70,7 @@ fn names_after<'a>(code: &'a str, prefix: &str) -> BTreeSet<&'a str> {
 
 /// The code of a module, or of the crate whose sources are there.
 fn read(path: &Path) -> String {
-    let files = [path.with_extension("rs"), path.join("mod.rs"), path.join("lib.rs"), path.join("main.rs")];
+    let files = [path.with_extension("rs"), path.join("lib.rs"), path.join("main.rs")];
     let text = files.iter().find_map(|file| std::fs::read_to_string(file).ok());
     code(&text.unwrap_or_else(|| panic!("{} is no module", path.display())))
 }

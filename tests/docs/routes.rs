@@ -40,10 +40,10 @@ fn of_pages() -> Vec<String> {
 }
 
 fn routes() -> BTreeSet<String> {
-    let root = include_str!("../../src/http/mod.rs");
+    let root = include_str!("../../src/http.rs");
     let (api, root) = root.split_once("let root = ").expect("routes of the API come first");
-    let api = [api, include_str!("../../src/http/api/mod.rs")].map(|source| of_chain("/api/v1", source)).concat();
-    let alertmanager = of_alertmanager(include_str!("../../src/http/alertmanager/mod.rs"));
+    let api = [api, include_str!("../../src/http/api.rs")].map(|source| of_chain("/api/v1", source)).concat();
+    let alertmanager = of_alertmanager(include_str!("../../src/http/alertmanager.rs"));
     let pushgateway = of_chain("/pushgateway", include_str!("../../src/http/pushgateway.rs"));
     [api, of_chain("", root), of_pages(), alertmanager, pushgateway].concat().into_iter().collect()
 }

@@ -22,7 +22,7 @@ use super::super::command::Command;
 use super::*;
 
 /// Objects that have everything that labels are made of.
-const OBJECTS: &str = include_str!("../../../testdata/kubernetes/objects.json");
+const OBJECTS: &str = include_str!("../../testdata/kubernetes/objects.json");
 /// Longest wait for a state, on a slow machine too.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 

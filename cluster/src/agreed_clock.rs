@@ -37,7 +37,7 @@ pub use vote::{Answers, CLOCK_DIFFERENCE_MAX_MS, OtherClock};
 /// A node that did not go by its own clock does so again when that is so near: else it would go to and fro.
 const RETURN_DIFFERENCE_MAX_MS: i64 = 2_500;
 /// Answers take their time: a difference below this is none.
-const TREMBLE_MAX_MS: i64 = 200;
+const JITTER_MAX_MS: i64 = 200;
 /// Without a majority that agrees the last agreement counts for this long. The monotonic clock is off by less than a second then.
 const AGREEMENT_KEPT: Duration = Duration::from_secs(3600);
 /// The settled time may be so far ahead of what has lasted for a day, as samples may be ahead of the clock: so short pauses and restarts
@@ -181,7 +181,7 @@ impl AgreedClock {
         match answers.opinion(own_ms, kept.map(|kept| kept.start_ms)) {
             ClockVote::Majority { start_ms } => {
                 let uses_own = own_ms.abs_diff(start_ms) <= limit_ms(was_off);
-                let is_same = |kept: &Agreement| kept.start_ms.abs_diff(start_ms) <= TREMBLE_MAX_MS.unsigned_abs();
+                let is_same = |kept: &Agreement| kept.start_ms.abs_diff(start_ms) <= JITTER_MAX_MS.unsigned_abs();
                 let start_ms = match kept.filter(is_same) {
                     _ if uses_own => own_ms,
                     Some(kept) => kept.start_ms,

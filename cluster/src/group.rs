@@ -28,7 +28,9 @@ use tracing::{error, info, warn};
 
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
-use crate::raft::{AppliedState, Arrival, Checkpoints, Copies, RaftTimes, StateMachineDriver, TypeConfig, to_log_id};
+use crate::raft::{
+    AppliedState, Arrival, Checkpoints, RaftTimes, SnapshotReceivers, StateMachineDriver, TypeConfig, to_log_id,
+};
 use crate::state_machine::{CheckpointError, StateMachine};
 
 pub use leader_transfer::LeaderTransferError;
@@ -143,7 +145,7 @@ pub struct Group {
     /// Snapshots being taken in.
     installing: AtomicUsize,
     /// Members that get a snapshot from here.
-    pub(crate) copies: Copies,
+    pub(crate) copies: SnapshotReceivers,
     clock: Arc<dyn Clock>,
     /// When a leader was last heard, by the monotonic clock.
     leader_contact_at: Mutex<Option<Duration>>,

@@ -20,11 +20,11 @@ pub mod nemesis;
 pub mod targets;
 pub mod workload;
 
+pub mod alert_scenarios;
 pub mod bugs;
 pub mod receiver;
 pub mod report;
 pub mod run;
-pub mod trouble;
 
 /// Exit status of a run in which a promise was broken.
 pub const VIOLATED: i32 = 1;

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use pharos_jepsen::alert_scenarios::{self, TROUBLES, TroubleOptions};
 use pharos_jepsen::check::limit::TimeBounds;
 use pharos_jepsen::env::abilities::{Abilities, Setting};
 use pharos_jepsen::env::disk::DiskKind;
@@ -13,7 +14,6 @@ use pharos_jepsen::env::net::NetKind;
 use pharos_jepsen::nemesis::Fault;
 use pharos_jepsen::report::{self, Report};
 use pharos_jepsen::run::{Facts, RunOptions, judge, run};
-use pharos_jepsen::trouble::{self, TROUBLES, TroubleOptions};
 use pharos_jepsen::{VIOLATED, bugs, history};
 
 /// Faults on real pharos nodes, and a judgement of what clients saw.
@@ -100,7 +100,7 @@ impl Task {
                 list_faults();
                 Ok(true)
             }
-            Self::Trouble(options) => trouble::run(&options).await,
+            Self::Trouble(options) => alert_scenarios::run(&options).await,
             Self::Troubles => {
                 for trouble in TROUBLES {
                     println!("{:26} {}: {}", trouble.name, trouble.about, trouble.alerts.join(", "));

@@ -10,8 +10,8 @@
 mod encode;
 mod error;
 mod job;
-mod lone_copy;
 mod plan;
+mod rewrite_downsampled;
 mod run;
 mod tombstones;
 

@@ -9,10 +9,10 @@ mod distinct_values;
 mod labels;
 mod pairs;
 mod postings;
+mod regex_matches;
 mod select;
 pub mod stats;
 mod values;
-mod verdicts;
 
 use hashbrown::HashTable;
 use roaring::RoaringBitmap;
@@ -20,7 +20,7 @@ use twox_hash::XxHash3_64;
 
 use pairs::Pairs;
 use postings::Postings;
-pub(crate) use verdicts::{Undecided, Verdicts};
+pub(crate) use regex_matches::{RegexMatches, Undecided};
 
 /// A label pair by its number. Numbers are given in order and stay until the index is built anew.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

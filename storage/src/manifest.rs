@@ -332,14 +332,14 @@ impl Manifest {
     /// joined of others. Then it lacks what was deleted until it was begun, which the earlier version may not have known, and may have what was
     /// imported until then.
     pub(crate) fn changed_since(&self, before: &Self) -> Vec<TimeRange> {
-        let says_all_of = |joined: &FileEntry, file: &FileEntry| {
+        let supersedes = |joined: &FileEntry, file: &FileEntry| {
             joined.level > file.level && joined.covers(file.span()) && joined.read_at_version <= before.version
         };
         // By key: after a large import there are thousands.
         let now_there: HashSet<&str> = self.all_files().map(|file| file.key.as_str()).collect();
         let there_before: HashSet<&str> = before.files.iter().map(|file| file.key.as_str()).collect();
         let is_kept = |file: &FileEntry| {
-            now_there.contains(file.key.as_str()) || self.files.iter().any(|of| says_all_of(of, file))
+            now_there.contains(file.key.as_str()) || self.files.iter().any(|of| supersedes(of, file))
         };
         let gone = before.all_files().filter(|file| !is_kept(file));
         let is_new = |file: &&FileEntry| !there_before.contains(file.key.as_str());

@@ -10,7 +10,7 @@ use tracing::{error, info};
 use super::{Gossip, Secrets};
 
 /// How often the file is looked at.
-const LOOK: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Reads the secrets anew, or says why that is not possible. Blocks.
 pub type ReadSecrets = Arc<dyn Fn() -> Result<Secrets, String> + Send + Sync>;
@@ -19,7 +19,7 @@ impl Gossip {
     /// Looks until it is dropped.
     pub async fn watch_secrets(self: Arc<Self>) {
         loop {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             let looking = Arc::clone(&self);
             // Whoever waits for this task hears of a panic, and starts it anew.
             spawn_blocking(move || looking.renew_secrets()).await.expect("looking at the secrets");

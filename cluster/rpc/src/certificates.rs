@@ -14,7 +14,7 @@ use super::Shared;
 use super::tls::{TlsOptions, Validity};
 
 /// How often the files are looked at: a renewed certificate is in use so soon.
-const LOOK: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// A certificate that is not renewed is spoken of so long before its end, or when a fifth of its time is left if that is less: those that
 /// are renewed by themselves are by then.
 const WARNING_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -50,7 +50,7 @@ impl Files {
             spawn_blocking(move || looking.renew_certificates()).await.expect("looking at certificates");
             tokio::select! {
                 () = shared.stop.cancelled() => return,
-                () = tokio::time::sleep(LOOK) => {}
+                () = tokio::time::sleep(POLL_INTERVAL) => {}
             }
         }
     }

@@ -19,8 +19,8 @@ use super::{
 };
 use crate::proposer::{Proposer, RaftHandle};
 use crate::raft::{
-    Copies, GroupNetworkFactory, LogStore, RaftStateMachineAdapter, StateMachineDriver, TypeConfig, library_config,
-    reset_vote, resign,
+    GroupNetworkFactory, LogStore, RaftStateMachineAdapter, SnapshotReceivers, StateMachineDriver, TypeConfig,
+    library_config, reset_vote, resign,
 };
 
 impl Group {
@@ -40,7 +40,7 @@ impl Group {
         let vote = log.hard_state().vote.filter(|vote| vote.committed && vote.node == context.node_id);
         let resumed_at = vote.zip(log.last()).map(|(vote, last)| LogId { term: vote.term, ..last });
         let config = Arc::new(library_config(id.0, context.times));
-        let copies = Copies::default();
+        let copies = SnapshotReceivers::default();
         let network = GroupNetworkFactory {
             group: id,
             copies: copies.clone(),

@@ -21,9 +21,9 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::TypeConfig;
-use super::copies::Copies;
-use super::departure::{Measure, SnapshotDelay, measure, pieces, while_it_moves};
 use super::snapshot::SnapshotData;
+use super::snapshot_retention::SnapshotReceivers;
+use super::snapshot_send::{Measure, SnapshotDelay, measure, pieces, while_it_moves};
 use super::state_machine::SnapshotCopy;
 use super::wire;
 use crate::method;
@@ -45,10 +45,10 @@ const ANY_SIZE_SINCE: u32 = 3;
 pub(crate) struct GroupNetworkFactory {
     pub group: GroupId,
     pub peers: Arc<dyn Peers>,
-    /// Copies of stores that are in memory at once, on their way to others.
+    /// SnapshotReceivers of stores that are in memory at once, on their way to others.
     pub snapshots: Arc<Semaphore>,
     /// Those of this group.
-    pub copies: Copies,
+    pub copies: SnapshotReceivers,
     /// The version of the protocol in force.
     pub protocol: Arc<AtomicU32>,
     pub metrics: RaftMetrics,
@@ -121,7 +121,7 @@ impl GroupNetwork {
         }
     }
 
-    /// Copies the store and sends it; the receiver has it on disk when this returns.
+    /// SnapshotReceivers the store and sends it; the receiver has it on disk when this returns.
     async fn send_snapshot(&mut self, vote: Vote<NodeId>, snapshot: SnapshotData) -> Result<Vote<NodeId>, LinkError> {
         let node = self.to;
         let failed = |reason: String| LinkError::Copy { node, reason };

@@ -26,7 +26,7 @@ use crate::sender::Sender;
 use crate::source::{Source, SourceError};
 
 /// How often it is looked whether this node still leads what it sends.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a cycle may go on when the node ends. What is left is sent by the next leader, or after the next start.
 const FINISH_MAX: Duration = Duration::from_secs(3);
 
@@ -155,7 +155,7 @@ impl Runner {
     /// Returns once another node leads one of the partitions.
     async fn lost_lead(&self, partitions: &BTreeSet<PartitionId>) {
         loop {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             self.show_highest();
             if !partitions.is_subset(&self.source.led()) {
                 return;

@@ -46,14 +46,18 @@ impl Job {
     }
 
     /// The copy that is written anew, where the job is that: one whose file is past retention.
-    pub(super) fn lone_copy(&self) -> Option<&FileEntry> {
+    pub(super) fn lone_downsampled_file(&self) -> Option<&FileEntry> {
         self.files.first().filter(|file| file.resolution_ms > 0)
     }
 
     /// What the file stands for, which has its last sample at this time.
     pub(super) fn span(&self, max_ts: TimestampMs) -> BlockSpan {
         // Copies of one file are known by their span.
-        if is_imported(&self.keys[0]) && self.lone_copy().is_none() { imported_span(max_ts) } else { self.span }
+        if is_imported(&self.keys[0]) && self.lone_downsampled_file().is_none() {
+            imported_span(max_ts)
+        } else {
+            self.span
+        }
     }
 
     /// Refuses a file that lacks samples or has too many, where the list alone says how many there are: no time is in two files, and none of

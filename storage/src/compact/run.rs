@@ -10,7 +10,7 @@ use tracing::{info, warn};
 
 use super::encode::encode;
 use super::job::Job;
-use super::{CompactError, MergeRule, lone_copy, merges};
+use super::{CompactError, MergeRule, merges, rewrite_downsampled};
 use crate::datafile::{FileCache, FileSummary, UploadWriter, write_together};
 use crate::manifest::{Catalog, Edit, FileEntry, Manifest, WriterTerm};
 use crate::metrics::StorageMetrics;
@@ -165,10 +165,10 @@ impl Compactor {
     async fn write(&self, job: &Job) -> Result<(Vec<FileSummary>, u64), CompactError> {
         let (bucket, runtime) = (self.catalog.bucket(), Handle::current());
         let opened = open_files(bucket, &self.cache, &job.manifest, job.files.clone()).await?;
-        if job.lone_copy().is_some() {
+        if job.lone_downsampled_file().is_some() {
             let own_bucket = bucket.clone();
             let encode = move |sinks: Vec<UploadWriter>, caller: &CancelCheck| {
-                let rewrite = |(copy, sink)| lone_copy::rewrite((&own_bucket, &runtime), copy, sink, caller);
+                let rewrite = |(copy, sink)| rewrite_downsampled::rewrite((&own_bucket, &runtime), copy, sink, caller);
                 opened.iter().zip(sinks).map(rewrite).collect()
             };
             return Ok((write_together::<CompactError>(bucket, &job.keys, encode).await?, 0));

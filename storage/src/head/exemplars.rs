@@ -7,7 +7,7 @@ use roaring::RoaringBitmap;
 
 use super::Head;
 use super::refs::SeriesRefTable;
-use crate::index::{Slot, Undecided, Verdicts};
+use crate::index::{RegexMatches, Slot, Undecided};
 use crate::record::{SeriesExemplar, SeriesRef};
 
 /// Longest labels of an exemplar, names and values together, in characters; as Prometheus.
@@ -105,11 +105,11 @@ impl Head {
         matcher_sets: &[Vec<Matcher>],
         range: TimeRange,
         refs: &SeriesRefTable,
-        verdicts: &Verdicts,
+        regex_matches: &RegexMatches,
     ) -> Result<Vec<SeriesExemplars>, Undecided> {
         let mut slots = RoaringBitmap::new();
         for matchers in matcher_sets {
-            slots |= self.index.select_by(matchers, verdicts)?;
+            slots |= self.index.select_by(matchers, regex_matches)?;
         }
         let mut found: HashMap<Slot, Vec<Exemplar>> = HashMap::new();
         for (series, exemplar) in self.exemplars.iter().filter(|(_, exemplar)| range.contains(exemplar.ts)) {

@@ -6,7 +6,7 @@
 
 mod copying;
 mod decoding;
-mod left;
+mod salvage;
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -22,7 +22,7 @@ use crate::read::{Estimate, ReadError, SampleColumns, share_within};
 use crate::record::SeriesRef;
 use crate::start_timestamps;
 
-pub(crate) use left::Loss;
+pub(crate) use salvage::Loss;
 
 use decoding::{SelectedStartTimestamps, StoredChunk, decode_into, push};
 

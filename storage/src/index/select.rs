@@ -11,24 +11,29 @@ use pharos_model::{MatchOp, Matcher, StringList};
 use roaring::RoaringBitmap;
 
 use super::PairId;
-use super::{Index, Slot, Undecided, Verdicts};
+use super::{Index, RegexMatches, Slot, Undecided};
 
 impl Index {
     /// The series that satisfy all matchers, for whoever needs no more than an index.
     pub(crate) fn select(&self, matchers: &[Matcher]) -> RoaringBitmap {
-        let Ok(selected) = Verdicts::settle(|| Ok::<_, Infallible>(()), |verdicts| self.select_by(matchers, verdicts));
+        let Ok(selected) =
+            RegexMatches::settle(|| Ok::<_, Infallible>(()), |regex_matches| self.select_by(matchers, regex_matches));
         selected
     }
 
-    /// The same where patterns are matched elsewhere, as far as it takes long: see [`Verdicts`].
-    pub(crate) fn select_by(&self, matchers: &[Matcher], verdicts: &Verdicts) -> Result<RoaringBitmap, Undecided> {
+    /// The same where patterns are matched elsewhere, as far as it takes long: see [`RegexMatches`].
+    pub(crate) fn select_by(
+        &self,
+        matchers: &[Matcher],
+        regex_matches: &RegexMatches,
+    ) -> Result<RoaringBitmap, Undecided> {
         let (mut keeping, removing): (Vec<_>, Vec<_>) = matchers.iter().partition(|m| !m.matches_empty());
         keeping.sort_by_key(|matcher| selection_cost(matcher));
         let mut selected: Option<RoaringBitmap> = None;
         for matcher in keeping {
             let kept = match selected {
-                None => self.union_of(matcher, true, verdicts)?,
-                Some(selected) => self.keep(selected, matcher, verdicts)?,
+                None => self.union_of(matcher, true, regex_matches)?,
+                Some(selected) => self.keep(selected, matcher, regex_matches)?,
             };
             if kept.is_empty() {
                 return Ok(kept);
@@ -37,7 +42,7 @@ impl Index {
         }
         let mut selected = selected.unwrap_or_else(|| self.live.clone());
         for matcher in removing {
-            self.remove_unsatisfied(&mut selected, matcher, verdicts)?;
+            self.remove_unsatisfied(&mut selected, matcher, regex_matches)?;
         }
         Ok(selected)
     }
@@ -55,7 +60,7 @@ impl Index {
         &self,
         mut selected: RoaringBitmap,
         matcher: &Matcher,
-        verdicts: &Verdicts,
+        regex_matches: &RegexMatches,
     ) -> Result<RoaringBitmap, Undecided> {
         if let Some(value) = single_value(matcher) {
             match self.pairs.find(&matcher.name, value) {
@@ -65,9 +70,9 @@ impl Index {
             return Ok(selected);
         }
         if self.should_scan_series(&selected, matcher) {
-            return self.filter_by_series(&selected, matcher, verdicts);
+            return self.filter_by_series(&selected, matcher, regex_matches);
         }
-        selected &= self.union_of(matcher, true, verdicts)?;
+        selected &= self.union_of(matcher, true, regex_matches)?;
         Ok(selected)
     }
 
@@ -75,12 +80,12 @@ impl Index {
         &self,
         selected: &mut RoaringBitmap,
         matcher: &Matcher,
-        verdicts: &Verdicts,
+        regex_matches: &RegexMatches,
     ) -> Result<(), Undecided> {
         if self.should_scan_series(selected, matcher) {
-            *selected = self.filter_by_series(selected, matcher, verdicts)?;
+            *selected = self.filter_by_series(selected, matcher, regex_matches)?;
         } else {
-            *selected -= self.union_of(matcher, false, verdicts)?;
+            *selected -= self.union_of(matcher, false, regex_matches)?;
         }
         Ok(())
     }
@@ -98,12 +103,12 @@ impl Index {
         &self,
         selected: &RoaringBitmap,
         matcher: &Matcher,
-        verdicts: &Verdicts,
+        regex_matches: &RegexMatches,
     ) -> Result<RoaringBitmap, Undecided> {
         let absent = matcher.matches_empty();
         if needs_engine(matcher) {
             let pairs = selected.iter().filter_map(|slot| self.pair_of(Slot(slot), &matcher.name)).map(|pair| pair.0);
-            let matching = self.matching(matcher, &pairs.collect(), verdicts)?;
+            let matching = self.matching(matcher, &pairs.collect(), regex_matches)?;
             let wanted = matcher.op == MatchOp::Regex;
             let is_kept = |slot: &u32| match self.pair_of(Slot(*slot), &matcher.name) {
                 None => absent,
@@ -120,7 +125,12 @@ impl Index {
     }
 
     /// All series that have the label with a value that satisfies the matcher, or with one that does not.
-    fn union_of(&self, matcher: &Matcher, satisfied: bool, verdicts: &Verdicts) -> Result<RoaringBitmap, Undecided> {
+    fn union_of(
+        &self,
+        matcher: &Matcher,
+        satisfied: bool,
+        regex_matches: &RegexMatches,
+    ) -> Result<RoaringBitmap, Undecided> {
         let mut union = RoaringBitmap::new();
         let mut add = |pair: PairId| self.postings[pair.0 as usize].union_into(&mut union);
         let listed = literals(matcher);
@@ -134,7 +144,7 @@ impl Index {
             }
             _ if needs_engine(matcher) => {
                 let all: RoaringBitmap = self.pairs.of_name(&matcher.name).iter().copied().collect();
-                let matching = self.matching(matcher, &all, verdicts)?;
+                let matching = self.matching(matcher, &all, regex_matches)?;
                 let wanted = if names_satisfied == satisfied { matching } else { all - matching };
                 wanted.into_iter().map(PairId).for_each(&mut add);
             }

@@ -153,25 +153,25 @@ fn a_pattern_that_takes_long_is_matched_before_the_selection() {
     for (op, expected) in [(MatchOp::Regex, 50), (MatchOp::NotRegex, 51)] {
         for matchers in [vec![name()], vec![]] {
             let matchers = [matchers, vec![Matcher::new(op, "i", "[0-9]+[02468]").unwrap()]].concat();
-            let mut verdicts = Verdicts::default();
-            let undecided = index.select_by(&matchers, &verdicts).unwrap_err();
-            assert_eq!(verdicts.decide(undecided, || Err("nobody waits")), Err("nobody waits"));
-            let undecided = index.select_by(&matchers, &verdicts).unwrap_err();
-            verdicts.decide(undecided, || Ok::<_, ()>(())).unwrap();
-            assert_eq!(index.select_by(&matchers, &verdicts).unwrap().len(), expected, "{matchers:?}");
+            let mut regex_matches = RegexMatches::default();
+            let undecided = index.select_by(&matchers, &regex_matches).unwrap_err();
+            assert_eq!(regex_matches.decide(undecided, || Err("nobody waits")), Err("nobody waits"));
+            let undecided = index.select_by(&matchers, &regex_matches).unwrap_err();
+            regex_matches.decide(undecided, || Ok::<_, ()>(())).unwrap();
+            assert_eq!(index.select_by(&matchers, &regex_matches).unwrap().len(), expected, "{matchers:?}");
         }
     }
 
     // A few that came meanwhile are matched there, many and those of an index that was made anew are not.
     let matchers = [Matcher::new(MatchOp::Regex, "i", "[0-9]+[02468]").unwrap()];
-    let mut verdicts = Verdicts::default();
-    verdicts.decide(index.select_by(&matchers, &verdicts).unwrap_err(), || Ok::<_, ()>(())).unwrap();
+    let mut regex_matches = RegexMatches::default();
+    regex_matches.decide(index.select_by(&matchers, &regex_matches).unwrap_err(), || Ok::<_, ()>(())).unwrap();
     (100..110).for_each(|i| _ = insert(&mut index, i));
-    assert_eq!(index.select_by(&matchers, &verdicts).unwrap().len(), 55);
+    assert_eq!(index.select_by(&matchers, &regex_matches).unwrap().len(), 55);
     (110..200).for_each(|i| _ = insert(&mut index, i));
-    verdicts.decide(index.select_by(&matchers, &verdicts).unwrap_err(), || Ok::<_, ()>(())).unwrap();
-    assert_eq!(index.select_by(&matchers, &verdicts).unwrap().len(), 100);
+    regex_matches.decide(index.select_by(&matchers, &regex_matches).unwrap_err(), || Ok::<_, ()>(())).unwrap();
+    assert_eq!(index.select_by(&matchers, &regex_matches).unwrap().len(), 100);
     let mut anew = Index::new(1);
     (100..200).for_each(|i| _ = insert(&mut anew, i));
-    anew.select_by(&matchers, &verdicts).unwrap_err();
+    anew.select_by(&matchers, &regex_matches).unwrap_err();
 }

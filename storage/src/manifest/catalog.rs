@@ -5,7 +5,7 @@ mod compaction;
 mod garbage;
 mod orphan_gc;
 mod publish;
-mod remake;
+mod rebuild;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Reading a partition beside whoever applies commands.
 //!
-//! No lock is held while patterns are matched that may take long: see [`Verdicts`].
+//! No lock is held while patterns are matched that may take long: see [`RegexMatches`].
 
 use pharos_model::{BlockSpan, LabelSet, Matcher, StringList, TenantId, TimeRange};
 use roaring::RoaringBitmap;
@@ -8,7 +8,7 @@ use roaring::RoaringBitmap;
 use super::Partition;
 use super::state::State;
 use crate::head::{HeadSelection, SeriesExemplars};
-use crate::index::{Index, Undecided, Verdicts};
+use crate::index::{Index, RegexMatches, Undecided};
 use crate::read::{CancelCheck, ReadError, SampleColumns, SelectRequest};
 
 impl Partition {
@@ -24,9 +24,9 @@ impl Partition {
     fn look<T>(
         &self,
         caller: &CancelCheck,
-        look: impl Fn(&State, &Verdicts) -> Result<T, Undecided>,
+        look: impl Fn(&State, &RegexMatches) -> Result<T, Undecided>,
     ) -> Result<T, ReadError> {
-        Verdicts::settle(|| caller.check(), |verdicts| look(&self.state.read(), verdicts))
+        RegexMatches::settle(|| caller.check(), |regex_matches| look(&self.state.read(), regex_matches))
     }
 
     /// Matching series at this moment. An unknown tenant has none.
@@ -36,8 +36,8 @@ impl Partition {
 
     /// The same; an error once nobody waits for it.
     pub(crate) fn select_for(&self, request: &SelectRequest, caller: &CancelCheck) -> Result<HeadSelection, ReadError> {
-        self.look(caller, |state, verdicts| match state.head(&request.tenant) {
-            Some(head) => head.select(request, state.files.list(), verdicts),
+        self.look(caller, |state, regex_matches| match state.head(&request.tenant) {
+            Some(head) => head.select(request, state.files.list(), regex_matches),
             None => Ok(HeadSelection::empty(request.range)),
         })
     }
@@ -82,7 +82,7 @@ impl Partition {
         caller: &CancelCheck,
         answer: impl Fn(&Index, Option<&RoaringBitmap>) -> T,
     ) -> Result<T, ReadError> {
-        self.look(caller, |state, verdicts| {
+        self.look(caller, |state, regex_matches| {
             let Some(head) = state.head(&request.tenant) else { return Ok(T::default()) };
             let extent = head.extent(&state.files);
             let times = extent.min_ts.zip(extent.max_ts).map(|(min_ts, max_ts)| TimeRange::new(min_ts, max_ts));
@@ -90,7 +90,7 @@ impl Partition {
                 return Ok(T::default());
             }
             let matchers = Some(&request.matchers).filter(|matchers| !matchers.is_empty());
-            let among = matchers.map(|matchers| head.index().select_by(matchers, verdicts)).transpose()?;
+            let among = matchers.map(|matchers| head.index().select_by(matchers, regex_matches)).transpose()?;
             Ok(answer(head.index(), among.as_ref()))
         })
     }
@@ -126,8 +126,8 @@ impl Partition {
         matcher_sets: &[Vec<Matcher>],
         range: TimeRange,
     ) -> Vec<SeriesExemplars> {
-        let found = self.look(&CancelCheck::default(), |state, verdicts| match state.head(tenant) {
-            Some(head) => head.select_exemplars(matcher_sets, range, &state.refs, verdicts),
+        let found = self.look(&CancelCheck::default(), |state, regex_matches| match state.head(tenant) {
+            Some(head) => head.select_exemplars(matcher_sets, range, &state.refs, regex_matches),
             None => Ok(Vec::new()),
         });
         found.expect("the caller waits")

@@ -6,7 +6,7 @@ use super::decoding::SelectedStartTimestamps;
 use super::{HeadSelection, SelectedSeries};
 use crate::chunk::chunk_file::{ChunkKind, ChunkPtr};
 use crate::chunk::files::ChunkFileList;
-use crate::index::{Slot, Undecided, Verdicts};
+use crate::index::{RegexMatches, Slot, Undecided};
 use crate::read::SelectRequest;
 
 impl Head {
@@ -15,7 +15,7 @@ impl Head {
         &self,
         request: &SelectRequest,
         segments: &ChunkFileList,
-        verdicts: &Verdicts,
+        regex_matches: &RegexMatches,
     ) -> Result<HeadSelection, Undecided> {
         let mut selection = HeadSelection {
             segments: segments.clone(),
@@ -25,7 +25,7 @@ impl Head {
             has_start_timestamps: request.start_timestamps && self.start_timestamps.any,
             ..HeadSelection::empty(request.range)
         };
-        for slot in self.index.select_by(&request.matchers, verdicts)? {
+        for slot in self.index.select_by(&request.matchers, regex_matches)? {
             let series = &self.series[slot as usize];
             let newest_ts = series.chunk.newest_ts();
             if newest_ts < request.range.start_ms {

@@ -79,7 +79,7 @@ impl Change<'_> {
         let (leadership, tenant) = (&self.catalog.leadership, &self.tenant);
         let manifest = match self.catalog.current(tenant).await {
             Err(lost @ CommitError::Lost { .. }) => {
-                self.remake(owner, now_ms, &lost).await?;
+                self.rebuild(owner, now_ms, &lost).await?;
                 self.catalog.current(tenant).await?
             }
             read => read?,

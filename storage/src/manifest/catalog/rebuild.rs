@@ -41,7 +41,7 @@ impl Named {
 
 impl Change<'_> {
     /// Comes where `lost` is what reading the current manifest ended with.
-    pub(super) async fn remake(
+    pub(super) async fn rebuild(
         &self,
         owner: WriterTerm,
         now_ms: TimestampMs,
@@ -61,7 +61,7 @@ impl Change<'_> {
             found.push(entry);
         }
         let mut files: Vec<_> =
-            found.iter().filter(|file| !found.iter().any(|of| says_all_of(of, file))).cloned().collect();
+            found.iter().filter(|file| !found.iter().any(|of| supersedes(of, file))).cloned().collect();
         // Whether a file had all of its block is not known any more, so what a head still has of it is sealed once more.
         files.iter_mut().for_each(FileEntry::narrow);
         files.sort_by_key(|file| (file.start_ms, file.level, file.owner.term, file.owner.node));
@@ -87,7 +87,7 @@ impl Change<'_> {
 /// Whether a file was compacted of another one, or is what a later leader made of the same samples. Two of one block that differ both count: a cluster that
 /// goes on from a copy has one with what there was, and one with what came after. Of an imported one it is not known, and what two files have is read
 /// once.
-fn says_all_of(of: &FileEntry, file: &FileEntry) -> bool {
+fn supersedes(of: &FileEntry, file: &FileEntry) -> bool {
     if file.is_imported() || of.resolution_ms != file.resolution_ms {
         return false;
     }

@@ -8,9 +8,9 @@ use pharos_model::NodeId;
 
 /// Of one group: members with the index of the last entry that they do not need after their copy.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Copies(Arc<Mutex<BTreeMap<NodeId, u64>>>);
+pub(crate) struct SnapshotReceivers(Arc<Mutex<BTreeMap<NodeId, u64>>>);
 
-impl Copies {
+impl SnapshotReceivers {
     /// A copy for the member begins, which has the entries up to `index` at least.
     pub(crate) fn note(&self, member: NodeId, index: u64) {
         self.0.lock().insert(member, index);
@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn log_is_kept_for_whoever_gets_a_copy_until_it_has_caught_up() {
-        let copies = Copies::default();
+        let copies = SnapshotReceivers::default();
         copies.note(NodeId(2), 100);
         copies.note(NodeId(3), 150);
         assert_eq!(copies.spare(90, |_| Some(0)), 90);

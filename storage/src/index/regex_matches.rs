@@ -16,7 +16,7 @@ const MATCHED_AT_ONCE_MAX: usize = 16;
 
 /// What is known of the values of one index.
 #[derive(Debug, Default)]
-pub(crate) struct Verdicts(Vec<Verdict>);
+pub(crate) struct RegexMatches(Vec<Verdict>);
 
 #[derive(Debug)]
 struct Verdict {
@@ -35,18 +35,18 @@ pub(crate) struct Undecided {
     values: Arc<SortedValues>,
 }
 
-impl Verdicts {
+impl RegexMatches {
     /// Repeats a look until it leaves no pattern undecided. A lock that `look` takes and gives back is not held while values are matched;
     /// `check` comes before each of them and may end it.
     pub(crate) fn settle<T, E>(
         check: impl Fn() -> Result<(), E>,
         look: impl Fn(&Self) -> Result<T, Undecided>,
     ) -> Result<T, E> {
-        let mut verdicts = Self::default();
+        let mut regex_matches = Self::default();
         loop {
-            match look(&verdicts) {
+            match look(&regex_matches) {
                 Ok(found) => return Ok(found),
-                Err(undecided) => verdicts.decide(undecided, &check)?,
+                Err(undecided) => regex_matches.decide(undecided, &check)?,
             }
         }
     }
@@ -84,10 +84,10 @@ impl Index {
         &self,
         matcher: &Matcher,
         pairs: &RoaringBitmap,
-        verdicts: &Verdicts,
+        regex_matches: &RegexMatches,
     ) -> Result<RoaringBitmap, Undecided> {
         let pattern = matcher.regex().expect("asked for patterns alone");
-        let verdict = verdicts.find(&self.pairs.identity, matcher);
+        let verdict = regex_matches.find(&self.pairs.identity, matcher);
         let left = verdict.map_or_else(|| pairs.clone(), |verdict| pairs - &verdict.decided);
         if left.len() > MATCHED_AT_ONCE_MAX as u64 {
             let values = self.pairs.values_of(&matcher.name, &left);

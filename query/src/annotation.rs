@@ -1,9 +1,9 @@
-//! What a query wants its user to know besides the answer.
+//! Warnings and info messages (annotations) that accompany a query result.
 //!
-//! Operators report to one [`Annotations`] per query and process, beside the data rather than in it: a row says nothing of the
-//! operator that met it, and most operators would only pass such rows on. Entries are plain data with a merge that does not depend on order,
-//! so a plan fragment that runs on another node sends its collected entries once, when its stream ends, and the
-//! receiver merges them into its own.
+//! Operators report to one [`Annotations`] collection per query and process. Annotations do not travel in the rows,
+//! because a row does not identify the operator that processed it, and most operators would only have to forward such
+//! rows. Entries are plain data, and merging them does not depend on order. A plan fragment that runs on another node
+//! therefore sends its entries once, when its stream ends, and the receiver merges them into its own collection.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,10 +14,10 @@ use pharos_promql::Span;
 use crate::functions::function_annotation::Monotonicity;
 use crate::functions::{FunctionAnnotation, FunctionAnnotations, Severity};
 
-/// One remark and the place in the query it is about.
+/// An annotation and the span of the query text that it refers to.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Annotation {
-    /// `PromQL warning: …` or `PromQL info: …`, without position.
+    /// The `PromQL warning: …` or `PromQL info: …` message, without the position.
     pub note: FunctionAnnotation,
     pub span: Span,
 }
@@ -28,24 +28,26 @@ impl Annotation {
     }
 }
 
-/// Severity and text, which make a remark what it is.
+/// The severity and text, which together identify an annotation.
 type AnnotationKey = (Severity, String);
-/// Where it is shown, and its figures if it has any.
+/// The span that an annotation is reported at, and its monotonicity details, if any.
 type AnnotationPosition = (Span, Option<Monotonicity>);
 
-/// The remarks of one query. Those with the same text are one, shown with the place that is evaluated last, as Prometheus does.
+/// The annotations of one query. As in Prometheus, annotations with the same text are merged and reported at the span
+/// that is evaluated last.
 #[derive(Debug, Default)]
 pub struct Annotations {
-    /// Ordered, so that the answer does not depend on which partition spoke first.
+    /// A sorted map, so that the result does not depend on which partition reported first.
     seen: Mutex<BTreeMap<AnnotationKey, AnnotationPosition>>,
 }
 
-/// Of two expressions of a query: operands are evaluated from left to right, and before what they are in.
+/// Returns the span of the expression that is evaluated last. Operands are evaluated from left to right, and before the
+/// expression that contains them.
 pub(crate) fn last_evaluated(a: Span, b: Span) -> Span {
     std::cmp::max_by_key(a, b, |span| (span.end, Reverse(span.start)))
 }
 
-/// Distinct remarks that are kept for each query; the API shows fewer.
+/// Maximum number of distinct annotations stored per query. The API returns fewer.
 const ANNOTATIONS_MAX: usize = 10_000;
 
 impl Annotations {
@@ -74,7 +76,7 @@ impl Annotations {
         self.add(Annotation::new(Severity::Info, text.into(), span));
     }
 
-    /// Adds what a function had to say; each note names the argument it is about.
+    /// Adds the annotations of a function call, each with the span of the argument that it refers to.
     pub fn add_function_annotations(&self, annotations: FunctionAnnotations, arg_spans: &[Span]) {
         for note in annotations.into_vec() {
             let span = arg_spans.get(usize::from(note.argument)).copied().unwrap_or_default();
@@ -86,7 +88,7 @@ impl Annotations {
         self.seen.lock().is_empty()
     }
 
-    /// All remarks so far, for another collection of them to be added to.
+    /// Returns all annotations collected so far, so that they can be merged into another collection.
     pub fn list(&self) -> Vec<Annotation> {
         let seen = self.seen.lock();
         let entry = |((severity, text), (span, details)): (&AnnotationKey, &AnnotationPosition)| {
@@ -97,7 +99,7 @@ impl Annotations {
         seen.iter().map(entry).collect()
     }
 
-    /// Warnings and infos as the API shows them, positions in `text` included.
+    /// Returns the warnings and infos formatted for the API, including their positions in `text`.
     pub fn render(&self, text: &str) -> (Vec<String>, Vec<String>) {
         let (mut warnings, mut infos) = (Vec::new(), Vec::new());
         for Annotation { note, span } in self.list() {

@@ -1,14 +1,18 @@
-//! Queries whose leaves are on several nodes: `datafusion-distributed` behind our own words.
+//! Distributed execution of queries whose leaves run on several nodes, as a wrapper around `datafusion-distributed`.
 //!
-//! - [`placement`](crate::placement): which worker reads which partitions; a query is planned on one snapshot of that.
-//! - [`boundary`], [`inline_shared`]: which part of a plan runs there, pure functions of the plan.
-//! - [`codec`], [`fragment`]: the part on its way, with all that a worker has to know about the query.
-//! - [`trailer`], [`receive`]: what comes back besides rows, remarks, counts and errors, as the trailer of each stream.
-//! - [`worker_request`]: what workers are asked besides, by [`data_version`] on behalf of kept answers, and for estimates.
-//! - [`channel`], [`worker`]: both ends of the way. A transport is a [`Channels`].
+//! - [`placement`](crate::placement) decides which worker reads which partitions. A query is planned against one
+//!   placement snapshot.
+//! - `boundary` and `inline_shared` decide which part of a plan runs on the workers. Both are pure functions of the
+//!   plan.
+//! - `codec` and `fragment` serialize that part, together with everything that a worker needs to know about the query.
+//! - `trailer` and `receive` return annotations, statistics and errors in a trailer at the end of each stream.
+//! - `worker_request` defines the other requests to workers: estimates, and the change tracking that `data_version`
+//!   does for the results cache.
+//! - `channel` and `worker` are the two ends of the connection. A transport implements [`Channels`].
 //!
-//! Joins, sorts and whatever else needs all rows run where the query was asked. A worker that is lost ends the query with
-//! [`crate::QueryError::Worker`]; the engine runs it once more without that worker, before anybody has seen an answer.
+//! Joins, sorts and other operators that need all rows run on the coordinator, the node that received the query. If a
+//! worker is lost, the query fails with [`crate::QueryError::Worker`]. The engine then retries it once without that
+//! worker, before any result has been returned.
 
 pub(crate) mod boundary;
 mod channel;

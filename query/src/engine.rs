@@ -1,4 +1,4 @@
-//! The way in: parses, plans and runs queries within their limits.
+//! The query engine, which is the entry point of this crate. It parses, plans and runs queries within their limits.
 
 mod active;
 mod cached;
@@ -45,40 +45,40 @@ use crate::session::Session;
 use crate::source::{RemoteStores, SeriesSource};
 use crate::value::QueryOutcome;
 
-/// The part of one query's memory that may be kept for those that are asked together with it.
+/// The scans shared by a group of queries may use one query's memory limit divided by this number.
 const SHARED_PART: usize = 8;
 
-/// How an engine runs its queries. Defaults are those of Prometheus where it has them.
+/// Configuration of an engine. Defaults match those of Prometheus where it has the same setting.
 #[derive(Clone, Debug)]
 pub struct EngineOptions {
-    /// Longest run of a query. Default 2 minutes.
+    /// Maximum duration of a query. Default 2 minutes.
     pub timeout: Duration,
-    /// Queries that run at one time; more wait. Default 20.
+    /// Maximum number of concurrent queries. Further queries wait. Default 20.
     pub max_concurrency: usize,
-    /// Samples that one query may hold. Default 50 million.
+    /// Maximum number of samples that one query may hold in memory. Default 50 million.
     pub max_samples: u64,
-    /// Bytes that the operators of one query may buffer. Default 1 GiB.
+    /// Maximum number of bytes that the operators of one query may buffer. Default 1 GiB.
     pub memory_limit: usize,
-    /// Pays for all queries together. Default: without a limit.
+    /// The memory budget that all queries are charged to. Unlimited by default.
     pub memory: MemoryBudget,
-    /// Longest wait of a query for memory that others have. Default [`MEMORY_WAIT_MAX`].
+    /// Maximum time that a query waits for other queries to release memory. Default [`MEMORY_WAIT_MAX`].
     pub memory_wait: Duration,
-    /// How old the newest sample of a series may be. Default 5 minutes.
+    /// The lookback delta: the maximum age of the sample that an instant selector returns. Default 5 minutes.
     pub lookback: Duration,
-    /// Parts of the language that are switched on.
+    /// The optional PromQL features that are enabled.
     pub parser: ParserOptions,
-    /// Keep metric names until the query ends (`promql-delayed-name-removal`).
+    /// Whether metric names are kept until the query ends (`promql-delayed-name-removal`).
     pub delayed_name_removal: bool,
-    /// Series carry `__type__` and `__unit__` (`type-and-unit-labels`).
+    /// Whether series carry `__type__` and `__unit__` labels (`type-and-unit-labels`).
     pub type_and_unit_labels: bool,
-    /// Functions of counters look at start timestamps (`use-start-timestamps`).
+    /// Whether counter functions use start timestamps (`use-start-timestamps`).
     pub use_start_timestamps: bool,
-    /// Step of a subquery that names none: the global evaluation interval. Default 1 minute.
+    /// The step of a subquery that specifies none, which is the global evaluation interval. Default 1 minute.
     pub subquery_step: Duration,
-    /// Memory of the results of range queries that are kept for when they come again. Default 0: none are.
+    /// Size in bytes of the results cache for range queries. Default 0, which disables the cache.
     pub results_cache_bytes: usize,
-    /// Threads that a selector is read on: some partitions side by side, and the series of one where there are more threads than
-    /// partitions. Default: the machine's cores.
+    /// Number of threads that read a selector. Partitions are read in parallel, and if there are more threads than
+    /// partitions, so are the series of a partition. Defaults to the number of cores.
     pub parallelism: usize,
 }
 
@@ -103,33 +103,34 @@ impl Default for EngineOptions {
     }
 }
 
-/// What one query asks for besides its expression.
+/// Per-query options.
 #[derive(Clone, Debug, Default)]
 pub struct QueryOptions {
-    /// Ends the query earlier than [`EngineOptions::timeout`].
+    /// A timeout for this query. It can only shorten [`EngineOptions::timeout`].
     pub timeout: Option<Duration>,
-    /// Replaces [`EngineOptions::lookback`].
+    /// Overrides [`EngineOptions::lookback`].
     pub lookback: Option<Duration>,
-    /// Fills [`QueryStats::samples_per_step`].
+    /// Whether to fill in [`QueryStats::samples_per_step`].
     pub per_step_stats: bool,
-    /// Neither answers from the results cache nor keeps the answer there.
+    /// Whether to skip both reading from and writing to the results cache.
     pub bypass_cache: bool,
-    /// What it has in common with other queries that have the same is read once ([`Engine::shared_scans`]).
+    /// Scans shared with other queries. A selector that these queries have in common is read only once
+    /// ([`Engine::shared_scans`]).
     pub shared_scans: Option<Arc<SharedScans>>,
-    /// A range selector that is the whole query also has the staleness markers of its series.
+    /// Whether a query that consists of only a range selector also returns staleness markers.
     pub staleness_markers: bool,
-    /// Replaces [`EngineOptions::max_samples`].
+    /// Overrides [`EngineOptions::max_samples`].
     pub max_samples: Option<u64>,
-    /// Which data files are read.
+    /// The resolution of the data files to read.
     pub resolution: Resolution,
-    /// For the list of queries under way, and the query log.
+    /// The origin of the query, shown in the list of active queries and in the query log.
     pub origin: Option<Arc<QueryOrigin>>,
-    /// Through whom the query has come by remote read. Means something to [`RemoteStores`] alone.
+    /// The chain of stores that the query has passed through by remote read. Only [`RemoteStores`] interprets it.
     pub read_path: String,
 }
 
-/// When a range query is evaluated: from `start_ms` to `end_ms`, both in, each `step` (at least a millisecond). The caller bounds
-/// the number of steps.
+/// The evaluation times of a range query: every `step` (at least a millisecond) from `start_ms` to `end_ms`, both
+/// inclusive. The caller limits the number of steps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QueryRange {
     pub start_ms: TimestampMs,
@@ -147,7 +148,7 @@ pub struct Engine {
     session: Session,
     workers: Option<Workers>,
     remote_stores: Option<Arc<dyn RemoteStores>>,
-    /// Where queries work, when that is not on the threads of whoever waits for them.
+    /// A dedicated runtime for queries. If `None`, queries run on the caller's threads.
     threads: Option<Handle>,
     gate: Gate,
     active: ActiveQueries,
@@ -157,17 +158,17 @@ pub struct Engine {
     results_cache: Option<Arc<ResultsCache>>,
 }
 
-/// Where series are, when they are not all in an engine's source.
+/// The placement and channels of an engine whose series are not all in its own source.
 #[derive(Clone, Debug)]
 struct Workers {
     placement: Arc<dyn Placement>,
     channels: Arc<dyn Channels>,
 }
 
-/// A query as written, and its tree when that was changed afterwards.
+/// The text of a query, and optionally its syntax tree if the caller has already parsed or modified it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Expression<'a> {
-    /// What positions of annotations refer to.
+    /// The query text, which the positions in annotations refer to.
     pub text: &'a str,
     pub tree: Option<&'a Expr>,
 }
@@ -178,7 +179,7 @@ impl<'a> Expression<'a> {
     }
 }
 
-/// The times a query is evaluated at, before they become a grid.
+/// The evaluation times of a query, before they are converted to a grid.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Times {
     start_ms: TimestampMs,
@@ -188,7 +189,7 @@ pub(crate) struct Times {
 }
 
 impl Engine {
-    /// Errors when DataFusion's session cannot be built, which does not depend on anything but memory.
+    /// Creates an engine. Fails only if the DataFusion session cannot be built, which depends on nothing but memory.
     pub fn new(
         source: Arc<dyn SeriesSource>,
         options: EngineOptions,
@@ -219,8 +220,8 @@ impl Engine {
         })
     }
 
-    /// Has leaves of queries read where `placement` says, over `channels`, rather than here. The engine's own source then says
-    /// which partition can have what, and is read when it has them all.
+    /// Makes the engine run the leaves of queries on the workers that `placement` selects, reached over `channels`. The
+    /// engine's own source is then used to prune partitions, and is read directly only if it holds all partitions.
     pub fn with_workers(self, placement: Arc<dyn Placement>, channels: Arc<dyn Channels>) -> Result<Self, QueryError> {
         let memory = self.options.memory_limit;
         let session = self.session.with_workers(Arc::clone(&channels));
@@ -228,18 +229,18 @@ impl Engine {
         Ok(Self { session, workers: Some(Workers { placement, channels }), ..self })
     }
 
-    /// Has queries see the series of other stores too. What a store did not answer is a warning of the query.
+    /// Makes queries include the series of remote stores. A store that fails to respond adds a warning to the query.
     pub fn with_remote_stores(self, stores: Arc<dyn RemoteStores>) -> Self {
         Self { remote_stores: Some(stores), ..self }
     }
 
-    /// Has queries work on threads of their own, so that those of the caller are free to notice that a client has left. Their stacks have
-    /// [`crate::THREAD_STACK_BYTES`].
+    /// Makes queries run on a dedicated runtime, so that the caller's threads stay free to notice client disconnects.
+    /// The runtime's threads need stacks of [`crate::THREAD_STACK_BYTES`].
     pub fn with_runtime(self, threads: Handle) -> Self {
         Self { threads: Some(threads), ..self }
     }
 
-    /// Collectors for the node's registry.
+    /// Returns the collectors for the node's metrics registry.
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
     }
@@ -248,38 +249,41 @@ impl Engine {
         &self.options
     }
 
-    /// Queries under way, the oldest first. Those that another node has sent a part of are in its list.
+    /// Returns the active queries, oldest first. A fragment that runs here for another node appears only in that node's
+    /// list.
     pub fn active_queries(&self) -> Vec<ActiveQuery> {
         self.active.list(self.clock.monotonic())
     }
 
-    /// The last ones that took a second or more, the newest first.
+    /// Returns the most recent queries that took a second or more, newest first.
     pub fn slow_queries(&self) -> Vec<SlowQuery> {
         self.active.slow()
     }
 
-    /// The clients that have sent this engine queries which name a metric.
+    /// Returns the clients that have sent this engine queries that name the given metric.
     pub fn metric_usage(&self, tenant: &TenantId, metric: &str) -> Vec<MetricUse> {
         self.usage.of(tenant, metric)
     }
 
-    /// Ends a query that [`Engine::active_queries`] has named. Whether it was still there.
+    /// Cancels the query with the given number from [`Engine::active_queries`]. Returns whether it was still active.
     pub fn cancel(&self, number: u64) -> bool {
         self.active.cancel(number)
     }
 
-    /// Has every query logged from now on, or none.
+    /// Sets the log that all queries are written to, or disables query logging with `None`.
     pub fn set_query_log(&self, log: Option<Arc<dyn QueryLog>>) {
         *self.log.write() = log;
     }
 
-    /// Changes the step of subqueries that name none, when the configuration was read again.
+    /// Sets the step of subqueries that specify none. Called when the configuration is reloaded.
     pub fn set_subquery_step(&self, step: Duration) {
         self.subquery_step_ms.store(positive_ms(step), Ordering::Relaxed);
     }
 
-    /// For queries that need not see what is written after the first of them began: those that are given the same one read equal selectors at
-    /// equal times once. It is to be dropped with the last of them. Series on other nodes are read for each query.
+    /// Creates a scan cache for a group of queries that need not see writes made after the first of them started.
+    ///
+    /// Queries that are given the same cache read identical selectors at identical times only once. Drop the cache when
+    /// the last query has finished. Series on other nodes are still read separately for each query.
     pub fn shared_scans(&self) -> Arc<SharedScans> {
         let memory = self.options.memory.account(MemoryKind::SharedScans);
         let outcomes = self.metrics.shared_scans.clone();
@@ -297,7 +301,8 @@ impl Engine {
         self.query(tenant, Expression::text(text), Times::instant(at_ms), options).await
     }
 
-    /// The same with the tree of the expression, which [`EngineOptions::parser`] has made of its text before.
+    /// Evaluates an already parsed expression at one time. `tree` must have been parsed from `text` with
+    /// [`EngineOptions::parser`].
     pub async fn instant_parsed(
         &self,
         tenant: &TenantId,
@@ -331,7 +336,8 @@ impl Engine {
         let waits = MemoryWaits::new(&self.options.memory, MemoryKind::Query, self.options.memory_wait, begun.ends);
         let run =
             |memory| QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
-        // Each attempt asks for a turn of its own, so that nobody waits for a turn behind a query that waits for memory.
+        // Each attempt acquires its own concurrency slot, so that a query that is waiting for memory does not block the
+        // queue.
         let outcome = begun.listed.unless_canceled(waits.attempts(|memory| self.attempt(run(memory)))).await;
         begun.listed.set_outcome(outcome.as_ref().map(|outcome| outcome.stats.total_queryable_samples));
         let log = self.log.read().clone();
@@ -343,14 +349,14 @@ impl Engine {
         outcome
     }
 
-    /// Waits for the query's turn, and evaluates it.
+    /// Waits for a concurrency slot and evaluates the query.
     async fn attempt(&self, run: QueryRun<'_>) -> Result<QueryOutcome, QueryError> {
         let begun = run.begun;
         let turn = self.turn(begun).await?;
         let evaluated = tokio::time::timeout_at(begun.ends, run.evaluate()).await;
         let evaluated = evaluated.map_err(over_time(PHASE_EVALUATION))?;
         if let (Err(QueryError::Memory(_)), Some(shared)) = (&evaluated, &run.options.shared_scans) {
-            // Nobody waits with memory in hand.
+            // Release the shared scans, so that the query holds no memory while it waits for more.
             shared.clear();
         }
         let mut outcome = evaluated?;
@@ -359,7 +365,7 @@ impl Engine {
         Ok(outcome)
     }
 
-    /// Gives back the options as they apply at its times.
+    /// Registers a query. Also returns its options, with the resolution adjusted to the query's step.
     fn begin(&self, query: (&TenantId, &str), times: Times, options: QueryOptions) -> (RegisteredQuery, QueryOptions) {
         let timeout = options.timeout.map_or(self.options.timeout, |own| own.min(self.options.timeout));
         let started = self.clock.monotonic();
@@ -376,7 +382,7 @@ impl Engine {
         (begun, QueryOptions { resolution: options.resolution.at_step(times.step_ms), ..options })
     }
 
-    /// Waits for the query's turn.
+    /// Waits for a concurrency slot.
     async fn turn<'a>(&'a self, begun: &'a RegisteredQuery) -> Result<QueryPermit<'a>, QueryError> {
         let asked = self.clock.monotonic();
         let permit = tokio::time::timeout_at(begun.ends, self.gate.enter()).await.map_err(over_time(PHASE_QUEUE))?;
@@ -391,19 +397,19 @@ fn over_time(phase: &'static str) -> impl Fn(tokio::time::error::Elapsed) -> Que
     move |_| QueryError::Timeout { phase }
 }
 
-/// A query that is there, whether it is its turn or not.
+/// An active query, either queued or running.
 struct RegisteredQuery {
     started: Duration,
     ends: tokio::time::Instant,
     /// The same as `ends`, on the clock's monotonic axis.
     deadline: Duration,
     listed: Listed,
-    /// It counts once, however often it is run.
+    /// Ensures that metric usage is recorded once, however often the query is retried.
     usage: Once,
     _counted: RunningQuery,
 }
 
-/// A query's turn, which is over when this is dropped.
+/// A query's concurrency slot, released on drop.
 struct QueryPermit<'a> {
     queued: Duration,
     listed: &'a Listed,
@@ -436,7 +442,7 @@ impl Times {
     }
 }
 
-/// Whole milliseconds, at least one.
+/// Converts a duration to whole milliseconds, with a minimum of 1.
 fn positive_ms(duration: Duration) -> i64 {
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX).max(1)
 }

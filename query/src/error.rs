@@ -1,4 +1,4 @@
-//! Why a query has no answer. Texts and kinds are those of Prometheus' API.
+//! Query errors. Their messages and error types match those of the Prometheus API.
 
 use datafusion::common::DataFusionError;
 use pharos_storage::select::ReadError;
@@ -6,13 +6,14 @@ use pharos_storage::select::ReadError;
 use crate::functions::FunctionError;
 use crate::placement::{NoReplica, WorkerId};
 
-/// A failed query.
+/// The reason why a query failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum QueryError {
-    /// The expression is not PromQL, or its types do not fit; the text holds the position. API kind `bad_data`.
+    /// The expression is not valid PromQL or has a type error. The message includes the position. API error type
+    /// `bad_data`.
     #[error("{0}")]
     Parse(String),
-    /// Evaluation refused the data, such as many-to-many matching. API kind `execution`.
+    /// Evaluation failed on the data, for example because of many-to-many matching. API error type `execution`.
     #[error("{0}")]
     Execution(String),
     #[error("query timed out in {phase}")]
@@ -23,38 +24,39 @@ pub enum QueryError {
     TooManySamples { phase: &'static str },
     #[error("the query needs more than its memory limit of {limit_bytes} bytes (--query.max-memory)")]
     MemoryLimit { limit_bytes: usize },
-    /// The memory of all queries does not do. API kind `execution` where it never will, else `unavailable`.
+    /// The memory budget shared by all queries is insufficient. API error type `execution` if the query can never fit,
+    /// and otherwise `unavailable`.
     #[error(transparent)]
     Memory(#[from] MemoryError),
     #[error("{0}")]
     Read(#[from] ReadError),
-    /// There is no worker to ask for a part of the series. API kind `internal`.
+    /// No worker is available for some of the partitions. API error type `internal`.
     #[error(transparent)]
     Unplaced(#[from] NoReplica),
-    /// A worker was lost, or could not read its part. The query may be tried again without it. API kind `internal`.
+    /// A worker was lost or failed to read its share. The query may be retried without it. API error type `internal`.
     #[error("worker {worker}: {reason}")]
     Worker { worker: WorkerId, reason: String },
-    /// A defect of the engine, not of the query or the data. API kind `internal`.
+    /// A bug in the engine, not a problem with the query or the data. API error type `internal`.
     #[error("unexpected error: {0}")]
     Internal(String),
 }
 
-/// Why memory is refused.
+/// The reason why a memory reservation was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemoryError {
-    /// It would not be there however long one waits.
+    /// The request exceeds the limit for a single request, so waiting cannot help.
     #[error(
         "the request needs more than {limit_bytes} bytes of memory, which is what one may have: half of --query.max-total-memory"
     )]
     TooMuch { limit_bytes: usize },
-    /// Others have it now.
+    /// Other requests are currently using the memory.
     #[error("the memory for queries is in use: {limit_bytes} bytes (--query.max-total-memory); try again later")]
     Busy { limit_bytes: usize },
 }
 
 impl QueryError {
-    /// Takes our error out of the layers that DataFusion wraps around it. `memory_bytes_max` names the limit of the
-    /// query's memory pool.
+    /// Extracts a query error from DataFusion's wrappers. `memory_bytes_max` is the limit of the query's memory pool,
+    /// which is reported if the pool is exhausted.
     pub(crate) fn from_datafusion(error: &DataFusionError, memory_bytes_max: usize) -> Self {
         match error {
             DataFusionError::ResourcesExhausted(_) => Self::MemoryLimit { limit_bytes: memory_bytes_max },
@@ -78,7 +80,7 @@ impl QueryError {
     }
 }
 
-/// Wraps an error of ours for the way through DataFusion; [`QueryError::from_datafusion`] takes it out again.
+/// Wraps a query error so that it can pass through DataFusion. [`QueryError::from_datafusion`] unwraps it.
 pub(crate) fn fail(error: impl Into<QueryError>) -> DataFusionError {
     DataFusionError::External(Box::new(error.into()))
 }

@@ -1,9 +1,9 @@
-//! Runs a plan on DataFusion: thin logical nodes ([`logical`]), and one
-//! `ExecutionPlan` ([`operator_exec`]) whose behaviour for each operator is a file here, chosen by [`dispatch`].
+//! Plan execution on DataFusion. It consists of thin logical nodes ([`logical`]) and a single `ExecutionPlan`
+//! implementation ([`operator_exec`]). Each operator has its own submodule, which `dispatch` selects.
 //!
-//! Operators see rows ([`crate::batch`]) and the query's [`context::QueryContext`]; DataFusion supplies the tree, parallel
-//! partitions, the memory pool, cancellation by dropping the stream, and `EXPLAIN`. Its optimizer rules are left out: all
-//! rewriting was done on the plan, and our nodes are opaque to them.
+//! Operators work with rows ([`crate::batch`]) and the query's [`context::QueryContext`]. DataFusion provides the plan
+//! tree, parallel partitions, the memory pool, cancellation by dropping the stream, and `EXPLAIN`. Its optimizer rules
+//! are disabled, because the plan has already been rewritten and its nodes are opaque to those rules.
 
 pub mod context;
 pub mod logical;
@@ -58,5 +58,5 @@ use futures::stream::BoxStream;
 
 use crate::batch::RowBatch;
 
-/// What flows from one operator to the next.
+/// The stream of row batches between two operators.
 pub(crate) type RowStream = BoxStream<'static, Result<RowBatch>>;

@@ -1,24 +1,26 @@
-//! PromQL's functions as pure kernels: no plan, no DataFusion, no IO, no clock.
+//! PromQL functions as pure kernels, independent of plans, DataFusion, I/O and the clock.
 //!
-//! # Contract with the operators that call them
-//! - Work is done **row by row**: one call handles one series (or one group of buckets) for every step of a [`Grid`].
-//! - A kernel reads raw samples ([`Samples`]) or a row of steps ([`StepValues`]) and writes one ([`StepWriter`]).
-//!   The caller hands over `present` with all bits cleared; a kernel sets the bits of the steps that have a value and
-//!   leaves the value of every other step undefined. Bits at `n` and above stay clear.
-//! - Range functions ([`RangeKernel`]) get the samples of one series, ascending by time, one for each timestamp, staleness
-//!   markers removed, over at least [`RangeWindow::read_range`]. More samples on either side do no harm.
-//! - Math functions ([`MathKernel`]) change a row in place, dates ([`date::Civil`]) and buckets ([`buckets`]) take values one by
-//!   one, [`LabelKernel`] changes labels.
-//! - A scalar argument is a [`ScalarArg`]: the same at each step, or one value for each step.
-//! - What the user should know goes to [`FunctionAnnotations`] as a text that has the metric name but no position; the operator
-//!   adds the position of the argument that the note names. Notes of one call are already free of duplicates.
-//! - Values only. Dropping or keeping the metric name is the operator's business: [`RangeFunction::keeps_name`].
-//! - Most kernels see float samples only. What native histograms add is in [`histogram`], and a series that may hold both
-//!   goes through [`RangeKernel::eval_series`].
+//! # Contract with the calling operators
+//! - Kernels work **row by row**. One call handles one series (or one group of buckets) for every step of a [`Grid`].
+//! - A kernel reads raw samples ([`Samples`]) or a row of steps ([`StepValues`]) and writes a row ([`StepWriter`]). The
+//!   caller passes `present` with all bits cleared. The kernel sets the bits of the steps that have a value and leaves
+//!   the other values undefined. Bits at `n` and above stay clear.
+//! - Range functions ([`RangeKernel`]) get the samples of one series in ascending time order, with unique timestamps
+//!   and without staleness markers. The samples must cover [`RangeWindow::read_range`]. Extra samples on either side
+//!   are harmless.
+//! - Math functions ([`MathKernel`]) modify a row in place. Date ([`date::Civil`]) and bucket ([`buckets`]) functions
+//!   take one value at a time. [`LabelKernel`] changes labels.
+//! - A scalar argument is a [`ScalarArg`], which is either constant or has one value per step.
+//! - Warnings and infos go to [`FunctionAnnotations`] as text with the metric name but without a position. The operator
+//!   adds the position of the argument that the annotation refers to. The annotations of one call are already
+//!   deduplicated.
+//! - Kernels compute only values. The operator drops or keeps the metric name ([`RangeFunction::keeps_name`]).
+//! - Most kernels see only float samples. Native histogram support is in [`histogram`], and a series that may hold both
+//!   kinds goes through [`RangeKernel::eval_series`].
 //!
-//! Upstream's numerics are kept to the bit wherever the order of operations is the same (Neumaier sums, the
-//! switch to incremental means, Welford's variance, extrapolation), so results differ from upstream's by nothing but
-//! the standard library's transcendental functions.
+//! Results are bit-identical to those of Prometheus wherever the order of operations is the same (Neumaier sums, the
+//! switch to incremental means, Welford's variance, extrapolation). They differ only through the standard library's
+//! transcendental functions.
 
 pub mod error;
 pub mod function_annotation;

@@ -1,4 +1,4 @@
-//! Rows kept by operators that need all of them.
+//! A row buffer for operators that need their entire input.
 
 use std::collections::VecDeque;
 
@@ -7,7 +7,7 @@ use datafusion::execution::memory_pool::MemoryReservation;
 
 use super::rows::{Row, RowBatch};
 
-/// Batches in memory, paid for in the query's memory pool.
+/// Buffered batches, charged to the query's memory pool.
 #[derive(Debug)]
 pub struct RowBuffer {
     batches: VecDeque<RowBatch>,
@@ -15,7 +15,7 @@ pub struct RowBuffer {
     points: u64,
 }
 
-/// A row of a [`RowBuffer`].
+/// The position of a row in a [`RowBuffer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RowId {
     batch: u32,
@@ -27,7 +27,7 @@ impl RowBuffer {
         Self { batches: VecDeque::new(), reservation, points: 0 }
     }
 
-    /// Fails when the query's memory limit is reached.
+    /// Appends a batch. Fails if the query's memory limit is reached.
     pub fn push(&mut self, batch: RowBatch) -> Result<()> {
         self.reservation.try_grow(batch.bytes())?;
         self.points += batch.points();
@@ -35,7 +35,7 @@ impl RowBuffer {
         Ok(())
     }
 
-    /// Takes the oldest batch out. Ids of rows do not hold any more.
+    /// Removes and returns the oldest batch. This invalidates all row IDs.
     pub fn pop(&mut self) -> Option<RowBatch> {
         let batch = self.batches.pop_front()?;
         self.reservation.shrink(batch.bytes());
@@ -43,7 +43,7 @@ impl RowBuffer {
         Some(batch)
     }
 
-    /// Batches now in memory.
+    /// Returns the number of buffered batches.
     pub fn len(&self) -> usize {
         self.batches.len()
     }
@@ -52,22 +52,22 @@ impl RowBuffer {
         self.batches.is_empty()
     }
 
-    /// The `i`th oldest batch.
+    /// Returns the `i`th oldest batch.
     pub fn batch(&self, i: usize) -> Option<&RowBatch> {
         self.batches.get(i)
     }
 
-    /// Bytes paid for.
+    /// Returns the number of bytes reserved in the memory pool.
     pub fn bytes(&self) -> usize {
         self.reservation.size()
     }
 
-    /// Memory of what is made from the rows, counted against the same limit.
+    /// Returns an empty reservation for data derived from the rows. It counts against the same limit.
     pub fn reserve_beside(&self) -> MemoryReservation {
         self.reservation.new_empty()
     }
 
-    /// Samples in all rows.
+    /// Returns the total number of samples in all rows.
     pub fn points(&self) -> u64 {
         self.points
     }
@@ -76,7 +76,7 @@ impl RowBuffer {
         self.batches[id.batch as usize].row(id.row as usize)
     }
 
-    /// All rows in the order of arrival.
+    /// Returns the IDs of all rows in arrival order.
     pub fn ids(&self) -> impl Iterator<Item = RowId> + '_ {
         (0u32..)
             .zip(&self.batches)

@@ -27,11 +27,11 @@ pub struct BatchBuilder {
     present: Vec<u64>,
     values: Vec<f64>,
     histograms: HistogramColumn,
-    /// Of the row under way.
+    /// The histograms of the row being built.
     row_histograms: HistogramSteps,
 }
 
-/// The `hist` column, which is not begun before there is a histogram.
+/// Builder of the `hist` column. The column is not allocated until the first histogram arrives.
 #[derive(Debug, Default)]
 struct HistogramColumn {
     column: Option<BinaryBuilder>,
@@ -45,7 +45,7 @@ impl BatchBuilder {
             schema: batch_schema(steps),
             steps,
             words: steps.div_ceil(64),
-            // Without room: most batches of short queries are small.
+            // Do not preallocate, because most batches of short queries are small.
             labels: BinaryBuilder::with_capacity(0, 0),
             label_bytes: 0,
             drop_name: BooleanBuilder::with_capacity(0),
@@ -56,7 +56,8 @@ impl BatchBuilder {
         }
     }
 
-    /// Lets `write` fill a row of floats whose bits are all clear, and keeps the row if a bit is set afterwards.
+    /// Calls `write` to fill a new row of floats, in which all presence bits start out clear. The row is discarded if
+    /// no bit is set afterwards.
     pub fn push_with<E>(
         &mut self,
         labels: &[u8],
@@ -66,7 +67,7 @@ impl BatchBuilder {
         self.push_points(labels, drop_name, |mut points| write(points.floats()))
     }
 
-    /// As [`BatchBuilder::push_with`], for floats and native histograms.
+    /// Adds a row like [`BatchBuilder::push_with`], but with both floats and native histograms.
     pub fn push_points<E>(
         &mut self,
         labels: &[u8],
@@ -91,7 +92,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Adds a row as it is, unless no bit is set.
+    /// Appends a row unchanged. A row with no bit set is skipped.
     pub fn push(&mut self, row: Row<'_>) {
         if row.present.iter().all(|word| *word == 0) {
             return;
@@ -108,17 +109,17 @@ impl BatchBuilder {
         self.present.is_empty()
     }
 
-    /// Whether the rows have reached the size of a batch.
+    /// Returns whether the rows have reached the batch size.
     pub fn is_full(&self) -> bool {
         self.bytes() >= BATCH_BYTES
     }
 
-    /// Bytes of the rows so far.
+    /// Returns the size in bytes of the rows added so far.
     pub fn bytes(&self) -> usize {
         (self.present.len() + self.values.len()) * 8 + self.label_bytes + self.histograms.bytes
     }
 
-    /// The batch of all rows so far; the builder is empty afterwards.
+    /// Returns a batch of all rows added so far and leaves the builder empty.
     pub fn finish(&mut self) -> Result<RowBatch> {
         let words = i32::try_from(self.words * 8).expect("checked by batch_schema");
         let list = i32::try_from(self.steps).expect("checked by batch_schema");
@@ -138,7 +139,7 @@ impl BatchBuilder {
 }
 
 impl HistogramColumn {
-    /// Adds the histograms of a row at the steps in `present`, after `rows` rows.
+    /// Appends a row's histograms at the steps set in `present`. `rows` is the number of preceding rows.
     fn push(&mut self, rows: usize, histograms: Option<&HistogramSteps>, present: &[u64]) {
         let histograms = histograms.filter(|histograms| histograms.is_among(present));
         match (histograms, &mut self.column) {

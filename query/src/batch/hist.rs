@@ -1,7 +1,8 @@
-//! The bytes of the `hist` column: which steps of a row are native histograms, and these.
+//! Encoding of the `hist` column, which holds a row's native histograms and the steps that they belong to.
 //!
-//! Little-endian. First the words of a bitmap like `present`, then the histograms by ascending step. A series mostly keeps
-//! its layout (schema, zero threshold, spans, custom bounds) from step to step, so that is written only where it changes.
+//! All numbers are little-endian. A bitmap with the same layout as `present` comes first, followed by the histograms in
+//! ascending step order. The layout of a series (schema, zero threshold, spans, custom bounds) rarely changes between
+//! steps, so it is written only when it changes.
 
 use std::sync::Arc;
 
@@ -12,11 +13,11 @@ use pharos_model::{CounterResetHint, FloatHistogram};
 
 use crate::functions::HistogramSteps;
 
-/// The histogram has the layout of the one before.
+/// Tag of a histogram that has the same layout as the previous one.
 const SAME_LAYOUT: u8 = 0;
 const NEW_LAYOUT: u8 = 1;
 
-/// Appends the histograms at steps that `present` has.
+/// Encodes the histograms at the steps set in `present` and appends them to `out`.
 pub(super) fn encode(steps: &HistogramSteps, present: &[u64], out: &mut Vec<u8>) {
     for (at, present) in present.iter().enumerate() {
         out.extend_from_slice(&(steps.word(at) & present).to_le_bytes());
@@ -74,7 +75,7 @@ fn encode_floats(values: &[f64], out: &mut Vec<u8>) {
     values.iter().for_each(|value| out.extend_from_slice(&value.to_le_bytes()));
 }
 
-/// Reads what [`encode`] wrote for a bitmap of `words` words.
+/// Decodes the output of [`encode`], given a bitmap of `words` words.
 pub(super) fn decode(bytes: &[u8], words: usize) -> Result<HistogramSteps> {
     decode_steps(&mut Reader::new(bytes), words)
         .map_err(|error| internal_datafusion_err!("not the native histograms of a row: {error}"))
@@ -200,7 +201,7 @@ mod tests {
     fn a_layout_that_stays_is_written_once() {
         let two = encoded(&[3, 0]).len();
         let one = encoded(&[1, 0]).len();
-        // A tag, a hint, three totals and three buckets.
+        // The second histogram adds a tag, a hint, three totals and three buckets.
         assert_eq!(two - one, 2 + 6 * 8);
     }
 

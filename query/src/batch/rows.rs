@@ -14,7 +14,7 @@ use crate::functions::HistogramSteps;
 use crate::functions::grid::set_bits;
 use crate::value::Point;
 
-/// Rows of one batch; cloning is cheap.
+/// The rows of one batch. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RowBatch {
     steps: usize,
@@ -23,42 +23,43 @@ pub struct RowBatch {
     drop_name: BooleanArray,
     present: ScalarBuffer<u64>,
     values: ScalarBuffer<f64>,
-    /// For each row; `None` when no row has a histogram.
+    /// The decoded histograms of each row, or `None` if no row has a histogram.
     histograms: Option<Arc<[Option<HistogramSteps>]>>,
     record: RecordBatch,
 }
 
-/// One series.
+/// The labels and per-step values of one series.
 #[derive(Clone, Copy, Debug)]
 pub struct Row<'a> {
     /// Canonical bytes of the label set.
     pub labels: &'a [u8],
     pub drop_name: bool,
-    /// One bit for each step, in words; bits past the last step are clear.
+    /// The presence bitmap, with one bit per step. Bits past the last step are clear.
     pub present: &'a [u64],
     /// One value for each step, undefined where the bit is clear or the step has a histogram.
     pub values: &'a [f64],
-    /// Native histograms; at these steps, if the bit is set, the value is one. `None` when all are floats.
+    /// The native histograms, or `None` if all values are floats. A step listed here holds a histogram if its presence
+    /// bit is set.
     pub histograms: Option<&'a HistogramSteps>,
 }
 
 impl Row<'_> {
-    /// The bits of 64 steps whose value is a float.
+    /// Returns word `at` (64 steps) of the bitmap of steps that hold a float.
     pub fn float_word(&self, at: usize) -> u64 {
         self.present[at] & !self.histograms.map_or(0, |histograms| histograms.word(at))
     }
 
-    /// Steps whose value is a float, ascending.
+    /// Returns the steps that hold a float, in ascending order.
     pub fn float_steps(&self) -> impl Iterator<Item = usize> {
         (0..self.present.len()).flat_map(|at| set_bits(self.float_word(at)).map(move |bit| at * 64 + bit))
     }
 
-    /// Steps whose value is a histogram, ascending, with the histogram.
+    /// Returns the steps that hold a histogram, each with its histogram, in ascending order.
     pub fn histogram_steps(&self) -> impl Iterator<Item = (usize, &Arc<FloatHistogram>)> {
         self.histograms.into_iter().flat_map(|histograms| histograms.among(self.present))
     }
 
-    /// What is at a step whose bit is set.
+    /// Returns the value at `step`, whose presence bit must be set.
     pub fn point(&self, step: usize) -> Point {
         match self.histograms.and_then(|histograms| histograms.get(step)) {
             Some(histogram) => Point::Histogram(Arc::clone(histogram)),
@@ -66,19 +67,19 @@ impl Row<'_> {
         }
     }
 
-    /// Whether a step, if its bit is set, has a histogram.
+    /// Returns whether `step` holds a histogram, assuming that its presence bit is set.
     pub fn is_histogram(&self, step: usize) -> bool {
         self.histograms.is_some_and(|histograms| histograms.has(step))
     }
 
-    /// Whether any value is a histogram.
+    /// Returns whether any value is a histogram.
     pub fn has_histograms(&self) -> bool {
         self.histograms.is_some_and(|histograms| histograms.is_among(self.present))
     }
 }
 
 impl RowBatch {
-    /// A view of a record batch of [`super::batch_schema`].
+    /// Creates a view of a record batch that has the schema of [`super::batch_schema`].
     pub fn new(record: RecordBatch) -> Result<Self> {
         let malformed = || internal_datafusion_err!("not a batch of series rows: {:?}", record.schema());
         let steps = steps_of(&record.schema()).ok_or_else(malformed)?;
@@ -120,13 +121,13 @@ impl RowBatch {
         (0..self.len()).map(|i| self.row(i))
     }
 
-    /// Bytes that the rows keep in memory.
+    /// Returns the memory used by the rows, in bytes.
     pub fn bytes(&self) -> usize {
         let decoded: usize = self.histograms().map(|histogram| histogram.size_bytes()).sum();
         self.record.get_array_memory_size() + decoded
     }
 
-    /// Samples: bits that are set; a histogram weighs as many as take its place.
+    /// Returns the number of samples. A float counts as one sample, and a histogram counts in proportion to its size.
     pub fn points(&self) -> u64 {
         let set: u64 = self.present.iter().map(|word| u64::from(word.count_ones())).sum();
         set + self.histograms().map(|histogram| histogram.size_in_samples() as u64 - 1).sum::<u64>()
@@ -146,7 +147,8 @@ fn decoded_histograms(column: &BinaryArray, words: usize) -> Result<Option<Arc<[
     rows.collect::<Result<Arc<[_]>>>().map(Some)
 }
 
-/// The bitmap words in place, or a copy when the bytes came over a wire and lie at an odd address.
+/// Returns the bitmap as words. The bytes are copied only if they cannot be used in place, for example because they
+/// were received over the network and are unaligned.
 fn aligned_words(bytes: &Buffer) -> ScalarBuffer<u64> {
     if cfg!(target_endian = "little") && bytes.as_ptr().align_offset(align_of::<u64>()) == 0 {
         return ScalarBuffer::new(bytes.clone(), 0, bytes.len() / 8);

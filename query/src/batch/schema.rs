@@ -1,13 +1,14 @@
-//! The arrow schema of a plan edge.
+//! The Arrow schema of a plan edge.
 
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
 
-/// The schema of an edge with `steps` steps.
+/// Returns the schema of an edge with `steps` steps.
 ///
 /// # Panics
-/// If `steps` is beyond what a fixed-size list can hold (2^31); binding a plan to its grid refuses such grids.
+/// Panics if `steps` exceeds the capacity of a fixed-size list (2^31). Such grids are rejected when a plan is bound to
+/// its grid.
 pub fn batch_schema(steps: usize) -> SchemaRef {
     let list = i32::try_from(steps).expect("a grid is checked against STEPS_MAX when the plan is bound");
     let words = i32::try_from(steps.div_ceil(64) * 8).expect("smaller than the list");
@@ -20,7 +21,7 @@ pub fn batch_schema(steps: usize) -> SchemaRef {
     ]))
 }
 
-/// The steps of an edge with this schema; `None` when it is not an edge of ours.
+/// Returns the number of steps of an edge with this schema, or `None` if it is not a schema of series rows.
 pub fn steps_of(schema: &Schema) -> Option<usize> {
     match schema.fields().get(3)?.data_type() {
         DataType::FixedSizeList(_, steps) => usize::try_from(*steps).ok(),

@@ -1,6 +1,7 @@
-//! A word beside the rows: one row without a single bit, which no operator sends, whose labels are the word.
+//! Trailer rows, which carry a message within a stream of rows.
 //!
-//! So what a part of a query has to say when it ends travels with its rows, whatever carries them.
+//! A trailer is a single row with no presence bit set, which no operator ever sends. Its `labels` column holds the
+//! message. The final report of a plan fragment thus travels with its rows, over any transport.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use datafusion::common::Result;
 use super::rows::RowBatch;
 use super::schema::{batch_schema, item_field};
 
-/// The batch that carries `word` on an edge of `steps` steps.
+/// Returns a trailer batch that carries the message `word` on an edge of `steps` steps.
 pub fn trailer_row(steps: usize, word: &[u8]) -> Result<RecordBatch> {
     let list = i32::try_from(steps).expect("checked by batch_schema");
     let words = i32::try_from(steps.div_ceil(64) * 8).expect("checked by batch_schema");
@@ -30,7 +31,7 @@ pub fn trailer_row(steps: usize, word: &[u8]) -> Result<RecordBatch> {
 }
 
 impl RowBatch {
-    /// The word, if the batch is one.
+    /// Returns the message if this batch is a trailer.
     pub fn as_trailer(&self) -> Option<&[u8]> {
         let first = (self.len() == 1).then(|| self.row(0))?;
         first.present.iter().all(|word| *word == 0).then_some(first.labels)

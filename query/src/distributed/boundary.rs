@@ -1,12 +1,14 @@
-//! Where the network boundary lies: as high as exactness permits.
+//! Placement of the network boundary, which is as high in the plan as is possible without changing the result.
 //!
-//! A series lives in one partition and a partition is read by one worker, so what is done to each row by itself may be
-//! done where the row is, and so may the first half of an aggregation whose states merge to what one pass over all rows gives.
-//! The boundary lies where rows of several partitions meet. That is the same place at which a plan of this process alone
-//! gathers its partitions: both plans are made of the same operators, and differ in what carries the rows.
+//! A series belongs to one partition, and one worker reads each partition. Operators that process each row
+//! independently can therefore run on the worker. So can the partial stage of an aggregation whose merged states equal
+//! the result of a single pass over all rows. The boundary is where rows of several partitions are combined. A
+//! single-process plan gathers its partitions at the same point, so both plans have the same operators and differ only
+//! in how rows are transported.
 //!
-//! There is one leaf below each boundary. Scalars that a part below it needs are either made there of constants and times, or were
-//! evaluated before ([`wants_known`]): a scalar of series needs the rows of all workers.
+//! There is exactly one leaf below each boundary. A scalar needed below the boundary is either computed there from
+//! constants and timestamps, or evaluated beforehand ([`wants_known`]), because a scalar derived from series needs the
+//! rows of all workers.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,23 +30,25 @@ use crate::placement::{PlacementSnapshot, WorkerPartitions};
 use crate::plan::{Op, Scan, TopKKind};
 use crate::source::{SelectRequest, partitions_of};
 
-/// Operators below a boundary, one above the other: twice as many messages are nested, of which protobuf reads a hundred.
+/// Maximum depth of the operators below a boundary. Each operator adds two levels of message nesting, and the protobuf
+/// decoder accepts 100 levels.
 const PART_DEPTH_MAX: usize = 32;
-/// Of them, those of a scalar.
+/// The part of that depth that is reserved for a scalar input.
 const SCALAR_DEPTH_MAX: usize = 8;
 
-/// How an operator takes the rows of its first input.
+/// How an operator consumes the rows of its first input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InputScope {
-    /// It has none, and reads series.
+    /// The operator has no such input and reads series from storage.
     Leaf,
-    /// One by one.
+    /// The operator processes each row independently.
     Each,
-    /// One by one, and where the query is: it sends many times what it takes, or to several places.
+    /// The operator processes each row independently but runs on the coordinator, because its output is many times
+    /// larger than its input or goes to several consumers.
     EachHere,
-    /// In parts, whose results are then taken together.
+    /// The operator processes subsets of the rows separately and then merges the partial results.
     Parts,
-    /// All at once, or it has none.
+    /// The operator needs all rows at once, or has no input.
     All,
 }
 
@@ -53,18 +57,18 @@ impl InputScope {
         match op {
             Op::Scan(_) | Op::Raw { .. } => Self::Leaf,
             Op::Map { .. } | Op::Relabel(_) | Op::RangeOverSubquery { .. } => Self::Each,
-            // The hash of a row says whether it stays.
+            // A row's hash alone decides whether it is selected.
             Op::AggregateK { kind: TopKKind::LimitRatio, .. } => Self::Each,
             Op::Repeat | Op::Share(_) => Self::EachHere,
             Op::Aggregate { .. } | Op::Absent { .. } => Self::Parts,
-            // The pick of the picks of all partitions is the pick of all rows.
+            // Selecting from the per-partition selections gives the same result as selecting from all rows.
             Op::AggregateK { kind: TopKKind::Topk | TopKKind::Bottomk | TopKKind::Limitk, .. } => Self::Parts,
             _ => Self::All,
         }
     }
 }
 
-/// Whether the rows of a node are on workers.
+/// Returns whether a node's output rows are produced on workers.
 fn is_spread_node(node: &QueryNode) -> bool {
     match InputScope::of(&node.op) {
         InputScope::Leaf => true,
@@ -73,7 +77,7 @@ fn is_spread_node(node: &QueryNode) -> bool {
     }
 }
 
-/// Whether some of a node's work is done on workers.
+/// Returns whether some of a node's work is done on workers.
 fn can_run_remotely(node: &QueryNode) -> bool {
     is_spread_node(node) || InputScope::of(&node.op) == InputScope::Parts && first(node).is_some_and(is_spread_node)
 }
@@ -82,14 +86,14 @@ fn first(node: &QueryNode) -> Option<&QueryNode> {
     node.inputs.first().and_then(QueryNode::of)
 }
 
-/// Whether a plan reads series at all.
+/// Returns whether a plan reads any series.
 pub(crate) fn reads_series(plan: &LogicalPlan) -> bool {
     QueryNode::of(plan)
         .is_some_and(|node| InputScope::of(&node.op) == InputScope::Leaf || node.inputs.iter().any(reads_series))
 }
 
-/// Whether an input of a node has to be known before the node is sent to workers: a scalar of series, or one that is too
-/// large to be sent.
+/// Returns whether an input of a node must be evaluated before the node is sent to workers. This is the case for a
+/// scalar that depends on series or whose plan is too deep to send.
 pub(crate) fn wants_known(node: &QueryNode, input: usize) -> bool {
     let is_scalar = input > 0 || InputScope::of(&node.op) == InputScope::Leaf;
     let scalar = &node.inputs[input];
@@ -100,8 +104,10 @@ fn is_cheap(plan: &LogicalPlan, depth: usize) -> bool {
     depth > 0 && plan.inputs().iter().all(|input| is_cheap(input, depth - 1))
 }
 
-/// The shares that a leaf's matchers leave something to read for. Two at least: a boundary between one task and one other
-/// is taken out, and the leaf would be read where the query is.
+/// Returns the workers' shares, restricted to the partitions that can match the leaf's matchers.
+///
+/// The list is padded with idle shares to at least two entries. A boundary between two single tasks would be optimized
+/// away, and the leaf would then run on the coordinator.
 pub(crate) fn shares_of(query: &QueryContext, op: &Op) -> Vec<WorkerPartitions> {
     let all = query.snapshot.as_ref().map_or(&[][..], PlacementSnapshot::shares);
     let may_match = partitions_of_leaf(query, op);
@@ -114,7 +120,7 @@ pub(crate) fn shares_of(query: &QueryContext, op: &Op) -> Vec<WorkerPartitions> 
     shares
 }
 
-/// The partitions that can have what a leaf reads.
+/// Returns the partitions that can contain series that a leaf selects.
 fn partitions_of_leaf(query: &QueryContext, op: &Op) -> Range<usize> {
     let (Op::Scan(Scan { selector, .. }) | Op::Raw { selector, .. }) = op else { unreachable!("{op} is no leaf") };
     let (tenant, matchers) = (query.tenant.clone(), selector.matchers.clone());
@@ -131,7 +137,7 @@ fn partitions_of_leaf(query: &QueryContext, op: &Op) -> Range<usize> {
     partitions_of(&*query.source, &request)
 }
 
-/// Whether the rows of a physical plan are on workers.
+/// Returns whether the output rows of a physical plan are produced on workers.
 pub(crate) fn is_spread(plan: &Arc<dyn ExecutionPlan>) -> bool {
     if plan.is::<DistributedLeafExec>() {
         return true;
@@ -140,16 +146,16 @@ pub(crate) fn is_spread(plan: &Arc<dyn ExecutionPlan>) -> bool {
     passes_on && plan.children().first().is_some_and(|input| is_spread(input))
 }
 
-/// Whether another operator fits above a plan that is on workers.
+/// Returns whether another operator can be added above a plan that runs on workers without exceeding the depth limit.
 pub(crate) fn has_space(plan: &Arc<dyn ExecutionPlan>) -> bool {
     fn depth(plan: &Arc<dyn ExecutionPlan>) -> usize {
         1 + plan.children().first().map_or(0, |input| depth(input))
     }
-    // Above may come a pick, its gathering, the pick of the picks, and the head of the part.
+    // Up to four more nodes may follow: a top-k selection, a coalesce, a second selection and the fragment root.
     depth(plan) + 4 + SCALAR_DEPTH_MAX < PART_DEPTH_MAX
 }
 
-/// All rows in one partition, where they are.
+/// Coalesces all rows into one partition without crossing the network.
 pub(crate) fn together(plan: &Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> {
     match plan.output_partitioning().partition_count() {
         1 => Arc::clone(plan),
@@ -157,7 +163,7 @@ pub(crate) fn together(plan: &Arc<dyn ExecutionPlan>) -> Arc<dyn ExecutionPlan> 
     }
 }
 
-/// All rows in one partition, here.
+/// Coalesces all rows into one partition on the coordinator.
 pub(crate) fn collect_at_coordinator(
     plan: &Arc<dyn ExecutionPlan>,
     query: Option<&QueryContext>,
@@ -168,7 +174,7 @@ pub(crate) fn collect_at_coordinator(
     }
 }
 
-/// Puts the boundary above a plan.
+/// Adds the network boundary above a plan.
 fn cross(plan: &Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<Arc<dyn ExecutionPlan>> {
     let shares = shares_below(plan)?;
     let fragment = Arc::new(FragmentExec::new(Arc::clone(plan), Settings::of(query), query.resolution));
@@ -176,7 +182,7 @@ fn cross(plan: &Arc<dyn ExecutionPlan>, query: &QueryContext) -> Result<Arc<dyn 
     Ok(together(&(Arc::new(ReceiveExec::new(boundary, shares.into())) as Arc<dyn ExecutionPlan>)))
 }
 
-/// What each task of a part reads with its leaf, in their order.
+/// Returns the share that each task's leaf reads, in task order.
 pub(crate) fn shares_below(plan: &Arc<dyn ExecutionPlan>) -> Result<Vec<WorkerPartitions>> {
     let mut shares = Vec::new();
     plan.apply(|node| {
@@ -192,7 +198,7 @@ pub(crate) fn shares_below(plan: &Arc<dyn ExecutionPlan>) -> Result<Vec<WorkerPa
     }
 }
 
-/// The leaf that a task of a part runs, where that is another for each.
+/// Returns the variant of a distributed leaf that the given task runs, or `None` if `plan` is not such a leaf.
 pub(crate) fn leaf_of(plan: &Arc<dyn ExecutionPlan>, task: usize) -> Option<&Arc<dyn ExecutionPlan>> {
     plan.downcast_ref::<DistributedLeafExec>()?.variants().get(task)
 }

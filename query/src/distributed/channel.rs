@@ -1,4 +1,4 @@
-//! How the coordinator of a query reaches its workers, and what becomes of an error on the way.
+//! Channels from the coordinator of a query to its workers, and the mapping of transport errors to query errors.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,17 +22,18 @@ use crate::error::QueryError;
 use crate::error::fail;
 use crate::placement::WorkerId;
 
-/// Where channels to workers come from: [`super::InProcess`] for those here, a transport for those elsewhere.
+/// A source of channels to workers: [`super::InProcess`] for local workers, or a transport for remote ones.
 #[async_trait]
 pub trait Channels: fmt::Debug + Send + Sync {
-    /// A channel to a worker. Asked for once for each request: connections are kept by whoever makes them.
+    /// Returns a channel to a worker. It is called once per request, so the implementation is responsible for reusing
+    /// connections.
     async fn channel(&self, worker: &WorkerId) -> Result<Box<dyn WorkerChannel>>;
-    /// Asks a worker something beside the parts of plans: brings the bytes to its [`super::Worker::answer`], and back what that returns.
+    /// Sends a request other than a plan fragment to the worker's [`super::Worker::answer`] and returns the response.
     async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>>;
 }
 
-/// Puts the worker's name on whatever goes wrong between here and there: a query's own errors come in the trailers of its
-/// streams ([`super::trailer`]), so that all others are the worker's, or the way's.
+/// A channel resolver that attributes every channel error to the worker. The query's own errors arrive in stream
+/// trailers ([`super::trailer`]), so any other error comes from the worker or the transport.
 #[derive(Debug)]
 pub(crate) struct WithWorkerName(pub(crate) Arc<dyn Channels>);
 
@@ -50,7 +51,7 @@ fn lost(worker: &WorkerId) -> impl Fn(DataFusionError) -> DataFusionError + Send
     move |error| fail(error_of(&worker, &error))
 }
 
-/// An error on the way to a worker and back, as the worker's.
+/// Converts an error in communicating with a worker into a query error that names the worker.
 pub(super) fn error_of(worker: &WorkerId, error: &DataFusionError) -> QueryError {
     let reason = match QueryError::from_datafusion(error, 0) {
         QueryError::Internal(text) => text,

@@ -1,4 +1,4 @@
-//! Our nodes of the physical plan as bytes. DataFusion writes the tree and its own nodes.
+//! Serialization of this crate's physical plan nodes. DataFusion serializes the tree structure and its own nodes.
 
 use std::sync::Arc;
 
@@ -14,30 +14,31 @@ use crate::plan::{Op, Param, Read, STEPS_MAX};
 use crate::resolution::Resolution;
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 
-/// Raised when an operator begins to mean something else: nodes of different versions run in one cluster while it is upgraded, and
-/// then refuse each other's plans rather than answer them wrongly.
+/// Version of the plan encoding. Increment it when the meaning of an operator changes. During a rolling upgrade, nodes
+/// of different versions then reject each other's plans instead of returning wrong results.
 const VERSION: u8 = 2;
 
-/// Parts that a leaf is read in: far more than a node has cores.
+/// Maximum number of execution partitions of a leaf. It is far above the number of cores of a node.
 const PARTITIONS_MAX: usize = 1 << 12;
 
-/// A node without its inputs.
+/// A plan node without its inputs.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Node {
     Operator(Operator),
     Fragment(Settings),
-    /// One that may read downsampled data files. Since protocol 6.
+    /// A fragment that may read downsampled data files. Added in protocol version 6.
     DownsampledFragment(Settings, Resolution),
 }
 
-/// [`Resolution`] as every release knows it.
+/// The wire form of [`Resolution`], limited to the variants that every release can decode.
 enum WireResolution {
     Raw,
     Auto,
     UpTo(i64),
 }
 
-/// [`Resolution::Step`] is a bound that no copy keeps, so that a release which does not know it reads all samples.
+/// The bound that encodes [`Resolution::Step`]. No downsampled file satisfies it, so a release that does not know this
+/// variant reads raw samples.
 const BY_STEP_MS: i64 = -1;
 
 impl WireFormat for Resolution {
@@ -66,7 +67,7 @@ wire_enum!(WireResolution { 0 = Raw, 1 = Auto, 2 = UpTo(resolution_ms) });
 wire_struct!(Operator { op, stage, grid, span, partitions, share });
 wire_enum!(Stage { 0 = Whole, 1 = Partial, 2 = Combine, 3 = Final });
 
-/// The codec of [`OperatorExec`] and of the heads of fragments.
+/// The codec for [`OperatorExec`] and fragment root nodes.
 #[derive(Debug)]
 pub(crate) struct PlanCodec;
 
@@ -135,10 +136,10 @@ pub(super) fn decode(mut bytes: &[u8]) -> Result<Node, WireError> {
     }
 }
 
-/// Refuses what an operator takes for granted about itself and its inputs.
+/// Rejects a decoded operator that violates the assumptions that execution makes about it and its inputs.
 fn check(operator: &Operator, inputs: &[Arc<dyn ExecutionPlan>]) -> Result<()> {
     let Operator { op, grid, partitions, .. } = operator;
-    // The grid first: states are a few times as long.
+    // Check the grid first, because `steps` multiplies its length for rows of aggregation states.
     if grid.n > STEPS_MAX || operator.steps() > STEPS_MAX || !(1..=PARTITIONS_MAX).contains(partitions) {
         return internal_err!("{op} for {} steps in {partitions} partitions", grid.n);
     }
@@ -158,7 +159,7 @@ fn check(operator: &Operator, inputs: &[Arc<dyn ExecutionPlan>]) -> Result<()> {
     if own == *partitions { Ok(()) } else { internal_err!("{op} in {partitions} partitions over {own}") }
 }
 
-/// Inputs that an operator has besides its parameters.
+/// Returns the number of inputs that an operator needs, not counting its parameters.
 fn least_inputs(op: &Op) -> usize {
     match op {
         Op::Constant(_) | Op::Time | Op::Values(_) | Op::Empty | Op::Scan(_) | Op::Raw { .. } => 0,
@@ -167,7 +168,7 @@ fn least_inputs(op: &Op) -> usize {
     }
 }
 
-/// The inputs that parameters name.
+/// Returns the indexes of the inputs that an operator's parameters refer to.
 fn params(op: &Op) -> impl Iterator<Item = usize> + '_ {
     let params = match op {
         Op::Scan(scan) => match &scan.read {

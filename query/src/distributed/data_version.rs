@@ -1,9 +1,9 @@
-//! What kept answers rely on, when samples may be on workers.
+//! Data versions that validate cached results when samples may be read on workers.
 //!
-//! Each worker notes changes to the samples that it has, from when it was asked to: replicas of a partition apply the same log,
-//! but not at the same moment, so what one has noted says nothing about what another has read. A kept answer is therefore
-//! right only as long as the same processes answer for the same partitions; what was read elsewhere, or before a restart, counts as
-//! changed altogether.
+//! Each worker tracks changes to its own samples, starting when it is first asked to. Replicas of a partition apply the
+//! same Raft log, but not at the same moment, so the changes that one has tracked say nothing about what another has
+//! read. A cached result is therefore valid only while the same processes serve the same partitions. Data that was read
+//! on another worker, or before a restart, counts as entirely changed.
 
 use std::sync::Arc;
 
@@ -16,16 +16,16 @@ use crate::error::QueryError;
 use crate::placement::{PlacementSnapshot, WorkerPartitions};
 use crate::source::{Revision, TrackedRange};
 
-/// The state of all samples that an answer was made of.
+/// The version of all samples that a result was computed from.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DataVersion {
-    /// Of the node's own.
+    /// The revision of this node's own samples.
     Here(Revision),
-    /// Of those of each worker.
+    /// The revision of each worker's samples.
     Workers(Arc<[WorkerVersion]>),
 }
 
-/// What one worker has noted for its share.
+/// The revision that one worker reported for its share.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WorkerVersion {
     share: WorkerPartitions,
@@ -33,7 +33,7 @@ pub struct WorkerVersion {
 }
 
 impl DataVersion {
-    /// Bytes that it takes besides itself.
+    /// Returns the heap memory used, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         match self {
             Self::Here(revision) => revision.memory_bytes(),
@@ -48,14 +48,14 @@ impl WorkerVersion {
     }
 }
 
-/// A basis, and where samples have changed since an earlier one.
+/// A data version, and the time ranges in which samples have changed since an earlier version.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TrackedVersion {
     pub basis: DataVersion,
     pub changed: Vec<TimeRange>,
 }
 
-/// Asks all workers of a snapshot to note changes from now on.
+/// Starts change tracking on all workers of a snapshot, and collects their changes since the version `since`.
 pub(crate) async fn track_changes_on_workers(
     channels: &dyn Channels,
     snapshot: &PlacementSnapshot,
@@ -84,7 +84,8 @@ pub(crate) async fn track_changes_on_workers(
     Ok(TrackedVersion { basis: DataVersion::Workers(of_workers.into()), changed })
 }
 
-/// What each share has noted before; `None` where that was not the same worker for the same partitions.
+/// Returns the earlier revision of each share, or `None` for a share that does not have the same worker and partitions
+/// as before.
 fn earlier_of<'a>(since: &'a DataVersion, shares: &[WorkerPartitions]) -> Vec<Option<&'a WorkerRevision>> {
     let known = match since {
         DataVersion::Workers(known) => &known[..],

@@ -1,5 +1,4 @@
-//! Everything that this node reads of what another one says about a query, in one place for those who look for bytes that it cannot
-//! stand.
+//! Fuzzing entry point for all query messages that this node decodes from other nodes.
 
 use std::fmt::Debug;
 
@@ -9,11 +8,11 @@ use super::worker_request::{self, WorkerRequest, WorkerResponse};
 use crate::value::Series;
 use crate::wire::{WireError, WireFormat};
 
-/// Reads bytes as whoever gets them would: a node of a plan, a trailer, a request, a response, or the samples of a series, as the first
-/// byte says. Whether they are that.
+/// Decodes bytes as their receiver would, and returns whether they are valid. The first byte selects the type: a plan
+/// node, a trailer, a request, a response, or the samples of a series.
 ///
 /// # Panics
-/// When they are, and do not come back as they were once they are written again.
+/// Panics if the bytes are valid but the decoded value does not survive a round trip.
 pub fn read(bytes: &[u8]) -> bool {
     match bytes.split_first() {
         Some((0, bytes)) => round_trips(bytes, codec::decode, Node::to_versioned_bytes),
@@ -33,7 +32,7 @@ fn round_trips<T: Debug>(
     let Ok(value) = decode(bytes) else { return false };
     let written = encode(&value);
     let again = decode(&written).expect("what was written can be read");
-    // Not its bytes, which have a longer form too; and floats may be no number.
+    // Compare the debug output, because a value can have several encodings and floats can be NaN.
     assert_eq!(format!("{again:?}"), format!("{value:?}"));
     true
 }
@@ -61,10 +60,10 @@ mod tests {
     use crate::source::{Revision, SelectRequest, TrackedRange};
     use crate::value::HistogramSample;
 
-    /// What the fuzzer begins with: a line each, in the escapes of printf's `%b`.
+    /// The fuzzer's seed inputs, one per line, escaped as for printf's `%b`.
     const SEEDS: &str = include_str!("../../../tests/fuzz/seeds/query_part.txt");
 
-    /// Expressions whose operators are all that there are.
+    /// Expressions that together use every operator.
     const EXPRESSIONS: &[&str] = &[
         "topk by (a) (2, sum by (a, b) (rate({x=~\"a.*\"}[5m] offset 1m)) + 3) * on (a) group_left (b) clamp_max(y @ 7, 1)",
         "histogram_quantile(0.9, sum without (i) (increase(h[1m]))) or label_replace(x, \"a\", \"$1\", \"b\", \"(.*)\")",
@@ -84,7 +83,7 @@ mod tests {
         [vec![kind], bytes].concat()
     }
 
-    /// Something of each kind.
+    /// Returns encoded examples of every message type.
     fn examples() -> Vec<Vec<u8>> {
         let mut found = Vec::new();
         for text in EXPRESSIONS {
@@ -162,7 +161,7 @@ mod tests {
                     damaged[at] ^= 1 << bit;
                     read(&damaged);
                 }
-                // A length that there is no room for, and the largest number.
+                // Insert a length that exceeds the input, and the largest possible number.
                 for long in [&[0xff, 0xff, 0xff, 0x7f][..], &[0xff; 9]] {
                     read(&[&bytes[..at], long, &bytes[at..]].concat());
                     read(&[&bytes[..at], long].concat());

@@ -1,7 +1,8 @@
-//! The head of the part of a plan that a worker runs, and all that the worker is told about the query.
+//! The root node of a fragment, the part of a plan that a worker runs, and the query settings that are sent with it.
 //!
-//! Where the plan is made it is a plain node. Where it runs it makes the query's context there, and ends every stream of rows
-//! with a trailer ([`super::trailer`]), an error too: so what comes over the boundary does not depend on what carries it.
+//! On the coordinator, the root is a passive plan node. On the worker, it creates the query context and ends every
+//! stream of rows with a trailer ([`super::trailer`]). Errors are sent as trailers too, so the data that crosses the
+//! boundary does not depend on the transport.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -34,20 +35,20 @@ use crate::resolution::Resolution;
 use crate::source::SeriesSource;
 use crate::wire::{WireFormat, wire_struct};
 
-/// Batches of a partition that are made before they are taken.
+/// Number of batches that a partition produces ahead of its consumer.
 const BATCHES_AHEAD: usize = 1;
 
-/// A query as a worker gets to know it.
+/// The query settings that are sent to a worker.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Settings {
     tenant: String,
     samples_max: u64,
     memory_bytes_max: usize,
-    /// How long the query may still run: nodes do not share a clock.
+    /// The remaining time until the deadline. It is relative because nodes do not share a clock.
     time_left_ms: u64,
     type_and_unit_labels: bool,
     use_start_timestamps: bool,
-    /// The query's grid, when reads are counted for each of its steps.
+    /// The query's grid, if samples read are counted per step.
     counted_grid: Option<Grid>,
     measures: bool,
 }
@@ -63,13 +64,13 @@ wire_struct!(Settings {
     measures,
 });
 
-/// What a worker has of its own: the extension of DataFusion's session that makes it one.
+/// A worker's local resources. It is stored as an extension in the worker's DataFusion session.
 pub struct WorkerContext {
     pub source: Arc<dyn SeriesSource>,
     pub clock: Arc<dyn Clock>,
-    /// Pays for all parts of queries.
+    /// The memory budget that all fragments are charged to.
     pub memory: MemoryBudget,
-    /// The version in force of the protocol between nodes.
+    /// Returns the version of the inter-node protocol that is in effect.
     pub protocol: Box<dyn Fn() -> u32 + Send + Sync>,
 }
 
@@ -112,7 +113,7 @@ impl Settings {
     }
 }
 
-/// The head of a part of a plan.
+/// The root node of a plan fragment.
 #[derive(Debug)]
 pub(super) struct FragmentExec {
     input: Arc<dyn ExecutionPlan>,
@@ -121,19 +122,19 @@ pub(super) struct FragmentExec {
     running: OnceLock<Arc<Running>>,
 }
 
-/// What the partitions of a fragment share while it runs.
+/// State shared by the partitions of a running fragment.
 #[derive(Debug)]
 struct Running {
     worker_context: Arc<WorkerContext>,
     query: Arc<QueryContext>,
-    /// Whose figures are reported at the end.
+    /// The plan whose operator statistics are reported at the end, if they were requested.
     measured: Option<Arc<dyn ExecutionPlan>>,
     task: Arc<TaskContext>,
-    /// Partitions that have not ended.
+    /// The number of partitions that have not finished.
     open: AtomicUsize,
 }
 
-/// One partition under way.
+/// A running partition of a fragment.
 struct Partition {
     running: Arc<Running>,
     rows: Option<RowStream>,
@@ -141,7 +142,8 @@ struct Partition {
     has_ended: Arc<AtomicBool>,
 }
 
-/// Whoever takes the batches of a partition. When this is dropped before the end of the rows, nobody waits for the fragment.
+/// The consumer side of a partition. Dropping it before the end of the rows cancels the fragment, because its result is
+/// no longer needed.
 struct ConsumerGuard {
     running: Arc<Running>,
     records: SendableRecordBatchStream,
@@ -180,7 +182,7 @@ impl FragmentExec {
 }
 
 impl Partition {
-    /// The next batch to send; the trailer at the end of the rows, then nothing.
+    /// Returns the next batch to send. After the last rows it returns the trailer, and then `None`.
     async fn next(&mut self) -> Result<Option<RecordBatch>> {
         let Some(rows) = &mut self.rows else { return Ok(None) };
         let word = match rows.try_next().await {
@@ -198,7 +200,8 @@ impl Partition {
 }
 
 impl Running {
-    /// What there is to say at the end of a partition: all of it at the end of the last.
+    /// Returns the report for a partition that has finished. The last partition to finish carries the full report, and
+    /// the others an empty one.
     fn report(&self) -> QueryReport {
         let is_last = self.open.fetch_sub(1, Ordering::AcqRel) == 1;
         if !is_last {
@@ -217,7 +220,7 @@ impl Running {
     }
 }
 
-/// What the operators of a plan gave, a node before its inputs.
+/// Appends the statistics of a plan's operators in pre-order.
 fn add_figures(plan: &Arc<dyn ExecutionPlan>, figures: &mut Vec<OperatorStats>) {
     if plan.is::<OperatorExec>() {
         figures.push(plan.metrics().map(|metrics| measured(&metrics)).unwrap_or_default());
@@ -263,13 +266,13 @@ impl ExecutionPlan for FragmentExec {
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let running = self.running(&task)?;
         let steps = steps_of(&self.schema()).ok_or_else(|| fail(QueryError::Internal("not rows of series".into())))?;
-        // An error at the start is one at the end of no rows.
+        // An error at startup is reported as the trailer of an empty stream.
         let rows = rows(&self.input, partition, &running.task, &running.query)
             .unwrap_or_else(|error| futures::stream::once(std::future::ready(Err(error))).boxed());
         let has_ended = Arc::new(AtomicBool::new(false));
         let mut partition =
             Partition { running: Arc::clone(&running), rows: Some(rows), steps, has_ended: Arc::clone(&has_ended) };
-        // On a task of its own, so that whoever takes the batches is not busy when it is to hear that nobody wants them.
+        // Produce batches on a separate task, so that the consumer stays free to notice cancellation.
         let mut made = RecordBatchReceiverStream::builder(self.schema(), BATCHES_AHEAD);
         let sender = made.tx();
         made.spawn(async move {

@@ -1,4 +1,4 @@
-//! Channels to the workers of this process, alone or beside a transport to all others.
+//! Channels to workers in this process, optionally combined with a transport to remote workers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::error::QueryError;
 use crate::error::fail;
 use crate::placement::WorkerId;
 
-/// Workers of this process: the node's own, and those of tests.
+/// The workers in this process: the node's own worker, or those of a test.
 #[derive(Clone, Debug, Default)]
 pub struct InProcess {
     workers: BTreeMap<WorkerId, Worker>,
@@ -50,7 +50,7 @@ impl Channels for InProcess {
     }
 }
 
-/// Workers of this process, and all others by another way.
+/// Channels that reach local workers directly and all other workers through a transport.
 #[derive(Clone, Debug)]
 pub struct LocalAndRemote {
     pub near: InProcess,
@@ -74,7 +74,8 @@ impl Channels for LocalAndRemote {
     }
 }
 
-/// The plan goes through its bytes as if it were sent, so that it means the same here as elsewhere; rows are handed over.
+/// A channel to a local worker. The plan is serialized as if it were sent, so that it behaves the same as on a remote
+/// worker. Rows are passed without serialization.
 struct InProcessChannel {
     worker: Worker,
 }

@@ -1,20 +1,23 @@
-//! Common subexpressions that are evaluated once for each of their consumers after all, because their series are on workers.
+//! Inlining of common subexpressions that are cheaper to evaluate once per consumer because their series are on
+//! workers.
 //!
-//! What [`Op::Share`] marks is evaluated once, where the query is: its rows cross the boundary a single time. But if every consumer only
-//! aggregates the rows, it is far less to run the first half of each aggregation on the workers: `sum(x) / count(x)` brings the
-//! states of two aggregations, and reads `x` twice where it lies. As soon as one consumer needs the rows themselves, they come anyway,
-//! and all consumers use them.
+//! A subexpression marked by [`Op::Share`] is evaluated once and shared on the coordinator, so its rows cross the
+//! boundary once. If every consumer only aggregates the rows, running the partial stage of each aggregation on the
+//! workers transfers far less data. For example, `sum(x) / count(x)` then reads `x` twice on the workers and transfers
+//! the states of two aggregations. If any consumer needs the rows themselves, they must be transferred anyway, and all
+//! consumers share them.
 
 use hashbrown::HashSet;
 
 use super::boundary::InputScope;
 use crate::plan::{Op, Plan};
 
-/// Takes the [`Op::Share`] from above each subexpression that all consumers reduce on the workers.
+/// Removes the [`Op::Share`] node above each subexpression that all consumers aggregate on the workers.
 pub(crate) fn inline_shared(plan: Plan) -> Plan {
     let mut candidates = HashSet::new();
     shared_ids(&plan, &mut candidates);
-    // What is below a subexpression that stays shared is not reduced on workers, so one may rule out another.
+    // Nothing below a subexpression that stays shared is aggregated on workers, so ruling out one candidate can rule
+    // out another.
     while !candidates.is_empty() {
         let mut needed = HashSet::new();
         rows_needed(&plan, false, &candidates, &mut needed);
@@ -33,8 +36,8 @@ fn shared_ids(plan: &Plan, found: &mut HashSet<u32>) {
     plan.inputs.iter().for_each(|input| shared_ids(input, found));
 }
 
-/// Finds those of the candidates whose rows some consumer needs. `is_reduced` says that the rows of a node go one by one into the first
-/// half of an aggregation.
+/// Adds to `needed` the candidates whose rows some consumer needs. `is_reduced` means that the node's rows flow through
+/// per-row operators only, into a partial aggregation.
 fn rows_needed(plan: &Plan, is_reduced: bool, candidates: &HashSet<u32>, needed: &mut HashSet<u32>) {
     let first_is_reduced = match (InputScope::of(&plan.op), &plan.op) {
         (InputScope::Parts, _) => true,
@@ -53,7 +56,7 @@ fn rows_needed(plan: &Plan, is_reduced: bool, candidates: &HashSet<u32>, needed:
     }
 }
 
-/// Whether the rows of a node are on workers once the candidates are inlined.
+/// Returns whether a node's rows are produced on workers once the candidates are inlined.
 fn is_on_workers(plan: &Plan, candidates: &HashSet<u32>) -> bool {
     match (InputScope::of(&plan.op), &plan.op) {
         (InputScope::Leaf, _) => true,
@@ -85,7 +88,7 @@ mod tests {
         usize::from(matches!(plan.op, Op::Share(_))) + plan.inputs.iter().map(consumers).sum::<usize>()
     }
 
-    /// Places that share something, and those that do when series are on workers.
+    /// Checks the number of consumers of shared subexpressions before and after inlining.
     fn check(text: &str, before: usize, after: usize) {
         let parsed = parse_expr(text, &ParserOptions::ALL).unwrap();
         let Query::Rows(plan) = lower(&parsed, &SETTINGS).unwrap().query else { panic!("{text} has rows") };
@@ -93,7 +96,7 @@ mod tests {
         assert_eq!(consumers(&plan), before, "{text}");
         let inlined = inline_shared(plan);
         assert_eq!(consumers(&inlined), after, "{text}");
-        // Nothing else becomes possible by it.
+        // The pass is idempotent.
         assert_eq!(inline_shared(inlined.clone()), inlined, "{text}");
     }
 
@@ -115,9 +118,9 @@ mod tests {
         check("x + x", 2, 2);
         check("sum(x) / quantile(0.5, x)", 2, 2);
         check("sum(x) / count(x) + on () group_right () x", 3, 3);
-        // Without the rows of `x` the other consumers cannot have `abs(x)` there.
+        // `x` stays shared on the coordinator, so the other consumers cannot compute `abs(x)` on the workers.
         check("sum(abs(x)) / count(abs(x)) + on () group_right () x", 5, 5);
-        // A part apart from that is none the worse.
+        // An independent subexpression is still inlined.
         check("sum(x) / x + on () group_left () (sum(y) / count(y))", 4, 2);
     }
 

@@ -1,4 +1,5 @@
-//! Where the rows of workers come in: takes the trailers out of their streams, and holds the samples for whoever reads on.
+//! The coordinator's side of a boundary. It strips the trailers from the workers' streams and counts the received
+//! samples against the query's sample limit.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,24 +23,25 @@ use crate::exec::context::{QueryContext, evaluations_of};
 use crate::placement::{WorkerId, WorkerPartitions};
 use crate::wire::WireFormat;
 
-/// Above a boundary, with the partitions of all workers one after the other.
+/// The plan node above a boundary. Its partitions are those of all workers, concatenated.
 #[derive(Debug)]
 pub(crate) struct ReceiveExec {
     input: Arc<dyn ExecutionPlan>,
-    /// What each task reads, in their order.
+    /// The share that each task reads, in task order.
     shares: Arc<[WorkerPartitions]>,
-    /// What the operators of each task gave. The same for all copies: the plan that is run is one of the plan that was made.
+    /// The operator statistics of each task. All copies of this node share them, because the plan that is executed is a
+    /// copy of the plan that was built.
     figures: Arc<Mutex<Vec<Vec<OperatorStats>>>>,
 }
 
-/// The rows of one partition of a worker.
+/// The incoming rows of one partition of a worker.
 struct Received {
     records: Option<SendableRecordBatchStream>,
     worker: WorkerId,
     task: usize,
     figures: Arc<Mutex<Vec<Vec<OperatorStats>>>>,
     query: Arc<QueryContext>,
-    /// As how many evaluations what was read counts.
+    /// The number of evaluations that the samples read are counted for.
     evaluations: u32,
 }
 
@@ -53,14 +55,15 @@ impl ReceiveExec {
         partition / (self.input.output_partitioning().partition_count() / self.shares.len())
     }
 
-    /// The tasks that have something to read, with what that is; the first one if there is none.
+    /// Returns the tasks that have partitions to read, with their shares. If there are none, returns the first task.
     pub(crate) fn working(&self) -> Vec<(usize, WorkerPartitions)> {
         let all = || self.shares.iter().cloned().enumerate();
         let working: Vec<_> = all().filter(|(_, share)| !share.partitions.is_empty()).collect();
         if working.is_empty() { all().take(1).collect() } else { working }
     }
 
-    /// What the operators of a task gave, a node before its inputs; nothing before it has ended, or when nobody asked for it.
+    /// Returns a task's operator statistics in pre-order. The list is empty until the task has finished, or if
+    /// statistics were not requested.
     pub(crate) fn figures(&self, task: usize) -> Vec<OperatorStats> {
         self.figures.lock()[task].clone()
     }

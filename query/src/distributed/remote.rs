@@ -1,13 +1,13 @@
-//! Channels to workers elsewhere, over any transport of bytes.
+//! Channels to remote workers over any byte transport.
 //!
-//! Two kinds of streams go from a worker to who asks it, each begun by one request ([`Request`]):
-//! - a *plan*'s says in one piece that the worker has the plan, and lasts until whoever asked drops it, with which the worker
-//!   forgets the plan;
-//! - a *task*'s are the batches of one partition of a plan, as Arrow's stream format has them, in frames.
+//! A worker sends two kinds of streams to the coordinator, each opened by one `Request`:
+//! - A *plan* stream sends one chunk to confirm that the worker has the plan. It stays open until the coordinator drops
+//!   it, and the worker then discards the plan.
+//! - A *task* stream carries the batches of one partition of a plan, in Arrow's IPC stream format, split into frames.
 //!
-//! A transport carries the bytes in order. It may cut pieces and join them, and need not bring empty ones.
+//! A transport delivers the bytes in order. It may split and merge chunks, and may omit empty ones.
 //!
-//! An error ends a stream. What is lost on the way cannot be taken for the end of an answer: see [`super::trailer`].
+//! An error ends a stream. A truncated stream cannot be mistaken for a complete result: see [`super::trailer`].
 
 mod message;
 #[cfg(test)]
@@ -40,22 +40,23 @@ use crate::error::fail;
 use crate::placement::WorkerId;
 use crate::wire::WireFormat;
 
-/// Bytes in pieces, or the reason why no more come.
+/// A stream of byte chunks. An error gives the reason why the stream ended.
 pub type ByteStream = BoxStream<'static, Result<Bytes, String>>;
 
-/// A plan was taken.
+/// The response that confirms that a plan was accepted.
 const ACCEPTED: &[u8] = b"1";
 
-/// Takes bytes to a worker and brings bytes back: a node's connections to its peers. An error is the reason in words.
+/// A byte transport to workers, implemented by a node's connections to its peers. Errors are human-readable strings.
 #[async_trait]
 pub trait Transport: fmt::Debug + Send + Sync {
-    /// Brings a question to [`Worker::answer`], and back what that returns.
+    /// Sends a request to [`Worker::answer`] and returns the response.
     async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>, String>;
-    /// Brings a request to [`Worker::serve`], and back its pieces, in their order. Dropped here, they are dropped there.
+    /// Sends a request to [`Worker::serve`] and returns the response chunks in order. Dropping the stream also drops it
+    /// on the worker.
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String>;
 }
 
-/// Workers that a transport reaches.
+/// Channels to the workers that a transport can reach.
 #[derive(Clone, Debug)]
 pub struct Remote(pub Arc<dyn Transport>);
 
@@ -91,7 +92,7 @@ impl WorkerChannel for RemoteChannel {
         let request = Request::Plan(PlanRequest::new(&headers, request, task)?);
         let mut pieces = self.transport.stream(&self.worker, request.to_bytes()).await.map_err(to_text)?;
         pieces.try_next().await.map_err(to_text)?.ok_or_else(|| exec_datafusion_err!("it did not take the plan"))?;
-        // Ends with the query, dropped or not, because the sender of these messages does.
+        // This task ends when the query finishes or is dropped, because the sender of `messages` is then dropped.
         tokio::spawn(async move {
             messages.for_each(|_| future::ready(())).await;
             drop(pieces);
@@ -111,7 +112,7 @@ impl WorkerChannel for RemoteChannel {
         }
         let partitions = request.target_partition_start..request.target_partition_end;
         let tasks = partitions.map(|partition| Request::Task(TaskRequest::new(&request, partition)).to_bytes());
-        // Each partition is read at its own pace.
+        // Each partition gets its own stream, so that it has its own backpressure.
         let stream = |request| self.transport.stream(&self.worker, request);
         let streams = future::try_join_all(tasks.map(stream)).await.map_err(to_text)?;
         Ok(streams.into_iter().map(|pieces| rows::read(pieces).boxed()).collect())
@@ -127,7 +128,8 @@ fn to_text(reason: String) -> DataFusionError {
 }
 
 impl Worker {
-    /// Does what a [`Transport`] has brought. Dropping the pieces gives up.
+    /// Handles a streaming request that a [`Transport`] has delivered. Dropping the returned stream cancels the
+    /// request.
     pub async fn serve(&self, request: &[u8]) -> Result<ByteStream, String> {
         let served = match Request::from_bytes(request).map_err(|error| error.to_string())? {
             Request::Plan(request) => self.take_plan(request).await,

@@ -55,7 +55,7 @@ fn settings(time: EvalTime) -> (Settings, Grid) {
     (settings, grid)
 }
 
-/// The plans of an expression, with the grids they are bound to.
+/// Returns the plan of an expression and the grid that it is bound to.
 pub(super) fn plans(expr: &Expr, time: EvalTime) -> Option<(Plan, Grid)> {
     let (settings, grid) = settings(time);
     let plan = match lower(expr, &settings).ok()?.query {
@@ -76,7 +76,7 @@ fn context(snapshot: Option<PlacementSnapshot>) -> Arc<QueryContext> {
     Arc::new(query)
 }
 
-/// The physical plan of a plan in one process.
+/// Returns the single-process physical plan of a plan.
 pub(super) fn physical(plan: &Plan, grid: Grid) -> Arc<dyn ExecutionPlan> {
     let bound = logical::bind(plan, grid, 1 << 20).unwrap();
     let session = Session::new(2, 2).unwrap();
@@ -87,7 +87,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap().block_on(future)
 }
 
-/// All operators of a plan.
+/// Returns the debug representation of every operator in a plan.
 fn operators(plan: &Arc<dyn ExecutionPlan>) -> Vec<String> {
     let own = plan.downcast_ref::<OperatorExec>().map(|operator| format!("{:?}", operator.operator()));
     own.into_iter().chain(plan.children().into_iter().flat_map(operators)).collect()
@@ -134,7 +134,7 @@ fn damaged_plans_are_refused_or_are_other_plans() {
         nodes.extend(inputs.iter().cloned());
         let mut bytes = Vec::new();
         if PlanCodec.try_encode(node, &mut bytes, &converter).is_err() {
-            // One of DataFusion's own.
+            // Skip DataFusion's own nodes.
             continue;
         }
         assert!(decode(&bytes, &inputs).is_ok());
@@ -146,7 +146,7 @@ fn damaged_plans_are_refused_or_are_other_plans() {
                 let _ = decode(&damaged, &inputs);
             }
         }
-        // An operator without its inputs is none.
+        // An operator whose inputs are missing is rejected.
         assert!(inputs.is_empty() || decode(&bytes, &[]).is_err());
     }
 }
@@ -155,7 +155,7 @@ fn worker(name: &str) -> WorkerId {
     WorkerId::new(name).unwrap()
 }
 
-/// The plan of an expression over two workers, one line for each node. Nothing is run.
+/// Plans an expression over two workers without running it, and returns one line per node.
 fn over_two_workers(text: &str) -> String {
     let (plan, grid) = plans(&parse_expr(text, &ParserOptions::ALL).unwrap(), EvalTime::Instant { at_ms: 0 }).unwrap();
     let bound = logical::bind(&inline_shared(plan), grid, 1 << 20).unwrap();
@@ -178,7 +178,7 @@ fn over_two_workers(text: &str) -> String {
 
 const BOUNDARY: [&str; 4] = ["CoalescePartitionsExec", "Receive", "NetworkCoalesceExec", "Fragment"];
 
-/// Whether the plan is these nodes, one below the other.
+/// Asserts that the plan is a chain of the nodes `above`, the boundary, and the nodes `below`.
 fn check_chain(text: &str, above: &[&str], below: &[&str]) {
     let chain = std::iter::once(&"DistributedExec").chain(above).chain(&BOUNDARY).chain(below);
     let want: Vec<String> = chain.enumerate().map(|(depth, node)| format!("{}{node}", " ".repeat(depth))).collect();
@@ -198,7 +198,7 @@ fn the_boundary_lies_where_rows_of_partitions_meet() {
     let seen = ["Absent:Combine", "CoalescePartitionsExec", "Absent:Partial", "DistributedLeafExec"];
     check_chain("absent(x)", &["Absent:Final"], &seen);
     check_chain("limit_ratio(0.5, x)", &[], &["AggregateK", "DistributedLeafExec"]);
-    // Those need all rows of a group.
+    // These operators need all rows of a group.
     for (text, above) in [
         ("quantile(0.5, x)", "Quantile"),
         ("count_values(\"v\", x)", "CountValues"),
@@ -207,7 +207,7 @@ fn the_boundary_lies_where_rows_of_partitions_meet() {
     ] {
         check_chain(text, &[above], &["DistributedLeafExec"]);
     }
-    // Copies are made after the way, not before.
+    // Values are repeated above the boundary, not below it.
     let range = "x @ 10";
     let (plan, _) = plans(&parse_expr(range, &ParserOptions::ALL).unwrap(), EvalTime::Instant { at_ms: 0 }).unwrap();
     assert_eq!(plan.op, Op::Repeat);
@@ -249,11 +249,11 @@ fn a_leaf_that_one_worker_can_answer_asks_no_other() {
     assert_eq!(shares(leaf).len(), 2);
     let [asked, idle] = &shares(one)[..] else { panic!("two tasks") };
     assert_eq!((asked.partitions.len(), idle.partitions.len()), (1, 0));
-    // The second task only keeps the boundary.
+    // The second task exists only to keep the boundary.
     assert_eq!(asked.worker, idle.worker);
 }
 
-/// `m{i="0"}`, `m{i="1"}`, ... with the value of their index each 10 s over 100 s.
+/// Returns the series `m{i="0"}`, `m{i="1"}`, ..., each with its index as the value, sampled every 10 s for 100 s.
 fn series(count: usize) -> MemorySource {
     let source = MemorySource::new(6);
     for i in 0..count {
@@ -307,7 +307,7 @@ fn remarks_and_counts_come_over_the_boundary() {
 #[test]
 fn limits_hold_on_both_sides_of_the_boundary() {
     let samples = EngineOptions { max_samples: 100, ..EngineOptions::default() };
-    // Three series fit on a worker, a hundred do not fit where the query was asked.
+    // Three series fit within the limit on a worker, but a hundred do not fit on the coordinator.
     for text in ["quantile(0.5, m)", "sum(m)", "m"] {
         let (own, theirs) = (alone(series(100), samples.clone()), spread(series(100), samples.clone()));
         let [own, theirs] =
@@ -330,7 +330,7 @@ fn what_reads_no_series_needs_no_worker() {
     assert_eq!(sum.value, Value::Scalar(Sample { ts: 1_000, value: 2.0 }));
     let error = range(&engine, "m").unwrap_err();
     assert_eq!(error.to_string(), "worker nobody: it is not a worker of this process");
-    // Nor does a node that has all of them itself.
+    // A node that holds all partitions itself does not contact workers either.
     let own = FixedPlacement { replicas: vec![vec![worker("own")]; 6], local_worker: Some(worker("own")) };
     let engine = alone(series(2), EngineOptions::default());
     let engine = engine.with_workers(Arc::new(own), Arc::new(InProcess::default())).unwrap();
@@ -361,7 +361,7 @@ fn an_expression_deeper_than_a_plan_may_be_is_cut_in_two() {
     }
 }
 
-/// A source that hands out its first partition for ever, and knows how many selections are alive.
+/// A source that returns its first partition endlessly and counts the selections that are open.
 #[derive(Debug)]
 struct Endless {
     inner: MemorySource,
@@ -460,7 +460,7 @@ fn dropping_a_query_stops_its_workers() {
     });
 }
 
-/// Says when a stream of batches from a worker is given up.
+/// Channels that report when a stream of batches from a worker is dropped.
 #[derive(Debug)]
 struct Watched {
     inner: InProcess,
@@ -544,14 +544,14 @@ fn a_workers_work_that_does_not_wait_ends_where_it_is() {
             assert!(futures::poll!(&mut query).is_pending());
             tokio::task::block_in_place(|| gate.wait());
             drop(query);
-            // The part with the series, and the one that is there for the boundary.
+            // Two streams are dropped: the task that reads the series, and the idle task that keeps the boundary.
             tokio::task::block_in_place(|| (0..2).for_each(|_| gives_up.recv().unwrap()));
             assert_eq!(gate.open(), 1, "{text}");
         });
     }
 }
 
-/// A source that cannot read.
+/// A source whose reads always fail.
 #[derive(Debug)]
 struct Broken;
 
@@ -574,7 +574,7 @@ impl SeriesSource for Broken {
     }
 }
 
-/// An engine over one partition: worker `a` cannot read it, and `b`, if it holds it too, can.
+/// Returns an engine over one partition. Worker `a` fails to read it, and worker `b` can read it if it is a replica.
 fn over_broken(replicas: &[&str]) -> Engine {
     let whole = MemorySource::new(1);
     whole.append(&LabelSet::from_pairs([("__name__", "m")]), [Sample { ts: 0, value: 3.0 }]);

@@ -1,4 +1,4 @@
-//! What a part of a query says when it ends: how it went, and what its user should know besides the rows.
+//! The trailer that a fragment sends at the end of each stream: its outcome, annotations and statistics.
 
 use crate::error::QueryError;
 use crate::exec::context::PHASES;
@@ -8,19 +8,21 @@ use crate::placement::{WorkerId, WorkerPartitions};
 use crate::plan::PlanEstimate;
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 
-/// How a stream of rows ended. One that says nothing was cut off.
+/// The outcome of a stream of rows. A stream that ends without a trailer was truncated.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum StreamTrailer {
     Done(QueryReport),
     Failed(Failure),
-    /// As `Done`, with the resolution of the coarsest data file that was read. Said to who may ask for downsampled ones.
+    /// Like `Done`, with the resolution of the coarsest data file that was read. It is sent only to coordinators that
+    /// allow downsampled reads.
     Downsampled(QueryReport, i64),
 }
 
-/// Until this version of the protocol between nodes is in force, a worker without memory is one in trouble.
+/// The protocol version that added `Failure::Busy`. Until it is in effect, a worker that is out of memory reports
+/// itself as broken.
 const BUSY_SINCE: u32 = 3;
 
-/// A [`QueryError`] on its way.
+/// The wire form of a [`QueryError`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     Execution(String),
@@ -28,9 +30,10 @@ pub(super) enum Failure {
     Canceled(Phase),
     TooManySamples(Phase),
     MemoryLimit(usize),
-    /// The worker's own trouble rather than the query's.
+    /// A failure of the worker, not of the query.
     Broken(String),
-    /// Other queries have the worker's memory, of so many bytes. Said since protocol [`BUSY_SINCE`].
+    /// Other queries have exhausted the worker's memory budget, whose size in bytes is given. Sent since protocol
+    /// version [`BUSY_SINCE`].
     Busy(usize),
 }
 
@@ -39,7 +42,7 @@ pub(super) enum Failure {
 pub(super) struct Phase(&'static str);
 
 impl Failure {
-    /// An error for nodes that read this version of the protocol.
+    /// Converts an error into a form that nodes with the given protocol version can decode.
     pub(super) fn from_error(error: QueryError, protocol: u32) -> Self {
         match error {
             QueryError::Parse(text) | QueryError::Execution(text) => Self::Execution(text),
@@ -49,12 +52,13 @@ impl Failure {
             QueryError::MemoryLimit { limit_bytes } => Self::MemoryLimit(limit_bytes),
             QueryError::Memory(MemoryError::Busy { limit_bytes }) if protocol >= BUSY_SINCE => Self::Busy(limit_bytes),
             QueryError::Memory(error @ MemoryError::TooMuch { .. }) => Self::Execution(error.to_string()),
-            // Whatever else there is says that something is broken there.
+            // Any other error means that the worker is broken.
             broken => Self::Broken(broken.to_string()),
         }
     }
 
-    /// What is wrong with the query is said as if it had run here; only a worker's own trouble names it.
+    /// Converts the failure back into a query error. Errors of the query look as if it had run locally. Only failures
+    /// of the worker itself name the worker.
     pub(super) fn of(self, worker: &WorkerId) -> QueryError {
         match self {
             Self::Execution(text) => QueryError::Execution(text),

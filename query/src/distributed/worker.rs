@@ -1,4 +1,4 @@
-//! A node as one that runs parts of queries for others.
+//! The worker, which runs plan fragments for the coordinators of queries.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::exec::unknown_partition;
 use crate::memory::MemoryBudget;
 use crate::source::{ChangesSince, SeriesSource, estimate};
 
-/// Runs parts of queries over the partitions that it holds. Cheap to clone.
+/// A worker that runs plan fragments over the partitions that its node holds. Cheap to clone.
 #[derive(Clone)]
 pub struct Worker {
     pub(super) inner: datafusion_distributed::Worker,
@@ -30,18 +30,18 @@ impl std::fmt::Debug for Worker {
 }
 
 impl Worker {
-    /// A worker by itself, with as much memory as it likes.
+    /// Creates a standalone worker without a memory limit.
     pub fn new(source: Arc<dyn SeriesSource>, clock: Arc<dyn Clock>, incarnation: u64) -> Self {
         let (memory, protocol) = (MemoryBudget::unlimited(), Box::new(|| u32::MAX));
         Self::at(WorkerContext { source, clock, memory, protocol }, incarnation)
     }
 
-    /// A worker over the series of a node. A query's limits come with its plan. `incarnation` is drawn anew for each start of the process:
-    /// what has been noted of changes to samples does not outlive it.
+    /// Creates a worker over the series of a node. The limits of each query arrive with its plan. `incarnation` must be
+    /// different for each start of the process, because tracked changes to samples do not survive a restart.
     pub fn at(worker_context: WorkerContext, incarnation: u64) -> Self {
         let worker_context = Arc::new(worker_context);
         let of_sessions = Arc::clone(&worker_context);
-        // Made once: a session is asked for with every part of every query.
+        // Build the base state once, because every fragment of every query needs a session.
         let base = bare_state();
         let session = move |mut query: WorkerQueryContext| {
             let mut state = base.clone();
@@ -53,7 +53,8 @@ impl Worker {
         Self { inner: datafusion_distributed::Worker::from_session_builder(session), worker_context, incarnation }
     }
 
-    /// Answers what [`super::Channels::ask`] has brought; an error is an answer too. Dropping the future gives up.
+    /// Handles a request that was sent with [`super::Channels::ask`]. Errors are encoded in the response. Dropping the
+    /// future cancels the request.
     pub async fn answer(&self, question: &[u8]) -> Vec<u8> {
         let answered = match decode(question) {
             Ok(question) => self.answer_to(question).await,
@@ -87,7 +88,7 @@ impl Worker {
         }
     }
 
-    /// Refuses partitions that there are not.
+    /// Rejects partitions that do not exist.
     fn check(&self, partitions: &[usize]) -> Result<(), QueryError> {
         let count = self.worker_context.source.partitions();
         match partitions.iter().find(|partition| **partition >= count) {
@@ -97,7 +98,7 @@ impl Worker {
     }
 }
 
-/// A session without DataFusion's rules and functions: none is needed to run a plan of our operators.
+/// Returns a session state without DataFusion's rules and functions, which this crate's operators do not need.
 fn bare_state() -> SessionState {
     SessionStateBuilder::new()
         .with_analyzer_rules(Vec::new())

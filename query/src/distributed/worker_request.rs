@@ -1,4 +1,4 @@
-//! What a worker is asked besides to run parts of plans: short questions with short answers, which travel as bytes.
+//! Small unary requests to workers (everything except running fragments), their responses, and their wire encoding.
 
 use datafusion::common::DataFusionError;
 use pharos_model::{TenantId, TimeRange};
@@ -11,14 +11,14 @@ use crate::placement::{WorkerId, WorkerPartitions};
 use crate::source::{Estimate, Revision, SelectRequest, TrackedRange};
 use crate::wire::{WireError, WireFormat, wire_enum, wire_struct};
 
-/// Raised when a question or an answer begins to mean something else.
+/// Version of the encoding. Increment it when the meaning of a request or response changes.
 const VERSION: u8 = 1;
 
 #[derive(Clone, Debug)]
 pub(super) enum WorkerRequest {
-    /// To have changes noted, and which there were since an earlier answer.
+    /// Starts tracking changes, and returns the changes since the revision of an earlier response.
     TrackChanges { tracked: TrackedRange, since: Option<WorkerRevision> },
-    /// What reading from some partitions is reckoned to take.
+    /// Estimates the cost of reading from the given partitions.
     Estimate { request: SelectRequest, partitions: Vec<usize> },
 }
 
@@ -29,10 +29,11 @@ pub(super) enum WorkerResponse {
     Failed(Failure),
 }
 
-/// A state of a worker's series.
+/// A revision of a worker's series.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct WorkerRevision {
-    /// Of the worker: its revisions mean nothing to another process, that of the same worker after a restart included.
+    /// Identifies the worker process. A revision is meaningless to any other process, including the same worker after a
+    /// restart.
     pub incarnation: u64,
     pub revision: Revision,
 }
@@ -46,7 +47,8 @@ wire_struct!(PartitionVersion { head, files });
 wire_struct!(TimeRange { start_ms, end_ms });
 wire_struct!(Estimate { series, samples, bytes });
 
-/// What an estimate depends on: whether start timestamps are wanted makes no difference to it, and it is of all samples.
+/// Encodes only the fields that an estimate depends on. Start timestamps do not affect an estimate, and estimates
+/// always cover raw samples.
 impl WireFormat for SelectRequest {
     fn encode(&self, out: &mut Vec<u8>) {
         let Self { tenant, matchers, range, newest_only, totals_only, start_timestamps: _, downsampling: _ } = self;
@@ -94,7 +96,7 @@ pub(super) fn decode<T: WireFormat>(mut bytes: &[u8]) -> Result<T, WireError> {
     }
 }
 
-/// Asks a worker. Whatever is wrong with the answer is the worker's.
+/// Sends a request to a worker. Transport and decoding errors are attributed to the worker.
 pub(super) async fn ask(
     channels: &dyn Channels,
     worker: &WorkerId,
@@ -109,7 +111,7 @@ pub(super) async fn ask(
     }
 }
 
-/// What a worker reckons reading its share to take.
+/// Returns a worker's estimate of the cost of reading its share.
 pub(crate) async fn estimate_on_worker(
     channels: &dyn Channels,
     share: &WorkerPartitions,
@@ -122,7 +124,7 @@ pub(crate) async fn estimate_on_worker(
     }
 }
 
-/// An answer to another question.
+/// Returns the error for a response that does not match the request.
 pub(super) fn unexpected_response(worker: &WorkerId) -> QueryError {
     QueryError::Worker { worker: worker.clone(), reason: "it answers what it was not asked".into() }
 }

@@ -1,4 +1,5 @@
-//! The queries that an engine has under way: who asked what, since when, and a way to end one. The last slow ones are remembered.
+//! The registry of an engine's active queries, with their origin and start time. It supports cancellation and keeps a
+//! history of recent slow queries.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,25 +16,25 @@ use crate::error::QueryError;
 use crate::exec::QueryContext;
 use crate::exec::context::{PHASE_EVALUATION, PHASE_QUEUE};
 
-/// A query that takes so long is remembered, whatever becomes of it.
+/// A query that takes at least this long is recorded as slow, regardless of its outcome.
 const SLOW_QUERY_MIN: Duration = Duration::from_secs(1);
-/// How many of them are, and how much of the text of each.
+/// Limits on the number of slow queries recorded and on the length of each query text.
 const SLOW_QUERIES_MAX: usize = 100;
 const SLOW_QUERY_BYTES_MAX: usize = 16 << 10;
 
-/// A query that was slow, as it was at its end.
+/// A slow query, in its final state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SlowQuery {
     pub query: ActiveQuery,
     pub ended_ms: TimestampMs,
-    /// Missing where it has answered.
+    /// The error, or `None` if the query succeeded.
     pub error: Option<String>,
 }
 
-/// A query that is under way, as seen from outside.
+/// A snapshot of an active query.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ActiveQuery {
-    /// Of this engine, from 1.
+    /// The query's sequence number within this engine, starting at 1.
     pub number: u64,
     pub tenant: String,
     pub query: String,
@@ -41,9 +42,9 @@ pub struct ActiveQuery {
     pub end_ms: TimestampMs,
     /// `None` for an instant query.
     pub step_ms: Option<i64>,
-    /// Since it came.
+    /// The time since the query arrived.
     pub took: Duration,
-    /// Whether it has had its turn; else it waits for others to end, or for memory.
+    /// Whether the query is running. Otherwise it is waiting for a concurrency slot or for memory.
     pub runs: bool,
     /// Samples read so far on this node.
     pub samples: u64,
@@ -57,7 +58,7 @@ pub(super) struct ActiveQueries(Arc<Mutex<Entries>>);
 struct Entries {
     last: u64,
     by_number: BTreeMap<u64, Arc<Entry>>,
-    /// The newest first.
+    /// Recent slow queries, newest first.
     slow: VecDeque<SlowQuery>,
 }
 
@@ -69,14 +70,15 @@ struct Entry {
     started: Duration,
     origin: Option<Arc<QueryOrigin>>,
     clock: Arc<dyn Clock>,
-    /// The samples that it has read, or why it has failed. Missing until its end, and where its client has left.
+    /// The number of samples read, or the error. It is `None` until the query finishes, and stays `None` if the client
+    /// disconnects.
     outcome: Mutex<Option<Result<u64, String>>>,
     runs: AtomicBool,
     context: Mutex<Weak<QueryContext>>,
     end: Notify,
 }
 
-/// A query's place in the list, as long as it lives.
+/// A guard that keeps a query in the list of active queries until it is dropped.
 pub(super) struct Listed {
     all: Arc<Mutex<Entries>>,
     number: u64,
@@ -110,18 +112,18 @@ impl ActiveQueries {
         Listed { all: Arc::clone(&self.0), number, entry }
     }
 
-    /// The oldest first.
+    /// Returns the active queries, oldest first.
     pub(super) fn list(&self, now: Duration) -> Vec<ActiveQuery> {
         let entries = self.0.lock();
         entries.by_number.iter().map(|(number, entry)| entry.seen(*number, now)).collect()
     }
 
-    /// The newest first.
+    /// Returns the recent slow queries, newest first.
     pub(super) fn slow(&self) -> Vec<SlowQuery> {
         self.0.lock().slow.iter().cloned().collect()
     }
 
-    /// Whether it was there.
+    /// Cancels a query and returns whether it was active.
     pub(super) fn cancel(&self, number: u64) -> bool {
         let entry = self.0.lock().by_number.get(&number).cloned();
         entry.inspect(|entry| entry.end.notify_one()).is_some()
@@ -159,22 +161,22 @@ impl Entry {
 }
 
 impl Listed {
-    /// It has read so many samples, or has failed.
+    /// Records the number of samples that the query read, or its error.
     pub(super) fn set_outcome(&self, outcome: Result<u64, &QueryError>) {
         *self.entry.outcome.lock() = Some(outcome.map_err(ToString::to_string));
     }
 
-    /// Its turn has come, or is over because it waits for memory.
+    /// Records whether the query holds a concurrency slot. A query releases its slot while it waits for memory.
     pub(super) fn set_runs(&self, runs: bool) {
         self.entry.runs.store(runs, Ordering::Relaxed);
     }
 
-    /// From now on its samples are counted there.
+    /// Sets the context from which the query's sample count is read.
     pub(super) fn set_context(&self, context: &Arc<QueryContext>) {
         *self.entry.context.lock() = Arc::downgrade(context);
     }
 
-    /// Waits for the query, unless somebody has it end.
+    /// Runs the query until it finishes or is canceled.
     pub(super) async fn unless_canceled<T>(
         &self,
         query: impl Future<Output = Result<T, QueryError>>,

@@ -1,4 +1,5 @@
-//! Answers range queries from the results cache as far as it goes, evaluates the rest, and keeps what will not change.
+//! Range query evaluation through the results cache. It uses the cached steps, evaluates the missing ones, and caches
+//! the steps that are not expected to change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,15 +20,18 @@ use crate::results_cache::{
 };
 use crate::value::Value;
 
-/// Samples younger than this are not relied on: they are still coming in. Answers are right without it, since changes are noted however
-/// late they come, and whatever the out-of-order window; but each takes what is kept of its time.
+/// Steps that depend on samples younger than this are not cached, because such samples are still arriving. Correctness
+/// does not depend on this delay, since changes are tracked however late they arrive and for any out-of-order window.
+/// But each change invalidates the cached steps for its time.
 const SETTLED_AFTER_MS: i64 = 5 * 60_000;
-/// Nobody's dashboard looks farther from the epoch, and up to here sums with times do not overflow.
+/// Queries further than this from the epoch are not cached. No real query gets there, and time arithmetic within this
+/// bound cannot overflow.
 const TIME_MAX_MS: i64 = i64::MAX / 4;
-/// Stretches that are evaluated one by one; where more are missing, everything from the first to the last is.
+/// Maximum number of gaps that are evaluated separately. If there are more, the whole range from the first gap to the
+/// last is evaluated.
 const GAPS_MAX: usize = 2;
 
-/// What is kept, by whom it is asked for. The lock is held for look-ups alone.
+/// The cached results by query key. The lock is held only to access the entries, never during evaluation.
 #[derive(Debug)]
 pub(super) struct ResultsCache {
     kept: Mutex<ExtentLru>,
@@ -36,7 +40,7 @@ pub(super) struct ResultsCache {
 }
 
 impl ResultsCache {
-    /// Its memory is part of that for queries, who get it when they need it.
+    /// Creates a cache that is charged to the query memory budget and evicts entries when queries need the memory.
     pub(super) fn new(bytes_max: usize, budget: &MemoryBudget, metrics: Metrics) -> Arc<Self> {
         let memory = budget.account(MemoryKind::ResultsCache);
         let cache = Arc::new(Self { kept: Mutex::new(ExtentLru::new(bytes_max)), memory, metrics });
@@ -45,7 +49,8 @@ impl ResultsCache {
         cache
     }
 
-    /// Keeps an entry in place of that which it follows, unless queries need the memory.
+    /// Inserts an entry, replacing the previous one for the key. Evicts entries if the memory budget cannot cover the
+    /// growth.
     fn insert(&self, key: Key, entry: Entry) {
         let mut kept = self.kept.lock();
         let before = kept.bytes();
@@ -74,21 +79,21 @@ impl GivesBack for ResultsCache {
     }
 }
 
-/// A query whose answer may be kept step by step.
+/// A query whose result can be cached per step.
 struct CacheableQuery {
     key: Key,
-    /// Rewritten.
+    /// The plan after the rewrite passes.
     plan: Plan,
     reach: InputRange,
     steps: Steps,
-    /// Up to which time samples are relied on.
+    /// The time up to which samples are considered settled.
     until_ms: TimestampMs,
-    /// The steps that depend on no others.
+    /// The steps that depend only on settled samples.
     settled: Steps,
 }
 
 impl QueryRun<'_> {
-    /// The answer, and how long putting it in order took.
+    /// Returns the query result and the time spent sorting it.
     pub(super) async fn answer(
         &self,
         tree: &Expr,
@@ -108,7 +113,7 @@ impl QueryRun<'_> {
 
     fn keepable(&self, tree: &Expr, query: &Query) -> Option<CacheableQuery> {
         let Query::Rows(plan) = query else { return None };
-        // What `step()` is depends on whether there is more than one step.
+        // The value of `step()` depends on whether there is more than one step.
         let has_steps = self.times.start_ms < self.times.end_ms;
         let is_exact = matches!(self.options.resolution, Resolution::Raw | Resolution::Auto);
         if !is_exact || self.options.bypass_cache || self.options.per_step_stats || !has_steps || !is_of_each_step(tree)
@@ -163,7 +168,7 @@ impl QueryRun<'_> {
             sorting += sorted_in;
         }
 
-        // Nobody could say of which steps the remarks are.
+        // Results with annotations are not cached, because annotations cannot be attributed to steps.
         if context.annotations.is_empty() {
             let fresh: Vec<_> = computed.iter().filter_map(|extent| until(extent, settled.last_ms)).collect();
             if !fresh.is_empty() {
@@ -172,7 +177,7 @@ impl QueryRun<'_> {
             }
         }
         let begun = self.now();
-        // What was computed is paid for; what comes from the cache is a copy.
+        // The computed series are already charged to the query. Those from the cache are copied, so charge them here.
         let copied = used.iter().map(extent_bytes).sum();
         context
             .hold_for_answer(copied)
@@ -193,7 +198,7 @@ impl QueryRun<'_> {
     }
 }
 
-/// What is to be evaluated.
+/// Returns the step ranges that must be evaluated.
 fn missing_ranges(known: &[Extent], steps: Steps) -> Vec<Steps> {
     let missing = extents::missing(known, steps);
     match (missing.first(), missing.last()) {
@@ -206,7 +211,7 @@ fn range_of(steps: Steps) -> TimeRange {
     TimeRange::new(steps.first_ms, steps.last_ms)
 }
 
-/// The steps of an extent at or before a time.
+/// Returns the part of an extent with the steps at or before `until_ms`.
 fn until(extent: &Extent, until_ms: TimestampMs) -> Option<Extent> {
     Some(extents::cut(extent, extent.steps.until(until_ms)?))
 }

@@ -1,4 +1,4 @@
-//! Shows how a query is evaluated: its operators with what they are reckoned to give and, when it is run, what they gave.
+//! Query explanation: the operator tree with estimated output sizes and, if the query is run, measured ones.
 
 mod tree;
 
@@ -21,23 +21,23 @@ use crate::plan::PlanEstimate;
 use crate::source::{Estimate, SelectRequest, estimate, partitions_of};
 use crate::value::{Series, Value};
 
-/// What is to be explained.
+/// A request to explain a query.
 #[derive(Clone, Copy, Debug)]
 pub struct ExplainRequest<'a> {
     pub text: &'a str,
     pub times: ExplainTimes,
-    /// Whether the query is run, and measured.
+    /// Whether to run the query and measure it.
     pub analyze: bool,
 }
 
-/// When the query would be evaluated.
+/// The evaluation times of the query to explain.
 #[derive(Clone, Copy, Debug)]
 pub enum ExplainTimes {
     Instant(TimestampMs),
     Range(QueryRange),
 }
 
-/// A query's plan, and what the query had to say if it was run.
+/// A query's plan and its annotations.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Explanation {
     pub plan: Explained,
@@ -45,7 +45,7 @@ pub struct Explanation {
     pub infos: Vec<String>,
 }
 
-/// An operator with those it takes its rows from.
+/// An operator and its input operators.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Explained {
     pub operator: &'static str,
@@ -53,12 +53,12 @@ pub struct Explained {
     pub estimated: PlanEstimate,
     /// `None` unless the query was run.
     pub measured: Option<OperatorTotals>,
-    /// The same of each worker; empty for what runs where the query was asked.
+    /// The statistics per worker. Empty for operators that run on the coordinator.
     pub workers: Vec<OnWorker>,
     pub children: Vec<Explained>,
 }
 
-/// Figures of an operator on one worker.
+/// The statistics of an operator on one worker.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OnWorker {
     pub worker: WorkerId,
@@ -67,7 +67,7 @@ pub struct OnWorker {
 }
 
 impl Engine {
-    /// Plans an expression, and runs it if that is asked for, within the limits of a query. Dropping the future cancels it.
+    /// Plans an expression and, if requested, runs it within the usual query limits. Dropping the future cancels it.
     pub async fn explain(
         &self,
         tenant: &TenantId,
@@ -94,7 +94,8 @@ impl Engine {
 }
 
 impl QueryRun<'_> {
-    /// As a query is run: once more when a worker is lost, or this node cannot tell, without that one.
+    /// Explains the query. As with a normal query, if a worker is lost or the local read fails, it retries once without
+    /// that node.
     async fn explain(&self, analyze: bool) -> Result<Explanation, QueryError> {
         let (_, lowered) = self.lowered()?;
         let first = self.explain_on(&lowered, self.snapshot(&[])?, analyze).await;
@@ -135,12 +136,12 @@ impl QueryRun<'_> {
         Ok(Explanation { plan, warnings, infos })
     }
 
-    /// What a query asks its source for.
+    /// Returns the select requests that a query sends to its source.
     pub(super) fn requests(&self, prepared: &PlannedQuery, query: &QueryContext) -> Vec<SelectRequest> {
         self.reads(prepared, query).into_iter().map(|read| read.request).collect()
     }
 
-    /// What is read, in the order of the plan.
+    /// Returns the query's reads in plan order.
     fn reads(&self, prepared: &PlannedQuery, query: &QueryContext) -> Vec<Read> {
         match prepared {
             PlannedQuery::Rows(rows) => reads(&rows.physical, self.tenant),
@@ -170,7 +171,7 @@ impl QueryRun<'_> {
     }
 }
 
-/// A query without operators.
+/// Returns the explanation of a query that has no operators.
 fn leaf(prepared: &PlannedQuery, estimated: PlanEstimate, answered: Option<(&Value, Duration)>) -> Explained {
     let measured =
         answered.map(|(value, took)| OperatorTotals { figures: figures(value), seconds: took.as_secs_f64() });

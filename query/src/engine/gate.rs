@@ -1,4 +1,4 @@
-//! Lets so many queries run at a time; the others wait for their turn, in order.
+//! The limit on concurrent queries. Queries above the limit wait in FIFO order.
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -12,7 +12,7 @@ impl Gate {
         Self { permits: Semaphore::new(permits.clamp(1, Semaphore::MAX_PERMITS)) }
     }
 
-    /// Waits for a permit. It is free again when it is dropped, and so is one waited for when the wait is.
+    /// Waits for a permit. Dropping the permit releases it, and dropping the future leaves the queue.
     pub(super) async fn enter(&self) -> SemaphorePermit<'_> {
         self.permits.acquire().await.expect("the gate is never closed")
     }

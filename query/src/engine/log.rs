@@ -1,4 +1,4 @@
-//! Who asks queries, and who is told of each that has ended.
+//! The query log interface, and the origin of a query.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::error::QueryError;
 use crate::value::QueryStats;
 
-/// Where a query comes from, in Prometheus' words.
+/// The origin of a query, with the field names that Prometheus uses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum QueryOrigin {
@@ -24,7 +24,7 @@ pub enum QueryOrigin {
     },
 }
 
-/// A query that has ended.
+/// A finished query.
 #[derive(Debug)]
 pub struct EndedQuery<'a> {
     pub query: &'a str,
@@ -36,7 +36,7 @@ pub struct EndedQuery<'a> {
     pub outcome: Result<&'a QueryStats, &'a QueryError>,
 }
 
-/// Hears of every query. It must not block.
+/// A sink that is notified of every finished query. It must not block.
 pub trait QueryLog: fmt::Debug + Send + Sync {
     fn log(&self, ended: &EndedQuery<'_>);
 }

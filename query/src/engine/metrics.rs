@@ -1,4 +1,4 @@
-//! What the engine says about itself, under the names that Prometheus has and its mixin uses.
+//! The engine's own metrics, under the names that Prometheus and its mixin use.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
 
 use crate::results_cache;
 
-/// Quantiles of each slice's duration.
+/// The quantiles reported for the duration of each query phase.
 const QUANTILES: &[f64] = &[0.5, 0.9, 0.99];
 
-/// The engine's metrics; a [`Collector`], to be put into the node's registry.
+/// The engine's metrics, as a [`Collector`] for the node's registry.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     queries: IntGauge,
@@ -25,7 +25,7 @@ pub struct Metrics {
     pub(super) results_cache: results_cache::Metrics,
 }
 
-/// A part of a query's life.
+/// A phase of a query, reported in the `slice` label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum QueryPhase {
     QueueTime,
@@ -45,7 +45,7 @@ impl QueryPhase {
     }
 }
 
-/// Counts a query as long as it lives.
+/// A guard that counts a query as active until it is dropped.
 pub(super) struct RunningQuery(IntGauge);
 
 impl Drop for RunningQuery {
@@ -102,7 +102,7 @@ impl Metrics {
         RunningQuery(self.queries.clone())
     }
 
-    /// Counts a slice, of a query that fails later too.
+    /// Records the duration of a phase, even if the query fails later.
     pub(super) fn took(&self, slice: QueryPhase, duration: Duration) {
         self.durations.observe([slice.as_str()], duration.as_secs_f64());
     }
@@ -111,7 +111,7 @@ impl Metrics {
         self.samples.inc_by(samples);
     }
 
-    /// Counts a query that is run again.
+    /// Counts a query retry.
     pub(super) fn retried(&self) {
         self.retries.inc();
     }

@@ -1,5 +1,7 @@
-//! Queries that other stores have samples for. All that such a query reads comes here first: samples of one series may be in several stores,
-//! and functions need them together.
+//! Evaluation of queries that include samples from remote stores (`remote_read`).
+//!
+//! All input of such a query is first gathered on this node, because the samples of one series may be spread over
+//! several stores and functions need them together.
 
 use std::sync::Arc;
 
@@ -18,16 +20,17 @@ use crate::source::{
 };
 use crate::value::{Series, Value};
 
-/// What became of asking other stores.
+/// The outcome of querying the remote stores.
 #[derive(Default)]
 pub(super) struct RemoteOutcome {
     pub(super) warnings: Vec<String>,
-    /// `None` where none of them has anything: the query runs as if there were none.
+    /// `None` if no remote store has matching series. The query then runs as if no remote stores were configured.
     pub(super) evaluated: Option<(Arc<QueryContext>, Evaluated)>,
 }
 
 impl QueryRun<'_> {
-    /// Asks other stores for what the query reads, and runs it on their samples and the own ones.
+    /// Reads the query's selectors from the remote stores and evaluates the query on the merged remote and local
+    /// samples.
     pub(super) async fn evaluate_with_remote(
         &self,
         tree: &Expr,
@@ -63,7 +66,7 @@ impl QueryRun<'_> {
         Ok(RemoteOutcome { warnings, evaluated: Some((context, evaluated)) })
     }
 
-    /// What the cluster itself has for a selector, staleness markers included, and what pays for it.
+    /// Returns the cluster's own samples for a selector, including staleness markers, and their memory reservation.
     async fn own_samples(
         &self,
         tree: &Expr,
@@ -71,7 +74,7 @@ impl QueryRun<'_> {
     ) -> Result<(Vec<Series>, AnswerMemory), QueryError> {
         let TimeRange { start_ms, end_ms } = selector.range;
         let range = RawRange {
-            // A window is open on the left.
+            // Add 1 ms, because the window of a range selector is left-open.
             range_ms: end_ms.saturating_sub(start_ms).saturating_add(1),
             selection: Default::default(),
             lookback_ms: RawRange::WITH_MARKERS,
@@ -95,7 +98,7 @@ impl QueryRun<'_> {
     }
 }
 
-/// One for all that is read with the same matchers at times that touch.
+/// Merges requests with the same matchers and overlapping time ranges into one selector each.
 fn selectors(mut requests: Vec<SelectRequest>) -> Vec<RemoteSelector> {
     requests.retain(|request| !request.range.is_empty());
     requests.sort_by_key(|request| request.range.start_ms);

@@ -1,7 +1,7 @@
-//! From rows to the value that is answered: names that were marked go, rows that then look the same are joined, and
-//! everything is put in the order the API shows.
+//! Conversion of rows into the query result. It removes metric names that are marked for removal, merges rows whose
+//! labels then become equal, and sorts the series in the order that the API returns.
 //!
-//! A batch of rows is given up as soon as its samples have been taken over, and those are paid for before.
+//! The memory for a batch's samples is reserved before they are copied, and the batch is freed right afterwards.
 
 use std::sync::Arc;
 
@@ -18,17 +18,17 @@ use crate::plan::names::drop_metadata;
 use crate::plan::{Plan, Shape};
 use crate::value::{HistogramSample, Series, Value, VectorElement};
 
-/// Rows gone through before the query's deadline is looked at.
+/// Number of rows processed between deadline checks.
 const ROWS_PER_CHECK: usize = 1_024;
 
-/// What the rows of a query become.
+/// The type of result that the rows of a query are converted to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ResultForm {
     /// The only row at the only step.
     Scalar,
-    /// Rows at the only step; `is_ordered` when their order says something.
+    /// All rows at the only step. `is_ordered` is set if the order of the rows is significant.
     Vector { is_ordered: bool },
-    /// Rows at all steps.
+    /// All rows at all steps.
     Matrix,
 }
 
@@ -41,7 +41,7 @@ impl ResultForm {
     }
 }
 
-/// The answer of rows on their grid.
+/// Converts rows on the given grid into a query result.
 pub(super) fn of(form: ResultForm, rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Value> {
     let at = grid.start_ms;
     match form {
@@ -82,7 +82,7 @@ fn reject_equal(elements: &[VectorElement], query: &QueryContext) -> Result<()> 
     Ok(())
 }
 
-/// The answer of a range query, or a subquery's own samples.
+/// Builds the matrix result of a range query or of a top-level subquery.
 fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Value> {
     let memory = rows.reserve_beside();
     let mut series: Vec<Series> = Vec::new();
@@ -120,7 +120,7 @@ fn matrix(mut rows: RowBuffer, grid: &Grid, query: &QueryContext) -> Result<Valu
     sorted(series, query)
 }
 
-/// Samples of several rows. Two at one time are an error.
+/// Sorts the samples of a series that was merged from several rows. Fails if two samples have the same timestamp.
 fn put_in_order(series: &mut Series) -> Result<()> {
     let Series { samples, histograms, .. } = series;
     samples.sort_by_key(|sample| sample.ts);
@@ -131,13 +131,13 @@ fn put_in_order(series: &mut Series) -> Result<()> {
     if twice { Err(same_labelset()) } else { Ok(()) }
 }
 
-/// A matrix in the order of its labels.
+/// Returns a matrix of the series, sorted by labels.
 pub(super) fn sorted(mut series: Vec<Series>, query: &QueryContext) -> Result<Value> {
     sort_by(&mut series, |a, b| a.labels.cmp(&b.labels), || query.check_deadline())?;
     Ok(Value::Matrix(series))
 }
 
-/// Bytes that the rows of a batch take in an answer.
+/// Returns the number of bytes that the rows of a batch occupy in a result.
 fn answer_bytes(batch: &RowBatch) -> usize {
     let of_histogram = |histogram: &FloatHistogram| size_of::<HistogramSample>() + histogram.size_bytes();
     let of_row = |row: Row<'_>| {

@@ -1,4 +1,4 @@
-//! One query past the gate: planned, bound to its steps, run to its end.
+//! Execution of one admitted query: planning, binding to its steps, and running it to completion.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::memory::Account;
 use crate::plan::{Op, Plan, Query, RawRange, Selector, passes};
 use crate::value::{QueryOutcome, QueryStats, Value};
 
-/// One query past the gate.
+/// A query that has passed the concurrency gate.
 pub(super) struct QueryRun<'a> {
     pub(super) engine: &'a Engine,
     pub(super) tenant: &'a TenantId,
@@ -35,7 +35,7 @@ pub(super) struct QueryRun<'a> {
     pub(super) memory: Arc<Account>,
 }
 
-/// A query that is planned, and not run yet.
+/// A query that has been planned but not run yet.
 pub(super) enum PlannedQuery {
     Text(String),
     Raw {
@@ -48,14 +48,14 @@ pub(super) enum PlannedQuery {
     Rows(Rows),
 }
 
-/// A plan of rows, and what its answer looks like.
+/// A physical plan that produces rows, and the form of its result.
 pub(super) struct Rows {
     pub(super) physical: Arc<dyn ExecutionPlan>,
     grid: Grid,
     form: ResultForm,
 }
 
-/// An answer, and how long putting it in order took.
+/// A query result and the time spent sorting it.
 pub(super) type Evaluated = Result<(Value, Duration), QueryError>;
 
 impl QueryRun<'_> {
@@ -95,7 +95,8 @@ impl QueryRun<'_> {
         Ok(QueryOutcome { value, warnings, infos, stats, memory: query.take_answer_memory() })
     }
 
-    /// Rules are left out: which metrics they need is in their expressions.
+    /// Records which metrics an HTTP query names. Rule queries are skipped, because the rule expressions already show
+    /// which metrics they use.
     fn record_usage(&self, tree: &Expr) {
         if let Some(QueryOrigin::HttpRequest { client_ip, .. }) = self.options.origin.as_deref() {
             let Engine { usage, clock, metrics, .. } = self.engine;
@@ -178,7 +179,8 @@ impl QueryRun<'_> {
         }
     }
 
-    /// Binds a plan that is rewritten to its steps. The answer is a matrix of all of them, or a vector or scalar of the only one.
+    /// Binds a rewritten plan to its steps and plans it. The result is a matrix of all steps if `is_matrix` is set, and
+    /// otherwise a vector or scalar at the only step.
     pub(super) async fn prepare_rows(
         &self,
         plan: Plan,
@@ -195,7 +197,7 @@ impl QueryRun<'_> {
         Ok(PlannedQuery::Rows(Rows { physical, grid, form }))
     }
 
-    /// The answer, and how long putting it in order took.
+    /// Runs a planned query and returns its result and the time spent sorting it.
     pub(super) async fn value(&self, prepared: &PlannedQuery, context: &Arc<QueryContext>) -> Evaluated {
         let own = |error| QueryError::from_datafusion(&error, context.limits.memory_bytes_max);
         let at = self.times.start_ms;
@@ -215,7 +217,7 @@ impl QueryRun<'_> {
         }
     }
 
-    /// Runs a plan to its end, and makes an answer of its rows.
+    /// Runs a plan to completion and converts its rows into a result.
     async fn answered(
         &self,
         physical: &Arc<dyn ExecutionPlan>,
@@ -233,7 +235,7 @@ impl QueryRun<'_> {
         on_task(self.engine.threads.as_ref(), work).await
     }
 
-    /// Runs a plan to its end.
+    /// Runs a plan to completion and returns its rows.
     pub(super) async fn rows(
         &self,
         physical: &Arc<dyn ExecutionPlan>,

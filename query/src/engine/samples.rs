@@ -1,4 +1,4 @@
-//! Samples as they are stored, for other stores.
+//! Access to raw samples, for serving remote read to other stores.
 
 use pharos_model::{Matcher, TenantId, TimeRange};
 use pharos_promql::Span;
@@ -10,8 +10,10 @@ use crate::error::QueryError;
 use crate::value::QueryOutcome;
 
 impl Engine {
-    /// The samples of all series that match, staleness markers included: a matrix. Unlike a selector in PromQL, matchers may match
-    /// everything, and there is no limit on samples but that of memory. `range` is not empty.
+    /// Returns a matrix of the samples of all matching series, including staleness markers.
+    ///
+    /// Unlike in a PromQL selector, the matchers may match every series. No sample limit applies, only the memory
+    /// limit. `range` must not be empty.
     pub async fn samples(
         &self,
         tenant: &TenantId,
@@ -28,12 +30,12 @@ impl Engine {
             smoothed: false,
             bypass_empty_matcher_check: true,
         };
-        // The window of a selector is open on the left.
+        // Add 1 ms, because the window of a range selector is left-open.
         let range_ms = DurationValue::Ms(range.end_ms.saturating_sub(range.start_ms).saturating_add(1));
         let kind = ExprKind::Matrix(MatrixSelector { selector, range: range_ms });
         let tree = Expr { span: Span { start: 0, end: 0 }, kind };
         let options = QueryOptions { staleness_markers: true, max_samples: Some(u64::MAX), ..options };
-        // What the list of queries and the log show.
+        // This text appears in the list of active queries and in the query log.
         let text = tree.to_string();
         self.query(tenant, Expression { text: &text, tree: Some(&tree) }, Times::instant(range.end_ms), options).await
     }

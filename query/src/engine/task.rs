@@ -1,8 +1,8 @@
-//! The tasks that queries work on.
+//! Runs query work on a separate task.
 //!
-//! Whoever waits for a query must be able to leave at any time, and so cannot be busy with it: a task that works without waiting is
-//! dropped when it next waits, which may be never. So the work is done on a task of its own, which hears that nobody waits
-//! ([`crate::exec::QueryContext::cancel_on_drop`]) wherever it looks at the query's deadline.
+//! The caller must be able to abandon a query at any time, so it cannot do the work itself: a busy task is dropped only
+//! at its next await point, which may never come. The work therefore runs on its own task, which notices cancellation
+//! ([`crate::exec::QueryContext::cancel_on_drop`]) wherever it checks the query's deadline.
 
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
@@ -11,7 +11,8 @@ use tracing::Instrument;
 use crate::error::QueryError;
 use crate::exec::context::PHASE_EVALUATION;
 
-/// Does work on `threads`, or else on those of the caller. Dropped, it ends the task. A panic goes on here.
+/// Runs `work` on the `threads` runtime, or on the caller's runtime if there is none. Dropping the future aborts the
+/// task. A panic in the task is propagated to the caller.
 pub(super) async fn on_task<T: Send + 'static>(
     threads: Option<&Handle>,
     work: impl Future<Output = Result<T, QueryError>> + Send + 'static,
@@ -26,7 +27,7 @@ pub(super) async fn on_task<T: Send + 'static>(
         Ok(done) => done,
         Err(ended) => match ended.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // The threads end.
+            // The runtime is shutting down.
             Err(_) => Err(QueryError::Canceled { phase: PHASE_EVALUATION }),
         },
     }

@@ -17,7 +17,7 @@ use crate::source::{ChangesSince, Estimate, ReadError, Revision, SelectRequest, 
 use crate::testing::MemorySource;
 use crate::value::{Point, Series, Value};
 
-/// `m{i="0"}`, `m{i="1"}`, ... with the value of their index each 10 s over 100 s.
+/// Returns the series `m{i="0"}`, `m{i="1"}`, ..., each with its index as the value, sampled every 10 s for 100 s.
 fn series(count: usize) -> MemorySource {
     let source = MemorySource::new(4);
     for i in 0..count {
@@ -79,7 +79,7 @@ fn each_type_of_expression_has_its_value() {
     );
 }
 
-/// A call with an argument of each type that the function asks for.
+/// Returns a call of the function with an argument of each required type.
 fn call_of(function: &pharos_promql::Function) -> String {
     use pharos_promql::ValueType;
     let arguments = function.args.iter().enumerate().map(|(i, argument)| match argument {
@@ -135,9 +135,9 @@ fn a_query_that_holds_too_many_samples_is_refused() {
     let error = range(&engine, "m").unwrap_err();
     assert_eq!(error.to_string(), "query processing would load too many samples into memory in query execution");
     assert!(instant(&engine, "m").is_ok());
-    // What an aggregation has folded is no longer held.
+    // Samples that an aggregation has consumed no longer count as held.
     assert!(range(&engine, "sum(m{i=~\"[0-9]\"})").is_ok());
-    // A subquery of more steps than samples are allowed is not even begun.
+    // A subquery with more steps than the sample limit is rejected before it starts.
     assert!(matches!(instant(&engine, "max_over_time(m[1d:1s])"), Err(QueryError::TooManySamples { .. })));
     assert!(matches!(instant(&engine, "max_over_time(m[290y:1ms])"), Err(QueryError::TooManySamples { .. })));
 }
@@ -158,7 +158,7 @@ fn a_query_beyond_its_memory_names_the_limit() {
 
 #[test]
 fn an_answer_counts_with_times_and_values() {
-    // One row of 100,000 values, at 16 bytes a sample.
+    // The result is one row of 100,000 values, at 16 bytes per sample.
     let steps = 100_000;
     let range = QueryRange { start_ms: 0, end_ms: steps - 1, step: Duration::from_millis(1) };
     let run = |memory_limit| {
@@ -171,7 +171,7 @@ fn an_answer_counts_with_times_and_values() {
 
 #[test]
 fn what_a_scan_reads_counts_as_memory() {
-    // An aggregation to one group holds next to nothing itself.
+    // An aggregation into one group holds almost no memory itself.
     let engine = engine(series(3000), EngineOptions { memory_limit: 15_000, ..EngineOptions::default() });
     assert!(matches!(instant(&engine, "count(m)"), Err(QueryError::MemoryLimit { .. })));
     assert!(instant(&engine, "count(m{i=~\"1.?\"})").is_ok());
@@ -182,7 +182,7 @@ fn what_a_scan_reads_counts_as_memory() {
 fn the_heaps_of_a_pick_are_paid_for_and_cover_some_steps_at_a_time() {
     let limited =
         |memory_limit| engine(series(3000), EngineOptions { memory_limit, parallelism: 1, ..EngineOptions::default() });
-    // Enough for all rows, not for a second copy of them in heaps.
+    // The limit fits all rows, but not a second copy of them in the top-k heaps.
     let small = limited(1_000_000);
     assert!(range(&small, "quantile(0.5, m)").is_ok());
     assert!(matches!(range(&small, "topk(3000, m)"), Err(QueryError::MemoryLimit { .. })));
@@ -200,7 +200,7 @@ fn a_pick_keeps_no_more_than_what_may_still_be_picked() {
         let range = QueryRange { start_ms: 0, end_ms: 100_000, step: Duration::from_millis(10) };
         block_on(engine.range(&TenantId::anonymous(), text, range, QueryOptions::default()))
     };
-    // All rows take more than that.
+    // Buffering all rows exceeds this limit.
     let small = 40 << 20;
     assert!(matches!(ask(small, "quantile(0.5, m)"), Err(QueryError::MemoryLimit { .. })));
     for text in ["topk(2, m)", "bottomk by (i) (1, m < 2)", "limitk(3, m)", "limit_ratio(0.01, m)"] {
@@ -279,7 +279,7 @@ fn matchers_that_fix_a_target_read_its_partition_alone() {
         let Value::Vector(found) = instant(&engine, text).unwrap().value else { panic!("{text}") };
         assert_eq!(found[0].point, Point::Float(7.0), "{text}");
         let fixed = text.contains("instance");
-        // The batches of each partition, and the end of each.
+        // The count includes the batches of each partition and the end of each stream.
         assert_eq!(batches.load(Ordering::SeqCst) == 2, fixed, "{text}");
     }
 }
@@ -300,13 +300,13 @@ fn the_left_side_of_a_set_operator_is_not_gathered() {
         let range = QueryRange { start_ms: 0, end_ms: steps - 1, step: Duration::from_millis(1) };
         let outcome = block_on(engine.range(&TenantId::anonymous(), text, range, QueryOptions::default()));
         assert!(matches!(outcome, Err(QueryError::TooManySamples { .. })), "{text}");
-        // 64 series a batch: the limit is met after some 400 of the 2,000.
+        // With 64 series per batch, the limit is reached after about 400 of the 2,000 series.
         let read = batches.load(Ordering::SeqCst);
         assert!(read < 15, "{text} read {read} batches");
     }
 }
 
-/// A source whose first selection waits until it is let go.
+/// A source whose first selection blocks until it is notified.
 #[derive(Debug)]
 struct Waiting {
     inner: MemorySource,
@@ -314,7 +314,7 @@ struct Waiting {
     selecting: Arc<AtomicUsize>,
 }
 
-/// Counts a selection as long as it is under way.
+/// A guard that counts a selection while it is in progress.
 struct Selecting(Arc<AtomicUsize>);
 
 impl Drop for Selecting {
@@ -366,7 +366,7 @@ fn a_query_ends_by_its_timeout() {
     assert!(matches!(error, QueryError::Timeout { .. }));
 }
 
-/// A source that takes so long that the deadline is over when it answers.
+/// A source that responds only after the deadline has passed.
 #[derive(Debug)]
 struct Slow(MemorySource, Arc<ManualClock>);
 
@@ -480,7 +480,7 @@ fn what_is_not_promql_is_refused_with_its_place() {
     let engine = engine(series(1), EngineOptions::default());
     let error = instant(&engine, "sum(").unwrap_err();
     assert!(matches!(&error, QueryError::Parse(text) if text.starts_with("1:5: parse error:")), "{error}");
-    // Experimental parts are off unless switched on.
+    // Experimental features are disabled by default.
     assert!(matches!(instant(&engine, "integral(m[1m])"), Err(QueryError::Parse(_))));
 }
 

@@ -1,4 +1,5 @@
-//! Which clients have asked for which metrics: what nobody reads need not be stored. In memory, since the start.
+//! Tracking of which clients query which metrics, to find metrics that are never read and need not be stored. The data
+//! is held in memory only and covers the time since startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,17 +9,17 @@ use pharos_model::{MatchOp, TenantId, TimestampMs};
 use pharos_promql::Expr;
 use serde::{Deserialize, Serialize};
 
-/// Pairs of metric and client that are kept. When there are more, the half that was not asked for longest goes.
+/// Maximum number of tracked (metric, client) pairs. When it is exceeded, the least recently used half is evicted.
 const USES_MAX: usize = 20_000;
-/// Names that one query counts for, so that it cannot push out what all others have asked.
+/// Maximum number of metric names recorded per query, so that one query cannot evict all other entries.
 const NAMES_MAX: usize = 1000;
-/// Longer names are not kept; longer queries are cut, and end with `…`.
+/// Maximum text length in bytes. Longer metric names are not tracked. Longer queries are truncated and end with `…`.
 const TEXT_BYTES_MAX: usize = 512;
 
-/// What one client has asked of one metric.
+/// One client's usage of one metric.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetricUse {
-    /// Its address.
+    /// The client's address.
     pub client: String,
     pub queries: u64,
     pub last_ms: TimestampMs,
@@ -26,7 +27,7 @@ pub struct MetricUse {
 }
 
 impl MetricUse {
-    /// One for each client of those that several nodes have seen, the latest first.
+    /// Merges the entries from several nodes into one per client, most recent first.
     pub fn merge(uses: impl IntoIterator<Item = Self>) -> Vec<Self> {
         let mut uses: Vec<_> = uses.into_iter().collect();
         uses.sort_by(|a, b| a.client.cmp(&b.client).then(b.last_ms.cmp(&a.last_ms)));
@@ -40,12 +41,12 @@ impl MetricUse {
     }
 }
 
-/// By tenant, metric and client.
+/// Usage entries, keyed by tenant, metric and client.
 #[derive(Debug, Default)]
 pub(super) struct MetricUsage(Mutex<BTreeMap<(TenantId, String, String), MetricUse>>);
 
 impl MetricUsage {
-    /// Counts a query once for each metric that it names. Answers how many pairs were evicted for it.
+    /// Counts a query once for each metric that it names. Returns the number of entries that were evicted.
     pub(super) fn record(
         &self,
         tenant: &TenantId,
@@ -78,7 +79,8 @@ impl MetricUsage {
     }
 }
 
-/// A pattern names none: which it finds is known only where the series are.
+/// Returns the metric names that a query matches exactly. Regular expressions are ignored, because only storage knows
+/// which names they match.
 fn metric_names(tree: &Expr) -> BTreeSet<&str> {
     let mut names = BTreeSet::new();
     tree.walk(&mut |expr| {

@@ -1,5 +1,5 @@
-//! What a query over workers needs besides: a second attempt without a worker that was lost, and scalars that are known before
-//! the plan is sent.
+//! The parts of query execution that are specific to workers: retrying without a lost worker, and evaluating scalars
+//! before the plan is sent.
 
 use std::sync::Arc;
 
@@ -22,8 +22,8 @@ use crate::plan::{FloatBits, Op};
 use crate::source::{ReadError, TrackedRange};
 
 impl QueryRun<'_> {
-    /// Runs the query; once more when a worker is lost, or this node cannot tell, without that one. Nobody has seen a part of an
-    /// answer by then.
+    /// Runs the query. If a worker is lost or the local read fails, retries once without that node. This is safe
+    /// because no partial result has been returned yet.
     pub(super) async fn retry_without_lost(
         &self,
         tree: &Expr,
@@ -32,7 +32,7 @@ impl QueryRun<'_> {
         let first = self.attempt(tree, lowered, self.snapshot(&[])?).await;
         let Err(error) = &first.1 else { return Ok(first) };
         let Some(worker) = self.lost_by(error) else { return Ok(first) };
-        // Whoever cannot be stood in for is what the user has to hear of.
+        // If no other replica can replace the worker, report the original error, which names it.
         let Ok(snapshot) = self.snapshot(std::slice::from_ref(&worker)) else { return Ok(first) };
         tracing::warn!(%worker, %error, "query retried without a node that failed");
         self.engine.metrics.retried();
@@ -53,7 +53,7 @@ impl QueryRun<'_> {
         (query, evaluated)
     }
 
-    /// The worker without which a query that failed so may succeed.
+    /// Returns the worker to exclude when retrying after this error, or `None` if a retry cannot help.
     pub(super) fn lost_by(&self, error: &QueryError) -> Option<WorkerId> {
         match error {
             QueryError::Worker { worker, .. } => Some(worker.clone()),
@@ -71,7 +71,8 @@ impl QueryRun<'_> {
         }
     }
 
-    /// Has changes to samples up to a time noted from now on, wherever the query reads them.
+    /// Starts tracking changes to samples up to `until_ms` on the nodes that the query reads from, and returns the
+    /// changes since the version `since`.
     pub(super) async fn changes_since(
         &self,
         snapshot: Option<&PlacementSnapshot>,
@@ -95,7 +96,8 @@ impl QueryRun<'_> {
         Ok(TrackedVersion { basis: DataVersion::Here(relied.revision), changed })
     }
 
-    /// The plan with the values of those scalars in it that have to be known before it can be sent to workers.
+    /// Evaluates the scalars that must be known before the plan can be sent to workers, and substitutes their values
+    /// into the plan.
     pub(super) async fn resolve_scalars(&self, plan: LogicalPlan, context: &Arc<QueryContext>) -> Result<LogicalPlan> {
         match context.snapshot {
             Some(_) => self.settled_below(&plan, context).await,
@@ -120,7 +122,7 @@ impl QueryRun<'_> {
         .boxed()
     }
 
-    /// The values of a scalar, in its place.
+    /// Evaluates a scalar and returns a node with its values that replaces it.
     async fn known(&self, scalar: &LogicalPlan, context: &Arc<QueryContext>) -> Result<LogicalPlan> {
         let physical = self.engine.session.physical(scalar, context).await?;
         let rows = self.rows(&physical, context).await.map_err(fail)?;

@@ -1,4 +1,5 @@
-//! `absent(v)`: one row, present where no series is. A part of it sends one where some series is.
+//! The `absent(v)` operator. It returns one row that is present at the steps where no series is. A partial stage
+//! instead returns a row that is present where some series is.
 
 use datafusion::common::Result;
 use futures::TryStreamExt;

@@ -1,20 +1,20 @@
-//! The states of aggregations: how a value comes in, how two states meet, what comes out.
+//! Aggregation states, with the operations to add a value, merge two states and compute the result.
 //!
-//! A state is a few floats, each in a lane of its own: lane `l` of step `s` is `lanes[l * steps + s]`.
-//! Sums are compensated (Neumaier), as Prometheus sums.
+//! A state consists of a few floats, each in its own lane. Lane `l` of step `s` is `lanes[l * steps + s]`. Sums use
+//! Neumaier compensation, as in Prometheus.
 
 use crate::functions::kahan::KahanSum;
 
-/// One aggregation. `start` is called for the first value of a step, `add` for all others.
+/// An aggregation function. `start` is called for the first value of a step, and `add` for all later values.
 pub(super) trait Accumulator: Send + 'static {
     const LANES: usize;
     fn start(lanes: &mut [f64], steps: usize, step: usize, value: f64);
     fn add(lanes: &mut [f64], steps: usize, step: usize, value: f64);
-    /// [`Self::add`] at each step of a run, from `first` on: what most rows are made of.
+    /// Applies [`Self::add`] to consecutive steps, starting at `first`. Most rows consist of such runs.
     fn add_run(lanes: &mut [f64], steps: usize, first: usize, values: &[f64]) {
         (first..).zip(values).for_each(|(step, value)| Self::add(lanes, steps, step, *value));
     }
-    /// Folds the state in `other` into the one in `lanes`; both have a value.
+    /// Merges the state in `other` into the state in `lanes`. Both must have a value at `step`.
     fn merge(lanes: &mut [f64], other: &[f64], steps: usize, step: usize);
     fn finish(lanes: &[f64], steps: usize, step: usize) -> f64;
 }
@@ -37,8 +37,7 @@ impl Accumulator for Sum {
         lanes[steps + step] = state.lost;
     }
 
-    /// As [`KahanSum::add`], with selections rather than branches: steps do not depend on each other, so they are computed
-    /// several at a time.
+    /// A branch-free version of [`KahanSum::add`]. Steps are independent of each other, so the loop can be vectorized.
     fn add_run(lanes: &mut [f64], steps: usize, first: usize, values: &[f64]) {
         let (sums, lost) = lanes.split_at_mut(steps);
         let run = first..first + values.len();
@@ -62,8 +61,8 @@ impl Accumulator for Sum {
     }
 }
 
-/// Lanes: sum (or mean), compensation, count, whether it is a mean. The sum gives way to an incremental mean when it
-/// would overflow.
+/// Lanes: sum (or mean), compensation, count, and whether the first lane is a mean. The state switches from a sum to an
+/// incremental mean if the sum would overflow.
 pub(super) struct Avg;
 
 impl Avg {
@@ -168,7 +167,7 @@ impl Accumulator for Count {
     }
 }
 
-/// Lane: smallest value so far; any value beats a NaN.
+/// Lane: the smallest value so far. Any value replaces a NaN.
 pub(super) struct Min;
 
 impl Accumulator for Min {
@@ -193,7 +192,7 @@ impl Accumulator for Min {
     }
 }
 
-/// Lane: largest value so far; any value beats a NaN.
+/// Lane: the largest value so far. Any value replaces a NaN.
 pub(super) struct Max;
 
 impl Accumulator for Max {
@@ -258,7 +257,7 @@ impl<const ROOT: bool> Accumulator for Spread<ROOT> {
         lanes[2 * steps + step] = count;
     }
 
-    /// Chan's formula for two sets.
+    /// Merges two states with Chan's parallel variance formula.
     fn merge(lanes: &mut [f64], other: &[f64], steps: usize, step: usize) {
         let (own, more) = (lanes[2 * steps + step], other[2 * steps + step]);
         let count = own + more;
@@ -278,7 +277,8 @@ impl<const ROOT: bool> Accumulator for Spread<ROOT> {
 mod tests {
     use super::*;
 
-    /// The answer when the values are folded in one go, and when they are split at every place and merged.
+    /// Checks the result both of a single pass over the values and of splitting them at every position and merging the
+    /// halves.
     fn check<A: Accumulator>(values: &[f64], want: f64) {
         let fold = |values: &[f64]| {
             let mut lanes = vec![0.0; A::LANES];
@@ -328,7 +328,7 @@ mod tests {
         check::<Spread<false>>(&[1.0, f64::NAN], f64::NAN);
     }
 
-    /// Adding a run is adding its values one by one, to the bit.
+    /// Checks that adding a run gives bit-identical results to adding its values one by one.
     fn check_run<A: Accumulator>(values: &[f64], more: &[f64]) {
         let steps = values.len();
         let mut lanes = vec![0.0; A::LANES * steps];

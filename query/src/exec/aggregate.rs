@@ -1,9 +1,10 @@
-//! Aggregations with a state of fixed size for each group and step: `sum`, `avg`, `count`, `min`, `max`, `group`, `stddev`,
+//! Aggregations with a fixed-size state per group and step: `sum`, `avg`, `count`, `min`, `max`, `group`, `stddev` and
 //! `stdvar`.
 //!
-//! States are dense, [group][lane][step]. A partial aggregation sends each group's states as one row whose steps are its
-//! lanes one after the other ([`state_steps`]), of which the first `n` bits of `present` count; so states travel in the
-//! same shape as all else. Native histograms are beside them ([`histograms`]).
+//! States are stored densely, indexed as `[group][lane][step]`. A partial aggregation sends the states of each group as
+//! one row in which the lanes are concatenated ([`state_steps`]), and the first `n` bits of `present` mark the steps
+//! that have a state. States thus use the same batch format as all other rows. The states of native histograms are
+//! stored separately ([`histograms`]).
 
 mod histograms;
 
@@ -26,7 +27,7 @@ use crate::batch::{Row, RowBatch};
 use crate::functions::{FunctionAnnotations, PointsOut};
 use crate::plan::{AggregateKind, Grouping, Op};
 
-/// Steps of a row that holds the states of `steps` steps.
+/// Returns the width, in steps, of a row that holds the states of `steps` steps.
 pub(super) fn state_steps(op: &Op, steps: usize) -> usize {
     let Op::Aggregate { kind, .. } = op else { return steps };
     let lanes = match kind {
@@ -94,7 +95,7 @@ struct Groups<A> {
     rule: Rule,
     histograms: Histograms,
     key: Vec<u8>,
-    /// Steps of the row under way whose value goes into the lanes.
+    /// Bitmap of the steps of the current row whose values are added to the lanes.
     folded: Vec<u64>,
     accumulator: std::marker::PhantomData<A>,
 }
@@ -145,7 +146,7 @@ impl<A: Accumulator> Groups<A> {
         });
     }
 
-    /// Folds in the states of another partition's group.
+    /// Merges a group's states from another partition.
     fn merge(&mut self, row: Row<'_>) {
         let (key, metric_name) = split_state_key(row.labels);
         let at = self.slot(key, row.drop_name);
@@ -238,7 +239,7 @@ impl<A: Accumulator> Groups<A> {
     }
 }
 
-/// The labels of a row of states: the key of its group, and a metric of it for what there is to say.
+/// Encodes the labels of a state row: the group key, and a metric name of the group for use in annotations.
 fn state_key(key: &[u8], metric_name: &str) -> Vec<u8> {
     let length = u32::try_from(key.len()).expect("a label set is far smaller");
     [&length.to_le_bytes(), key, metric_name.as_bytes()].concat()
@@ -250,8 +251,8 @@ fn split_state_key(labels: &[u8]) -> (&[u8], &str) {
     (key, std::str::from_utf8(metric_name).expect("written by `state_key`"))
 }
 
-/// Calls `visit` for each run of steps that a row has, saying whether they are the group's first values there, and marks
-/// them as seen. A run ends with its bitmap word at the latest.
+/// Calls `visit` for each run of steps present in `row`, with a flag that is set if these are the group's first values
+/// at those steps. Then marks the steps as seen. A run never crosses a bitmap word.
 #[inline]
 fn each_run(seen: &mut [u64], row: &[u64], mut visit: impl FnMut(Range<usize>, bool)) {
     for (word, (seen, row)) in seen.iter_mut().zip(row).enumerate() {
@@ -261,14 +262,14 @@ fn each_run(seen: &mut [u64], row: &[u64], mut visit: impl FnMut(Range<usize>, b
     }
 }
 
-/// The runs of bits that are set.
+/// Returns the runs of set bits in a word.
 fn runs(word: u64) -> impl Iterator<Item = Range<usize>> {
     let mut rest = word;
     std::iter::from_fn(move || {
         let start = rest.trailing_zeros();
         (start < 64).then(|| {
             let end = start + (rest >> start).trailing_ones();
-            // Clears the run: shifted out when it ends the word.
+            // Clear the run. If it reaches the end of the word, the shift overflows and no bits remain.
             rest = u64::MAX.checked_shl(end).map_or(0, |above| rest & above);
             start as usize..end as usize
         })

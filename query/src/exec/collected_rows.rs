@@ -1,4 +1,4 @@
-//! Rows that an operator holds, paid for in the memory and the samples of its query.
+//! Rows buffered by an operator, which count against the query's memory and sample limits.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use super::context::QueryContext;
 use super::operator_context::OperatorContext;
 use crate::batch::{RowBatch, RowBuffer};
 
-/// All rows of an input, for operators that cannot begin before.
+/// All rows of an input, for operators that need their entire input before they can start.
 pub(super) struct CollectedRows {
     pub rows: RowBuffer,
     query: Arc<QueryContext>,
@@ -25,7 +25,7 @@ impl CollectedRows {
         Ok(gathered)
     }
 
-    /// Without rows.
+    /// Creates an empty collection.
     pub(super) fn new(call: &OperatorContext) -> Self {
         Self { rows: RowBuffer::new(QueryContext::reserve(&call.task, "rows")), query: Arc::clone(&call.query) }
     }
@@ -36,7 +36,7 @@ impl CollectedRows {
         self.query.reserve_samples(points)
     }
 
-    /// Has these rows instead of all others.
+    /// Replaces all buffered rows with `rows`.
     pub(super) fn replace(&mut self, rows: Vec<RowBatch>) -> Result<()> {
         while let Some(batch) = self.rows.pop() {
             self.query.release_samples(batch.points());

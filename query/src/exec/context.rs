@@ -1,6 +1,6 @@
-//! What all operators of one query share: where series come from, its limits, and what it has to say.
+//! The context shared by all operators of a query: its series source, limits, annotations and statistics.
 //!
-//! Reaches the operators as an extension of DataFusion's session configuration, so that a plan holds no state.
+//! Operators get it from an extension of DataFusion's session configuration, so plans hold no state.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
@@ -22,27 +22,27 @@ use crate::placement::PlacementSnapshot;
 use crate::resolution::Resolution;
 use crate::source::SeriesSource;
 
-/// Where Prometheus says a query was when it ran out of samples.
+/// The phase that Prometheus reports when a query exceeds its sample limit.
 const PHASE_EXECUTION: &str = "query execution";
-/// Where Prometheus says a query was when it ran out of time.
+/// The phase that Prometheus reports when a running query times out.
 pub const PHASE_EVALUATION: &str = "expression evaluation";
-/// Where it was when it had not begun.
+/// The phase that Prometheus reports for a query that has not started yet.
 pub const PHASE_QUEUE: &str = "query queue";
-/// All of them.
+/// All phase names.
 pub const PHASES: [&str; 3] = [PHASE_EXECUTION, PHASE_EVALUATION, PHASE_QUEUE];
 
-/// Bounds of one query.
+/// The limits of one query.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Samples held at one time.
+    /// Maximum number of samples held in memory at one time.
     pub samples_max: u64,
-    /// Bytes that operators may buffer.
+    /// Maximum number of bytes that operators may buffer.
     pub memory_bytes_max: usize,
-    /// On the clock's monotonic axis.
+    /// The deadline, on the monotonic clock.
     pub deadline: Duration,
 }
 
-/// One query in flight.
+/// The context of a query in flight.
 #[derive(Debug)]
 pub struct QueryContext {
     pub source: Arc<dyn SeriesSource>,
@@ -50,32 +50,32 @@ pub struct QueryContext {
     pub annotations: Annotations,
     pub limits: Limits,
     pub type_and_unit_labels: bool,
-    /// Whether functions of counters look at start timestamps.
+    /// Whether counter functions use start timestamps.
     pub use_start_timestamps: bool,
-    /// Which data files it reads.
+    /// The resolution of the data files to read.
     pub resolution: Resolution,
-    /// Where its parts run, when they do not run here.
+    /// The placement of the query's fragments, or `None` if the whole query runs locally.
     pub snapshot: Option<PlacementSnapshot>,
-    /// Whether series are to be selected as the query says it, and not by what follows from it.
+    /// Whether selectors keep exactly the matchers written in the query, without inferred ones.
     pub keeps_matchers: bool,
-    /// Whether those parts are to say what each of their operators gave.
+    /// Whether fragments report statistics for each of their operators.
     pub measures: bool,
-    /// What other queries have read that this one reads here.
+    /// Local scans shared with other queries.
     pub shared_scans: Option<Arc<SharedScans>>,
-    /// Pays for all that it holds.
+    /// The account that all of the query's memory is charged to.
     memory: Arc<Account>,
-    /// What pays for its answer.
+    /// The memory reservations for the query's result.
     answer: Mutex<Vec<MemoryReservation>>,
     clock: Arc<dyn Clock>,
     canceled: AtomicBool,
     held: AtomicU64,
     held_peak: AtomicU64,
     read: AtomicU64,
-    /// Resolution of the coarsest file that was read; 0 where each had all samples.
+    /// The resolution of the coarsest data file read, or 0 if only raw samples were read.
     coarsest_ms: AtomicI64,
-    /// Bytes read here from the object store.
+    /// Bytes that this node has read from the object store.
     fetched: AtomicU64,
-    /// Samples read at each step of the query's grid, when asked for.
+    /// Samples read at each step of the query's grid, if per-step statistics were requested.
     per_step: Option<(Grid, Mutex<Vec<u64>>)>,
 }
 
@@ -116,39 +116,39 @@ impl QueryContext {
         &self.clock
     }
 
-    /// Has reads counted for each step of `grid`.
+    /// Enables counting the samples read for each step of `grid`.
     pub fn count_per_step(&mut self, grid: Grid) {
         self.per_step = Some((grid, Mutex::new(vec![0; grid.n])));
     }
 
-    /// The grid whose steps reads are counted for.
+    /// Returns the grid for which samples are counted per step, if any.
     pub fn counted_grid(&self) -> Option<Grid> {
         self.per_step.as_ref().map(|(grid, _)| *grid)
     }
 
-    /// The context of the query that a task belongs to.
+    /// Returns the context of the query that a task belongs to.
     pub fn of(task: &TaskContext) -> Result<Arc<Self>> {
         task.session_config()
             .get_extension::<Self>()
             .ok_or_else(|| internal_datafusion_err!("a PromQL operator ran outside of a query"))
     }
 
-    /// Memory with the query's limit to itself.
+    /// Returns a new memory pool that may use the query's full memory limit.
     pub fn pool(&self) -> Arc<dyn MemoryPool> {
         Arc::new(QueryPool::new(self.limits.memory_bytes_max, Arc::clone(&self.memory)))
     }
 
-    /// Memory of the answer, which has the query's limit to itself.
+    /// Returns a reservation for the result. It has its own pool, so it may use the query's full memory limit.
     pub fn reserve_result(&self) -> MemoryReservation {
         MemoryConsumer::new("result").register(&self.pool())
     }
 
-    /// Goes on paying for what the answer is made of when the query is over.
+    /// Keeps a reservation for the result alive after the query has finished.
     pub fn keep_for_answer(&self, memory: MemoryReservation) {
         self.answer.lock().push(memory);
     }
 
-    /// Pays for a part of the answer that was made already.
+    /// Reserves memory for a part of the result that already exists.
     pub fn hold_for_answer(&self, bytes: usize) -> Result<()> {
         let memory = self.reserve_result();
         memory.try_grow(bytes)?;
@@ -156,39 +156,39 @@ impl QueryContext {
         Ok(())
     }
 
-    /// What pays for the answer, from now on as long as that is there.
+    /// Takes the result's reservations, which the caller holds for as long as the result exists.
     pub fn take_answer_memory(&self) -> AnswerMemory {
         AnswerMemory::of(std::mem::take(&mut *self.answer.lock()))
     }
 
-    /// Memory of an operator, counted against the query's limit.
+    /// Returns a reservation for an operator, which counts against the query's memory limit.
     pub fn reserve(task: &TaskContext, operator: &str) -> MemoryReservation {
         MemoryConsumer::new(operator).register(task.memory_pool())
     }
 
-    /// Gives other tasks their turn, and ends a query that is over time. Called once for each batch.
+    /// Yields to other tasks and fails if the query has timed out or was canceled. Called once per batch.
     pub async fn checkpoint(&self) -> Result<()> {
         tokio::task::consume_budget().await;
         self.check_deadline()
     }
 
-    /// Cancels the query when the guard is dropped. Operators run on tasks of their own, which only end at a point where
-    /// they wait unless they look at [`Self::check_deadline`] or [`Self::check_cancelled`].
+    /// Returns a guard that cancels the query when it is dropped. Operators run on their own tasks, which stop only at
+    /// an await point unless they call [`Self::check_deadline`] or [`Self::check_cancelled`].
     pub fn cancel_on_drop(self: &Arc<Self>) -> CancelGuard {
         CancelGuard(Arc::clone(self))
     }
 
-    /// Nobody waits for the query any more.
+    /// Marks the query as canceled, because its result is no longer needed.
     pub fn cancel(&self) {
         self.canceled.store(true, Ordering::Relaxed);
     }
 
-    /// How long the query may still run.
+    /// Returns the time remaining until the deadline.
     pub fn time_left(&self) -> Duration {
         self.limits.deadline.saturating_sub(self.clock.monotonic())
     }
 
-    /// Ends a query that nobody waits for. Costs less than a look at the clock.
+    /// Fails if the query was canceled. This is cheaper than reading the clock.
     pub fn check_cancelled(&self) -> Result<()> {
         match self.canceled.load(Ordering::Relaxed) {
             true => Err(fail(QueryError::Canceled { phase: PHASE_EVALUATION })),
@@ -196,7 +196,8 @@ impl QueryContext {
         }
     }
 
-    /// Ends a query that is over time, or that nobody waits for. For loops that may run long without waiting.
+    /// Fails if the query has timed out or was canceled. Call it in loops that may run for a long time without
+    /// awaiting.
     pub fn check_deadline(&self) -> Result<()> {
         self.check_cancelled()?;
         if self.clock.monotonic() >= self.limits.deadline {
@@ -205,7 +206,7 @@ impl QueryContext {
         Ok(())
     }
 
-    /// Counts samples that are now held; fails at the limit.
+    /// Adds to the number of samples held. Fails if that exceeds the sample limit.
     pub fn reserve_samples(&self, samples: u64) -> Result<()> {
         let held = self.held.fetch_add(samples, Ordering::Relaxed) + samples;
         self.held_peak.fetch_max(held, Ordering::Relaxed);
@@ -215,7 +216,7 @@ impl QueryContext {
         Ok(())
     }
 
-    /// Counts bytes that a selector has read from the object store; fails at the limit.
+    /// Counts bytes that a selector has read from the object store. Fails if the total exceeds the limit.
     pub fn count_fetched(&self, bytes: u64, matchers: &[Matcher]) -> Result<()> {
         let fetched = self.fetched.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let limit = self.source.fetched_bytes_max();
@@ -230,17 +231,18 @@ impl QueryContext {
         ))))
     }
 
-    /// Counts samples that are held no more.
+    /// Subtracts from the number of samples held.
     pub fn release_samples(&self, samples: u64) {
         self.held.fetch_sub(samples, Ordering::Relaxed);
     }
 
-    /// Counts samples that a selector read for one step.
+    /// Adds to the total number of samples that selectors have read.
     pub fn count_read(&self, samples: u64) {
         self.read.fetch_add(samples, Ordering::Relaxed);
     }
 
-    /// Counts samples that a selector read at steps of `grid`; steps of subqueries go to the last step of the query.
+    /// Counts the samples that a selector read at each step of `grid`. Reads of subqueries are attributed to the last
+    /// step of the query.
     pub fn count_read_at(&self, grid: &Grid, reads: impl Iterator<Item = (usize, u64)>) {
         let Some((own, counts)) = &self.per_step else { return };
         let mut counts = counts.lock();
@@ -250,17 +252,17 @@ impl QueryContext {
         }
     }
 
-    /// Takes note of a file's resolution.
+    /// Records the resolution of a data file that was read.
     pub fn record_resolution(&self, resolution_ms: i64) {
         self.coarsest_ms.fetch_max(resolution_ms, Ordering::Relaxed);
     }
 
-    /// Resolution of the coarsest file that was read; 0 where each had all samples.
+    /// Returns the resolution of the coarsest data file read, or 0 if only raw samples were read.
     pub fn coarsest_ms(&self) -> i64 {
         self.coarsest_ms.load(Ordering::Relaxed)
     }
 
-    /// What there is to say about the query so far.
+    /// Returns the annotations and statistics collected so far.
     pub fn report(&self) -> QueryReport {
         QueryReport {
             annotations: self.annotations.list(),
@@ -271,8 +273,8 @@ impl QueryContext {
         }
     }
 
-    /// Adds what a part of the query that ran elsewhere had to say. Samples held there are limited there; the peak is that of
-    /// the worst place.
+    /// Merges the report of a fragment that ran on a worker. Each node enforces the sample limit on its own, so the
+    /// peak is the maximum over all nodes.
     pub fn merge_report(&self, report: QueryReport) {
         report.annotations.into_iter().for_each(|annotation| self.annotations.add(annotation));
         self.count_read(report.samples_read);
@@ -294,19 +296,19 @@ impl QueryContext {
         self.held_peak.load(Ordering::Relaxed)
     }
 
-    /// Samples read at each step with its time, when that was asked for.
+    /// Returns the timestamp and number of samples read for each step, if per-step statistics were requested.
     pub fn samples_per_step(&self) -> Option<Vec<(i64, u64)>> {
         let (grid, counts) = self.per_step.as_ref()?;
         Some(counts.lock().iter().enumerate().map(|(i, count)| (grid.at(i), *count)).collect())
     }
 }
 
-/// As how many evaluations those in a task count. Prometheus evaluates equal expressions each by itself, and its statistics
-/// show that.
+/// The number of evaluations that one evaluation in a task counts as. Prometheus evaluates identical subexpressions
+/// separately, and its statistics reflect that.
 #[derive(Debug)]
 struct Evaluations(u32);
 
-/// A task in which each evaluation counts as many.
+/// Returns a copy of `task` in which each evaluation counts as `evaluations`.
 pub(super) fn counting(task: &TaskContext, evaluations: u32) -> Arc<TaskContext> {
     Arc::new(TaskContext::new(
         task.task_id(),
@@ -324,7 +326,7 @@ pub fn evaluations_of(task: &TaskContext) -> u32 {
     task.session_config().get_extension::<Evaluations>().map_or(1, |evaluations| evaluations.0)
 }
 
-/// Whoever waits for the answer of a query.
+/// A guard held by the caller that awaits a query. Dropping it cancels the query.
 #[derive(Debug)]
 pub struct CancelGuard(Arc<QueryContext>);
 

@@ -1,4 +1,4 @@
-//! `count_values("label", v)`: how many series of a group have each value.
+//! The `count_values("label", v)` operator, which counts the series of each group by value.
 
 use datafusion::common::Result;
 use futures::TryStreamExt;
@@ -56,7 +56,7 @@ impl<'a> Counts<'a> {
 
     fn add(&mut self, row: Row<'_>) {
         let labels = pharos_model::LabelSet::from_canonical_trusted(row.labels).to_builder();
-        // A series mostly keeps its value, so the labels are made once for each run of equal values.
+        // Values often repeat within a series, so build the labels once per run of equal values.
         let mut last: Option<u64> = None;
         for step in row.float_steps() {
             let value = row.values[step];

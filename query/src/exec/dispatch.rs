@@ -1,4 +1,4 @@
-//! Which file runs which operator.
+//! Dispatch from each operator to the module that implements it.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::plan::Op;
 
-/// Starts an operator. `shared` is what an [`Op::Share`] has in common with the others of its id.
+/// Starts an operator. For an [`Op::Share`], `shared` is the state that it shares with the other nodes of the same ID.
 pub(super) fn run(call: OperatorContext, shared: Option<Arc<share::SharedRows>>) -> Result<RowStream> {
     match &*call.op.clone() {
         Op::Constant(value) => scalar::constant(&call, value.0),

@@ -1,5 +1,7 @@
-//! Functions of histograms. Rows of floats that differ in their `le` label only are the buckets of one classic histogram;
-//! native ones have a row each. At a step with both under one label set, neither is evaluated.
+//! Operators for the histogram functions.
+//!
+//! Float rows that differ only in their `le` label are the buckets of one classic histogram. A native histogram is a
+//! single row. If a label set has both kinds at a step, neither is evaluated.
 
 use datafusion::common::Result;
 use hashbrown::HashMap;
@@ -57,7 +59,7 @@ struct Evaluation<'a> {
     output: RowMerger,
 }
 
-/// What has the labels of one histogram.
+/// The rows that have the label set of one histogram.
 #[derive(Default)]
 struct Group {
     drop_name: bool,
@@ -72,21 +74,21 @@ enum StepHistogram<'a> {
     Native(&'a FloatHistogram),
 }
 
-/// What there is to say about one histogram.
+/// The annotations for one histogram.
 struct HistogramAnnotations<'a> {
-    /// Its labels.
+    /// The histogram's labels.
     key: &'a [u8],
     list: FunctionAnnotations,
 }
 
-/// The row of a result under way.
+/// A result row being built.
 struct ResultRow {
     present: Vec<u64>,
     values: Vec<f64>,
 }
 
 impl Evaluation<'_> {
-    /// Index of the call's vector argument.
+    /// Returns the index of the call's vector argument.
     fn vector_argument(&self) -> u8 {
         match self.histogram {
             HistogramCall::Quantile => 1,
@@ -110,7 +112,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Rows by histogram. Rows whose bound is no number are reported and left out.
+    /// Groups the rows by histogram. Rows whose `le` label is not a number are skipped with an annotation.
     fn groups(&mut self) -> HashMap<Vec<u8>, Group> {
         let mut groups: HashMap<Vec<u8>, Group> = HashMap::new();
         let mut key = Vec::new();
@@ -140,7 +142,7 @@ impl Evaluation<'_> {
         groups
     }
 
-    /// The metric name for texts, which is known only when names are kept.
+    /// Returns the metric name for annotations. It is available only with delayed name removal.
     fn shown_name(&self, labels: &[u8]) -> String {
         match self.names {
             NameRule::Mark => LabelSet::from_canonical_trusted(labels).get_or_empty(METRIC_NAME).to_owned(),
@@ -152,7 +154,7 @@ impl Evaluation<'_> {
         match self.histogram {
             HistogramCall::Quantiles { label } => {
                 for i in 0..self.params.len() {
-                    // One row for each text that the quantile has; it is one unless the parameter changes.
+                    // Emit one row per formatted quantile value. There is only one unless the parameter varies by step.
                     let mut texts: Vec<String> =
                         scalar_values(&self.params[i]).iter().map(|phi| format_openmetrics(*phi)).collect();
                     texts.sort();

@@ -1,7 +1,9 @@
-//! `info(v)`: adds the labels of info metrics, such as `target_info`, to series of the same target.
+//! The `info(v)` operator, which adds the labels of info metrics such as `target_info` to the series of the same
+//! target.
 //!
-//! At each step, a base series finds for each info metric the series with its `instance` and `job`; of several the one
-//! whose sample is newest counts. So a base series may have other labels at other steps, and comes out as several rows.
+//! At each step, a base series is joined with the series of each info metric that has the same `instance` and `job`. If
+//! there are several, the one with the newest sample wins. A base series can therefore get different labels at
+//! different steps, and is then output as several rows.
 
 use datafusion::common::Result;
 use hashbrown::HashMap;
@@ -21,7 +23,7 @@ use crate::functions::grid::{is_set, set_steps};
 use crate::plan::names::is_metadata_label;
 use crate::plan::{InfoCall, Op};
 
-/// Labels by which a series and its info series know each other.
+/// The labels on which a series is joined with its info series.
 const IDENTIFYING: [&str; 2] = ["instance", "job"];
 
 pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
@@ -44,9 +46,9 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     }))
 }
 
-/// Info series by target, each with the steps at which it is the one that counts.
+/// Info series by target, each with the steps at which it wins.
 struct Index {
-    /// Identifying labels to info series.
+    /// The info series, keyed by their identifying labels.
     targets: HashMap<LabelSet, Vec<InfoSeries>>,
 }
 
@@ -75,7 +77,7 @@ fn identity(labels: &LabelSet) -> LabelSet {
     labels.filter(|name| IDENTIFYING.contains(&name))
 }
 
-/// For series of one info metric and target: at each step the one with the newest sample.
+/// Determines which of the series of one info metric and target has the newest sample at each step.
 fn winners(infos: &CollectedRows, members: &[RowId], steps: usize, query: &QueryContext) -> Result<Vec<InfoSeries>> {
     let mut series: Vec<InfoSeries> = members
         .iter()
@@ -112,7 +114,7 @@ fn conflict(existing: &LabelSet, new: &LabelSet, seconds: f64) -> datafusion::co
     )))
 }
 
-/// Sends a base series on, with the labels found for it at each step.
+/// Outputs a base series with the info labels that apply at each step.
 fn enrich(info: &InfoCall, index: &Index, row: Row<'_>, output: &mut RowMerger) -> Result<()> {
     let labels = LabelSet::from_canonical_trusted(row.labels);
     let is_info = all_hold(&info.names, labels.get_or_empty(METRIC_NAME));
@@ -121,7 +123,7 @@ fn enrich(info: &InfoCall, index: &Index, row: Row<'_>, output: &mut RowMerger) 
         Some(infos) if !is_info && !target.is_empty() => infos.as_slice(),
         _ => &[],
     };
-    // Without an info series, a series is kept if the label matchers would have taken an absent label.
+    // A series without an info series is kept if all label matchers match the empty string.
     let kept_bare = is_info || info.labels.iter().all(Matcher::matches_empty);
     let mut present = vec![0u64; row.present.len()];
     for (found, steps) in combinations(infos, row.present) {
@@ -139,7 +141,7 @@ fn all_hold(matchers: &[Matcher], value: &str) -> bool {
     matchers.iter().all(|matcher| matcher.matches(value))
 }
 
-/// Splits steps by the info series that count there.
+/// Groups the steps by the set of info series that win there.
 fn combinations<'a>(infos: &'a [InfoSeries], present: &[u64]) -> Vec<(Vec<&'a LabelSet>, Vec<u64>)> {
     let mut parts: Vec<(Vec<&LabelSet>, Vec<u64>)> = Vec::new();
     for step in set_steps(present) {
@@ -157,7 +159,7 @@ fn combinations<'a>(infos: &'a [InfoSeries], present: &[u64]) -> Vec<(Vec<&'a La
     parts
 }
 
-/// The base labels and those of the info series that were asked for and that the base does not have.
+/// Returns the base labels plus the requested info labels that the base series does not already have.
 fn with_data_labels(info: &InfoCall, base: &LabelSet, found: &[&LabelSet]) -> Result<LabelSet> {
     let mut data = LabelSetBuilder::default();
     for label in found.iter().flat_map(|labels| labels.iter()).filter(|label| !is_metadata_label(label.name)) {

@@ -1,4 +1,4 @@
-//! Streams of rows: those that operators take in, and those that they make.
+//! Helpers for the row streams that operators consume and produce.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use super::context::QueryContext;
 use crate::batch::{BatchBuilder, RowBatch};
 use crate::functions::ScalarArg;
 
-/// Rows of one partition of a plan. Whoever takes a batch is done with it before the next: its samples count as
-/// released.
+/// Returns the rows of one partition of a plan. A consumer finishes with each batch before it takes the next, so a
+/// batch's samples count as released once it is returned.
 pub(crate) fn rows(
     plan: &Arc<dyn ExecutionPlan>,
     partition: usize,
@@ -34,17 +34,17 @@ pub(crate) fn rows(
     Ok(batches.boxed())
 }
 
-/// Streams what a builder has made.
+/// Returns a stream of the non-empty batches in `list`.
 pub(super) fn batches(list: Vec<RowBatch>) -> RowStream {
     futures::stream::iter(list.into_iter().filter(|batch| !batch.is_empty()).map(Ok)).boxed()
 }
 
-/// A stream whose batches a future makes all at once.
+/// Returns a stream of the batches that a future produces all at once.
 pub(super) fn once(make: impl Future<Output = Result<Vec<RowBatch>>> + Send + 'static) -> RowStream {
     futures::stream::once(make).map_ok(batches).try_flatten().boxed()
 }
 
-/// Cuts rows into batches.
+/// A writer that splits rows into batches.
 pub(super) struct BatchWriter {
     builder: BatchBuilder,
     done: Vec<RowBatch>,
@@ -55,7 +55,7 @@ impl BatchWriter {
         Self { builder: BatchBuilder::new(steps), done: Vec::new() }
     }
 
-    /// The builder of the batch under way.
+    /// Returns the builder of the current batch, starting a new batch if it is full.
     pub(super) fn builder(&mut self) -> Result<&mut BatchBuilder> {
         if self.builder.is_full() {
             self.done.push(self.builder.finish()?);
@@ -71,7 +71,7 @@ impl BatchWriter {
     }
 }
 
-/// All values that a scalar takes; one when it is constant.
+/// Returns the values of a scalar at all steps, or a single value if it is constant.
 pub(super) fn scalar_values(scalar: &ScalarArg) -> &[f64] {
     match scalar {
         ScalarArg::Constant(value) => std::slice::from_ref(value),

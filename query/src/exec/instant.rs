@@ -1,4 +1,4 @@
-//! Instant selection: for each step, the sample that a series had at that time. Pure.
+//! Instant vector selection, which finds the sample of a series at each step. The functions are pure.
 
 use std::sync::Arc;
 
@@ -10,23 +10,23 @@ use crate::functions::{FunctionAnnotations, Grid, PointsOut, Samples, SeriesSamp
 use crate::plan::TimeShift;
 use crate::source::SampleColumns;
 
-/// What is taken of a series at each step.
+/// The value to extract from a series at each step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum InstantRead {
-    /// The value of the newest sample that is less than the lookback old, unless it ends the series.
+    /// The value of the newest sample within the lookback window, unless it is a staleness marker.
     Newest { lookback_ms: i64 },
-    /// That sample's time in seconds.
+    /// The timestamp of the newest sample, in seconds.
     NewestTime { lookback_ms: i64 },
-    /// That time if the sample is a float, and the sample itself if it is a histogram.
+    /// The timestamp of the newest sample if it is a float, or the sample itself if it is a histogram.
     FloatTime { lookback_ms: i64 },
-    /// When that sample's counter began, in seconds; 0 where that is not known.
+    /// The start timestamp of the newest sample in seconds, or 0 if it is unknown.
     NewestStart { lookback_ms: i64 },
-    /// Interpolated between the samples around the time, each less than the lookback away.
+    /// The value interpolated between the samples before and after the step, both within the lookback delta.
     Smoothed { lookback_ms: i64 },
 }
 
 impl InstantRead {
-    /// The samples that the steps of a grid may need.
+    /// Returns the time range of the samples that the steps of a grid may need.
     pub(super) fn range(&self, grid: &Grid, shift: &TimeShift) -> TimeRange {
         let (first, last) = (shift.reference(grid.start_ms), shift.reference(grid.at(grid.n - 1)));
         let (lookback_ms, ahead_ms) = match self {
@@ -36,21 +36,21 @@ impl InstantRead {
             | Self::NewestStart { lookback_ms } => (*lookback_ms, 0),
             Self::Smoothed { lookback_ms } => (*lookback_ms, *lookback_ms),
         };
-        // A sample exactly as old as the lookback is out.
+        // A sample that is exactly as old as the lookback delta is excluded.
         TimeRange::new(first.saturating_sub(lookback_ms - 1), last.saturating_add(ahead_ms))
     }
 }
 
-/// A series at the steps of a grid.
+/// A series to be evaluated at the steps of a grid.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct InstantSeries<'a> {
-    /// Ascending by time, staleness markers included.
+    /// The samples in ascending time order, including staleness markers.
     pub samples: SeriesSamples<'a>,
-    /// For what there is to say.
+    /// The metric name, for use in annotations.
     pub metric_name: &'a str,
 }
 
-/// The times that each step of a grid looks at.
+/// The reference time of each step of a grid, after applying `offset` and `@`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReferenceTimes<'a> {
     pub grid: &'a Grid,
@@ -58,13 +58,14 @@ pub(super) struct ReferenceTimes<'a> {
 }
 
 impl ReferenceTimes<'_> {
-    /// Each step and its time. Times never go back, so one pass over the samples serves all steps.
+    /// Returns each step with its reference time. The times never decrease, so one pass over the samples serves all
+    /// steps.
     fn iter(self) -> impl Iterator<Item = (usize, TimestampMs)> {
         (0..self.grid.n).map(move |step| (step, self.shift.reference(self.grid.at(step))))
     }
 }
 
-/// Writes the steps of one series.
+/// Evaluates one series at all steps.
 pub(super) fn eval(
     read: InstantRead,
     series: InstantSeries<'_>,
@@ -103,7 +104,7 @@ pub(super) fn eval(
     }
 }
 
-/// Which sample a step finds.
+/// The index of the sample that was selected for a step.
 #[derive(Clone, Copy)]
 enum StepSample {
     Float(usize),
@@ -144,7 +145,7 @@ fn newest(
     }
 }
 
-/// The last sample that is not after a time. `next` is where the search goes on.
+/// Returns the index of the last sample at or before `until`. `next` is a cursor at which the search resumes.
 fn last_until(ts: &[TimestampMs], next: &mut usize, until: TimestampMs) -> Option<usize> {
     while *next < ts.len() && ts[*next] <= until {
         *next += 1;
@@ -176,7 +177,8 @@ fn smoothed(samples: Samples<'_>, times: ReferenceTimes<'_>, lookback_ms: i64, o
     }
 }
 
-/// Of a series with histograms. Where floats and histograms are around a step, there is a warning and no value.
+/// Evaluates a smoothed selector for a series with histograms. A step with both floats and histograms around it gets a
+/// warning and no value.
 fn smoothed_mixed(
     series: InstantSeries<'_>,
     times: ReferenceTimes<'_>,
@@ -208,10 +210,10 @@ fn smoothed_mixed(
     }
 }
 
-/// Samples without staleness markers. Copies to `live` only if there are any.
+/// Returns the samples without staleness markers. They are copied to `live` only if there are markers to remove.
 pub(super) fn without_stale<'a>(samples: SeriesSamples<'a>, live: &'a mut SampleColumns) -> SeriesSamples<'a> {
     let SeriesSamples { floats, float_start_ts, left_out, histograms } = samples;
-    // Not `any`, which would look at one value after the other.
+    // Use `fold`, because `any` short-circuits and so cannot be vectorized.
     let stale_float = floats.values.iter().fold(false, |found, value| found | is_stale(*value));
     if !stale_float && !(0..histograms.ts.len()).any(|at| histograms.is_stale(at)) {
         return samples;

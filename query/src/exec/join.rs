@@ -1,8 +1,9 @@
-//! Arithmetic and comparison between two vectors.
+//! Arithmetic and comparison operators between two vectors.
 //!
-//! Prometheus' rules hold for each step by itself: two series of one match group are legal on the "one" side as long as they are
-//! never present together. So a hash join on labels will not do. Rows of both sides are gathered by their match group,
-//! and each pair works on the steps where both have a value, found by AND of their bitmaps.
+//! Prometheus applies its matching rules to each step separately. Two series of one match group are allowed on the
+//! "one" side as long as they are never present at the same step, so a plain hash join on labels is not enough.
+//! Instead, the rows of both sides are collected by match group, and each pair is evaluated at the steps where both
+//! have a value (the AND of their bitmaps).
 
 mod elements;
 mod labels;
@@ -39,7 +40,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         let mut sides = Sides::new(&left.rows, &right.rows, matching, call.grid.words());
         let duplicate = sides.first_duplicate();
         if let Some(duplicate) = &duplicate {
-            // What else may be wrong counts only if it is so earlier.
+            // Another error takes precedence only if it occurs at an earlier step.
             sides.end_before(duplicate.step());
         }
         let mut join = Join {
@@ -82,12 +83,12 @@ struct Join<'a> {
     sides: &'a Sides<'a>,
     labels: ResultLabels<'a>,
     output: RowMerger,
-    /// Of the row under way.
+    /// The values of the current row.
     values: Vec<f64>,
     points: Points,
-    /// Steps at which the match group under way has an answer, whether a filter keeps it or not.
+    /// The steps at which the current match group has a result, before comparison filters are applied.
     matched: Vec<u64>,
-    /// Whether two results were one.
+    /// Whether two results collided at the same step.
     has_collision: bool,
 }
 
@@ -114,7 +115,8 @@ impl Join<'_> {
             }
         }
         if let Some(fill) = fill_many {
-            // A match without an answer is none, such as that of a float and a histogram: the value stands in there too.
+            // A pair without a result, such as a float and a histogram, does not count as a match, so the fill value
+            // applies there too.
             let matched = std::mem::take(&mut self.matched);
             for one in &group.one {
                 self.query.check_deadline()?;
@@ -126,7 +128,7 @@ impl Join<'_> {
         Ok(())
     }
 
-    /// Computes the steps in `bits` of the two sides.
+    /// Evaluates a pair at the steps in `bits`.
     fn pair(&mut self, many: Side<'_>, one: Side<'_>, mut bits: Vec<u64>, taken: &mut MatchedSteps) -> Result<()> {
         if bits.iter().all(|word| *word == 0) {
             return Ok(());
@@ -139,7 +141,7 @@ impl Join<'_> {
             self.points.annotations.add(annotations::incompatible_types("float", self.op.as_str(), "float"));
             return Ok(());
         }
-        // A match without an answer takes nothing, one that a filter drops does.
+        // A pair without a result does not occupy its steps, but a pair that a filter drops does.
         let (labels, drop_name) = self.labels.of(many.row(), one.row());
         if !taken.take(labels, &bits) {
             self.has_collision = true;
@@ -165,7 +167,8 @@ impl Join<'_> {
     }
 }
 
-/// One side of a pair: a series, or the value that stands in for one. The labels of a stand-in are those that were matched on.
+/// One side of a pair: a series, or the fill value that replaces a missing series. A fill value has only the labels
+/// that were matched on.
 #[derive(Clone, Copy)]
 enum Side<'a> {
     Row(Row<'a>),
@@ -199,11 +202,11 @@ impl<'a> Side<'a> {
     }
 }
 
-/// Which results of a match group exist at which steps, whether a filter keeps them or not.
+/// The steps at which each result of a match group exists, before comparison filters are applied.
 enum MatchedSteps {
-    /// A row on each side at most: their pairs are at steps of their own.
+    /// Each side has at most one row, so results cannot collide.
     Single,
-    /// Matching one to one does not tell results apart.
+    /// In one-to-one matching, any two results at the same step collide, regardless of their labels.
     OneToOne(Vec<u64>),
     ByLabels(HashMap<Vec<u8>, Vec<u64>>),
 }
@@ -217,7 +220,7 @@ impl MatchedSteps {
         }
     }
 
-    /// Whether there is no other result at these steps.
+    /// Marks the steps as occupied, and returns whether they were all free.
     fn take(&mut self, labels: &[u8], bits: &[u64]) -> bool {
         let seen = match self {
             Self::Single => return true,
@@ -231,7 +234,7 @@ impl MatchedSteps {
     }
 }
 
-/// Of two results that are one.
+/// Returns the error for two colliding results.
 fn collision(card: Cardinality) -> QueryError {
     QueryError::Execution(match card {
         Cardinality::OneToOne => {

@@ -1,4 +1,4 @@
-//! A plan bound to its grids, as DataFusion sees it: one opaque extension node for each operator.
+//! The DataFusion logical plan: a plan bound to its grids, with one opaque extension node per operator.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -17,20 +17,20 @@ use crate::error::fail;
 use crate::functions::Grid;
 use crate::plan::{Op, Plan, STEPS_MAX};
 
-/// An operator at evaluation times.
+/// An operator bound to its evaluation times.
 #[derive(Clone, Debug)]
 pub struct QueryNode {
     pub op: Arc<Op>,
     pub grid: Grid,
     pub span: Span,
     pub inputs: Vec<LogicalPlan>,
-    /// What the places of an [`Op::Share`] have in common.
+    /// The state shared by all occurrences of an [`Op::Share`].
     pub(crate) shared: Option<Arc<SharedRows>>,
     schema: DFSchemaRef,
 }
 
 impl QueryNode {
-    /// The node at the top of a bound plan.
+    /// Returns the root node of a bound plan.
     pub fn of(plan: &LogicalPlan) -> Option<&Self> {
         match plan {
             LogicalPlan::Extension(extension) => extension.node.as_any().downcast_ref(),
@@ -38,7 +38,7 @@ impl QueryNode {
         }
     }
 
-    /// The node with another operator on the same grid, and other inputs.
+    /// Returns a node on the same grid with a different operator and different inputs.
     pub fn replaced(&self, op: Op, inputs: Vec<LogicalPlan>) -> LogicalPlan {
         let node = Self { op: Arc::new(op), inputs, ..self.clone() };
         LogicalPlan::Extension(Extension { node: Arc::new(node) })
@@ -48,14 +48,14 @@ impl QueryNode {
 /// Binds a plan to the evaluation times of the query.
 ///
 /// # Errors
-/// When a grid has more steps than could be answered within `samples_max`.
+/// Fails if a grid has more steps than `samples_max` allows.
 pub fn bind(plan: &Plan, grid: Grid, samples_max: u64) -> Result<LogicalPlan> {
     Binder { samples_max, shared: HashMap::new() }.bind(plan, grid)
 }
 
 struct Binder {
     samples_max: u64,
-    /// By the id of the places that use them.
+    /// The shared states, keyed by share ID.
     shared: HashMap<u32, Arc<SharedRows>>,
 }
 
@@ -154,7 +154,7 @@ impl Hash for QueryNode {
     }
 }
 
-/// There is no meaningful order; DataFusion asks for one that agrees with equality.
+/// Nodes have no meaningful order, but DataFusion requires one that is consistent with equality.
 impl PartialOrd for QueryNode {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         (self == other).then_some(Ordering::Equal)

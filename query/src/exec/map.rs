@@ -1,4 +1,4 @@
-//! Functions and operators that work on each row by itself.
+//! Functions and operators that process each row independently.
 
 use std::sync::Arc;
 
@@ -41,11 +41,11 @@ struct Mapper {
     names: NameRule,
     grid: Grid,
     labels: Vec<u8>,
-    /// What an operator had to say.
+    /// The annotations of the current batch.
     annotations: FunctionAnnotations,
 }
 
-/// What happens to the values of a row.
+/// The operation applied to the values of a row.
 enum Kernel {
     Negate,
     Math(MathKernel),
@@ -99,7 +99,7 @@ impl Mapper {
     }
 }
 
-/// What becomes of a histogram.
+/// Applies the kernel to a histogram. Returns `None` if the step has no result.
 fn apply_to_histogram(
     kernel: &Kernel,
     grid: &Grid,
@@ -154,7 +154,7 @@ fn apply(kernel: &Kernel, grid: &Grid, row: StepWriter<'_>, annotations: &mut Fu
                     compare(*op, left, right)
                 });
             } else {
-                // Steps without a value are computed too: that is cheaper than to leave them out.
+                // Absent steps are computed too, which is cheaper than skipping them.
                 values.iter_mut().enumerate().for_each(|(step, value)| {
                     let (left, right) = sides(*value, step);
                     *value = scalar_op(*op, left, right);
@@ -164,7 +164,7 @@ fn apply(kernel: &Kernel, grid: &Grid, row: StepWriter<'_>, annotations: &mut Fu
     }
 }
 
-/// Clears the bits of steps that `keep` refuses.
+/// Clears the bits of the steps for which `keep` returns false.
 fn filter(present: &mut [u64], keep: impl Fn(usize) -> bool) {
     for (word, bits) in present.iter_mut().enumerate() {
         for bit in set_steps(&[*bits]) {

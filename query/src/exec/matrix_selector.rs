@@ -1,4 +1,4 @@
-//! A range selector that is the whole query: its samples as they are, evaluated once.
+//! Evaluation of a query that consists of only a range selector. It is evaluated at one time and returns raw samples.
 
 use std::sync::Arc;
 
@@ -32,12 +32,12 @@ fn window_of(selector: &Selector, range: RawRange) -> RangeWindow {
     }
 }
 
-/// Whether a window has staleness markers, which are no samples in PromQL.
+/// Returns whether a window includes staleness markers, which PromQL does not treat as samples.
 fn with_markers(window: &RangeWindow) -> bool {
     window.selection == Selection::Plain && window.lookback_ms == RawRange::WITH_MARKERS
 }
 
-/// What is asked of the source for a range selector at a time.
+/// Returns the select request for a range selector evaluated at `at`.
 pub fn raw_request(selector: &Selector, range: RawRange, at: TimestampMs, tenant: &TenantId) -> SelectRequest {
     let range = window_of(selector, range).read_range(&Grid::instant(at));
     SelectRequest {
@@ -51,7 +51,8 @@ pub fn raw_request(selector: &Selector, range: RawRange, at: TimestampMs, tenant
     }
 }
 
-/// One row for each series with samples in the window, which are packed beside its labels ([`unpack`]).
+/// Returns one row for each series with samples in the window. The samples are packed into the `labels` column together
+/// with the labels ([`unpack`]).
 pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     let read = async move {
         let reader = Reader::new(call)?;
@@ -62,7 +63,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     Ok(futures::stream::once(read).try_flatten().try_flatten().boxed())
 }
 
-/// The series of the rows. In no particular order.
+/// Unpacks the series from the rows, in no particular order.
 pub fn unpack(mut rows: RowBuffer, query: &QueryContext) -> Result<Vec<Series>> {
     let memory = rows.reserve_beside();
     let mut list = Vec::new();
@@ -81,7 +82,7 @@ pub fn unpack(mut rows: RowBuffer, query: &QueryContext) -> Result<Vec<Series>> 
     Ok(list)
 }
 
-/// Samples; a histogram weighs as many as take its place.
+/// Returns the number of samples of a series. A histogram counts in proportion to its size.
 fn weight(series: &Series) -> u64 {
     let histograms = series.histograms.iter().map(|sample| sample.histogram.size_in_samples() as u64);
     series.samples.len() as u64 + histograms.sum::<u64>()
@@ -92,9 +93,9 @@ struct Reader {
     selections: BoxStream<'static, Result<Selected>>,
     selected: Option<Selected>,
     window: RangeWindow,
-    /// Of the window.
+    /// The end of the window.
     end: TimestampMs,
-    /// Where the source decodes a series.
+    /// The buffer that the source decodes a series into.
     decoded: SampleColumns,
 }
 
@@ -108,7 +109,7 @@ impl Reader {
         Ok(Self { call, selections, selected: None, window, end, decoded: SampleColumns::default() })
     }
 
-    /// The rows of the series that the source hands out next.
+    /// Returns the rows for the source's next batch of series.
     async fn next(&mut self) -> Result<Option<Vec<RowBatch>>> {
         loop {
             self.call.query.checkpoint().await?;
@@ -150,7 +151,8 @@ impl Reader {
     }
 }
 
-/// Samples after the window's start and up to its end; `anchored` and `smoothed` put one on each boundary.
+/// Returns the float samples in the left-open window. With `anchored` or `smoothed`, a sample is added on each
+/// boundary.
 fn in_window(raw: Samples<'_>, window: &RangeWindow, end: TimestampMs) -> Vec<Sample> {
     let (start, with_markers) = (end.saturating_sub(window.range_ms), with_markers(window));
     let live = raw.ts.iter().zip(raw.values).filter(|(_, value)| with_markers || !is_stale(**value));
@@ -162,7 +164,8 @@ fn in_window(raw: Samples<'_>, window: &RangeWindow, end: TimestampMs) -> Vec<Sa
     extended(Samples { ts: &ts, values: &values }, window.selection == Selection::Smoothed, start, end)
 }
 
-/// Histograms after the window's start and up to its end. There is nothing between two of them, so none for the bounds.
+/// Returns the histograms in the left-open window. Fails for an `anchored` or `smoothed` window with histograms,
+/// because no boundary samples are computed for them.
 fn histograms_in_window(
     raw: HistogramSamples<'_>,
     window: &RangeWindow,
@@ -186,7 +189,7 @@ fn histograms_in_window(
     Ok(Vec::new())
 }
 
-/// Samples strictly inside the window, with one on its start and one on its end. Nothing when all samples are at or
+/// Returns the samples strictly inside the window, plus one on each boundary. Returns nothing if all samples are at or
 /// before the start.
 fn extended(samples: Samples<'_>, smoothed: bool, start: TimestampMs, end: TimestampMs) -> Vec<Sample> {
     let value_at = |at: TimestampMs, fallback: Option<usize>| {

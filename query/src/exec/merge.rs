@@ -1,4 +1,4 @@
-//! Rows of one label set become one row.
+//! Merging of rows that have the same label set into one row.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::error::fail;
 use crate::functions::HistogramSteps;
 use crate::plan::Op;
 
-/// What Prometheus says when names are gone and two series look the same.
+/// The error that Prometheus returns when two series have the same labels after their metric names are dropped.
 pub const SAME_LABELSET: &str = "vector cannot contain metrics with the same labelset";
 
 pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
@@ -44,7 +44,8 @@ pub(super) fn same_labelset() -> QueryError {
     QueryError::Execution(SAME_LABELSET.into())
 }
 
-/// Collects rows, joining those of equal labels; two values at one step are an error. Keeps the order of first appearance.
+/// A collector that merges rows with equal labels, in the order of their first appearance. Two values at the same step
+/// are an error.
 pub(super) struct RowMerger {
     steps: usize,
     words: usize,
@@ -55,7 +56,7 @@ pub(super) struct RowMerger {
     drop_name: Vec<bool>,
     present: Vec<u64>,
     values: Vec<f64>,
-    /// Of the rows that have any.
+    /// The histograms by row index, for the rows that have any.
     histograms: HashMap<usize, HistogramSteps>,
     histogram_bytes: usize,
 }
@@ -81,7 +82,7 @@ impl RowMerger {
         self.index.find(hash(&self.hasher, labels), |at| *self.labels[*at] == *labels).is_some()
     }
 
-    /// Joins a row in.
+    /// Adds a row, merging it with an earlier row that has the same labels.
     pub(super) fn add(&mut self, row: Row<'_>) -> Result<()> {
         let at = self.slot(row.labels, row.drop_name);
         let present = &mut self.present[at * self.words..(at + 1) * self.words];

@@ -1,4 +1,4 @@
-//! What the code of an operator is given: its node, its query, and the rows and scalars of its inputs.
+//! The context in which an operator runs: its plan node, its query, and the rows and scalars of its inputs.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::placement::WorkerPartitions;
 use crate::plan::{Op, Param};
 use crate::source::ResolutionRead;
 
-/// What an operator's code gets to see of its node.
+/// An operator's view of its plan node.
 #[derive(Clone, Debug)]
 pub(super) struct OperatorContext {
     pub op: Arc<Op>,
@@ -34,17 +34,17 @@ pub(super) struct OperatorContext {
     pub query: Arc<QueryContext>,
     pub task: Arc<TaskContext>,
     pub scalars: Arc<SharedScalars>,
-    /// What a leaf counts of what it reads.
+    /// The counters for data read from the source. Only leaves have them.
     pub read: Option<Counters>,
-    /// What is counted of what the node gives.
+    /// The counters for the node's output.
     pub given: Counters,
-    /// As how many evaluations this one counts in statistics.
+    /// The number of evaluations that this evaluation counts as in statistics.
     pub evaluations: u32,
     pub inputs: Vec<Arc<dyn ExecutionPlan>>,
 }
 
 impl OperatorContext {
-    /// Takes note of how fine what is read is, and says so where that is not what was asked for.
+    /// Records the resolution that was read, and adds a warning if raw samples were needed but are past retention.
     pub(super) fn record_resolution(&self, read: ResolutionRead, may_downsample: bool) {
         self.query.record_resolution(read.coarsest_ms);
         if read.is_past_raw {
@@ -59,14 +59,14 @@ impl OperatorContext {
         }
     }
 
-    /// Rows of an input: those of the same partition for the first, all for the others.
+    /// Returns the rows of an input: the current partition of the first input, or all rows of any other input.
     pub(super) fn rows(&self, input: usize) -> Result<RowStream> {
         let plan = &self.inputs[input];
         let partition = if input == 0 { self.partition } else { 0 };
         rows(plan, partition, &self.task, &self.query)
     }
 
-    /// Says what an operator has to say about itself.
+    /// Adds annotations at the operator's own span.
     pub(super) fn add_annotations(&self, annotations: FunctionAnnotations) {
         self.add_annotations_at(annotations, self.span);
     }
@@ -80,13 +80,13 @@ impl OperatorContext {
         self.query.count_read(samples * u64::from(self.evaluations));
     }
 
-    /// Counts samples that a selector read at steps.
+    /// Counts the samples that a selector read at each step.
     pub(super) fn count_read_at(&self, reads: impl Iterator<Item = (usize, u64)>) {
         let evaluations = u64::from(self.evaluations);
         self.query.count_read_at(&self.grid, reads.map(|(step, samples)| (step, samples * evaluations)));
     }
 
-    /// Does the node's work where it is not polled for it, and counts the time.
+    /// Runs work outside of polling the node's stream, and adds its duration to the node's busy time.
     pub(super) fn timed<T>(&self, work: impl FnOnce() -> T) -> T {
         let begun = self.query.clock().monotonic();
         let done = work();
@@ -120,7 +120,7 @@ impl OperatorContext {
         }
     }
 
-    /// The single row of a scalar input.
+    /// Returns the values of the single row of a scalar input.
     async fn scalar_row(&self, input: usize) -> Result<Arc<[f64]>> {
         let mut stream = rows(self.input_plan(input), 0, &self.task, &self.query)?;
         let mut values: Option<Arc<[f64]>> = None;
@@ -133,13 +133,13 @@ impl OperatorContext {
     }
 }
 
-/// A scalar's value at each step, or why there is none.
+/// A scalar's value at each step, or the error from evaluating it.
 type ScalarRow = Result<Arc<[f64]>, Arc<DataFusionError>>;
 
-/// Scalar inputs of a node. The first partition that needs one evaluates it for all.
+/// The scalar inputs of a node. The first partition that needs a scalar evaluates it for all partitions.
 #[derive(Debug)]
 pub(crate) struct SharedScalars {
-    /// One for each input; a failure is kept too.
+    /// One cell per input. Errors are cached too.
     cells: Vec<OnceCell<ScalarRow>>,
 }
 

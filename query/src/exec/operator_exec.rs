@@ -1,4 +1,4 @@
-//! The one `ExecutionPlan` of this crate. What an operator does with its inputs is in a file of its own.
+//! The `ExecutionPlan` that runs every PromQL operator. The logic of each operator is in its own module.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::functions::Grid;
 use crate::placement::WorkerPartitions;
 use crate::plan::Op;
 
-/// What an operator is, without its inputs: all of it that travels.
+/// The serializable description of an operator, without its inputs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Operator {
     pub op: Arc<Op>,
@@ -33,7 +33,7 @@ pub struct Operator {
     pub grid: Grid,
     pub span: Span,
     pub partitions: usize,
-    /// Of a leaf: what it reads of the source, when that is not all.
+    /// The partitions that a leaf reads, or `None` if it reads the whole source.
     pub share: Option<WorkerPartitions>,
 }
 
@@ -50,18 +50,18 @@ pub struct OperatorExec {
 }
 
 impl Operator {
-    /// A leaf, read in `partitions` parts.
+    /// Creates a leaf with `partitions` execution partitions.
     pub(crate) fn leaf(node: &QueryNode, partitions: usize, share: Option<WorkerPartitions>) -> Self {
         Self { partitions, share, ..Self::over(node, Stage::Whole, &[]) }
     }
 
-    /// An operator with as many partitions as its first input; one when it has none.
+    /// Creates an operator with as many partitions as its first input, or with one partition if it has no input.
     pub(crate) fn over(node: &QueryNode, stage: Stage, inputs: &[Arc<dyn ExecutionPlan>]) -> Self {
         let partitions = inputs.first().map_or(1, |input| input.output_partitioning().partition_count());
         Self { op: Arc::clone(&node.op), stage, grid: node.grid, span: node.span, partitions, share: None }
     }
 
-    /// Steps of the rows that it sends.
+    /// Returns the number of steps in the operator's output rows.
     pub fn steps(&self) -> usize {
         match self.stage {
             Stage::Partial | Stage::Combine => aggregate::state_steps(&self.op, self.grid.n),
@@ -71,8 +71,11 @@ impl Operator {
 }
 
 impl OperatorExec {
+    /// Creates the plan node of an operator over its inputs.
+    ///
     /// # Panics
-    /// When the rows have more than [`crate::plan::STEPS_MAX`] steps; binding a plan to its grid refuses such grids.
+    /// Panics if the rows have more than [`crate::plan::STEPS_MAX`] steps. Such grids are rejected when a plan is bound
+    /// to its grid.
     pub fn new(operator: Operator, inputs: Vec<Arc<dyn ExecutionPlan>>) -> Self {
         let properties = PlanProperties::new(
             EquivalenceProperties::new(batch_schema(operator.steps())),
@@ -90,12 +93,12 @@ impl OperatorExec {
         }
     }
 
-    /// Has its scalars evaluated once for several nodes over the same ones.
+    /// Shares the evaluated scalars with other nodes that have the same scalar inputs.
     pub(crate) fn sharing(self, scalars: Arc<SharedScalars>) -> Self {
         Self { scalars, ..self }
     }
 
-    /// One of the places that use the same rows.
+    /// Makes this node one of the consumers of the given shared rows.
     pub(crate) fn at_position(self, shared: Option<Arc<share::SharedRows>>) -> Self {
         Self { shared, ..self }
     }
@@ -139,7 +142,8 @@ impl ExecutionPlan for OperatorExec {
             shared: self.shared.clone(),
             inputs,
             properties: Arc::clone(&self.properties),
-            // A plan over workers is rewritten when it is run; what its nodes gave is looked for where they were before.
+            // Share the metrics, because a distributed plan is rewritten when it runs but its statistics are read from
+            // the original nodes.
             metrics: self.metrics.clone(),
         }))
     }
@@ -169,7 +173,7 @@ impl ExecutionPlan for OperatorExec {
         let records = rows.and_then(move |batch| {
             let samples = batch.points();
             given.add_rows(&batch, samples);
-            // The samples are held until whoever takes the batch is done with it.
+            // The samples count as held until the consumer is done with the batch.
             let held = query.reserve_samples(samples);
             std::future::ready(held.map(|()| batch.into_record()))
         });

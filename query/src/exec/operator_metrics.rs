@@ -1,4 +1,4 @@
-//! What each node counts of itself, in one place: what it gives, how long it was busy, and, of a scan, what it reads.
+//! Per-operator statistics: the output of each node, its busy time and, for a scan, the data that it reads.
 
 use std::cell::Cell;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use super::RowStream;
 use crate::batch::RowBatch;
 use crate::plan::PlanEstimate;
 
-/// Names of the metrics, for what a node gives and for what it reads.
+/// The metric names for either a node's output or its reads.
 struct Names {
     series: &'static str,
     samples: &'static str,
@@ -27,15 +27,16 @@ const GIVEN: Names = Names { series: "series", samples: "samples", bytes: "bytes
 const READ: Names =
     Names { series: "read_series", samples: "read_samples", bytes: "read_bytes", seconds: "read_waiting" };
 
-/// Figures of one node, all its partitions together.
+/// The statistics of one node, summed over its partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct OperatorTotals {
     pub figures: PlanEstimate,
-    /// Of what a node gives: its own work, that of its inputs left out, of all threads. Of what it reads: waiting for the source.
+    /// For output, the node's own busy time on all threads, excluding its inputs. For reads, the time spent waiting for
+    /// the source.
     pub seconds: f64,
 }
 
-/// One partition's share of what a node gives, or reads.
+/// One partition's counters for a node's output or reads.
 #[derive(Clone, Debug)]
 pub(super) struct Counters {
     series: Count,
@@ -63,7 +64,7 @@ impl Counters {
         Self::new(set, &READ, partition)
     }
 
-    /// Counts rows; `samples` are those that they hold.
+    /// Counts a batch of rows that holds `samples` samples.
     pub(super) fn add_rows(&self, batch: &RowBatch, samples: u64) {
         self.series.add(batch.len());
         self.samples.add(samples as usize);
@@ -83,7 +84,7 @@ impl Counters {
         self.time.add_duration(time);
     }
 
-    /// Counts how long something takes, waiting included.
+    /// Awaits a future and records its wall-clock duration.
     pub(super) async fn waiting<T>(&self, clock: &dyn Clock, something: impl Future<Output = T>) -> T {
         let begun = clock.monotonic();
         let done = something.await;
@@ -92,7 +93,7 @@ impl Counters {
     }
 }
 
-/// What a node has given so far, and what it has read if it is one that reads.
+/// The statistics of a node's output so far and, for a leaf, of its reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct OperatorStats {
     pub given: OperatorTotals,
@@ -100,7 +101,7 @@ pub struct OperatorStats {
 }
 
 impl OperatorTotals {
-    /// Of both together.
+    /// Returns the sum of both totals.
     pub fn plus(self, more: Self) -> Self {
         Self { figures: self.figures.plus(more.figures), seconds: self.seconds + more.seconds }
     }
@@ -116,11 +117,11 @@ pub fn measured(metrics: &MetricsSet) -> OperatorStats {
 }
 
 thread_local! {
-    /// How long nodes below the one that is being polled were busy. A node polls its inputs on its own thread, or not at all.
+    /// The busy time of the nodes below the node that is being polled. A node polls its inputs only on its own thread.
     static BELOW: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// A node's rows, timed while they are made.
+/// A row stream that records the time spent producing its rows.
 pub(super) struct Timed {
     rows: RowStream,
     counters: Counters,

@@ -1,13 +1,13 @@
-//! Sorting that can be stopped.
+//! Cancellable sorting.
 
 use std::cmp::Ordering;
 
 use datafusion::common::Result;
 
-/// What is sorted at a time: some ten milliseconds.
+/// Number of elements sorted between cancellation checks, which takes on the order of ten milliseconds.
 const SLICE: usize = 1 << 14;
 
-/// Sorts, equal ones in the order in which they are. Looks now and then whether to go on.
+/// Sorts a slice stably. Calls `go_on` periodically and stops if it fails.
 pub fn sort_by<T>(
     list: &mut [T],
     mut compare: impl FnMut(&T, &T) -> Ordering,
@@ -22,7 +22,7 @@ pub fn sort_by<T>(
         width = width.saturating_mul(2);
         for two in list.chunks_mut(width) {
             go_on()?;
-            // Two sorted runs: the standard library finds them, and only merges.
+            // The standard library's sort detects the two sorted runs and only merges them.
             two.sort_by(&mut compare);
         }
     }

@@ -1,4 +1,4 @@
-//! `quantile(phi, v)`: needs all values of a group at once.
+//! The `quantile(phi, v)` operator, which needs all values of a group at once.
 
 use datafusion::common::{DataFusionError, Result};
 use hashbrown::HashMap;

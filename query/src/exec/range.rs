@@ -1,4 +1,4 @@
-//! Range functions: over the samples of a series inside a scan, and over the rows of a subquery.
+//! Evaluation of range functions, either over a series' samples within a scan or over the rows of a subquery.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,13 +24,13 @@ use crate::functions::{
 use crate::plan::{NameRule, Op, RangeCall};
 use crate::source::SampleColumns;
 
-/// A kernel, and what surrounds it for each series.
+/// A range kernel, together with the annotations and statistics for each series.
 #[derive(Debug)]
 pub(super) struct RangeEval {
     kernel: RangeKernel,
     function: RangeFunction,
     arg_spans: Vec<Span>,
-    /// Name and type of the metric that was last asked whether it is a counter.
+    /// The name and type of the metric that was last checked for being a counter.
     judged: Option<(String, String)>,
 }
 
@@ -40,7 +40,8 @@ impl RangeEval {
         Self { kernel, function: call.function, arg_spans: call.arg_spans.clone(), judged: None }
     }
 
-    /// Evaluates one series; `labels` are those it had before the function. Samples hold no staleness markers.
+    /// Evaluates one series. `labels` are its labels before the function is applied. `samples` must not contain
+    /// staleness markers.
     pub(super) fn eval(
         &mut self,
         samples: SeriesSamples<'_>,
@@ -74,7 +75,8 @@ impl RangeEval {
         Ok(())
     }
 
-    /// Says if the series does not look like a counter. Series of one metric follow each other: they are judged once.
+    /// Adds an annotation if the series does not look like a counter. The series of a metric are consecutive, so each
+    /// metric is checked only once.
     fn check_counter(&mut self, labels: &[u8], query: &QueryContext) {
         let value_of =
             |name: &str| iter_canonical(labels).find(|label| label.name == name).map_or("", |label| label.value);
@@ -91,7 +93,7 @@ impl RangeEval {
         }
     }
 
-    /// Each step has read the samples in its window, which weigh what `weight` says.
+    /// Counts the samples in each step's window as read. `weight` returns the sample count of an index range.
     fn count(&self, ts: &[TimestampMs], weight: impl Fn(Range<usize>) -> u64, call: &OperatorContext) {
         let (grid, window) = (self.kernel.grid(), self.kernel.window());
         let (mut first, mut end, mut total) = (0, 0, 0u64);
@@ -116,7 +118,7 @@ impl RangeEval {
     }
 }
 
-/// A range function whose samples are the rows of a subquery.
+/// Evaluates a range function over the rows of a subquery.
 pub(super) fn over_subquery(call: OperatorContext) -> Result<RowStream> {
     let rows = call.rows(0)?;
     let evaluated = async move {
@@ -152,7 +154,7 @@ struct RowsEval {
     range: RangeEval,
     inner: Grid,
     names: NameRule,
-    /// Of the row under way.
+    /// The samples of the current row.
     samples: SampleColumns,
     labels: Vec<u8>,
 }
@@ -172,7 +174,7 @@ impl RowsEval {
         output.finish()
     }
 
-    /// The steps of an inner row as samples.
+    /// Converts the steps of a subquery row into samples.
     fn gather(&mut self, row: Row<'_>) {
         self.samples.clear();
         for step in row.float_steps() {
@@ -186,7 +188,8 @@ impl RowsEval {
     }
 }
 
-/// The hint of a counter is about the sample before it in storage, which need not be the step before.
+/// Clears a counter's reset hint. The hint refers to the previous sample in storage, which may not be the sample at the
+/// previous step.
 fn without_hint(histogram: &Arc<FloatHistogram>) -> Arc<FloatHistogram> {
     match histogram.counter_reset_hint {
         CounterResetHint::Unknown | CounterResetHint::Gauge => Arc::clone(histogram),
@@ -197,7 +200,7 @@ fn without_hint(histogram: &Arc<FloatHistogram>) -> Arc<FloatHistogram> {
     }
 }
 
-/// The metric name for what there is to say, empty when there is none.
+/// Returns the metric name for use in annotations, or an empty string if there is none.
 pub(super) fn metric_name(labels: &[u8]) -> &str {
     iter_canonical(labels).find(|label| label.name == METRIC_NAME).map_or("", |label| label.value)
 }

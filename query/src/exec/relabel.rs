@@ -1,4 +1,4 @@
-//! `label_replace` and `label_join`: labels of each row change, values do not.
+//! The `label_replace` and `label_join` operators, which change the labels of each row but not its values.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ fn change(kernel: &LabelKernel, batch: &RowBatch, steps: usize) -> Result<Vec<Ro
         match kernel.apply(&LabelSet::from_canonical_trusted(row.labels)) {
             None => output.builder()?.push(row),
             Some(labels) => {
-                // A name that was just written is there to stay.
+                // A metric name that was just written must not be dropped later.
                 let drop_name = row.drop_name && !writes_name;
                 output.builder()?.push(Row { labels: labels.as_bytes(), drop_name, ..row });
             }

@@ -1,22 +1,22 @@
-//! What a query has to say besides its rows.
+//! The annotations and statistics that accompany a query's rows.
 
 use super::OperatorStats;
 use crate::annotation::Annotation;
 
-/// The annotations and counts of a query, or of a part of it.
+/// The annotations and statistics of a query or of one of its fragments.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct QueryReport {
     pub annotations: Vec<Annotation>,
     pub samples_read: u64,
     pub samples_peak: u64,
-    /// For each step of the query's grid; empty when they are not counted.
+    /// The samples read at each step of the query's grid. Empty unless per-step statistics were requested.
     pub samples_per_step: Vec<u64>,
-    /// What each operator of a part gave, a node before its inputs; empty unless that was asked for.
+    /// The statistics of a fragment's operators in pre-order. Empty unless they were requested.
     pub operators: Vec<OperatorStats>,
 }
 
 impl QueryReport {
-    /// Where one evaluation stands for several.
+    /// Scales the sample counts for an evaluation that counts as `evaluations`.
     pub(crate) fn counting(mut self, evaluations: u32) -> Self {
         self.samples_read *= u64::from(evaluations);
         self.samples_per_step.iter_mut().for_each(|samples| *samples *= u64::from(evaluations));

@@ -1,4 +1,4 @@
-//! Operators that make or take scalars, and the copy of what is the same at each step.
+//! Operators that produce or consume scalars, and the operator that repeats a step-invariant value at every step.
 
 use std::convert::Infallible;
 
@@ -26,7 +26,7 @@ pub(super) fn values(call: &OperatorContext, values: &[FloatBits]) -> Result<Row
     row(&call.grid, |step| values[step].0)
 }
 
-/// The row of a scalar.
+/// Returns the single row of a scalar.
 fn row(grid: &Grid, value: impl Fn(usize) -> f64) -> Result<RowStream> {
     let mut builder = BatchBuilder::new(grid.n);
     let written = builder.push_with(&[], false, |mut out: StepWriter<'_>| {
@@ -47,7 +47,7 @@ pub(super) fn binary(call: OperatorContext, function: ScalarFunction) -> Result<
     Ok(once(made))
 }
 
-/// `scalar(v)`: the value of the only float, NaN when there is none or more than one.
+/// Evaluates `scalar(v)`. At each step, the result is the value of the only float, or NaN if there is not exactly one.
 pub(super) fn scalar_of(call: OperatorContext) -> Result<RowStream> {
     let made = async move {
         let mut input = call.rows(0)?;
@@ -75,7 +75,8 @@ pub(super) fn repeat(call: OperatorContext) -> Result<RowStream> {
     Ok(copied.try_flatten().boxed())
 }
 
-/// One batch at a time, made when it is asked for: the copies of a batch of short rows would be as large as the grid is long.
+/// Produces the repeated rows lazily, one batch at a time, because the output is larger than the input by a factor of
+/// the number of steps.
 fn copies(source: RowBatch, steps: usize) -> impl Iterator<Item = Result<RowBatch>> {
     let mut builder = BatchBuilder::new(steps);
     let mut next = 0;

@@ -1,8 +1,9 @@
-//! Reads series and evaluates each on the grid at once: the newest sample of each step, or a fused range function.
+//! The scan operator, which reads series and immediately evaluates each on the grid. It computes either the newest
+//! sample at each step or a fused range function.
 //!
-//! One output partition reads several of the source's partitions, one after the other. A series lives in exactly one of
-//! them, so no row appears twice. Where there are more threads than partitions to read, those of a large selection share it
-//! ([`parallel`]).
+//! Each output partition reads several of the source's partitions in sequence. A series belongs to exactly one of them,
+//! so no row appears twice. If there are more threads than partitions to read, a large selection is split across
+//! threads ([`parallel`]).
 
 mod evaluate;
 mod parallel;
@@ -35,7 +36,8 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     shared.rows(key, || read(call))
 }
 
-/// Whether an operator says all that its rows follow from: none of its parameters is another part of the query.
+/// Returns whether the operator alone determines its rows, which is the case if none of its parameters is a
+/// subexpression.
 fn is_complete(op: &Op) -> bool {
     let Op::Scan(scan) = op else { unreachable!("planned as a scan") };
     match &scan.read {
@@ -56,17 +58,17 @@ fn read(call: OperatorContext) -> Result<RowStream> {
 
 struct Scanner {
     call: OperatorContext,
-    /// Of the source's partitions that are this one's to read.
+    /// The selections from the source partitions that are assigned to this output partition.
     selections: BoxStream<'static, Result<Selected>>,
     selected: Option<Selected>,
     /// Series that were read from the source but not evaluated yet.
     pending: Option<(Box<dyn SeriesBatch>, usize)>,
     evaluator: Evaluator,
-    /// Threads for each selection.
+    /// The number of threads per selection.
     threads: usize,
-    /// What several of them make of one.
+    /// The rows of a selection that is being evaluated on several threads.
     side_by_side: Option<RowStream>,
-    /// Whether there is anything to be made of downsampled samples.
+    /// Whether the scan can be evaluated on downsampled samples.
     may_downsample: bool,
 }
 
@@ -88,10 +90,10 @@ impl Scanner {
         })
     }
 
-    /// The next batch with at least one row.
+    /// Returns the next non-empty batch.
     async fn next_batch(&mut self) -> Result<Option<RowBatch>> {
         loop {
-            // Rows of the selections before come first.
+            // Emit the rows of earlier selections first.
             if self.evaluator.is_full() || self.side_by_side.is_some() && !self.evaluator.is_empty() {
                 return self.evaluator.finish().map(Some);
             }

@@ -1,4 +1,4 @@
-//! What a leaf reads: the partitions that are its own, selected from some at a time.
+//! Series selection for a leaf, which reads its assigned partitions a few at a time.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::error::fail;
 use crate::functions::function_annotation::rfc3339;
 use crate::source::{Estimate, LostSamples, ResolutionRead, SelectRequest, Selection, SeriesBatch, partitions_of};
 
-/// A selection, and the memory that it and the batch read from it last are paid from.
+/// A selection, with the memory reservation for it and for its most recent batch.
 pub(super) struct Selected {
     selection: Box<dyn Selection>,
     memory: MemoryReservation,
@@ -26,7 +26,7 @@ pub(super) struct Selected {
     matchers: Arc<[Matcher]>,
 }
 
-/// Selects from the partitions that are this leaf's to read, in this partition of the plan.
+/// Selects from the source partitions that are assigned to this execution partition of the leaf.
 pub(super) fn selections(
     call: &OperatorContext,
     request: SelectRequest,
@@ -58,24 +58,24 @@ pub(super) fn selections(
     Ok(selects.try_flatten().boxed())
 }
 
-/// An answer is complete, or says that it is not.
+/// Returns the warning for lost samples, so that an incomplete result is never returned silently.
 fn missing(lost: &LostSamples) -> String {
     let (from, to) = (rfc3339(lost.min_ts), rfc3339(lost.max_ts));
     format!("PromQL warning: the answer may be incomplete: samples between {from} and {to} were lost with a data file")
 }
 
-/// How many threads each partition of the plan that reads anything may have.
+/// Returns the number of threads available to each execution partition that has something to read.
 pub(super) fn threads(call: &OperatorContext, request: &SelectRequest) -> Result<usize> {
     let reading = readable(call, request)?.len().min(call.partitions);
     Ok((call.task.session_config().target_partitions() / reading.max(1)).max(1))
 }
 
 fn own_partitions(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize>> {
-    // Shares are lists with gaps, so it is the place in the list that is divided.
+    // A share can have gaps in its partition numbers, so assign partitions by their position in the list.
     Ok(readable(call, request)?.into_iter().skip(call.partition).step_by(call.partitions).collect())
 }
 
-/// The partitions that all of the leaf reads, and that can have anything.
+/// Returns the source partitions that the leaf as a whole reads, excluding those that cannot match.
 fn readable(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize>> {
     let may_match = partitions_of(&*call.query.source, request);
     let Some(share) = &call.share else { return Ok(may_match.collect()) };
@@ -86,7 +86,7 @@ fn readable(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize
     Ok(share.partitions.iter().copied().filter(|partition| may_match.contains(partition)).collect())
 }
 
-/// A share names a partition that the source does not have.
+/// Returns the error for a share that names a partition that the source does not have.
 pub fn unknown_partition(unknown: usize, count: usize) -> QueryError {
     QueryError::Internal(format!("partition {unknown} is not among the {count} there are"))
 }
@@ -104,7 +104,7 @@ impl Selected {
         Ok(Self { selection, memory, read, query, matchers })
     }
 
-    /// As the source has it.
+    /// Returns the number of series that the source reports for the selection.
     pub(super) fn series_count(&self) -> usize {
         self.selection.series_count()
     }
@@ -117,7 +117,7 @@ impl Selected {
         self.selection.estimate()
     }
 
-    /// The next batch, and what pays for it as long as it is there.
+    /// Returns the next batch with its own memory reservation, which the caller holds for as long as the batch.
     pub(super) async fn next_batch_apart(
         &mut self,
         call: &OperatorContext,

@@ -1,4 +1,4 @@
-//! `and`, `or`, `unless`: bitmap operations within each match group.
+//! The set operators `and`, `or` and `unless`, implemented as bitmap operations within each match group.
 
 use std::sync::Arc;
 
@@ -30,10 +30,10 @@ fn grouping(op: &Op) -> &Grouping {
     grouping
 }
 
-/// Steps at which a match group has a row.
+/// The steps at which each match group has a row.
 struct Presence {
     groups: HashMap<Vec<u8>, Vec<u64>>,
-    /// What a group without rows has.
+    /// The empty bitmap, used for groups without rows.
     none: Vec<u64>,
     key: Vec<u8>,
 }
@@ -59,8 +59,8 @@ impl Presence {
     }
 }
 
-/// Left rows, at the steps that `keep` leaves of their bitmap and that of their group on the right. Only the bitmaps of the
-/// right side are kept; the left side passes batch by batch.
+/// Filters the left rows, using `keep` to combine each row's bitmap with that of its match group on the right. Only the
+/// bitmaps of the right side are buffered. The left side is streamed.
 fn filtered(call: OperatorContext, keep: fn(u64, u64) -> u64) -> RowStream {
     let left = async move {
         let mut filter = Filter::new(&call, keep).await?;
@@ -75,7 +75,7 @@ struct Filter {
     steps: usize,
     keep: fn(u64, u64) -> u64,
     right: Presence,
-    /// Pays for `right`.
+    /// The memory reservation for `right`.
     _reservation: MemoryReservation,
 }
 
@@ -104,7 +104,7 @@ impl Filter {
     }
 }
 
-/// All left rows, and right rows at the steps where their group has no left row.
+/// Returns all left rows, plus the right rows at the steps where their match group has no left row.
 async fn or(call: &OperatorContext) -> Result<Vec<RowBatch>> {
     let grouping = grouping(&call.op);
     let left = CollectedRows::from_input(call, 0).await?;

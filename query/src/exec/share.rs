@@ -1,12 +1,14 @@
-//! Rows that several consumers of a plan use: evaluated once, for whichever consumer asks first, and kept until all have had them.
+//! Rows shared by several consumers within a plan. They are evaluated once, on demand, and buffered until all consumers
+//! have read them.
 //!
-//! No consumer waits for another: one that needs a batch which nobody has had yet takes it out of the evaluation itself. So
-//! consumers may be read in any order, such as one to its end before the next is begun. What the slowest has still to read is
-//! paid for in the query's memory and samples, of which it may be an [eighth](BACKLOG_SHARE). Once it is more, consumers that have not
-//! begun are left to evaluate for themselves, as if nothing were shared: a large result that one consumer streams costs time
-//! rather than memory.
+//! No consumer waits for another. A consumer that needs a new batch drives the evaluation itself, so consumers can be
+//! read in any order, including one after another.
 //!
-//! Statistics count what was written, not what was evaluated; see [`super::context::counting`].
+//! The backlog of the slowest consumer counts against the query's memory and sample limits, and may use an
+//! [eighth](BACKLOG_SHARE) of each. If it grows beyond that, consumers that have not started are detached and evaluate
+//! the subexpression on their own. A large result that one consumer streams therefore costs time rather than memory.
+//!
+//! Statistics count each occurrence in the query text, not each actual evaluation. See [`super::context::counting`].
 
 mod shared_buffer;
 
@@ -27,19 +29,20 @@ use super::operator_context::OperatorContext;
 use crate::batch::RowBatch;
 use crate::plan::{Op, SharedPlan};
 
-/// The part of the query's memory, and of its samples, that rows may take which one consumer has had and another has not.
+/// The backlog may use the query's memory and sample limits divided by this number.
 const BACKLOG_SHARE: usize = 8;
 
-/// What the consumers of one [`Op::Share`] have in common.
+/// The state shared by the consumers of one [`Op::Share`].
 pub(crate) struct SharedRows {
     consumers: usize,
-    /// The input of the consumer that asked first. It is evaluated, those of the others are not.
+    /// The input plan of the first consumer to request rows. The other consumers' inputs are not evaluated.
     evaluated: OnceLock<Arc<dyn ExecutionPlan>>,
     partitions: Mutex<HashMap<usize, Arc<Partition>>>,
 }
 
 struct Partition {
-    /// `None` before the first batch is asked for and after the last. Locked while a batch is made.
+    /// The input stream, which is `None` before the first batch is requested and after the last. It is locked while a
+    /// batch is produced.
     source: tokio::sync::Mutex<Option<RowStream>>,
     backlog: Mutex<SharedBuffer>,
 }
@@ -72,11 +75,11 @@ impl fmt::Debug for SharedRows {
 pub(super) fn run(call: OperatorContext, shared: Option<Arc<SharedRows>>) -> Result<RowStream> {
     let read = async move {
         let Op::Share(share) = *call.op else { unreachable!("planned as a share") };
-        // A plan that came from elsewhere has none; parts that are sent elsewhere have no such consumers.
+        // A deserialized plan has no shared state, but fragments sent to workers contain no share nodes.
         let shared = shared.ok_or_else(|| internal_datafusion_err!("a consumer of nothing that is shared"))?;
         let partition = shared.partition(&call);
         if !partition.backlog.lock().begin(share.consumer as usize) {
-            // Counted by the evaluation that this consumer has no part in.
+            // Count no samples here, because the shared evaluation already counts them for this consumer.
             return rows(call.input_plan(0), call.partition, &counting(&call.task, 0), &call.query);
         }
         let reader = Reader { call, share, shared, partition };
@@ -88,7 +91,7 @@ pub(super) fn run(call: OperatorContext, shared: Option<Arc<SharedRows>>) -> Res
     Ok(futures::stream::once(read).try_flatten().boxed())
 }
 
-/// A consumer while it is read.
+/// A consumer that is reading shared rows.
 struct Reader {
     call: OperatorContext,
     share: SharedPlan,
@@ -104,7 +107,7 @@ impl Reader {
                 return next;
             }
             let mut source = self.partition.source.lock().await;
-            // While this one waited, another may have made what it wants.
+            // Another consumer may have produced the next batch while this one waited for the lock.
             if self.partition.backlog.lock().has_next(consumer) {
                 continue;
             }

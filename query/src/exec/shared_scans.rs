@@ -1,10 +1,12 @@
-//! Rows of selectors that several queries have in common: read and evaluated for the first of them, and there for all after it.
+//! A cache of selector rows for a group of queries. The first query reads and evaluates a selector, and later queries
+//! reuse its rows.
 //!
-//! Whoever asks queries says which of them may share, by giving them the same [`SharedScans`]: those that need not see what is written after
-//! the first of them began. It ends with them, so nothing in it has to be found outdated.
+//! The caller forms a group by passing the same [`SharedScans`] to queries that need not see writes made after the
+//! first of them started. The cache is dropped with the group, so it needs no invalidation.
 //!
-//! Only rows of a selector that was read to its end are kept. So nobody waits for another query: two that read the same at once both read it.
-//! Remarks about samples, and statistics, are those of the query that has read them.
+//! Only the rows of a completely read selector are cached. No query therefore waits for another, and two queries that
+//! read the same selector concurrently both read it. Annotations about samples, and statistics, go only to the query
+//! that did the read.
 
 use std::sync::Arc;
 
@@ -22,7 +24,7 @@ use crate::functions::Grid;
 use crate::memory::{Account, QueryPool};
 use crate::plan::Op;
 
-/// What queries that may share have read so far.
+/// The scan results that a group of queries has read so far.
 #[derive(Debug)]
 pub struct SharedScans {
     kept: Mutex<HashMap<ScanKey, Arc<RowBuffer>>>,
@@ -30,11 +32,11 @@ pub struct SharedScans {
     outcomes: IntCounterVec,
 }
 
-/// What rows follow from.
+/// The cache key, which holds everything that determines the rows of a scan.
 #[derive(Debug, PartialEq, Eq, Hash)]
 pub(super) struct ScanKey {
     pub tenant: TenantId,
-    /// As if all text were at one place.
+    /// The operator with its text positions removed.
     pub op: Op,
     pub grid: Grid,
     pub partition: usize,
@@ -42,17 +44,18 @@ pub(super) struct ScanKey {
 }
 
 impl SharedScans {
-    /// Keeps at most `bytes_max`; `memory` pays. `outcomes` counts selectors as `hit` or `miss`.
+    /// Creates a cache of at most `bytes_max` bytes that is charged to `memory`. `outcomes` counts selectors as `hit`
+    /// or `miss`.
     pub(crate) fn new(bytes_max: usize, memory: Account, outcomes: IntCounterVec) -> Self {
         Self { kept: Mutex::default(), pool: Arc::new(QueryPool::new(bytes_max, Arc::new(memory))), outcomes }
     }
 
-    /// Gives up what is kept, for a query that needs the memory.
+    /// Empties the cache to free memory for a query.
     pub(crate) fn clear(&self) {
         self.kept.lock().clear();
     }
 
-    /// The rows of a scan, which reads series if no query has read them yet.
+    /// Returns the rows of a scan from the cache, or calls `read` on a miss.
     pub(super) fn rows(self: Arc<Self>, key: ScanKey, read: impl FnOnce() -> Result<RowStream>) -> Result<RowStream> {
         let known = self.kept.lock().get(&key).cloned();
         if key.partition == 0 {
@@ -67,7 +70,8 @@ impl SharedScans {
         }
     }
 
-    /// Passes rows on, and keeps them once there are no more. More than may be kept are read again by the next query.
+    /// Forwards the rows and caches them when the stream ends. Rows that exceed the size limit are not cached, so the
+    /// next query reads them again.
     fn keeping(self: Arc<Self>, key: ScanKey, rows: RowStream) -> RowStream {
         let kept = RowBuffer::new(MemoryConsumer::new("shared scan").register(&self.pool));
         let pass = |(mut rows, kept): (RowStream, Option<(Arc<Self>, ScanKey, RowBuffer)>)| async move {

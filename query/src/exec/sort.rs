@@ -1,4 +1,4 @@
-//! Orders the rows of an instant query.
+//! Sorting of the rows of an instant query.
 
 use std::cmp::Ordering;
 
@@ -13,7 +13,7 @@ use super::order::sort_by;
 use crate::batch::RowId;
 use crate::plan::{Op, SortBy};
 
-/// Labels and value of a row, and the row.
+/// The labels, value and ID of a row.
 type Entry = (LabelSet, f64, RowId);
 
 pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
@@ -27,7 +27,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
             .collect();
         match by {
             SortBy::Value { descending } => {
-                // Histograms have no order.
+                // Drop histograms, because they cannot be ordered by value.
                 order.retain(|(_, _, id)| !input.rows.get(*id).has_histograms());
                 let compare = |(a_labels, a, _): &Entry, (b_labels, b, _): &Entry| {
                     by_value(*a, *b, *descending).then_with(|| a_labels.cmp(b_labels))
@@ -51,7 +51,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     }))
 }
 
-/// NaN comes last, whatever the direction.
+/// Compares two values. NaN sorts last in both directions.
 fn by_value(a: f64, b: f64, descending: bool) -> Ordering {
     match (a.is_nan(), b.is_nan()) {
         (false, false) if descending => b.partial_cmp(&a).expect("no NaN here"),
@@ -60,7 +60,7 @@ fn by_value(a: f64, b: f64, descending: bool) -> Ordering {
     }
 }
 
-/// Label by label in natural order, then the whole label sets.
+/// Compares the named labels in natural order, and breaks ties by the whole label sets.
 fn by_labels(a: &LabelSet, b: &LabelSet, names: &[String]) -> Ordering {
     names
         .iter()
@@ -69,7 +69,7 @@ fn by_labels(a: &LabelSet, b: &LabelSet, names: &[String]) -> Ordering {
         .unwrap_or_else(|| a.cmp(b))
 }
 
-/// Natural order: runs of digits compare as numbers, all else by bytes.
+/// Compares in natural order: runs of digits as numbers, and everything else bytewise.
 fn natural(a: &str, b: &str) -> Ordering {
     let (mut a, mut b) = (a.as_bytes(), b.as_bytes());
     while let (Some(x), Some(y)) = (a.first(), b.first()) {
@@ -89,7 +89,7 @@ fn natural(a: &str, b: &str) -> Ordering {
     a.len().cmp(&b.len())
 }
 
-/// Takes a run of digits, leading zeros left out.
+/// Consumes a run of digits and returns it without leading zeros.
 fn digits<'a>(text: &mut &'a [u8]) -> &'a [u8] {
     let end = text.iter().position(|byte| !byte.is_ascii_digit()).unwrap_or(text.len());
     let (run, rest) = text.split_at(end);

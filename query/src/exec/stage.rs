@@ -1,10 +1,10 @@
-//! An aggregation runs in parts, so that few rows leave a partition or a node.
+//! The stages of an aggregation. Aggregating in stages minimizes the rows that leave a partition or a node.
 
-/// Which part of an operator a node is.
+/// The stage of an operator that a plan node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     Whole,
-    /// In each partition: emits states rather than answers.
+    /// Runs in each partition and emits states instead of results.
     Partial,
     /// Merges the states of some partitions, and emits states.
     Combine,

@@ -8,10 +8,11 @@ use datafusion::execution::runtime_env::RuntimeEnv;
 
 use super::context::QueryContext;
 
-/// What the operators of a query run in: a session's configuration and runtime, with the query's own memory.
+/// Returns the task context for a query's operators: the session's configuration and runtime, with the query's own
+/// memory pool.
 pub fn query_task(config: &SessionConfig, runtime: &RuntimeEnv, query: Arc<QueryContext>) -> TaskContext {
     let runtime = RuntimeEnv { memory_pool: query.pool(), ..RuntimeEnv::clone(runtime) };
-    // Our operators call none of DataFusion's functions, so the task gets none.
+    // This crate's operators call none of DataFusion's functions, so none are registered.
     TaskContext::new(
         None,
         String::new(),

@@ -1,7 +1,7 @@
-//! Aggregations that keep rows: `topk`, `bottomk`, `limitk`, `limit_ratio`.
+//! Aggregations that select rows: `topk`, `bottomk`, `limitk` and `limit_ratio`.
 //!
-//! Ties are broken by the canonical label bytes, so that the answer depends neither on partitions nor on the order of
-//! reading, and the pick of several partitions' picks is the pick of all.
+//! Ties are broken by the canonical label bytes. The result therefore depends neither on partitioning nor on read
+//! order, and selecting from the per-partition selections gives the same result as selecting from all rows.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -26,15 +26,16 @@ use crate::functions::grid::is_set;
 use crate::functions::{ScalarArg, annotations};
 use crate::plan::{Grouping, Op, TopKKind};
 
-/// Heaps are kept for as many steps at a time as fit into these bytes: what a core's cache holds.
+/// Memory for the heaps of the steps that are processed together. It is sized to fit a core's cache.
 const HEAPS_BYTES: usize = 1 << 20;
-/// Rows are picked from as soon as they take so much, or twice what the last pick left.
+/// The buffered rows are pruned when they reach this size, or twice the size left by the last pruning if that is
+/// larger.
 const PICK_BYTES: usize = 16 << 20;
-/// What is kept of a row besides its bitmap: its place, its group, its part of the group's key.
+/// Bytes of bookkeeping per row, excluding its bitmap: its ID, its group, and its share of the group key.
 const ROW_BYTES: usize = 64;
-/// The clock is looked at once for so many rows.
+/// Number of rows processed between deadline checks.
 const ROWS_PER_CHECK: usize = 1_024;
-/// Bounds of what fits a 64-bit integer, as Prometheus tests for them.
+/// The bounds that Prometheus uses to check that a value fits a 64-bit integer.
 const INT64_MAX: f64 = 9_223_372_036_854_774_784.0;
 const INT64_MIN: f64 = -9_223_372_036_854_775_808.0;
 
@@ -60,7 +61,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
         while let Some(batch) = input.try_next().await? {
             has_histograms |= batch.rows().any(|row| row.has_histograms());
             gathered.push(batch)?;
-            // The pick of a pick and further rows is that of all, so that only what may still be picked is kept.
+            // Pruning early does not change the result, so keep only the rows that can still be selected.
             if gathered.rows.bytes() >= rest_bytes && matches!(usable, Ok(true)) {
                 let picked = pick(&gathered.rows)?;
                 gathered.replace(picked)?;
@@ -80,7 +81,7 @@ pub(super) fn run(call: OperatorContext) -> Result<RowStream> {
     }))
 }
 
-/// The name of an aggregation that orders rows by their values, which histograms cannot be.
+/// Returns the name of the aggregation if it orders rows by value and therefore ignores histograms.
 fn ignores_histograms(kind: TopKKind) -> Option<&'static str> {
     match kind {
         TopKKind::Topk => Some("topk"),
@@ -89,7 +90,7 @@ fn ignores_histograms(kind: TopKKind) -> Option<&'static str> {
     }
 }
 
-/// Whether any step asks for a row.
+/// Validates `k` and returns whether any step selects at least one row.
 fn check_count(k: &ScalarArg) -> Result<bool, QueryError> {
     let execution = |text: String| Err(QueryError::Execution(text));
     if scalar_values(k).iter().any(|value| value.is_nan()) {
@@ -121,13 +122,13 @@ fn check_ratio(ratio: &ScalarArg, call: &OperatorContext) -> Result<bool, QueryE
     Ok(min != 0.0 || max != 0.0)
 }
 
-/// Smallest and largest value over all steps.
+/// Returns the smallest and largest value over all steps.
 pub(super) fn bounds(param: &ScalarArg) -> (f64, f64) {
     let values = scalar_values(param);
     (values.iter().copied().fold(f64::INFINITY, f64::min), values.iter().copied().fold(f64::NEG_INFINITY, f64::max))
 }
 
-/// Keeps the series whose label hash falls into the share.
+/// Keeps the series whose label hash falls within the ratio.
 fn by_ratio(rows: &RowBuffer, ratio: &ScalarArg, call: &OperatorContext) -> Result<Vec<RowBatch>> {
     let steps = call.grid.n;
     let mut output = BatchWriter::new(steps);
@@ -147,12 +148,12 @@ fn by_ratio(rows: &RowBuffer, ratio: &ScalarArg, call: &OperatorContext) -> Resu
     output.finish()
 }
 
-/// The hash of [`pharos_model::LabelSet::hash64`], on bytes.
+/// Computes the same hash as [`pharos_model::LabelSet::hash64`] from canonical label bytes.
 fn label_hash(labels: &[u8]) -> u64 {
     twox_hash::XxHash64::oneshot(0, labels)
 }
 
-/// A row that may be kept at one step.
+/// A row that may be selected at one step.
 struct Candidate<'a> {
     kind: TopKKind,
     value: f64,
@@ -161,11 +162,11 @@ struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    /// Better is greater.
+    /// Compares two candidates. The better candidate is greater.
     fn compare(&self, other: &Self) -> Ordering {
         let (own, theirs) = (self.value, other.value);
         let by_value = match self.kind {
-            // NaN loses either way.
+            // NaN ranks last for both `topk` and `bottomk`.
             TopKKind::Topk | TopKKind::Bottomk if own.is_nan() || theirs.is_nan() => theirs.is_nan().cmp(&own.is_nan()),
             TopKKind::Topk => own.partial_cmp(&theirs).expect("no NaN here"),
             TopKKind::Bottomk => theirs.partial_cmp(&own).expect("no NaN here"),
@@ -201,10 +202,10 @@ struct TopK<'a> {
     ids: Vec<RowId>,
     /// Group of each row.
     groups: Vec<usize>,
-    /// How many rows each group has.
+    /// The number of rows in each group.
     group_rows: Vec<usize>,
     steps: usize,
-    /// Pays for what is kept of each row, and for the heaps.
+    /// The memory reservation for the per-row bookkeeping and the heaps.
     memory: MemoryReservation,
 }
 
@@ -226,7 +227,7 @@ impl<'a> TopK<'a> {
             let next = keys.len();
             groups.push(*keys.entry_ref(key.as_slice()).or_insert(next));
         }
-        // Groups in the order of their keys: the order in which an instant query shows them.
+        // Number the groups in key order, which is the order in which an instant query returns them.
         let mut order: Vec<(&Vec<u8>, usize)> = keys.iter().map(|(key, at)| (key, *at)).collect();
         order.sort();
         let mut rank = vec![0; order.len()];
@@ -259,7 +260,7 @@ impl<'a> TopK<'a> {
             }
         }
         let mut output = BatchWriter::new(self.steps);
-        // An instant query shows the best of each group first; otherwise rows stay as they came.
+        // An instant query returns the best row of each group first. A range query keeps the input order.
         let order = if self.steps == 1 { best_first } else { (0..self.ids.len()).collect() };
         for row in order {
             let present = &kept[row * words..(row + 1) * words];
@@ -268,16 +269,17 @@ impl<'a> TopK<'a> {
         output.finish()
     }
 
-    /// Bytes that the heaps of all groups take at one step.
+    /// Returns the bytes that the heaps of all groups need for one step.
     fn step_bytes(&self, k: &ScalarArg) -> usize {
         let count = bounds(k).1 as usize;
         let candidates: usize = self.group_rows.iter().map(|rows| count.min(*rows)).sum();
-        // A heap that grows doubles what it holds.
+        // A growing heap doubles its capacity.
         candidates * 2 * size_of::<Candidate<'_>>() + self.group_rows.len() * size_of::<BinaryHeap<Candidate<'_>>>()
     }
 
-    /// The best rows of each group at some steps: `group * steps.len() + place of the step`. Some steps at a time, because
-    /// their heaps fit the cache while rows are read along their length.
+    /// Returns the heaps with the best rows of each group at the given steps, indexed by
+    /// `group * steps.len() + step offset`. Processing a few steps at a time keeps the heaps in cache while each row is
+    /// read sequentially.
     fn pick_steps(
         &self,
         steps: &Range<usize>,
@@ -303,7 +305,7 @@ impl<'a> TopK<'a> {
     }
 }
 
-/// Cuts the steps of a grid.
+/// Splits the steps of a grid into ranges of at most `at_once` steps.
 fn slices(steps: usize, at_once: usize) -> impl Iterator<Item = Range<usize>> {
     (0..steps).step_by(at_once).map(move |start| start..steps.min(start + at_once))
 }

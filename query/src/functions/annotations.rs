@@ -1,4 +1,4 @@
-//! The texts of warnings and infos, as upstream words them. Without position: the operator adds it.
+//! The texts of warnings and infos, worded as in Prometheus. The operator adds the position.
 
 use pharos_model::LabelSet;
 use pharos_model::histogram::quantile::NanEffect;
@@ -7,7 +7,7 @@ use pharos_model::number::format_g;
 
 use crate::functions::function_annotation::{FunctionAnnotation, Monotonicity, Severity};
 
-/// Endings of names that counters have.
+/// The conventional name suffixes of counters.
 const COUNTER_SUFFIXES: [&str; 4] = ["_total", "_sum", "_count", "_bucket"];
 
 fn warning(argument: u8, text: String) -> FunctionAnnotation {
@@ -23,41 +23,42 @@ fn info(argument: u8, text: String) -> FunctionAnnotation {
     FunctionAnnotation { severity: Severity::Info, text: format!("PromQL info: {text}"), argument, monotonicity: None }
 }
 
-/// ` for metric name "x"`, or nothing when the name is not known.
+/// Returns ` for metric name "x"`, or an empty string if the name is unknown.
 fn for_metric(metric_name: &str) -> String {
     if metric_name.is_empty() { String::new() } else { format!(" for metric name {}", quote(metric_name)) }
 }
 
-/// A quantile that is NaN or not between 0 and 1. About the first argument; `histogram_quantiles` has more of them.
+/// Reports a quantile that is NaN or not between 0 and 1. It refers to the first argument, which `histogram_quantiles`
+/// overrides because it takes several quantiles.
 pub fn invalid_quantile(phi: f64) -> FunctionAnnotation {
     warning(0, format!("quantile value should be between 0 and 1, got {}", format_g(phi)))
 }
 
-/// A second parameter of `integral` that is no rule.
+/// Reports that the second parameter of `integral` is not a valid strategy.
 pub fn invalid_integral_rule(parameter: f64) -> FunctionAnnotation {
     warning(1, format!("strategy should be 0, 1, or 2 (default), using 2, got {}", format_g(parameter)))
 }
 
-/// A ratio of `limit_ratio` beyond 1 or -1, and what is used instead.
+/// Reports a `limit_ratio` ratio outside of -1 to 1, and the value that is used instead.
 pub fn invalid_ratio(ratio: f64, used: f64) -> FunctionAnnotation {
     let text = "ratio value should be between -1 and 1";
     warning(0, format!("{text}, got {}, capping to {}", format_g(ratio), format_g(used)))
 }
 
-/// A bucket whose bound is missing or no number.
+/// Reports a bucket whose bound is missing or not a number.
 pub fn bad_bucket_label(metric_name: &str, bound: &str, argument: u8) -> FunctionAnnotation {
     let text = format!("bucket label {} is missing or has a malformed value of {}", quote(BUCKET_LABEL), quote(bound));
     warning(argument, text + &for_metric(metric_name))
 }
 
-/// Classic buckets that were not cumulative at one step.
+/// Reports classic buckets that were not cumulative at a step.
 pub fn forced_monotonicity(metric_name: &str, details: Monotonicity, argument: u8) -> FunctionAnnotation {
     let text = "input to histogram_quantile needed to be fixed for monotonicity (see \
                 https://prometheus.io/docs/prometheus/latest/querying/functions/#histogram_quantile)";
     FunctionAnnotation { monotonicity: Some(details), ..info(argument, text.to_owned() + &for_metric(metric_name)) }
 }
 
-/// Histograms combined: the word in texts.
+/// An operation that combines histograms, as named in annotations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
     Addition,
@@ -77,71 +78,71 @@ impl Operation {
 
 const MIXED_KINDS: &str = "encountered a mix of histograms and floats for";
 
-/// Floats and histograms in one window of a function that needs one kind.
+/// Reports floats and histograms in the same window of a function that needs one kind.
 pub fn mixed_kinds(metric_name: &str) -> FunctionAnnotation {
     warning(0, format!("{MIXED_KINDS} metric name {}", quote(metric_name)))
 }
 
-/// Floats and histograms in one group of an aggregation.
+/// Reports floats and histograms in the same group of an aggregation.
 pub fn mixed_kinds_in_aggregation() -> FunctionAnnotation {
     warning(0, format!("{MIXED_KINDS} aggregation"))
 }
 
-/// Exponential and custom buckets in one window or group.
+/// Reports exponential and custom buckets in the same window or group.
 pub fn mixed_schemas(metric_name: &str) -> FunctionAnnotation {
     let text = "vector contains a mix of histograms with exponential and custom buckets schemas for metric name";
     warning(0, format!("{text} {}", quote(metric_name)))
 }
 
-/// Buckets of a classic histogram and a native one with the same labels at one step.
+/// Reports a classic and a native histogram with the same labels at the same step.
 pub fn mixed_classic_and_native(metric_name: &str, argument: u8) -> FunctionAnnotation {
     let text = "vector contains a mix of classic and native histograms";
     warning(argument, text.to_owned() + &for_metric(metric_name))
 }
 
-/// Gauge histograms where counters are expected.
+/// Reports gauge histograms where counters are expected.
 pub fn not_a_counter(metric_name: &str) -> FunctionAnnotation {
     warning(0, format!("this native histogram metric is not a counter: {}", quote(metric_name)))
 }
 
-/// Counter histograms where gauges are expected.
+/// Reports counter histograms where gauges are expected.
 pub fn not_a_gauge(metric_name: &str) -> FunctionAnnotation {
     warning(0, format!("this native histogram metric is not a gauge: {}", quote(metric_name)))
 }
 
-/// Histograms in the window of a function of floats.
+/// Reports histograms that a float-only range function ignored.
 pub fn ignored_in_mixed_window(metric_name: &str) -> FunctionAnnotation {
     let text = "ignored histograms in a range containing both floats and histograms for metric name";
     info(0, format!("{text} {}", quote(metric_name)))
 }
 
-/// Histograms in an aggregation of floats.
+/// Reports histograms that a float-only aggregation ignored.
 pub fn ignored_in_aggregation(aggregation: &str) -> FunctionAnnotation {
     info(0, format!("ignored histogram in {aggregation} aggregation"))
 }
 
-/// Of two histograms, one says that there was a counter reset and the other that there was none.
+/// Reports two histograms with contradicting counter reset hints.
 pub fn hints_collided(operation: Operation) -> FunctionAnnotation {
     warning(0, format!("conflicting counter resets during histogram {}", operation.as_str()))
 }
 
-/// Custom bounds that differ, brought to those that all have.
+/// Reports differing custom bucket bounds that were reduced to the common bounds.
 pub fn bounds_reconciled(operation: Operation) -> FunctionAnnotation {
     info(0, format!("mismatched custom buckets were reconciled during {}", operation.as_str()))
 }
 
-/// An operator without an answer for what is on its sides, each `float` or `histogram`.
+/// Reports an operator that is undefined for its operand types, each of which is `float` or `histogram`.
 pub fn incompatible_types(left: &str, operator: &str, right: &str) -> FunctionAnnotation {
     let text = "incompatible sample types encountered for binary operator";
     info(0, format!("{text} {}: {left} {operator} {right}", quote(operator)))
 }
 
-/// An operator between exponential and custom buckets.
+/// Reports an operator between histograms with exponential and custom buckets.
 pub fn incompatible_buckets(operator: &str) -> FunctionAnnotation {
     warning(0, format!("incompatible bucket layout encountered for binary operator {operator}"))
 }
 
-/// Observations of NaN in a native histogram whose quantile is asked for.
+/// Reports NaN observations in the native histogram passed to `histogram_quantile`.
 pub fn nan_in_quantile(metric_name: &str, effect: NanEffect, argument: u8) -> FunctionAnnotation {
     let effect = match effect {
         NanEffect::ResultIsNan => "result is NaN",
@@ -151,20 +152,21 @@ pub fn nan_in_quantile(metric_name: &str, effect: NanEffect, argument: u8) -> Fu
     info(argument, text + &for_metric(metric_name))
 }
 
-/// Observations of NaN in a native histogram whose fraction is asked for.
+/// Reports NaN observations in the native histogram passed to `histogram_fraction`.
 pub fn nan_in_fraction(metric_name: &str, argument: u8) -> FunctionAnnotation {
     let text = "input to histogram_fraction has NaN observations, which are excluded from all fractions";
     info(argument, text.to_owned() + &for_metric(metric_name))
 }
 
-/// A sample whose start timestamp is before the sample that precedes it.
+/// Reports a sample whose start timestamp is earlier than the previous sample.
 pub fn overlapping_start(metric_name: &str) -> FunctionAnnotation {
     let text = "sample has start time that overlaps with previous sample timestamp for metric";
     warning(0, format!("{text} {}", quote(metric_name)))
 }
 
-/// What `rate` and `increase` say of a series that gave values and does not look like a counter: by its `__type__`
-/// when types are stored as labels, else by its name. A series without a name is not judged.
+/// Returns the info that `rate` and `increase` add for a series that produced values but does not look like a counter.
+/// The check uses `__type__` if types are stored as labels, and the metric name otherwise. A series without a name is
+/// not checked.
 pub fn counter_check(labels: &LabelSet, types_as_labels: bool) -> Option<FunctionAnnotation> {
     let name = labels.get(METRIC_NAME)?;
     if types_as_labels {

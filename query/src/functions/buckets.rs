@@ -1,24 +1,26 @@
-//! Classic histograms: series that differ in their `le` label only are the cumulative buckets of one histogram.
+//! Functions over classic histograms, in which series that differ only in their `le` label are the cumulative buckets
+//! of one histogram.
 //!
-//! Works on the buckets of one group at one step. Putting series into groups is [`group_key`] and [`upper_bound`];
-//! everything that the user should know comes back as a value, because only the caller knows metric name and argument.
+//! The functions work on the buckets of one group at one step. [`group_key`] and [`upper_bound`] assign series to
+//! groups. Conditions that need an annotation are returned as values, because only the caller knows the metric name and
+//! the argument.
 
 use std::cmp::Ordering;
 
 use pharos_model::labels::{BUCKET_LABEL, iter_canonical, push_label};
 use pharos_model::number::parse_float_checked;
 
-/// Relative difference of two counts that is taken for noise.
+/// Relative difference below which two counts are treated as equal.
 const NOISE: f64 = 1e-12;
 
-/// Observations at or below a bound.
+/// The number of observations at or below an upper bound.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bucket {
     pub upper_bound: f64,
     pub count: f64,
 }
 
-/// Where counts decreased from bucket to bucket and had to be raised.
+/// The buckets whose counts were lower than a previous bucket's and had to be raised.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct MonotonicityFix {
     /// Lowest and highest upper bound of a raised bucket.
@@ -27,7 +29,7 @@ pub struct MonotonicityFix {
     pub max_diff: f64,
 }
 
-/// Replaces `key` by the canonical labels of the histogram that a bucket belongs to: all but `le`.
+/// Sets `key` to the canonical labels of the histogram that a bucket belongs to, which are all labels except `le`.
 pub fn group_key(labels: &[u8], key: &mut Vec<u8>) {
     key.clear();
     for label in iter_canonical(labels).filter(|label| label.name != BUCKET_LABEL) {
@@ -35,16 +37,17 @@ pub fn group_key(labels: &[u8], key: &mut Vec<u8>) {
     }
 }
 
-/// The bound in a bucket's `le` label, or the text that is none: NaN bounds nothing.
+/// Parses the bound in a bucket's `le` label. Returns the label value as the error if it is not a number or is NaN.
 pub fn upper_bound(labels: &[u8]) -> Result<f64, &str> {
     let text = iter_canonical(labels).find(|label| label.name == BUCKET_LABEL).map_or("", |label| label.value);
     parse_float_checked(text).ok().filter(|bound| !bound.is_nan()).ok_or(text)
 }
 
-/// The `phi`-quantile, on the assumption that observations spread evenly within a bucket, and what had to be raised.
+/// Returns the `phi`-quantile, assuming that observations are spread evenly within a bucket, and any monotonicity fix
+/// that was applied. Sorts and repairs the buckets in place.
 ///
-/// NaN without observations, without a bucket of bound `+Inf`, with fewer than two buckets or when `phi` is NaN; an infinity
-/// when `phi` is not between 0 and 1. Sorts and repairs the buckets.
+/// The result is NaN if there are no observations, no `+Inf` bucket or fewer than two buckets, or if `phi` is NaN. It
+/// is infinite if `phi` is not between 0 and 1.
 pub fn quantile(phi: f64, buckets: &mut Vec<Bucket>) -> (f64, Option<MonotonicityFix>) {
     if phi.is_nan() {
         return (f64::NAN, None);
@@ -65,11 +68,11 @@ pub fn quantile(phi: f64, buckets: &mut Vec<Bucket>) -> (f64, Option<Monotonicit
     }
     let rank = phi * unbounded.count;
     let bounded = &buckets[..buckets.len() - 1];
-    // The first bucket that reaches the rank. A NaN reaches nothing.
+    // Find the first bucket that reaches the rank. A NaN count never reaches it.
     let at = bounded.partition_point(|bucket| bucket.count.partial_cmp(&rank).is_none_or(Ordering::is_lt));
     let value = match at {
         at if at == bounded.len() => last_bounded.upper_bound,
-        // Nothing is known of what is below the first bound, unless zero is.
+        // The first bucket is assumed to start at zero if its bound is positive. Otherwise its lower bound is unknown.
         0 if bounded[0].upper_bound <= 0.0 => bounded[0].upper_bound,
         0 => bounded[0].upper_bound * (rank / bounded[0].count),
         at => {
@@ -81,8 +84,11 @@ pub fn quantile(phi: f64, buckets: &mut Vec<Bucket>) -> (f64, Option<Monotonicit
     (value, raised)
 }
 
-/// The share of observations between two values, on the same assumption. NaN as for [`quantile`], and when either value is
-/// NaN; 0 when they are in the wrong order. Sorts the buckets.
+/// Returns the fraction of observations between two values, assuming that they are spread evenly within a bucket. Sorts
+/// the buckets in place.
+///
+/// The result is NaN if there are no observations or no `+Inf` bucket, or if either value is NaN. It is 0 if the values
+/// are in the wrong order.
 pub fn fraction(lower: f64, upper: f64, buckets: &mut Vec<Bucket>) -> f64 {
     if !sort_and_merge(buckets) {
         return f64::NAN;
@@ -97,7 +103,7 @@ pub fn fraction(lower: f64, upper: f64, buckets: &mut Vec<Bucket>) -> f64 {
     (rank_of(upper, buckets, count) - rank_of(lower, buckets, count)) / count
 }
 
-/// How many observations are below a value.
+/// Returns the estimated number of observations below a value.
 fn rank_of(value: f64, buckets: &[Bucket], count: f64) -> f64 {
     let mut below =
         Bucket { upper_bound: if buckets[0].upper_bound <= 0.0 { f64::NEG_INFINITY } else { 0.0 }, count: 0.0 };
@@ -118,7 +124,7 @@ fn rank_of(value: f64, buckets: &[Bucket], count: f64) -> f64 {
     count
 }
 
-/// Sorts by bound and adds up buckets of the same bound; whether the last bound is `+Inf`.
+/// Sorts the buckets by bound and merges those with equal bounds. Returns whether the last bound is `+Inf`.
 fn sort_and_merge(buckets: &mut Vec<Bucket>) -> bool {
     buckets.sort_by(|a, b| a.upper_bound.total_cmp(&b.upper_bound));
     buckets.dedup_by(|next, kept| {
@@ -131,7 +137,8 @@ fn sort_and_merge(buckets: &mut Vec<Bucket>) -> bool {
     buckets.last().is_some_and(|last| last.upper_bound == f64::INFINITY)
 }
 
-/// Levels counts that differ by noise, in either direction, and raises those that are below an earlier one.
+/// Makes the counts monotonic. Counts that differ only by rounding noise, in either direction, are made equal, and
+/// counts below an earlier count are raised.
 fn make_cumulative(buckets: &mut [Bucket]) -> Option<MonotonicityFix> {
     let mut raised: Option<MonotonicityFix> = None;
     let mut highest = buckets.first()?.count;
@@ -155,7 +162,7 @@ fn make_cumulative(buckets: &mut [Bucket]) -> Option<MonotonicityFix> {
     raised
 }
 
-/// Whether two different counts are as good as equal.
+/// Returns whether two different counts differ only by rounding noise.
 fn is_noise(a: f64, b: f64) -> bool {
     if a.is_nan() && b.is_nan() {
         return true;

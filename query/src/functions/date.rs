@@ -1,20 +1,20 @@
-//! Parts of a date in UTC, from seconds since the epoch.
+//! Conversion of Unix seconds into UTC date and time fields.
 
 const SECS_PER_DAY: i64 = 86_400;
-/// Days from 0000-03-01, where a year of this reckoning begins, to the epoch.
+/// Days from 0000-03-01 to the Unix epoch. Years in this algorithm start in March.
 const DAYS_TO_EPOCH: i64 = 719_468;
-/// Days of the 400 years after which the calendar repeats.
+/// Days in the 400-year cycle after which the calendar repeats.
 const DAYS_PER_ERA: i64 = 146_097;
 /// Seconds from the start of Go's calendar, in March of the year -292277022400, to the epoch.
 const GO_START_TO_EPOCH: i64 = 9_223_372_028_741_760_000;
 
-/// A point in time, cut into its parts. Proleptic Gregorian, no leap seconds.
+/// A date and time in the proleptic Gregorian calendar, without leap seconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Civil {
     pub year: i64,
-    /// From 1.
+    /// The month, starting at 1.
     pub month: i64,
-    /// From 1.
+    /// The day of the month, starting at 1.
     pub day: i64,
     pub hour: i64,
     pub minute: i64,
@@ -42,25 +42,25 @@ impl Civil {
         Self { year, month, day, hour, minute, second, days }
     }
 
-    /// Of a sample's value in seconds, as in Go on amd64: a float that no integer can hold, NaN among them, becomes the smallest
-    /// one, and times before the start of Go's calendar wrap around to its end.
+    /// Converts a sample value in seconds as Go does on amd64. A float that does not fit an `i64`, including NaN,
+    /// becomes `i64::MIN`. Times before the start of Go's calendar wrap around to its end.
     pub fn from_value(secs: f64) -> Self {
         let representable = (-9_223_372_036_854_775_808.0..9_223_372_036_854_775_808.0).contains(&secs);
         let secs = if representable { secs as i64 } else { i64::MIN };
         let since_start = secs.wrapping_add(GO_START_TO_EPOCH) as u64;
         let secs = i128::from(since_start) - i128::from(GO_START_TO_EPOCH);
         let (days, rest) = (secs.div_euclid(i128::from(SECS_PER_DAY)), secs.rem_euclid(i128::from(SECS_PER_DAY)));
-        // A day count takes 17 bits less than the seconds.
+        // The casts are lossless, because a day count needs about 17 bits fewer than the seconds.
         Self::from_days(days as i64, rest as i64)
     }
 
-    /// From 0 for Sunday.
+    /// Returns the day of the week, with 0 for Sunday.
     pub fn day_of_week(&self) -> i64 {
         // The epoch was a Thursday.
         (self.days + 4).rem_euclid(7)
     }
 
-    /// From 1.
+    /// Returns the day of the year, starting at 1.
     pub fn day_of_year(&self) -> i64 {
         let before: i64 = (1..self.month).map(|month| days_in_month(self.year, month)).sum();
         before + self.day

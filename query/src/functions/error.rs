@@ -1,6 +1,6 @@
-//! Why a function refuses its arguments. The query fails with this text.
+//! Errors for invalid function arguments. They fail the query.
 
-/// A function call that cannot be evaluated; texts are upstream's.
+/// A function call that cannot be evaluated. The messages match those of Prometheus.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum FunctionError {
     #[error("{modifier} modifier can only be used with: {allowed} - not with {function}")]

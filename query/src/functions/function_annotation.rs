@@ -1,31 +1,31 @@
-//! What a function wants the user to know. Positions are added by the operator, see [`Note::argument`].
+//! The annotations that functions produce. The operator adds their positions (see `FunctionAnnotation::argument`).
 
 use pharos_model::TimestampMs;
 use pharos_model::number::format_g;
 
 use crate::functions::date::Civil;
 
-/// How a note is shown: in the API's `warnings` or its `infos`.
+/// Whether an annotation appears in the API's `warnings` or in its `infos`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Severity {
     Warning,
     Info,
 }
 
-/// One remark. Two notes with the same text are one.
+/// One annotation. Annotations with the same text are merged.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FunctionAnnotation {
     pub severity: Severity,
-    /// As shown, kind and metric name included; without details and position.
+    /// The message, including its prefix and the metric name, but without details and position.
     pub text: String,
     /// Index of the call's argument whose position is shown.
     pub argument: u8,
-    /// Figures that are shown between text and position, and that grow when notes meet.
+    /// Details that are shown between the text and the position. They accumulate when annotations are merged.
     pub monotonicity: Option<Monotonicity>,
 }
 
 impl FunctionAnnotation {
-    /// The text with its details; what follows is ` (line:column)`.
+    /// Returns the text with its details. The caller appends ` (line:column)`.
     pub fn to_text(&self) -> String {
         match &self.monotonicity {
             None => self.text.clone(),
@@ -34,7 +34,7 @@ impl FunctionAnnotation {
     }
 }
 
-/// How far bucket counts had to be raised, over all the samples where they had to.
+/// A summary of the bucket counts that had to be raised, over all affected samples.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Monotonicity {
     pub samples: u64,
@@ -47,12 +47,12 @@ pub struct Monotonicity {
 }
 
 impl Monotonicity {
-    /// Of one sample.
+    /// Creates the summary for a single sample.
     pub fn at(ts: TimestampMs, min_bucket: f64, max_bucket: f64, max_diff: f64) -> Self {
         Self { samples: 1, min_ts: ts, max_ts: ts, min_bucket, max_bucket, max_diff }
     }
 
-    /// Adds what was seen elsewhere. The order does not matter.
+    /// Merges another summary into this one. The order of merging does not matter.
     pub fn merge(&mut self, other: Self) {
         self.samples += other.samples;
         self.min_ts = self.min_ts.min(other.min_ts);
@@ -75,7 +75,8 @@ impl Monotonicity {
     }
 }
 
-/// Go's `%.2g`: two significant digits, an exponent when it is below -4 or at least 2.
+/// Formats a value like Go's `%.2g`: with two significant digits, and with an exponent if that is below -4 or at
+/// least 2.
 fn two_digits(value: f64) -> String {
     if !value.is_finite() || value == 0.0 {
         return format_g(value);
@@ -84,7 +85,7 @@ fn two_digits(value: f64) -> String {
     let (mantissa, exponent) = rounded.split_once('e').expect("LowerExp writes an exponent");
     let exponent: i32 = exponent.parse().expect("LowerExp writes an integer exponent");
     if (-4..2).contains(&exponent) {
-        // Both digits survive the way through a float of so few of them.
+        // A number with only two significant digits survives the round trip through a float.
         return format!("{}", rounded.parse::<f64>().expect("LowerExp writes a float"));
     }
     let mantissa = mantissa.strip_suffix(".0").unwrap_or(mantissa);
@@ -92,7 +93,7 @@ fn two_digits(value: f64) -> String {
     format!("{mantissa}e{sign}{:02}", exponent.abs())
 }
 
-/// Whole seconds in UTC: `2024-12-25T00:00:00Z`.
+/// Formats a timestamp in UTC with whole seconds, such as `2024-12-25T00:00:00Z`.
 pub(crate) fn rfc3339(ts: TimestampMs) -> String {
     // Go truncates toward zero here.
     let date = Civil::from_unix(ts / 1000);
@@ -102,14 +103,14 @@ pub(crate) fn rfc3339(ts: TimestampMs) -> String {
     )
 }
 
-/// The notes of one call, in the order of their first appearance, each once.
+/// The deduplicated annotations of one call, in the order of their first appearance.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FunctionAnnotations {
     list: Vec<FunctionAnnotation>,
 }
 
 impl FunctionAnnotations {
-    /// Adds a note, or merges it into the one with the same text.
+    /// Adds an annotation, or merges it into an existing one with the same text.
     pub fn add(&mut self, note: FunctionAnnotation) {
         match self.list.iter_mut().find(|known| known.text == note.text && known.severity == note.severity) {
             None => self.list.push(note),
@@ -121,7 +122,7 @@ impl FunctionAnnotations {
         }
     }
 
-    /// As if they had been made so many times.
+    /// Scales the sample counts as if the annotations had been produced `evaluations` times.
     pub fn times(mut self, evaluations: u32) -> Self {
         let figures = self.list.iter_mut().filter_map(|note| note.monotonicity.as_mut());
         figures.for_each(|figures| figures.samples *= u64::from(evaluations));

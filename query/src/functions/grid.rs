@@ -1,4 +1,4 @@
-//! The step axis, and rows of values along it.
+//! The grid of evaluation steps, and rows of values on that grid.
 
 use std::sync::Arc;
 
@@ -14,17 +14,17 @@ pub struct Grid {
 }
 
 impl Grid {
-    /// The grid of one evaluation time.
+    /// Returns a grid with a single evaluation time.
     pub fn instant(at_ms: TimestampMs) -> Self {
         Self { start_ms: at_ms, step_ms: 0, n: 1 }
     }
 
-    /// Evaluation time of step `i`.
+    /// Returns the evaluation time of step `i`.
     pub fn at(&self, i: usize) -> TimestampMs {
         self.start_ms + self.step_ms * i as i64
     }
 
-    /// From the first to the last evaluation time; empty when there is no step.
+    /// Returns the range from the first to the last evaluation time. It is empty if there are no steps.
     pub fn range(&self) -> TimeRange {
         match self.n.checked_sub(1) {
             Some(last) => TimeRange::new(self.start_ms, self.at(last)),
@@ -32,13 +32,13 @@ impl Grid {
         }
     }
 
-    /// Words of a `present` bitmap.
+    /// Returns the number of words in a `present` bitmap.
     pub fn words(&self) -> usize {
         self.n.div_ceil(64)
     }
 }
 
-/// Float samples of one series: ascending by time, one for each timestamp, no staleness markers.
+/// The float samples of one series in ascending time order, with unique timestamps and without staleness markers.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Samples<'a> {
     pub ts: &'a [TimestampMs],
@@ -72,17 +72,17 @@ impl StepWriter<'_> {
     }
 }
 
-/// Whether bit `i` of a `present` bitmap is set.
+/// Returns whether bit `i` of a `present` bitmap is set.
 pub fn is_set(present: &[u64], i: usize) -> bool {
     present[i / 64] >> (i % 64) & 1 == 1
 }
 
-/// Steps whose bit is set, ascending.
+/// Returns the steps whose bit is set, in ascending order.
 pub fn set_steps(present: &[u64]) -> impl Iterator<Item = usize> {
     present.iter().enumerate().flat_map(|(word_at, &word)| set_bits(word).map(move |bit| word_at * 64 + bit))
 }
 
-/// Bits that are set in one word, ascending.
+/// Returns the positions of the set bits in a word, in ascending order.
 pub fn set_bits(word: u64) -> impl Iterator<Item = usize> {
     let mut rest = word;
     std::iter::from_fn(move || {

@@ -1,7 +1,7 @@
-//! Native histograms in functions and operators: what is done with them at one step, or in the windows of one series.
+//! Functions and operators on native histograms, either at one step or over the windows of one series.
 //!
-//! The arithmetic itself is that of [`pharos_model::FloatHistogram`]. Here is what PromQL adds to it: which operands have
-//! an answer, what the user is told, and how floats and histograms of one series meet.
+//! [`pharos_model::FloatHistogram`] implements the arithmetic. This module adds the PromQL semantics: which operands
+//! have a result, which annotations are produced, and how a series with both floats and histograms is handled.
 
 pub(super) mod counts;
 pub(super) mod extended;
@@ -24,15 +24,15 @@ use crate::functions::annotations::{self, Operation};
 use crate::functions::function_annotation::FunctionAnnotations;
 use pharos_model::histogram::add::{Adjustments, IncompatibleSchemas};
 
-/// What is said about the histograms of one series, to whom the metric name belongs.
+/// A sink for annotations about the histograms of one series, with that series' metric name.
 pub(super) struct Report<'a> {
     pub(super) annotations: &'a mut FunctionAnnotations,
     pub(super) metric_name: &'a str,
 }
 
 impl Report<'_> {
-    /// Whether histograms could be combined. Hints that collide are not said here: who combines histograms of one series
-    /// looks at resets itself.
+    /// Adds the annotations for combining histograms and returns whether it succeeded. Conflicting reset hints are not
+    /// reported here, because callers that combine the histograms of one series handle resets themselves.
     fn combined(&mut self, result: Result<Adjustments, IncompatibleSchemas>, operation: Operation) -> bool {
         match result {
             Ok(settled) => {

@@ -1,4 +1,4 @@
-//! The requests that begin a stream, as bytes.
+//! The requests that open a stream, and their wire encoding.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub(super) enum Request {
     Task(TaskRequest),
 }
 
-/// A part of a query, to be kept for its tasks.
+/// A plan fragment, which the worker stores for its tasks.
 #[derive(Debug)]
 pub(super) struct PlanRequest {
     headers: Vec<Header>,
@@ -28,7 +28,7 @@ pub(super) struct PlanRequest {
     begun_ns: usize,
 }
 
-/// One partition of a plan that the worker has, or is about to get.
+/// A request to run one partition of a plan that the worker has received or is about to receive.
 #[derive(Debug)]
 pub(super) struct TaskRequest {
     key: Key,

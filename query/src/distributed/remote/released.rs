@@ -1,5 +1,8 @@
-//! What released versions have said to each other, kept in `testdata/wire`: this version's workers answer a released coordinator, and this
-//! version's coordinator asks released workers as one of them would, and understands them. `docs/format/wire.md` says when a file is added.
+//! Compatibility tests against messages recorded from released versions, stored in `testdata/wire`.
+//!
+//! They check that current workers serve a released coordinator, and that the current coordinator sends the same
+//! requests as a released one and understands the responses of released workers. `docs/format/wire.md` describes when
+//! to add a recording.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,12 +20,13 @@ use crate::source::Revision;
 use crate::testing::{MemorySample, MemorySource};
 use crate::value::Value;
 
-/// One file for each version whose messages differ from those before.
+/// One recording for each version whose messages differ from those of earlier versions.
 const RECORDINGS: &[(&str, &[u8])] = &[("1", include_bytes!("../../../testdata/wire/1.snappy"))];
-/// A file to write what this version says to.
+/// Environment variable that names a file to record this version's messages to.
 const KEEP: &str = "PHAROS_KEEP_WIRE";
 
-/// Of each kind of part one: rows, states of aggregations, picks, what is absent, subqueries, native histograms, samples as they are.
+/// One expression for each kind of fragment: rows, aggregation states, top-k selection, `absent`, subqueries, native
+/// histograms and raw samples.
 const EXPRESSIONS: &[&str] = &[
     "m",
     "sum by (i) (rate(m[30s]))",
@@ -34,9 +38,9 @@ const EXPRESSIONS: &[&str] = &[
 ];
 const SAMPLES: &str = "m[30s]";
 
-/// A request with its answer; a part's answer is all of its pieces.
+/// A request and its response. The chunks of a streamed response are concatenated.
 type Exchange = (Vec<u8>, Vec<u8>);
-/// Exchanges by the expression that was asked for.
+/// The recorded exchanges of each expression.
 type ReleasedExchanges = Vec<(String, Vec<Exchange>)>;
 
 fn source() -> MemorySource {
@@ -78,7 +82,7 @@ fn ask(engine: &Engine, text: &str) -> Value {
     let asked = async {
         match text == SAMPLES {
             true => {
-                // Estimates are asked for too.
+                // Explaining the query also sends estimate requests.
                 let request = ExplainRequest { text, times: ExplainTimes::Instant(100_000), analyze: false };
                 engine.explain(&tenant, request, QueryOptions::default()).await.unwrap();
                 engine.instant(&tenant, text, 100_000, QueryOptions::default()).await
@@ -93,7 +97,8 @@ fn alone(text: &str) -> Value {
     ask(&Engine::new(Arc::new(source()), options(), clock()).unwrap(), text)
 }
 
-/// What a request is for: the same in each run of a query, whatever its id.
+/// Returns the stage, task and partition of a request. They are the same in every run of a query, regardless of the
+/// query ID.
 fn purpose(request: &[u8]) -> (usize, usize, Option<usize>) {
     match Request::from_bytes(request).unwrap() {
         Request::Plan(plan) => {
@@ -107,12 +112,12 @@ fn purpose(request: &[u8]) -> (usize, usize, Option<usize>) {
     }
 }
 
-/// Workers of this version, and what is said to them.
+/// Workers of the current version that record their exchanges.
 #[derive(Debug)]
 struct Recording {
     workers: BTreeMap<WorkerId, Worker>,
     exchanges: Mutex<Vec<Exchange>>,
-    /// Requests that are brought in place of those that are made.
+    /// Recorded requests that are delivered in place of the coordinator's requests.
     instead: Vec<Exchange>,
 }
 
@@ -138,7 +143,7 @@ impl Transport for Recording {
         let request = kept.cloned().unwrap_or(request);
         let mut pieces = self.workers[worker].serve(&request).await?;
         if at.2.is_none() {
-            // It lasts as long as the query.
+            // A plan stream stays open as long as the query runs.
             let taken = pieces.try_next().await?.unwrap();
             self.exchanges.lock().push((request, taken.to_vec()));
             return Ok(stream::once(future::ready(Ok(taken))).chain(pieces).boxed());
@@ -149,7 +154,7 @@ impl Transport for Recording {
     }
 }
 
-/// Workers of a released version, as far as they were asked.
+/// Workers of a released version, simulated by replaying their recorded responses.
 #[derive(Debug)]
 struct Replaying(Vec<Exchange>);
 
@@ -183,7 +188,7 @@ fn kept() -> impl Iterator<Item = (&'static str, ReleasedExchanges)> {
     RECORDINGS.iter().map(move |(version, bytes)| (*version, read(*bytes)))
 }
 
-/// An answer without its revision, which means nothing to another process.
+/// Decodes a response and clears its revision, which is meaningless to another process.
 fn lasting(answer: &[u8]) -> WorkerResponse {
     match decode(answer).unwrap() {
         WorkerResponse::Changes { worker_revision, changed } => WorkerResponse::Changes {

@@ -1,7 +1,8 @@
-//! The batches of one partition as bytes: Arrow's stream format, cut into frames, with length and checksum in front of each. A transport may
-//! cut the bytes anew, and join them.
+//! Wire encoding of the batches of one partition: Arrow's IPC stream format, split into frames that each start with a
+//! length and a checksum. A transport may split and merge the bytes freely.
 //!
-//! The checksum is not for what TCP lets through alone: Arrow's reader panics where lengths in its headers are wrong.
+//! The checksum catches corruption that TCP misses. It also protects Arrow's reader, which panics if the lengths in its
+//! headers are wrong.
 
 use arrow::array::RecordBatch;
 use arrow::buffer::Buffer;
@@ -15,12 +16,13 @@ use twox_hash::XxHash3_64;
 
 use super::ByteStream;
 
-/// Largest frame. A batch of a million series' labels is more than a connection should carry at once.
+/// Maximum frame size in bytes. A batch with the labels of a million series is too large to send over a connection in
+/// one piece.
 const FRAME_BYTES_MAX: usize = 128 << 10;
-/// Bytes before a frame's content: its length (4), its checksum (8), both little endian.
+/// Size of the frame header: the content length (4 bytes) and the checksum (8 bytes), both little-endian.
 const HEADER_BYTES: usize = 12;
 
-/// Writes batches as they come.
+/// Encodes batches into frames as they arrive.
 pub(super) fn write(batches: SendableRecordBatchStream) -> impl Stream<Item = Result<Bytes, String>> {
     let schema = batches.schema();
     let writer = StreamWriter::try_new(Vec::new(), &schema).map_err(DataFusionError::from);
@@ -55,7 +57,7 @@ fn framed(part: &[u8]) -> Bytes {
     frame.into()
 }
 
-/// Takes the content of the next frame from what has come, if all of it is there.
+/// Removes the next frame from the received bytes and returns its content, or `None` if the frame is incomplete.
 fn take_frame(came: &mut BytesMut) -> Result<Option<Bytes>> {
     let Some((header, content)) = came.split_first_chunk::<HEADER_BYTES>() else { return Ok(None) };
     let [length @ .., _, _, _, _, _, _, _, _] = header;
@@ -74,7 +76,7 @@ fn take_frame(came: &mut BytesMut) -> Result<Option<Bytes>> {
     }
 }
 
-/// Reads what [`write`] wrote. Pieces that end before the last word of the format are an error.
+/// Decodes the output of [`write`]. Fails if the stream ends in the middle of a frame or an Arrow message.
 pub(super) fn read(pieces: ByteStream) -> impl Stream<Item = Result<RecordBatch>> {
     let rest = Buffer::from(Vec::<u8>::new());
     let reader = Reader { pieces, came: BytesMut::new(), decoder: StreamDecoder::new(), rest };
@@ -83,10 +85,10 @@ pub(super) fn read(pieces: ByteStream) -> impl Stream<Item = Result<RecordBatch>
 
 struct Reader {
     pieces: ByteStream,
-    /// What has come and is no whole frame yet.
+    /// Received bytes that do not form a complete frame yet.
     came: BytesMut,
     decoder: StreamDecoder,
-    /// Of frames, what is not read yet.
+    /// Frame content that has not been decoded yet.
     rest: Buffer,
 }
 
@@ -177,7 +179,7 @@ mod tests {
                 let mut damaged = piece.to_vec();
                 damaged[at] ^= 0x40;
                 assert!(damaged_at(damaged).is_err());
-                // A whole frame that is missing is no damage here: then the last word is, or a batch.
+                // This layer does not detect the loss of a whole frame. The trailer or a batch is then missing.
                 assert!(at == 0 || damaged_at(piece[..at].to_vec()).is_err());
             }
         }

@@ -9,11 +9,11 @@ use crate::testing::MemorySource;
 use crate::{Engine, EngineOptions, QueryOptions, QueryOutcome, QueryRange};
 
 const MINUTE: i64 = 60_000;
-/// What the clock shows at the beginning: a day.
+/// The initial clock time, one day after the epoch.
 const NOW: i64 = 24 * 60 * MINUTE;
 const STEP: i64 = 15_000;
 
-/// Counts what its engine reads.
+/// A fixture that counts the samples that its engine reads.
 struct Fixture {
     engine: Engine,
     source: MemorySource,
@@ -37,7 +37,7 @@ impl Fixture {
         runtime.block_on(self.engine.range(&TenantId::anonymous(), text, range, options)).unwrap()
     }
 
-    /// Samples read for an answer, which must be that of an engine that keeps nothing.
+    /// Runs a query and returns the number of samples read. Asserts that the result equals the uncached result.
     fn ask(&self, text: &str, start_ms: i64, end_ms: i64) -> u64 {
         let got = self.ask_with(text, start_ms, end_ms, QueryOptions::default());
         let bypass = QueryOptions { bypass_cache: true, ..QueryOptions::default() };
@@ -45,7 +45,7 @@ impl Fixture {
         got.stats.total_queryable_samples
     }
 
-    /// Asks for the hour before now.
+    /// Queries the last hour.
     fn refresh(&self, text: &str) -> u64 {
         let now = self.clock.now_ms();
         self.ask(text, now - 60 * MINUTE, now)
@@ -68,7 +68,7 @@ impl Fixture {
     }
 }
 
-/// A counter that is sampled each 15 s for six hours up to now.
+/// Returns a source with a counter that is sampled every 15 s over the last six hours.
 fn filled() -> MemorySource {
     let source = MemorySource::new(2);
     for job in ["a", "b"] {
@@ -93,7 +93,8 @@ fn a_dashboard_that_is_refreshed_reads_its_newest_minutes_alone() {
         fixture.pass(STEP);
         read.push(fixture.refresh(QUERY));
     }
-    // 241 steps at first; then those of the last five minutes and the one that has just left them.
+    // The first run evaluates 241 steps. Later runs evaluate the steps of the last five minutes, plus the step that has
+    // just settled.
     assert_eq!(first, 241 * 4 * 2);
     assert!(read.iter().all(|read| *read == 21 * 4 * 2), "{read:?}");
 }
@@ -106,13 +107,13 @@ fn each_way_of_using_the_cache_is_counted() {
     assert_eq!(fixture.ask(QUERY, start, end), 0);
     assert_eq!(fixture.ask("sum  by(job)(rate(m_total{}[60s]))", start + STEP, end - STEP), 0);
     fixture.ask(QUERY, start, end + 10 * MINUTE);
-    // Between the steps that are known.
+    // These steps fall between the cached steps.
     fixture.ask(QUERY, start + 5000, end);
     fixture.ask("m_total @ end()", start, end);
     let count =
         |outcome: &str| fixture.outcomes().into_iter().find(|(name, _)| name == outcome).map(|(_, count)| count);
     assert_eq!((count("hit"), count("partial"), count("miss")), (Some(2), Some(1), Some(2)));
-    // Once for the expression, and once for each comparison.
+    // The uncacheable expression bypasses the cache once, and so does each comparison query.
     assert_eq!(count("bypass"), Some(7));
 }
 
@@ -123,7 +124,7 @@ fn a_window_that_moves_back_computes_what_is_before_it() {
     let whole = fixture.ask(QUERY, start, end);
     assert_eq!(fixture.ask(QUERY, start - 30 * MINUTE, end - 30 * MINUTE), 120 * 4 * 2);
     assert_eq!(fixture.ask(QUERY, start - 30 * MINUTE, end), 0);
-    // Far away, nothing of it is left.
+    // A query for a distant range evicts all cached steps.
     fixture.ask(QUERY, NOW - 340 * MINUTE, NOW - 330 * MINUTE);
     assert_eq!(fixture.ask(QUERY, start, end), whole);
 }

@@ -5,7 +5,7 @@ use super::*;
 use crate::EngineOptions;
 use crate::testing::{Cluster, MemorySource};
 
-/// `m{i="0"}` to `m{i="9"}`, each 10 s over 100 s.
+/// Returns the series `m{i="0"}` to `m{i="9"}`, sampled every 10 s for 100 s.
 fn source() -> MemorySource {
     let source = MemorySource::new(4);
     for i in 0..10 {
@@ -35,7 +35,7 @@ fn explain(text: &str, analyze: bool) -> Explanation {
     explain_with(EngineOptions { parallelism: 2, ..EngineOptions::default() }, text, analyze).unwrap()
 }
 
-/// One line for each operator: its name and detail, and series and samples as reckoned and as measured.
+/// Appends one line per operator, with its name, its detail, and its estimated and measured series and samples.
 fn lines(explained: &Explained, indent: usize, out: &mut Vec<String>) {
     let short = |figures: &PlanEstimate| format!("{}x{}", figures.series, figures.samples);
     let measured = explained.measured.map(|measured| short(&measured.figures));
@@ -51,7 +51,7 @@ fn shown(text: &str, analyze: bool) -> Vec<String> {
     out
 }
 
-/// As [`lines`], with those of each worker.
+/// Returns the output of [`lines`], plus a line for each worker.
 fn shown_by(engine: &Engine, text: &str, analyze: bool) -> Vec<String> {
     fn with_workers(explained: &Explained, indent: usize, out: &mut Vec<String>) {
         lines(&Explained { children: Vec::new(), ..explained.clone() }, indent, out);

@@ -1,7 +1,7 @@
-//! The tree that is shown of a physical plan, and what is read in it.
+//! Builds the explain tree of a physical plan and lists the reads in it.
 //!
-//! Parts that run on workers are there once, with the figures of each worker beside those of all. Every function here goes through
-//! the plan in the same order: a node before its inputs, and of a part on workers one worker after the other.
+//! A fragment that runs on workers appears once, with the statistics of each worker next to the totals. All functions
+//! in this module traverse the plan in the same order: pre-order, and one worker after another within a fragment.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::exec::{OperatorStats, OperatorTotals, measured, request_of};
 use crate::plan::{Op, PlanEstimate};
 use crate::source::SelectRequest;
 
-/// What a scan reads.
+/// The storage read of a scan.
 pub(super) struct Read {
     pub request: SelectRequest,
-    /// By whom, when not by the node that is asked.
+    /// The worker and partitions that serve the read, or `None` if the coordinator does.
     pub share: Option<WorkerPartitions>,
 }
 
@@ -28,16 +28,16 @@ pub(super) struct Read {
 #[derive(Clone, Copy)]
 enum Location {
     Here,
-    /// As this task of its stage.
+    /// On a worker, as the task with this index in its stage.
     Task(usize),
 }
 
-/// What is known of a node below which the plan goes on.
+/// The role of a physical plan node in the explain tree.
 enum Node<'a> {
     Operator(&'a OperatorExec),
-    /// What comes from workers.
+    /// A node that receives rows from workers.
     Received(&'a ReceiveExec),
-    /// Brings rows together, or somewhere, and changes nothing.
+    /// A node that only coalesces or transports the rows of the given input.
     Passing(&'a Arc<dyn ExecutionPlan>),
 }
 
@@ -58,7 +58,7 @@ impl<'a> Node<'a> {
     }
 }
 
-/// Every scan below a node, itself first.
+/// Returns the reads of all scans in a plan, in pre-order.
 pub(super) fn reads(plan: &Arc<dyn ExecutionPlan>, tenant: &TenantId) -> Vec<Read> {
     let mut found = Vec::new();
     collect_reads(plan, Location::Here, tenant, &mut found);
@@ -81,9 +81,9 @@ fn collect_reads(plan: &Arc<dyn ExecutionPlan>, location: Location, tenant: &Ten
     }
 }
 
-/// Makes the tree.
+/// Builder of the explain tree.
 pub(super) struct Tree {
-    /// Of [`reads`], in their order.
+    /// The estimates for the result of [`reads`], in the same order.
     pub estimates: VecDeque<PlanEstimate>,
     /// Whether the plan was run.
     pub analyze: bool,
@@ -94,7 +94,7 @@ impl Tree {
         self.explained(plan, Location::Here, &mut VecDeque::new())
     }
 
-    /// `given` is what the operators of a task gave.
+    /// Explains a subtree. `given` holds the remaining operator statistics of the task that ran it.
     fn explained(
         &mut self,
         plan: &Arc<dyn ExecutionPlan>,
@@ -146,7 +146,7 @@ impl Tree {
     }
 }
 
-/// One tree of those of several workers, which are of one shape.
+/// Merges the trees of several workers, which all have the same shape.
 fn merged(parts: Vec<(WorkerPartitions, Explained)>) -> Explained {
     let mut merged = Explained::default();
     let mut below: Vec<Vec<(WorkerPartitions, Explained)>> = Vec::new();

@@ -1,11 +1,12 @@
-//! The series of one partition on several threads.
+//! Tests of reading the series of one partition on several threads.
 
 use std::sync::Condvar;
 
 use super::*;
 use crate::source::{SampleColumns, SeriesSamples};
 
-/// So many series that their samples are worth several threads, in one partition. Values whose sum depends on their order.
+/// Returns one partition with enough series to be read on several threads. The sum of the values depends on their
+/// order.
 fn many() -> MemorySource {
     let source = MemorySource::new(1);
     for i in 0..1_100 {
@@ -159,7 +160,7 @@ fn a_large_selection_is_evaluated_side_by_side() {
 fn few_series_are_not_looked_at_any_closer() {
     for (series_count, parallelism) in [(255, 2), (10_000, 1)] {
         let state = Arc::new(Met::default());
-        // Nobody is waited for.
+        // Mark both batches as arrived, so that neither waits.
         *state.arrived.lock().unwrap() = 2;
         let source = Rendezvous { state: Arc::clone(&state), series_count };
         instant(&engine(source, EngineOptions { parallelism, ..EngineOptions::default() }), "m").unwrap();

@@ -1,4 +1,4 @@
-//! Nothing goes on for a client that has left, whatever the query is at.
+//! Tests that all work stops when the client disconnects, in any phase of the query.
 
 use super::*;
 use crate::batch::{BatchBuilder, Row, RowBuffer};
@@ -11,7 +11,7 @@ fn account() -> Arc<Account> {
     Arc::new(MemoryBudget::unlimited().account(MemoryKind::Query))
 }
 
-/// Threads for queries, apart from that of the test.
+/// Returns a runtime for queries that is separate from the test's own.
 fn threads() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_time().build().unwrap()
 }
@@ -94,12 +94,12 @@ fn work_that_does_not_wait_ends_with_the_querys_timeout() {
     let threads = threads();
     let engine = engine(source, EngineOptions::default()).with_runtime(threads.handle().clone());
     block_on(async {
-        // Long enough for the reading to begin on a busy machine; then the query waits for its timeout.
+        // The timeout is long enough for the read to start on a busy machine. The query then blocks until it times out.
         let options = QueryOptions { timeout: Some(Duration::from_secs(3)), ..QueryOptions::default() };
         let error = engine.instant(&TenantId::anonymous(), "m", 0, options).await.unwrap_err();
         assert_eq!(error.to_string(), "query timed out in expression evaluation");
     });
-    // With the source, so that a reading that has not begun ends the test.
+    // Dropping the engine drops the source, so that the test ends instead of hanging if the read never started.
     drop(engine);
     gate.wait();
     assert_eq!(gate.open(), 1);

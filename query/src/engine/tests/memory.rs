@@ -1,4 +1,4 @@
-//! Queries that share one limit of memory.
+//! Tests of queries that share one memory budget.
 
 use futures::FutureExt;
 use prometheus::core::Collector;
@@ -7,14 +7,14 @@ use super::*;
 use crate::memory::{Account, MemoryError};
 
 const LIMIT: usize = 4 << 20;
-/// What one account may have.
+/// The most memory that one account may use.
 const HALF: usize = LIMIT / 2;
 
 fn within(budget: &MemoryBudget, memory_wait: Duration) -> Engine {
     engine(series(1000), EngineOptions { memory: budget.clone(), memory_wait, ..EngineOptions::default() })
 }
 
-/// Others who leave room for small requests alone.
+/// Returns other accounts that leave room only for small requests.
 fn others(budget: &MemoryBudget) -> [Account; 2] {
     [HALF, LIMIT / 4].map(|bytes| {
         let account = budget.account(MemoryKind::Metadata);
@@ -73,7 +73,7 @@ fn a_query_that_never_fits_is_refused_at_once() {
 fn an_answer_is_paid_for_until_it_is_dropped_and_what_is_kept_until_others_need_it() {
     let budget = MemoryBudget::new(LIMIT);
     let options = EngineOptions { memory: budget.clone(), results_cache_bytes: 1 << 20, ..EngineOptions::default() };
-    // Nothing that old changes any more.
+    // The samples are old enough for the result to be cached.
     let clock = Arc::new(ManualClock::at(10_000_000));
     let engine = Engine::new(Arc::new(series(100)), options, clock).unwrap();
     let answer = range(&engine, "m").unwrap();

@@ -1,4 +1,4 @@
-//! Samples for other stores.
+//! Tests of reading raw samples for other stores.
 
 use pharos_model::matcher::MatchOp;
 use pharos_model::sample::stale_nan;

@@ -1,8 +1,8 @@
-//! What stands in a query more than once is evaluated once, and nobody can tell but by the clock.
+//! Tests that a repeated subexpression is evaluated once, with no visible effect other than speed.
 
 use super::*;
 
-/// An engine over `m` of [`series`], and the batches that it read.
+/// Returns an engine over the metric `m` of [`series`], and a counter of the batches that it reads.
 fn counting(count: usize, memory_limit: usize) -> (Engine, Arc<AtomicUsize>) {
     let batches = Arc::new(AtomicUsize::new(0));
     let source = Counting { inner: series(count), batches: Arc::clone(&batches) };
@@ -25,7 +25,7 @@ fn equal_parts_are_read_once_and_counted_as_often_as_written() {
         ("sum(m) / sum(m)", 1.0, 2),
         ("sum(m) / count(m)", 149.5, 2),
         ("count(m and m)", 300.0, 2),
-        // The right side first.
+        // The right side is read first.
         ("sum(m unless on (i) (m > 10))", 55.0, 2),
         ("sum(m * m) / sum(m * m) + count(m)", 301.0, 5),
         ("count(clamp_max(m, scalar(sum(m))))", 300.0, 2),
@@ -45,7 +45,7 @@ fn equal_parts_are_read_once_and_counted_as_often_as_written() {
 fn rows_that_would_take_too_much_memory_are_evaluated_again() {
     let text = "sum(m) / count(m) + count(m * 2 and m)";
     let (ample, read_once) = batches_of(text, &counting(2000, AMPLE));
-    // An eighth of this is far less than all rows.
+    // An eighth of this limit is far too small for all rows.
     let (tight, read) = batches_of(text, &counting(2000, 1_500_000));
     assert_eq!(ample.value, tight.value);
     assert!(read > read_once, "{read} batches, {read_once} when all fits");
@@ -56,7 +56,7 @@ fn rows_that_would_take_too_much_memory_are_evaluated_again() {
 fn a_query_whose_parts_stream_holds_no_more_samples_than_before() {
     let options = EngineOptions { max_samples: 600_000, parallelism: 1, ..EngineOptions::default() };
     let engine = engine(series(2000), options);
-    // Two million samples, some 130,000 a batch.
+    // The query covers two million samples, about 130,000 per batch.
     let range = QueryRange { start_ms: 0, end_ms: 99_900, step: Duration::from_millis(100) };
     let run = |text| block_on(engine.range(&TenantId::anonymous(), text, range, QueryOptions::default()));
     assert!(matches!(run("m"), Err(QueryError::TooManySamples { .. })));
@@ -108,7 +108,7 @@ fn queries_that_are_asked_together_read_what_they_have_in_common_once() {
         let outcome = block_on(engine.instant(&TenantId::anonymous(), text, at_ms, options)).unwrap();
         let alone = block_on(engine.instant(&TenantId::anonymous(), text, at_ms, QueryOptions::default())).unwrap();
         assert_eq!(outcome.value, alone.value, "{text}");
-        // Each is asked twice.
+        // Each query runs twice.
         batches.load(Ordering::SeqCst)
     };
     let shared = engine.shared_scans();
@@ -121,7 +121,7 @@ fn queries_that_are_asked_together_read_what_they_have_in_common_once() {
         ("rate(m[50s])", 100_000, true),
         ("absent(m)", 100_000, true),
         ("count(m)", 100_000, false),
-        // What depends on another part of the query.
+        // A scan that depends on another part of the query is not shared.
         ("quantile_over_time(time() / 1e9, m[1m])", 100_000, true),
         ("quantile_over_time(time() / 1e9, m[1m])", 100_000, true),
     ] {
@@ -140,7 +140,7 @@ fn queries_that_are_asked_later_see_what_was_written_since() {
         found[0].point.clone()
     };
     assert_eq!(sum(engine.shared_scans()), Point::Float(1.0));
-    // Late as well.
+    // A new group of queries also sees late samples.
     source.append(&LabelSet::from_pairs([("__name__", "m"), ("i", "late")]), [Sample { ts: 50_000, value: 1.0 }]);
     assert_eq!(sum(engine.shared_scans()), Point::Float(2.0));
 }
@@ -166,7 +166,7 @@ fn what_is_kept_for_queries_asked_together_is_bounded_and_given_up_for_them() {
     }
     let kept = budget.used();
     assert!(0 < kept && kept <= (1 << 20) / 8, "{kept}");
-    // Others have all that is left.
+    // Let other accounts take all remaining memory.
     let mut others = Vec::new();
     while budget.used() < limit {
         let account = budget.account(MemoryKind::Metadata);

@@ -1,10 +1,13 @@
-//! Native histograms in aggregations: states beside those of the floats, for the few groups and steps that have any.
+//! Aggregation of native histograms. Their states are stored sparsely, next to the float states, because few groups and
+//! steps have any.
 //!
-//! A group with floats and histograms at a step has no result there, nor has one with exponential and custom buckets; both
-//! get a warning. In the row of a group's states ([`super`]), step `s` of the first lane has the histogram summed so far
-//! and step `s` of the second one what rounding has lost of it, with figures as floats in the places of the lanes:
-//! which hints were seen, and the count and kind of a mean. A step without a result has its bits in both lanes and no
-//! histogram in either.
+//! A group has no result at a step where it mixes floats and histograms, or exponential and custom buckets. Both cases
+//! produce a warning.
+//!
+//! In a group's state row ([`super`]), step `s` of the first lane holds the histogram sum so far, and step `s` of the
+//! second lane holds its rounding compensation. The float slots of the lanes hold the counter reset hints that were
+//! seen and, for a mean, the count and whether the state is already a mean. A step without a result has its bit set in
+//! both lanes and a histogram in neither.
 
 use std::collections::BTreeMap;
 
@@ -18,14 +21,14 @@ use crate::functions::{FunctionAnnotations, PointsOut};
 use crate::plan::AggregateKind;
 use crate::value::Point;
 
-/// What an aggregation makes of histograms.
+/// How an aggregation treats histograms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
     Sum,
     Mean,
-    /// They count as floats do.
+    /// Histograms are counted like floats.
     Counted,
-    /// They are left out, and the user is told so.
+    /// Histograms are ignored, with an annotation that names the aggregation.
     Ignored(&'static str),
 }
 
@@ -43,15 +46,15 @@ impl Rule {
     }
 }
 
-/// The states of all groups.
+/// The histogram states of all groups.
 #[derive(Debug)]
 pub(super) struct Histograms {
     rule: Rule,
     steps: usize,
-    /// By group and step.
+    /// The states, keyed by group and step.
     states: BTreeMap<(usize, usize), State>,
     bytes: usize,
-    /// Of each group, a metric that has histograms: for what there is to say.
+    /// For each group, the name of a metric that has histograms, for use in annotations.
     metric_names: BTreeMap<usize, Box<str>>,
     pub(super) annotations: FunctionAnnotations,
 }
@@ -60,11 +63,11 @@ pub(super) struct Histograms {
 enum State {
     Sum(Sum),
     Mean(Mean),
-    /// There were exponential and custom buckets, or floats and histograms.
+    /// The step mixes exponential and custom buckets, or floats and histograms.
     NoResult,
 }
 
-/// Bits of the figure that says which hints were seen.
+/// Flags that record which counter reset hints were seen.
 const RESET_SEEN: u32 = 1;
 const NOT_RESET_SEEN: u32 = 2;
 
@@ -78,7 +81,7 @@ impl Histograms {
         self.bytes
     }
 
-    /// The name that [`Histograms::name_group`] got.
+    /// Returns the metric name that was set with [`Histograms::name_group`].
     pub(super) fn name_of(&self, group: usize) -> &str {
         self.metric_names.get(&group).map_or("", |name| name)
     }
@@ -89,7 +92,7 @@ impl Histograms {
         }
     }
 
-    /// Folds in the histograms of a series. The floats at its other steps are the caller's.
+    /// Adds the histograms of a series. The caller handles the floats at its other steps.
     pub(super) fn add(&mut self, group: usize, row: Row<'_>) {
         if let Rule::Ignored(name) = self.rule {
             self.annotations.add(annotations::ignored_in_aggregation(name));
@@ -129,7 +132,7 @@ impl Histograms {
         }
     }
 
-    /// Folds in the states of another partition's group, at steps that are not floats alone.
+    /// Merges a group's states from another partition, skipping the steps that have only floats.
     pub(super) fn merge(&mut self, group: usize, row: Row<'_>) {
         for step in (0..self.steps).filter(|step| is_set(row.present, *step)) {
             let Some(other) = self.read(row, step) else { continue };
@@ -147,14 +150,14 @@ impl Histograms {
         }
     }
 
-    /// Whether a row of states has any of histograms.
+    /// Returns whether a state row contains any histogram states.
     pub(super) fn are_in(row: Row<'_>, steps: usize) -> bool {
         let mut beyond = row.present.iter().skip(steps / 64);
         let first = beyond.next().map_or(0, |word| word >> (steps % 64));
         row.histograms.is_some() || first != 0 || beyond.any(|word| *word != 0)
     }
 
-    /// Clears the bits of steps whose state is not one of floats.
+    /// Clears the bits of the steps that do not have a float state.
     pub(super) fn leave_floats(row: Row<'_>, steps: usize, bits: &mut [u64]) {
         for (word, bits) in bits.iter_mut().enumerate() {
             for bit in set_bits(*bits) {
@@ -189,7 +192,7 @@ impl Histograms {
         Some(if is_mean { State::Mean(state.into()) } else { State::Sum(state.into()) })
     }
 
-    /// The states of a group by step, taken out. A float at such a step leaves no result.
+    /// Removes and returns a group's states in step order. A step that also has a float in `present` has no result.
     fn take(&mut self, group: usize, present: &[u64]) -> Vec<(usize, State)> {
         let mut taken = Vec::new();
         while let Some((&(at, step), _)) = self.states.range((group, 0)..(group + 1, 0)).next() {
@@ -203,7 +206,7 @@ impl Histograms {
         taken
     }
 
-    /// Writes the results of a group over those of its floats.
+    /// Writes a group's histogram results on top of its float results.
     pub(super) fn finish(&mut self, group: usize, out: &mut PointsOut<'_>) {
         for (step, state) in self.take(group, out.present) {
             let (settled, mut result) = match state {
@@ -222,7 +225,7 @@ impl Histograms {
         }
     }
 
-    /// Writes the states of a group beside those of its floats.
+    /// Writes a group's histogram states next to its float states.
     pub(super) fn write(&mut self, group: usize, out: &mut PointsOut<'_>) {
         for (step, state) in self.take(group, out.present) {
             let state = match state {
@@ -285,7 +288,7 @@ mod tests {
         })
     }
 
-    /// The states of one partition, as they travel. Floats are present at the steps in `floats`.
+    /// Returns the state row that one partition sends. Floats are present at the steps in `floats`.
     fn states(rule: Rule, series: &[RowBatch], floats: u64) -> RowBatch {
         let mut partition = Histograms::new(rule, STEPS);
         series.iter().for_each(|batch| partition.add(0, batch.row(0)));
@@ -340,7 +343,7 @@ mod tests {
     fn a_step_without_a_result_stays_without_one() {
         let mixed_schemas = [series([Some(histogram(1.0)), None, None]), series([Some(custom()), None, None])];
         let more = [series([Some(histogram(1.0)), Some(histogram(2.0)), Some(histogram(3.0))])];
-        // One partition has floats at the second step too, the other one at the third.
+        // One partition also has floats at the second step, and the other at the third.
         let partitions = [states(Rule::Sum, &mixed_schemas, 0b100), states(Rule::Sum, &more, 0b010)];
         let (counts, texts) = finished(Rule::Sum, &partitions);
         assert_eq!(counts, [None, None, None]);

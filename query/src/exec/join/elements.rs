@@ -1,11 +1,11 @@
-//! The values of an operator along the steps of a pair, in loops that are chosen once for all steps.
+//! Float kernels that apply a binary operator to all steps of a pair. The loop is selected once, not per step.
 
 use pharos_promql::ast::BinaryOp;
 
 use crate::functions::grid::set_steps;
 use crate::plan::arithmetic::{compare, scalar_op};
 
-/// One side of an operator: a value for each step, or the same at all of them.
+/// An operand: either one value per step, or one value for all steps.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Operand<'a> {
     Values(&'a [f64]),
@@ -21,7 +21,7 @@ impl Operand<'_> {
     }
 }
 
-/// Left and right of an operator.
+/// The left and right operands of an operator.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Operands<'a> {
     pub left: Operand<'a>,
@@ -29,7 +29,8 @@ pub(super) struct Operands<'a> {
 }
 
 impl Operands<'_> {
-    /// Writes `left op right` of every step to `out`; of steps without a value too, which is cheaper than to leave them out.
+    /// Writes `left op right` for every step to `out`. Absent steps are computed too, which is cheaper than skipping
+    /// them.
     pub(super) fn compute(self, op: BinaryOp, out: &mut [f64]) {
         match op {
             BinaryOp::Add => self.each(out, |left, right| left + right),

@@ -1,4 +1,4 @@
-//! The labels of a result.
+//! Computation of the result labels of a vector match.
 
 use pharos_model::LabelSet;
 use pharos_model::labels::{iter_canonical, push_label};
@@ -12,9 +12,9 @@ use crate::plan::{Matching, NameRule};
 pub(super) struct ResultLabels<'a> {
     matching: &'a Matching,
     names: NameRule,
-    /// Whether the labels that describe the metric go.
+    /// Whether the metadata labels of the metric are dropped.
     drops_metadata: bool,
-    /// The labels made last.
+    /// A buffer with the most recently built labels.
     bytes: Vec<u8>,
 }
 
@@ -24,8 +24,8 @@ impl<'a> ResultLabels<'a> {
         Self { matching, names, drops_metadata, bytes: Vec::new() }
     }
 
-    /// Labels and name mark of the result of two rows. Of a side that is filled in there are the labels that were
-    /// matched on, taken from the other.
+    /// Returns the labels and the `drop_name` flag for the result of two rows. A side that is a fill value has the
+    /// labels that were matched on, taken from the other side.
     pub(super) fn of(&mut self, many: Option<Row<'_>>, one: Option<Row<'_>>) -> (&[u8], bool) {
         let marked = self.names == NameRule::Mark || many.is_some_and(|many| many.drop_name);
         match self.matching.card {
@@ -35,8 +35,8 @@ impl<'a> ResultLabels<'a> {
         (&self.bytes, marked)
     }
 
-    /// `on` keeps only what was matched on; `ignoring` leaves out what was ignored, but keeps the name unless it is that of a
-    /// stand-in.
+    /// Builds the labels for one-to-one matching. `on` keeps only the listed labels. `ignoring` drops the listed
+    /// labels, and keeps the metric name unless the left side is a fill value.
     fn matched_labels(&mut self, many: Option<Row<'_>>, one: Option<Row<'_>>) {
         let on = &self.matching.on;
         let source = many.or(one).expect("a result has at least one side");
@@ -51,7 +51,7 @@ impl<'a> ResultLabels<'a> {
         }
     }
 
-    /// The labels of the "many" side, and those that are copied from the "one" side.
+    /// Builds the labels of the "many" side plus the included labels of the "one" side.
     fn many_labels(&mut self, many: Option<Row<'_>>, one: Option<Row<'_>>) {
         let labels = |row: Row<'_>| LabelSet::from_canonical_trusted(row.labels);
         let (many_labels, one_labels) = match (many, one) {

@@ -1,4 +1,4 @@
-//! Pairs of rows with native histograms, step by step.
+//! Step-by-step evaluation of row pairs that contain native histograms.
 
 use pharos_promql::ast::BinaryOp;
 
@@ -12,11 +12,11 @@ use crate::value::Point;
 pub(super) struct Points {
     op: BinaryOp,
     return_bool: bool,
-    /// Of the row under way.
+    /// The histograms of the current row.
     pub histograms: HistogramSteps,
-    /// Steps of the row under way at which a comparison does not hold.
+    /// The steps of the current row at which a comparison is false.
     dropped: Vec<u64>,
-    /// What there is to say about all rows.
+    /// The annotations of all rows.
     pub annotations: FunctionAnnotations,
 }
 
@@ -31,7 +31,7 @@ impl Points {
         }
     }
 
-    /// Computes the steps in `bits` of left and right, and clears those without an answer. Floats go to `values`.
+    /// Evaluates the steps in `bits` and clears those without a result. Float results are written to `values`.
     pub(super) fn compute(&mut self, [left, right]: [Side<'_>; 2], bits: &mut [u64], values: &mut [f64]) {
         self.histograms.clear();
         self.dropped.clear();
@@ -74,7 +74,7 @@ impl Points {
     }
 }
 
-/// What comes of a step.
+/// The outcome of one step.
 enum Answer {
     Point(Point),
     /// The comparison does not hold.

@@ -1,4 +1,4 @@
-//! The rows of both sides by match group, and the steps at which anything can match.
+//! Grouping of the rows of both sides by match group, and the steps at which matching takes place.
 
 use hashbrown::HashMap;
 use pharos_model::LabelSet;
@@ -21,8 +21,8 @@ pub(super) struct Sides<'a> {
     pub many: &'a RowBuffer,
     pub one: &'a RowBuffer,
     groups: HashMap<Vec<u8>, Group>,
-    /// Steps at which matching takes place at all. Where a side is empty nothing is computed and nothing is an error,
-    /// unless fill values stand in for it.
+    /// The steps at which matching takes place. At a step where one side is empty, nothing is computed and no error is
+    /// raised, unless a fill value is set.
     active: Vec<u64>,
 }
 
@@ -50,17 +50,17 @@ impl<'a> Sides<'a> {
         self.groups.values()
     }
 
-    /// Active steps that both bitmaps have.
+    /// Returns the active steps that are set in both bitmaps.
     pub(super) fn both(&self, a: &[u64], b: &[u64]) -> Vec<u64> {
         a.iter().zip(b).zip(&self.active).map(|((a, b), active)| a & b & active).collect()
     }
 
-    /// Active steps that `a` has and `b` does not.
+    /// Returns the active steps that are set in `a` but not in `b`.
     pub(super) fn without(&self, a: &[u64], b: &[u64]) -> Vec<u64> {
         a.iter().zip(b).zip(&self.active).map(|((a, b), active)| a & !b & active).collect()
     }
 
-    /// Steps at which any of the rows is present.
+    /// Returns the steps at which any of the rows is present.
     pub(super) fn union(&self, rows: &RowBuffer, members: &GroupRows) -> Vec<u64> {
         let mut union = vec![0; self.active.len()];
         for id in members {
@@ -69,7 +69,8 @@ impl<'a> Sides<'a> {
         union
     }
 
-    /// Where two rows of the "one" side first meet: at the earliest step, there the pair that comes first in the order of labels.
+    /// Returns the first duplicate on the "one" side. It is the one at the earliest step and, within that step, the
+    /// first pair in label order.
     pub(super) fn first_duplicate(&self) -> Option<Duplicate> {
         let mut first: Option<Duplicate> = None;
         for group in self.groups.values().filter(|group| group.one.len() > 1) {
@@ -98,14 +99,14 @@ impl<'a> Sides<'a> {
         let at_step = |id: &&RowId| is_set(self.one.get(**id).present, step);
         let labels = |id: &RowId| LabelSet::from_canonical_trusted(self.one.get(*id).labels);
         let mut found: Vec<LabelSet> = group.one.iter().filter(at_step).map(labels).collect();
-        // Sorted, so that the text does not depend on the order of reading.
+        // Sort, so that the error message does not depend on the order in which rows were read.
         found.sort();
         let mut found = found.into_iter();
         let (Some(known), Some(second)) = (found.next(), found.next()) else { unreachable!("two rows have the step") };
         Duplicate { step, second, known }
     }
 
-    /// Leaves out `step` and all after it.
+    /// Deactivates `step` and all later steps.
     pub(super) fn end_before(&mut self, step: usize) {
         for (word, active) in self.active.iter_mut().enumerate() {
             *active &= match step.saturating_sub(word * 64) {
@@ -116,8 +117,8 @@ impl<'a> Sides<'a> {
     }
 }
 
-/// Two rows of the "one" side in one match group at one step. Ordered as Prometheus meets them, which looks at one step after the
-/// other and finds a pair when it comes to the second of it.
+/// Two rows of the "one" side that are in the same match group at the same step. Duplicates are ordered as Prometheus
+/// finds them: by step, and then by the second series of the pair.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Duplicate {
     step: usize,

@@ -1,4 +1,4 @@
-//! What becomes of the samples of a series: evaluated on the grid, one row for each.
+//! Evaluation of scanned series on the grid, producing one row per series.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,20 +18,20 @@ use crate::functions::{FunctionAnnotations, HistogramSamples, PointsOut};
 use crate::plan::{NameRule, Op, Read, Scan, TimeShift};
 use crate::source::{SampleColumns, SeriesBatch};
 
-/// Evaluates one series after the other.
+/// An evaluator that processes series one at a time.
 pub(super) struct Evaluator {
     call: OperatorContext,
     read: Counters,
     kernel: Kernel,
     names: NameRule,
-    /// Whether the buckets of native histograms are left out.
+    /// Whether the buckets of native histograms are dropped.
     totals_only: bool,
     builder: BatchBuilder,
-    /// Where the source decodes a series.
+    /// The buffer that the source decodes a series into.
     decoded: SampleColumns,
-    /// A series without its staleness markers.
+    /// The current series without its staleness markers.
     live: SampleColumns,
-    /// Its native histograms without their buckets.
+    /// The current series' native histograms without their buckets.
     totals: Vec<Arc<FloatHistogram>>,
     labels: Vec<u8>,
 }
@@ -58,7 +58,7 @@ impl Evaluator {
         })
     }
 
-    /// Whether there are rows that were not taken yet.
+    /// Returns whether no rows are waiting to be taken.
     pub(super) fn is_empty(&self) -> bool {
         self.builder.is_empty()
     }
@@ -67,12 +67,13 @@ impl Evaluator {
         self.builder.is_full()
     }
 
-    /// Takes the rows so far.
+    /// Takes the rows produced so far.
     pub(super) fn finish(&mut self) -> Result<RowBatch> {
         self.builder.finish()
     }
 
-    /// Evaluates series until the batch is full. Where it stopped.
+    /// Evaluates the series in `some` until the batch is full. Returns the index of the first series that was not
+    /// evaluated.
     pub(super) fn evaluate(&mut self, series: &dyn SeriesBatch, some: Range<usize>) -> Result<usize> {
         for i in some.clone() {
             if self.builder.is_full() {
@@ -131,7 +132,7 @@ impl Kernel {
     }
 }
 
-/// Each step that found a sample has read one, or a histogram.
+/// Counts the sample that each present step has read. A histogram counts in proportion to its size.
 fn count_instant(call: &OperatorContext, out: &PointsOut<'_>) {
     let floats: u64 = out.present.iter().map(|word| u64::from(word.count_ones())).sum();
     let weight = |histogram: &FloatHistogram| histogram.size_in_samples() as u64;

@@ -1,9 +1,9 @@
-//! The series of one selection on several threads, in lanes: where one partition has far more to evaluate than the others, or there
-//! are fewer partitions than cores.
+//! Parallel evaluation of one selection on several threads (lanes). This helps if one partition has far more data than
+//! the others, or if there are fewer partitions than cores.
 //!
-//! The selection is read by one, batch by batch; runs of series that make about a batch of rows are evaluated side by side, and
-//! their rows leave in the order of the series. So whatever comes after sees what it would see without lanes, to the last
-//! bit of a sum.
+//! A single reader reads the selection batch by batch. Runs of series that each yield about one batch of rows are
+//! evaluated in parallel, and their rows are emitted in series order. Downstream operators therefore see the same input
+//! as without parallelism, and sums are bit-identical.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,35 +24,37 @@ use crate::exec::select::Selected;
 use crate::plan::PlanEstimate;
 use crate::source::SeriesBatch;
 
-/// Samples of a selection that are worth several lanes: some milliseconds of work, against some ten microseconds of handing it out.
+/// Minimum number of samples for a selection to be evaluated in parallel. It amounts to milliseconds of work, compared
+/// with tens of microseconds of dispatch overhead.
 const SAMPLES_MIN: u64 = 1 << 18;
-/// Fewer series than this are not looked at any closer, which would cost as much as to evaluate some of them.
+/// Minimum number of series for a selection's samples to be estimated. For fewer series, the estimate would cost as
+/// much as evaluating some of them.
 const SERIES_MIN: usize = 256;
 
-/// Whether a selection is worth several lanes.
+/// Returns whether a selection is large enough to be evaluated in parallel.
 pub(super) fn is_worth_it(selected: &Selected) -> bool {
     selected.series_count() >= SERIES_MIN && selected.estimate().samples >= SAMPLES_MIN
 }
 
-/// Some series of a batch, which others have more of.
+/// A range of series within a batch that is shared with other runs.
 struct SeriesRun {
     batch: Arc<SharedBatch>,
     series: Range<usize>,
 }
 
-/// A batch as long as any of its series is evaluated.
+/// A batch and its memory reservation, held until all of its series have been evaluated.
 struct SharedBatch {
     batch: Box<dyn SeriesBatch>,
     _memory: MemoryReservation,
 }
 
-/// The rows of a run, paid for until they leave.
+/// The rows of a run and their memory reservation, held until the rows are emitted.
 struct EvaluatedRun {
     rows: Vec<RowBatch>,
     _memory: MemoryReservation,
 }
 
-/// The rows of a selection, made by as many evaluators as there are lanes.
+/// Returns the rows of a selection, evaluated with one lane per evaluator.
 pub(super) fn rows(selected: Selected, evaluators: Vec<Evaluator>, call: &OperatorContext) -> RowStream {
     let parallel = evaluators.len();
     let (free, call) = (Arc::new(Mutex::new(evaluators)), call.clone());
@@ -62,7 +64,7 @@ pub(super) fn rows(selected: Selected, evaluators: Vec<Evaluator>, call: &Operat
         async move {
             let run = run?;
             let mut evaluator = free.lock().pop().expect("no more runs are under way than there are lanes");
-            // On a task of its own; it is dropped with this one.
+            // Evaluate the run on its own task, which is aborted if this future is dropped.
             let (evaluator, made) = SpawnedTask::spawn(async move {
                 let made = call.timed(|| make(&mut evaluator, &run, &call));
                 (evaluator, made)
@@ -92,7 +94,7 @@ fn make(evaluator: &mut Evaluator, run: &SeriesRun, call: &OperatorContext) -> R
     Ok(EvaluatedRun { rows, _memory: memory })
 }
 
-/// Cuts a selection into runs that make about a batch of rows each.
+/// Splits a selection into runs that each yield about one batch of rows.
 fn runs(selected: Selected, call: OperatorContext) -> impl Stream<Item = Result<SeriesRun>> {
     let at_once = (BATCH_BYTES as u64 / PlanEstimate::full(1, call.grid.n).bytes).max(1) as usize;
     let reader = Reader { selected, call, at_once, rest: None };
@@ -102,9 +104,9 @@ fn runs(selected: Selected, call: OperatorContext) -> impl Stream<Item = Result<
 struct Reader {
     selected: Selected,
     call: OperatorContext,
-    /// Series of a run.
+    /// The number of series per run.
     at_once: usize,
-    /// Of the batch that was read last.
+    /// The remaining series of the most recently read batch.
     rest: Option<SeriesRun>,
 }
 

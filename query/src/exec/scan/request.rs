@@ -1,4 +1,4 @@
-//! What a scan asks of the source: which follows from its plan and grid alone.
+//! The select request of a scan, which depends only on its plan and grid.
 
 use pharos_model::TenantId;
 
@@ -7,7 +7,7 @@ use crate::functions::{Grid, RangeWindow};
 use crate::plan::{Read, Scan};
 use crate::source::SelectRequest;
 
-/// How a scan looks at the samples of a series.
+/// The way in which a scan selects the samples of a series for each step.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::exec) enum SampleWindow {
     Instant(InstantRead),
@@ -36,14 +36,15 @@ impl SampleWindow {
     }
 }
 
-/// The samples that a scan needs for all steps of a grid, where queries look at start timestamps at all.
+/// Returns the request for the samples that a scan needs for all steps of a grid. It assumes that start timestamps are
+/// enabled.
 pub fn request_of(scan: &Scan, grid: &Grid, tenant: &TenantId) -> SelectRequest {
     let look = SampleWindow::of(scan);
     let range = match &look {
         SampleWindow::Instant(read) => read.range(grid, &scan.selector.shift),
         SampleWindow::Range(window) => window.read_range(grid),
     };
-    // A series is then asked for its newest sample and no other.
+    // In this case only the newest sample of each series is needed.
     let newest_only =
         grid.n == 1 && matches!(look, SampleWindow::Instant(read) if !matches!(read, InstantRead::Smoothed { .. }));
     SelectRequest {

@@ -1,4 +1,4 @@
-//! Batches that some consumers have had and others have not.
+//! The backlog of shared batches that not all consumers have read yet.
 
 use std::sync::Arc;
 
@@ -10,16 +10,16 @@ use crate::exec::operator_context::OperatorContext;
 
 pub(super) struct SharedBuffer {
     rows: RowBuffer,
-    /// Batches that all consumers have had.
+    /// The number of batches that all consumers have read and that were dropped.
     gone: usize,
     consumers: Vec<ReaderState>,
-    /// How the evaluation ended.
+    /// The outcome of the evaluation, once it has finished.
     end: Option<Result<(), Arc<DataFusionError>>>,
     most: BufferLimit,
     query: Arc<QueryContext>,
 }
 
-/// How large it may be while a consumer has not begun.
+/// The maximum size of the backlog while a consumer has not started.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BufferLimit {
     pub bytes: usize,
@@ -29,14 +29,14 @@ pub(super) struct BufferLimit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReaderState {
     NotBegun,
-    /// Has had so many batches.
+    /// The consumer has read this many batches.
     Reads(usize),
-    /// Needs no batch any more, or reads elsewhere.
+    /// The consumer has finished, or was detached and evaluates on its own.
     Left,
 }
 
 impl SharedBuffer {
-    /// For so many `consumers`; those that have not begun are left alone when it is larger than `most`.
+    /// Creates a buffer for `consumers` consumers. Consumers that have not started are detached when it exceeds `most`.
     pub(super) fn new(consumers: usize, most: BufferLimit, call: &OperatorContext) -> Self {
         Self {
             rows: RowBuffer::new(QueryContext::reserve(&call.task, "shared rows")),
@@ -48,7 +48,7 @@ impl SharedBuffer {
         }
     }
 
-    /// Lets a consumer read from here. Not when it was left alone, nor a second time.
+    /// Starts a consumer. Returns false if it was detached or has already started.
     pub(super) fn begin(&mut self, consumer: usize) -> bool {
         let begins = self.consumers[consumer] == ReaderState::NotBegun;
         if begins {
@@ -57,7 +57,8 @@ impl SharedBuffer {
         begins
     }
 
-    /// The next batch of a consumer, or that there is none; `None` when it is still to be made.
+    /// Returns a consumer's next batch or the end of the stream. The outer `None` means that the next batch has not
+    /// been produced yet.
     pub(super) fn next(&mut self, consumer: usize) -> Option<Result<Option<RowBatch>>> {
         let ReaderState::Reads(had) = self.consumers[consumer] else {
             unreachable!("a consumer reads between begin and leave")
@@ -76,13 +77,13 @@ impl SharedBuffer {
         }
     }
 
-    /// Whether [`Self::next`] knows what comes next.
+    /// Returns whether [`Self::next`] would return `Some`.
     pub(super) fn has_next(&self, consumer: usize) -> bool {
         matches!(self.consumers[consumer], ReaderState::Reads(had) if had < self.gone + self.rows.len())
             || self.end.is_some()
     }
 
-    /// Takes what the evaluation has made.
+    /// Adds the evaluation's next batch, or records its end or error.
     pub(super) fn push(&mut self, made: Result<Option<RowBatch>>) {
         let kept = match made {
             Ok(Some(batch)) => self.keep(&batch),
@@ -103,7 +104,7 @@ impl SharedBuffer {
             self.leave_alone();
         }
         self.pay(batch).or_else(|error| {
-            // There may be too much of it elsewhere.
+            // The query may have reached its limits elsewhere, so shrink the backlog and retry.
             if self.leave_alone() { self.pay(batch) } else { Err(error) }
         })
     }
@@ -117,7 +118,8 @@ impl SharedBuffer {
         paid
     }
 
-    /// Has consumers that have not begun evaluate for themselves. Whether there were any.
+    /// Detaches the consumers that have not started, so that they evaluate on their own. Returns whether there were
+    /// any.
     fn leave_alone(&mut self) -> bool {
         let mut found = false;
         for consumer in self.consumers.iter_mut().filter(|consumer| **consumer == ReaderState::NotBegun) {
@@ -128,13 +130,13 @@ impl SharedBuffer {
         found
     }
 
-    /// A consumer wants no more.
+    /// Marks a consumer as finished.
     pub(super) fn leave(&mut self, consumer: usize) {
         self.consumers[consumer] = ReaderState::Left;
         self.trim();
     }
 
-    /// Drops what no consumer will read.
+    /// Drops the batches that no consumer still needs.
     fn trim(&mut self) {
         let had = |consumer: &ReaderState| match consumer {
             ReaderState::NotBegun => Some(0),

@@ -20,7 +20,7 @@ fn quantiles_are_interpolated_within_their_bucket() {
         (&[(-0.2, 10.0), (0.0, 20.0), (0.3, 40.0), (INF, 40.0)], 0.5, 0.0),
         (&[(0.0, 10.0), (1.0, 20.0), (INF, 20.0)], 0.25, 0.0),
         (&[(1.0, 10.0), (INF, 10.0)], 0.5, 0.5),
-        // In any order, and equal bounds are added up.
+        // Buckets may come in any order, and those with equal bounds are merged.
         (&[(INF, 4.0), (1.0, 1.0), (2.0, 3.0), (1.0, 1.0)], 0.5, 1.0),
         (&[(1.0, 1.0), (INF, 4.0)], -0.1, -INF),
         (&[(1.0, 1.0), (INF, 4.0)], 1.1, INF),
@@ -137,7 +137,7 @@ proptest! {
         }).collect();
         let (value, raised) = quantile(phi, &mut buckets(&list));
         prop_assert!(raised.is_none());
-        // What is above the last bound cannot be told apart.
+        // Observations above the last finite bound cannot be distinguished.
         prop_assume!(phi * total <= list[last - 1].1);
         let share = fraction(-INF, value, &mut buckets(&list));
         prop_assert!((share - phi).abs() < 1e-9, "{} of {:?} is {}, which is above {}", phi, list, value, share);

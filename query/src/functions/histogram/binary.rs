@@ -8,20 +8,21 @@ use crate::functions::annotations::{self, Operation};
 use crate::functions::function_annotation::FunctionAnnotations;
 use crate::point::Point;
 
-/// What comes of two elements.
+/// The outcome of applying an operator to two elements.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
     Value(Point),
-    /// Of a comparison: whether it holds.
+    /// The truth value of a comparison.
     Holds(bool),
-    /// No answer; the notes say why.
+    /// There is no result. The annotations give the reason.
     Nothing,
 }
 
-/// The outcome of `left op right`.
+/// Returns the outcome of `left op right`.
 ///
 /// # Panics
-/// When both are floats and `op` is no trim operator, or when `op` is a set operator: neither comes here.
+/// Panics if both operands are floats and `op` is not a trim operator, or if `op` is a set operator. Callers handle
+/// both cases elsewhere.
 pub fn apply(op: BinaryOp, left: &Point, right: &Point, annotations: &mut FunctionAnnotations) -> Outcome {
     match (left, right) {
         (Point::Histogram(left), Point::Histogram(right)) => histograms(op, left, right, annotations),
@@ -69,7 +70,7 @@ fn histograms(
     }
 }
 
-/// A sum or difference, unless it means nothing.
+/// Returns a sum or difference, or no result if the operands were incompatible.
 fn combined(
     op: BinaryOp,
     mut result: FloatHistogram,

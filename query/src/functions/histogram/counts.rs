@@ -1,4 +1,5 @@
-//! `resets` and `changes` of windows with native histograms. From one kind to the other counts as both.
+//! `resets` and `changes` over windows with native histograms. A transition between a float and a histogram counts as
+//! both a reset and a change.
 
 use pharos_model::{FloatHistogram, TimestampMs};
 
@@ -14,7 +15,7 @@ enum Value<'a> {
 
 #[derive(Clone, Copy)]
 struct Timed<'a> {
-    /// When the counter began, if that is known, and the time of the sample.
+    /// The start timestamp (0 if unknown) and the timestamp of the sample.
     times: (TimestampMs, TimestampMs),
     value: Value<'a>,
 }
@@ -48,7 +49,7 @@ fn count(seen: SeriesSamples<'_>, is_event: impl Fn(Timed<'_>, Timed<'_>) -> boo
     f64::from(events)
 }
 
-/// The samples of both kinds by time.
+/// Returns the floats and histograms merged in time order.
 fn in_order(seen: SeriesSamples<'_>) -> impl Iterator<Item = Timed<'_>> {
     let (mut float, mut histogram) = (0, 0);
     std::iter::from_fn(move || {
@@ -69,8 +70,8 @@ fn in_order(seen: SeriesSamples<'_>) -> impl Iterator<Item = Timed<'_>> {
     })
 }
 
-/// What an anchored window counts: the last sample at or before its start, of whichever kind, and all after it. `None`
-/// when nothing is after its start.
+/// Returns the samples of an anchored window: the last sample of either kind at or before its start, and all later
+/// samples. Returns `None` if there is no sample after the start.
 pub(in crate::functions) fn anchored(seen: SeriesSamples<'_>, start_ms: TimestampMs) -> Option<SeriesSamples<'_>> {
     let floats = seen.floats.ts.partition_point(|ts| *ts <= start_ms);
     let histograms = seen.histograms.ts.partition_point(|ts| *ts <= start_ms);

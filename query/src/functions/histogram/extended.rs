@@ -1,5 +1,5 @@
-//! `rate`, `increase` and `delta` of anchored and smoothed windows of native histograms: a histogram at each end of the
-//! window, as for floats.
+//! `rate`, `increase` and `delta` over anchored and smoothed windows of native histograms. As for floats, they use the
+//! value at each end of the window.
 
 use pharos_model::{CounterResetHint, FloatHistogram, TimestampMs};
 
@@ -7,7 +7,7 @@ use super::rate::{Bounds, Rate};
 use super::samples::HistogramSamples;
 use super::{Operation, Report, annotations};
 
-/// The result for a wide window that is not empty.
+/// Returns the result for a non-empty extended window.
 pub(in crate::functions) fn between_ends(
     rate: Rate,
     smoothed: bool,
@@ -54,7 +54,8 @@ pub(in crate::functions) fn between_ends(
     Some(difference)
 }
 
-/// Whether all have exponential buckets, or all custom ones. Says so where a counter holds gauges.
+/// Returns whether the histograms all have exponential buckets or all have custom buckets. Also adds a warning if a
+/// counter function finds gauge histograms.
 fn is_of_one_kind(counter: bool, seen: HistogramSamples<'_>, report: &mut Report<'_>) -> bool {
     let custom = seen.list[0].uses_custom_buckets();
     for histogram in seen.list {
@@ -69,8 +70,8 @@ fn is_of_one_kind(counter: bool, seen: HistogramSamples<'_>, report: &mut Report
     true
 }
 
-/// On the line from histogram `at` to the next. A counter that was reset between them started again from zero. `None` when
-/// the two cannot be combined.
+/// Interpolates linearly between histogram `at` and the next one. A counter that was reset in between is assumed to
+/// have restarted from zero. Returns `None` if the two cannot be combined.
 pub(in crate::functions) fn interpolate(
     series: HistogramSamples<'_>,
     at: usize,
@@ -98,8 +99,9 @@ pub(in crate::functions) fn interpolate(
     report.combined(added, Operation::Addition).then_some(result)
 }
 
-/// Adds the last histogram before each reset between the ends. `seen` goes from the one that `left` comes from to the one
-/// that `right` comes from; `crossed` says that `left` lies between the first two of them.
+/// Adds the last histogram before each counter reset between the window's ends. `seen` runs from the histogram that
+/// `left` derives from to the one that `right` derives from. `crossed` means that `left` was interpolated between the
+/// first two.
 fn add_what_resets_lost(
     difference: &mut FloatHistogram,
     [left, right]: [&FloatHistogram; 2],
@@ -110,14 +112,14 @@ fn add_what_resets_lost(
     let last = seen.list.len() - 1;
     let (mut next, mut before) = (1, left);
     if crossed && last > 0 && seen.list[1].detect_reset(&seen.list[0]) {
-        // The left end takes this reset into account.
+        // The interpolation of the left end already accounts for this reset.
         before = &seen.list[1];
         next = 2;
     }
     if next > last {
         return Some(());
     }
-    // Not the histogram of the right end itself, whose hint the right end has as well.
+    // Skip the histogram that the right end derives from, because the right end carries the same reset hint.
     let between = seen.list[next..last].iter().map(|histogram| &**histogram);
     for histogram in between.chain([right]) {
         if histogram.detect_reset(before) {

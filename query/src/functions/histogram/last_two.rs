@@ -1,4 +1,5 @@
-//! `irate` and `idelta` of windows with native histograms: the last two samples, whichever their kinds.
+//! `irate` and `idelta` over windows with native histograms. They use the last two samples, whether floats or
+//! histograms.
 
 use pharos_model::{CounterResetHint, FloatHistogram};
 
@@ -20,7 +21,7 @@ enum Value<'a> {
     Histogram(&'a FloatHistogram),
 }
 
-/// The increase by second (`rate`), or the difference.
+/// Returns the per-second increase if `rate` is set, and otherwise the difference.
 pub(in crate::functions) fn between_last_two(
     rate: bool,
     seen: SeriesSamples<'_>,
@@ -75,7 +76,8 @@ fn histogram_difference(
     Some(difference)
 }
 
-/// The last two samples over both kinds; of two at one time, the histogram is taken for the earlier one.
+/// Returns the last two samples of either kind. If a float and a histogram have the same timestamp, the histogram
+/// counts as earlier.
 fn last_two(seen: SeriesSamples<'_>) -> Option<(Timed<'_>, Timed<'_>)> {
     let floats = (0..seen.floats.ts.len()).rev().take(2).map(|at| Timed {
         ts: seen.floats.ts[at],
@@ -88,7 +90,7 @@ fn last_two(seen: SeriesSamples<'_>) -> Option<(Timed<'_>, Timed<'_>)> {
         value: Value::Histogram(&seen.histograms.list[at]),
     });
     let mut candidates: Vec<Timed<'_>> = floats.chain(histograms).collect();
-    // Stable, so that a float stays before a histogram of its time.
+    // The sort is stable, so a float stays ahead of a histogram with the same timestamp.
     candidates.sort_by_key(|sample| std::cmp::Reverse(sample.ts));
     let mut candidates = candidates.into_iter();
     let last = candidates.next()?;
@@ -104,7 +106,8 @@ mod tests {
     use crate::functions::grid::Samples;
     use crate::functions::histogram::HistogramSamples;
 
-    /// `irate` of floats and of histograms with these counts, at these seconds; whether the user is told something.
+    /// Returns the `irate` of floats and histograms given as (seconds, count) pairs, and whether it produced an
+    /// annotation.
     fn irate(floats: &[(i64, f64)], histograms: &[(i64, f64)]) -> (Option<f64>, bool) {
         let (ts, values): (Vec<_>, Vec<_>) = floats.iter().map(|(secs, value)| (secs * 1000, *value)).unzip();
         let histogram = |count| Arc::new(FloatHistogram { count, ..FloatHistogram::default() });

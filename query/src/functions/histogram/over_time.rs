@@ -9,7 +9,7 @@ use pharos_model::histogram::aggregate::{Mean, Sum};
 use super::Report;
 use crate::functions::annotations::{self, Operation};
 
-/// Not compacted, as upstream's.
+/// Returns the sum of the histograms. As in Prometheus, it is not compacted.
 pub(in crate::functions) fn sum(list: &[Arc<FloatHistogram>], report: &mut Report<'_>) -> Option<FloatHistogram> {
     let (first, rest) = list.split_first()?;
     let mut sum = Sum::new((**first).clone());
@@ -17,7 +17,7 @@ pub(in crate::functions) fn sum(list: &[Arc<FloatHistogram>], report: &mut Repor
     settled(added.map(|()| sum.settled()), report).then(|| sum.finish())
 }
 
-/// Not compacted, as upstream's.
+/// Returns the mean of the histograms. As in Prometheus, it is not compacted.
 pub(in crate::functions) fn mean(list: &[Arc<FloatHistogram>], report: &mut Report<'_>) -> Option<FloatHistogram> {
     let (first, rest) = list.split_first()?;
     let mut mean = Mean::new((**first).clone());

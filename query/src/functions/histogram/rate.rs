@@ -1,5 +1,5 @@
-//! `rate`, `increase` and `delta` of a window of native histograms: what happened between the first and the last one,
-//! extrapolated to the window as for floats.
+//! `rate`, `increase` and `delta` over a window of native histograms. The change between the first and the last
+//! histogram is extrapolated to the window, as for floats.
 
 use pharos_model::{CounterResetHint, FloatHistogram, TimestampMs};
 
@@ -8,24 +8,24 @@ use super::{Operation, Report, annotations};
 use crate::functions::extrapolation::Extrapolation;
 use crate::functions::start_resets::{is_start_overlap, is_start_reset};
 
-/// What is asked for.
+/// The parameters that distinguish `rate`, `increase` and `delta`.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::functions) struct Rate {
-    /// The value only falls by a reset and never was below zero.
+    /// Whether the series is a counter, which is never negative and decreases only at a reset.
     pub(in crate::functions) counter: bool,
-    /// What the increase is divided by.
+    /// The number of seconds by which the increase is divided, if any.
     pub(in crate::functions) per_secs: Option<f64>,
 }
 
-/// The window proper: after `start_ms` and up to `end_ms`.
+/// The bounds of a window, excluding `start_ms` and including `end_ms`.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::functions) struct Bounds {
     pub(in crate::functions) start_ms: TimestampMs,
     pub(in crate::functions) end_ms: TimestampMs,
 }
 
-/// For each histogram of a series whether there was a reset since the one before, by start timestamps or by counts.
-/// The same in all windows, so it is found once.
+/// Determines for each histogram of a series whether a counter reset precedes it, based on start timestamps or counts.
+/// The result is the same for all windows, so it is computed once.
 pub(in crate::functions) fn resets(series: HistogramSamples<'_>, resets: &mut Vec<bool>) {
     resets.clear();
     resets.extend(
@@ -39,7 +39,7 @@ fn is_reset_by_start(series: HistogramSamples<'_>, at: usize) -> bool {
     is_start_reset((start(at - 1), series.ts[at - 1]), (start(at), series.ts[at]))
 }
 
-/// The result for a window that is not empty. `resets` are those of the window's histograms.
+/// Returns the result for a non-empty window. `resets` holds the reset flags of the window's histograms.
 pub(in crate::functions) fn rate(
     rate: Rate,
     bounds: Bounds,
@@ -59,7 +59,7 @@ pub(in crate::functions) fn rate(
     let start = start_of(seen.start_ts, 0);
     let mut result;
     let factor = if rate.counter && start != 0 && bounds.start_ms < start && start < seen.ts[0] {
-        // The counter began within the window: from zero, which is as good as a sample.
+        // The counter started from zero within the window, which serves as an additional sample.
         result = match increase {
             None => (**first).clone(),
             Some(mut increase) => {
@@ -78,7 +78,7 @@ pub(in crate::functions) fn rate(
     Some(result)
 }
 
-/// From the first of at least two histograms to the last, what resets lost added.
+/// Returns the increase from the first to the last of at least two histograms, corrected for counter resets.
 fn increase(
     counter: bool,
     seen: HistogramSamples<'_>,
@@ -90,7 +90,7 @@ fn increase(
     if counter && seen.list.iter().any(|histogram| is_gauge(histogram)) {
         report.annotations.add(annotations::not_a_counter(report.metric_name));
     }
-    // What was before a reset does not matter, whatever its layout.
+    // If a reset follows the first histogram, that histogram is ignored, regardless of its layout.
     let second = &seen.list[1];
     let nothing = FloatHistogram {
         schema: second.schema,
@@ -161,7 +161,8 @@ mod tests {
         FloatHistogram { schema: CUSTOM_BUCKETS_SCHEMA, custom_values: vec![1.0], ..histogram(9.0) }
     }
 
-    /// The increase of histograms that are a minute apart, the last one at the end of the window, and what was said.
+    /// Returns the increase and the annotations for histograms that are a minute apart, the last one at the end of the
+    /// window.
     fn check(counter: bool, list: &[FloatHistogram], start_ts: &[i64]) -> (Option<f64>, Vec<String>) {
         let list: Vec<_> = list.iter().cloned().map(Arc::new).collect();
         let ts: Vec<i64> = (0..list.len() as i64).rev().map(|back| BOUNDS.end_ms - back * 60_000).collect();
@@ -188,9 +189,9 @@ mod tests {
         assert_eq!(check(true, &[histogram(6.0)], &[]).0, None);
         assert_eq!(check(true, &[histogram(6.0)], &[60_000]).0, Some(6.0));
         assert_eq!(check(true, &[6.0, 9.0].map(histogram), &[60_000, 60_000]).0, Some(9.0));
-        // The second one began after the first.
+        // The second histogram's counter started after the first sample.
         assert_eq!(check(true, &[6.0, 9.0].map(histogram), &[60_000, 150_000]).0, Some(15.0));
-        // A start before the window is none.
+        // A start timestamp before the window is ignored.
         assert_eq!(check(true, &[histogram(6.0)], &[0]).0, None);
     }
 

@@ -1,4 +1,4 @@
-//! Answers that are kept of what workers have read.
+//! Tests of caching results that were read by workers.
 
 use async_trait::async_trait;
 
@@ -29,7 +29,7 @@ impl Movable {
         *self.owners.lock() = owners.map(worker).to_vec();
     }
 
-    /// Starts the processes of workers `a`, `b` and so on anew.
+    /// Restarts the workers `a`, `b` and so on with the given incarnations.
     fn start(&self, incarnations: &[u64]) {
         let start = |(name, incarnation): (&str, &u64)| {
             let (source, clock) = (Arc::new(self.source.clone()), Arc::clone(&self.clock) as _);
@@ -41,7 +41,7 @@ impl Movable {
 
 impl Placement for Movable {
     fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
-        // Each worker stands in for the other.
+        // Each worker is the fallback for the other.
         let stand_ins = [worker("a"), worker("b")];
         let in_order = |first: &WorkerId| {
             let others = stand_ins.iter().filter(|other| *other != first);
@@ -134,7 +134,7 @@ fn a_worker_that_has_started_again_has_noted_nothing() {
 fn a_worker_that_does_not_say_what_it_has_noted_is_stood_in_for() {
     let (fixture, movable) = movable();
     let whole = fixture.ask(QUERY, START, END);
-    // Without `b`.
+    // Restart without `b`.
     movable.start(&[1]);
     assert_eq!(fixture.ask(QUERY, START, END), whole);
     movable.start(&[]);
@@ -166,7 +166,7 @@ fn a_node_that_comes_to_have_all_itself_starts_anew() {
     }
 }
 
-/// As seen from `a`.
+/// The placement as seen from worker `a`.
 #[derive(Debug)]
 struct AtHome {
     movable: Arc<Movable>,
@@ -184,7 +184,7 @@ impl Placement for AtHome {
     }
 }
 
-/// A node's own partitions, of which it cannot tell all.
+/// A node's local source that fails to read some of its partitions.
 #[derive(Debug)]
 struct Lacking {
     source: MemorySource,

@@ -1,23 +1,24 @@
-//! Bodies from outside, decompressed within bounds: what arrives, what it claims to become and what it becomes.
+//! Decompresses untrusted bodies, with limits on the compressed size, the declared size and the actual decompressed
+//! size.
 //!
-//! Leaves reading from the network, timeouts and the choice of limits to callers. Snappy blocks come as a whole, gzip
-//! comes in pieces, so that a body without end is refused as soon as it is too long.
+//! Reading from the network, timeouts and the choice of limits are left to the caller. Snappy blocks are decompressed
+//! whole. Gzip is decompressed incrementally, so that an endless body is rejected as soon as it exceeds a limit.
 
 use std::fmt;
 use std::io::{self, Write};
 
 use flate2::write::MultiGzDecoder;
 
-/// How large a body may be.
+/// The size limits for a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BodyLimits {
-    /// Bytes on the wire.
+    /// Maximum size on the wire, in bytes.
     pub compressed_bytes_max: usize,
-    /// Bytes after decompression, or of a body that is not compressed.
+    /// Maximum size after decompression, in bytes. Also applies to an uncompressed body.
     pub decompressed_bytes_max: usize,
 }
 
-/// Why a body is refused.
+/// The reason why a body is rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
     #[error("body size limit exceeded: more than {max} compressed bytes")]
@@ -26,24 +27,24 @@ pub enum BodyError {
     Size { max: usize },
     #[error("snappy: {0}")]
     Snappy(snap::Error),
-    #[error("snappy: {compressed} bytes cannot become the {declared} that are declared")]
+    #[error("snappy: {compressed} compressed bytes cannot expand to the declared {declared} bytes")]
     SnappyClaim { compressed: usize, declared: usize },
     #[error("gzip: {0}")]
     Gzip(io::Error),
 }
 
 impl BodyError {
-    /// Whether the body is only too large, rather than broken.
+    /// Returns whether the body is too large, as opposed to corrupt.
     pub fn is_too_large(&self) -> bool {
         matches!(self, Self::CompressedSize { .. } | Self::Size { .. })
     }
 }
 
-/// The most a snappy block can grow: a copy of 64 bytes takes 3.
+/// The maximum expansion ratio of a snappy block: a 3-byte copy instruction produces at most 64 bytes.
 const SNAPPY_EXPANSION_MAX: usize = 22;
 
-/// Decompresses one snappy block into the front of `out`, which only ever grows, and returns that part. `out` is meant
-/// to be used again: its bytes are not cleared in between.
+/// Decompresses one snappy block into the front of `out` and returns that part. `out` is meant to be reused: it only
+/// grows and is not cleared between calls.
 pub fn snappy_block<'o>(body: &[u8], limits: &BodyLimits, out: &'o mut Vec<u8>) -> Result<&'o [u8], BodyError> {
     if body.len() > limits.compressed_bytes_max {
         return Err(BodyError::CompressedSize { max: limits.compressed_bytes_max });
@@ -52,7 +53,7 @@ pub fn snappy_block<'o>(body: &[u8], limits: &BodyLimits, out: &'o mut Vec<u8>) 
     if declared > limits.decompressed_bytes_max {
         return Err(BodyError::Size { max: limits.decompressed_bytes_max });
     }
-    // Memory is only given for a size that the block can really have.
+    // Allocate only for a size that the block can actually decompress to.
     if declared > body.len().saturating_mul(SNAPPY_EXPANSION_MAX) {
         return Err(BodyError::SnappyClaim { compressed: body.len(), declared });
     }
@@ -71,13 +72,13 @@ pub enum Encoding {
 }
 
 impl Encoding {
-    /// From a Content-Encoding header; everything but `gzip` is taken as it comes, as Prometheus does.
+    /// Parses a Content-Encoding header. As in Prometheus, anything other than `gzip` is treated as uncompressed.
     pub fn from_header(header: Option<&str>) -> Self {
         if header == Some("gzip") { Self::Gzip } else { Self::Identity }
     }
 }
 
-/// Collects a body that arrives in pieces.
+/// Collects and decompresses a body that arrives in chunks.
 #[derive(Debug)]
 pub struct BodyCollector {
     decoder: Decoder,
@@ -91,7 +92,7 @@ enum Decoder {
 }
 
 impl BodyCollector {
-    /// Collects into `buffer`, which is emptied first and keeps its capacity.
+    /// Creates a collector that writes to `buffer`. The buffer is cleared but keeps its capacity.
     pub fn new(encoding: Encoding, limits: BodyLimits, mut buffer: Vec<u8>) -> Self {
         buffer.clear();
         let bounded = Bounded { bytes: buffer, max: limits.decompressed_bytes_max, is_exceeded: false };
@@ -102,7 +103,7 @@ impl BodyCollector {
         Self { decoder, limits, compressed_bytes: 0 }
     }
 
-    /// Takes the next piece. After an error the body is of no use.
+    /// Adds the next chunk. After an error, the body must be discarded.
     pub fn push(&mut self, piece: &[u8]) -> Result<(), BodyError> {
         self.compressed_bytes = self.compressed_bytes.saturating_add(piece.len());
         let limits = self.limits;
@@ -120,7 +121,7 @@ impl BodyCollector {
         }
     }
 
-    /// The whole body. A gzip stream that is not at its end is an error.
+    /// Returns the complete body. A truncated gzip stream is an error.
     pub fn finish(self) -> Result<Vec<u8>, BodyError> {
         match self.decoder {
             Decoder::Identity(bounded) => Ok(bounded.bytes),
@@ -134,7 +135,7 @@ impl BodyCollector {
         }
     }
 
-    /// Bytes that came from the network.
+    /// Returns the number of bytes received from the network.
     pub fn compressed_bytes(&self) -> usize {
         self.compressed_bytes
     }
@@ -209,7 +210,7 @@ mod tests {
         let text = |body: &[u8]| snappy_block(body, &LIMITS, &mut Vec::new()).unwrap_err().to_string();
         assert_eq!(text(&[0; 10_001]), "body size limit exceeded: more than 10000 compressed bytes");
         assert_eq!(text(&snappy(&[0; 100_001])), "body size limit exceeded: more than 100000 bytes");
-        assert_eq!(text(&[0xa0, 0x8d, 0x06, 0]), "snappy: 4 bytes cannot become the 100000 that are declared");
+        assert_eq!(text(&[0xa0, 0x8d, 0x06, 0]), "snappy: 4 compressed bytes cannot expand to the declared 100000 bytes");
         assert_eq!(text(&[0xff; 10]), "snappy: snappy: corrupt input (invalid header)");
         assert_eq!(text(&snappy(b"hello world")[..6]).get(..8), Some("snappy: "));
         assert_eq!(text(b""), "snappy: snappy: corrupt input (empty)");

@@ -1,12 +1,14 @@
-//! What targets expose, read in place: Prometheus text 0.0.4 and 1.0.0, OpenMetrics 1.0 and 2.0, delimited protobuf.
+//! Zero-copy parsers for the exposition formats: Prometheus text 0.0.4 and 1.0.0, OpenMetrics 1.0 and 2.0, and
+//! delimited protobuf.
 //!
-//! [`Parser`] yields one [`Event`] after the other and copies nothing. A sample's labels are parsed only when asked for
-//! ([`Sample::labels`]): a steady target is served by the hash of [`Sample::series`] alone, see [`cache::LineCache`].
-//! Because of that a malformed label is reported by `labels`, not by `next`; nobody may append a sample of a series
-//! text whose labels were never parsed.
+//! [`Parser`] yields one [`Event`] at a time. A sample's labels are parsed only on demand ([`Sample::labels`]), because
+//! the hash of [`Sample::series`] is enough to identify the series of a steady target (see [`cache::LineCache`]). A
+//! malformed label is therefore reported by `labels`, not by `next`. Callers must not append a sample for a series text
+//! whose labels were never parsed.
 //!
-//! Series names, labels and error texts are those of Prometheus 3. Leaves to the scrape loop: target labels,
-//! relabelling, limits on samples, time of scrape. What becomes of histograms, [`HistogramConversion`] says.
+//! Series names, labels and error texts match those of Prometheus 3. Target labels, relabelling, sample limits and the
+//! scrape timestamp are left to the scrape loop. [`HistogramConversion`] selects the forms in which histograms are
+//! emitted.
 
 pub mod cache;
 pub mod negotiation;
@@ -37,25 +39,27 @@ pub use token::Token;
 
 use classic_to_native::NhcbConverter;
 
-/// Buckets, quantiles or exemplars of one line or metric: an empty one takes a few bytes of the body and 64 here.
+/// Maximum number of buckets, quantiles or exemplars in one line or metric. An empty one takes only a few bytes in the
+/// body, but 64 bytes in memory.
 const POINTS_MAX: usize = 100_000;
 
-/// Reads one scraped body.
+/// A parser for one scraped body.
 #[derive(Debug)]
 pub struct Parser<'a> {
     inner: Inner<'a>,
-    /// Boxed because it is rare.
+    /// Converts classic histograms to native ones, if that is enabled. Boxed because it rarely is.
     gatherer: Option<Box<NhcbConverter>>,
 }
 
-/// In which forms histograms are told. By default as classic ones alone, whatever the target exposes.
+/// The forms in which histograms are emitted. By default only classic histograms are emitted, whatever the target
+/// exposes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HistogramConversion {
-    /// Native histograms, where the target exposes them, in place of classic ones.
+    /// Emit native histograms instead of classic ones if the target exposes them.
     pub native: bool,
-    /// Classic histograms as native ones with custom buckets, where the target exposes no native one.
+    /// Convert classic histograms to native ones with custom buckets if the target exposes no native histogram.
     pub classic_as_native: bool,
-    /// Classic histograms even where a native one is told in their place.
+    /// Emit classic histograms even if a native histogram is emitted for them.
     pub always_classic: bool,
 }
 
@@ -66,12 +70,12 @@ enum Inner<'a> {
     Protobuf(Box<protobuf::Parser<'a>>),
 }
 
-/// One entry of an exposition. Names of metric families are as exposed, without quotes and escapes.
+/// One entry of an exposition. Metric family names are as exposed, with quotes and escapes removed.
 #[derive(Debug)]
 pub enum Event<'p> {
     Sample(Sample<'p>),
     Histogram(Box<Histogram<'p>>),
-    /// A series of a classic histogram that is told as a native one.
+    /// A series of a classic histogram that is being converted to a native one.
     HistogramPart,
     Type {
         family: Cow<'p, str>,
@@ -91,27 +95,28 @@ pub enum Event<'p> {
 /// A float sample of one series.
 #[derive(Debug)]
 pub struct Sample<'p> {
-    /// Identifies the series among those of one target and format: the text of name and labels, or for protobuf bytes
-    /// made of them. Two different ones may be the same series.
+    /// Identifies the series within one target and format. This is the text of the name and labels, or for protobuf a
+    /// byte string built from them. Two different values may denote the same series.
     pub series: &'p [u8],
-    /// The exposed time, if any.
+    /// The exposed timestamp, if any.
     pub ts: Option<TimestampMs>,
-    /// Every NaN but a staleness marker is the canonical one; targets cannot expose markers as text.
+    /// The sample value. Every NaN except a staleness marker is canonicalized. The text formats cannot express a
+    /// staleness marker.
     pub value: f64,
-    /// When the counter began, where that is said: in protobuf and OpenMetrics 2.0 by the sample itself, in OpenMetrics 1.0 by a
-    /// line behind it, if the parser is [`Parser::reading_starts`].
+    /// The counter's start timestamp, if exposed. In protobuf and OpenMetrics 2.0 it is part of the sample. In
+    /// OpenMetrics 1.0 it comes from a later `_created` line, and requires [`Parser::reading_starts`].
     pub start: Option<TimestampMs>,
     pub exemplars: Box<[Exemplar<'p>]>,
-    /// It is part of a classic histogram that is told as a native one too.
+    /// Whether the sample belongs to a classic histogram that is also emitted as a native one.
     beside_native: bool,
     labels: LabelSource<'p>,
 }
 
-/// A native histogram of one series. The value of the sample means nothing.
+/// A native histogram of one series. The float value in `sample` is unused.
 #[derive(Debug)]
 pub struct Histogram<'p> {
     pub sample: Sample<'p>,
-    /// Valid.
+    /// The histogram, which has been validated.
     pub histogram: FloatHistogram,
 }
 
@@ -150,13 +155,13 @@ impl<'a> Parser<'a> {
             Format::OpenMetrics2 => Inner::OpenMetrics2(Box::new(openmetrics2::Parser::new(body, forms))),
             Format::Protobuf => Inner::Protobuf(Box::new(protobuf::Parser::new(body, forms))),
         };
-        // In OpenMetrics 2.0 a histogram is in one line.
+        // OpenMetrics 2.0 has each histogram on a single line, so there are no series to gather.
         let gathers = forms.classic_as_native && format != Format::OpenMetrics2;
         Self { inner, gatherer: gathers.then(|| Box::new(NhcbConverter::new(forms.always_classic))) }
     }
 
-    /// Takes the `_created` lines of OpenMetrics for what they are about: when the counters of other series began. They are
-    /// no samples of their own then. To find them costs a second look at every series of a counter, histogram or summary.
+    /// Makes the parser interpret OpenMetrics `_created` lines as the start timestamps of other series instead of
+    /// emitting them as samples. Finding them takes a second pass over every counter, histogram and summary series.
     pub fn reading_starts(mut self) -> Self {
         if let Inner::Text(parser) = &mut self.inner {
             parser.read_starts();
@@ -164,8 +169,8 @@ impl<'a> Parser<'a> {
         self
     }
 
-    /// Gives each series the type and the unit that are declared when it comes as labels, in place of labels of the same names.
-    /// [`Sample::series`] stays as it is, so the same text may then be one series or another.
+    /// Makes the parser add the currently declared type and unit to each series as labels, replacing exposed labels of
+    /// the same names. [`Sample::series`] does not change, so the same text may then denote different series.
     pub fn with_metadata_labels(mut self) -> Self {
         match &mut self.inner {
             Inner::Text(parser) => parser.label_metadata(),
@@ -175,7 +180,7 @@ impl<'a> Parser<'a> {
         self
     }
 
-    /// The next entry, `None` at the end of a complete body. After an error the parser is at its end.
+    /// Returns the next entry, or `None` at the end of a complete body. After an error, the parser is exhausted.
     #[expect(
         clippy::should_implement_trait,
         reason = "an entry borrows the parser's buffers, which Iterator cannot say"
@@ -195,8 +200,8 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Histograms so far that had native buckets and no classic ones: of them only `_count`, `_sum` and the `+Inf`
-    /// bucket are exposed.
+    /// Returns the number of histograms so far that had native buckets but no classic ones. Only their `_count`, `_sum`
+    /// and `+Inf` bucket are emitted.
     pub fn native_only_histograms(&self) -> usize {
         match &self.inner {
             Inner::Text(_) | Inner::OpenMetrics2(_) => 0,
@@ -206,7 +211,7 @@ impl<'a> Parser<'a> {
 }
 
 impl Sample<'_> {
-    /// Parses and checks the labels, the metric name among them.
+    /// Parses and validates the labels, including the metric name.
     pub fn labels(&self, limits: &LabelLimits) -> Result<ExposedLabels, ParseError> {
         match &self.labels {
             LabelSource::Text(text) => text.labels(limits),
@@ -218,7 +223,7 @@ impl Sample<'_> {
 }
 
 impl Exemplar<'_> {
-    /// Parses and checks the exemplar's own labels.
+    /// Parses and validates the exemplar's own labels.
     pub fn labels(&self) -> Result<LabelSet, ParseError> {
         match &self.labels {
             ExemplarSource::Text(text) => text.labels(),
@@ -228,7 +233,7 @@ impl Exemplar<'_> {
     }
 }
 
-/// Sets what is known of a series' metadata as labels.
+/// Sets the type and unit labels of a series, if they are known.
 fn set_metadata_labels(labels: &mut LabelSetBuilder, metric_type: MetricType, unit: &str) {
     if metric_type != MetricType::Unknown {
         labels.set(TYPE_LABEL, metric_type.as_str());

@@ -1,6 +1,6 @@
-//! Every way in for samples: exposition parsers, scraping, remote write, OTLP.
+//! Sample ingestion: the exposition parsers, scraping, and the remote write and OTLP receivers.
 //!
-//! Leaves storing to a [`pharos_append::Sink`].
+//! Storage is left to a [`pharos_append::Sink`].
 
 pub mod scrape;
 

@@ -1,7 +1,7 @@
-//! Native histograms as they come in parts: in protobuf's metric families, in remote write and in OpenMetrics 2.0.
+//! Assembles native histograms from their fields, for the protobuf exposition format, remote write and OpenMetrics 2.0.
 //!
-//! The two messages have the same parts under other field numbers. Who walks a message or a text hands each part to
-//! [`NativeParts`], which makes a histogram of them at its end.
+//! The two protobuf messages have the same fields under different numbers. Each parser passes the fields to
+//! [`NativeParts`], which builds the histogram at the end.
 
 use pharos_model::binary::unzigzag;
 use pharos_model::histogram::integer::IntegerHistogram;
@@ -13,7 +13,8 @@ use crate::wire::{BYTES, FIXED64, Reader, Tag, VARINT, WireError};
 
 type Result<T> = std::result::Result<T, WireError>;
 
-/// The parts of one message so far. Repeated fields add up, others are the last that came.
+/// The fields of one message that have been read so far. Repeated fields accumulate, and for other fields the last
+/// value wins.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NativeParts {
     pub(crate) hint: CounterResetHint,
@@ -27,14 +28,14 @@ pub(crate) struct NativeParts {
     pub(crate) custom_values: Vec<f64>,
 }
 
-/// A count in both of its forms; one of them is 0.
+/// A count as an integer and as a float. The unused form is 0.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Number {
     pub(crate) integer: u64,
     pub(crate) float: f64,
 }
 
-/// Buckets of one side: differences with whole counts, else absolute counts.
+/// The positive or negative buckets: deltas for an integer histogram, absolute counts for a float histogram.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Side {
     spans: Vec<Span>,
@@ -57,7 +58,7 @@ impl Side {
         self.spans.is_empty()
     }
 
-    /// A `BucketSpan`.
+    /// Reads a `BucketSpan`.
     pub(crate) fn read_span(&mut self, fields: &mut Reader<'_>, tag: Tag) -> Result<()> {
         tag.expect(BYTES)?;
         let mut span = Span { offset: 0, length: 0 };
@@ -93,7 +94,7 @@ impl Side {
     }
 }
 
-/// A repeated double, packed or not.
+/// Reads a repeated double, packed or unpacked.
 pub(crate) fn read_floats(out: &mut Vec<f64>, fields: &mut Reader<'_>, tag: Tag) -> Result<()> {
     if tag.wire_type != BYTES {
         tag.expect(FIXED64)?;
@@ -107,28 +108,28 @@ pub(crate) fn read_floats(out: &mut Vec<f64>, fields: &mut Reader<'_>, tag: Tag)
     Ok(())
 }
 
-/// A signed integer of any width, zigzag-coded.
+/// Reads a zigzag-encoded integer of any width.
 pub(crate) fn signed(fields: &mut Reader<'_>, tag: Tag) -> Result<i64> {
     tag.expect(VARINT)?;
     fields.varint().map(unzigzag)
 }
 
-/// What a message turns out to be.
+/// The decoded content of a histogram message.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Native {
     Histogram(FloatHistogram),
-    /// Its sum says that the series ended.
+    /// The sum is a staleness marker, so the series has ended.
     StalenessMarker,
 }
 
 impl NativeParts {
-    /// Whether these are parts of a native histogram and not the empty ones of a classic one.
+    /// Returns whether any native field is set, as opposed to the empty native fields of a classic histogram.
     pub(crate) fn is_any(&self) -> bool {
         let has_zero = self.zero_threshold > 0.0 || self.zero_count.integer > 0 || self.zero_count.float > 0.0;
         has_zero || !self.positive.is_empty() || !self.negative.is_empty()
     }
 
-    /// The histogram, checked as Prometheus checks it. `is_float` says in which form the counts came.
+    /// Builds the histogram and validates it as Prometheus does. `is_float` selects the float or the integer counts.
     pub(crate) fn finish(self, is_float: bool) -> std::result::Result<Native, HistogramError> {
         if is_stale(self.sum) {
             return Ok(Native::StalenessMarker);
@@ -139,7 +140,7 @@ impl NativeParts {
             let whole = self.into_whole();
             (whole.to_float(), whole.validate_total())
         };
-        // Finer ones than can be queried may come; buckets join without loss.
+        // Senders may use a finer resolution than queries support. Merging buckets loses no observations.
         histogram.reduce_reserved_resolution();
         histogram.validate()?;
         total?;

@@ -1,10 +1,11 @@
-//! Receives OTLP metrics over HTTP, as protobuf or JSON, and makes series of them as Prometheus does.
+//! Receives OTLP metrics over HTTP, as protobuf or JSON, and translates them to series as Prometheus does.
 //!
-//! JSON becomes protobuf first ([`json`]); [`translation`] walks the protobuf in place and writes each point as series of remote write
-//! 1.0 for the [pipeline](crate::receive), which has the limits, the cache of known series and the way to the store. Leaves HTTP
-//! and the configuration file to others.
+//! JSON is first converted to protobuf ([`json`]). [`translation`] walks the protobuf in place and encodes each point
+//! as remote write 1.0 series for the [pipeline](crate::receive), which enforces the limits, caches known series and
+//! writes to the store. HTTP handling and the configuration file are left to the caller.
 //!
-//! Invariant: a request is either refused as a whole before anything is stored, or each of its points is stored or refused on its own.
+//! Invariant: either a request is rejected as a whole before anything is stored, or each of its points is stored or
+//! rejected individually.
 
 mod attributes;
 mod exemplars;

@@ -1,5 +1,7 @@
-//! Requests of mechanisms that ask an API. Each is bounded in time and size; what the server says to a refusal is told.
-//! A server that is busy is asked again, a few times.
+//! The HTTP client for discovery mechanisms that query an API.
+//!
+//! Every request has a timeout and a response size limit. The body of an error response is included in the error.
+//! Requests to a busy server are retried a few times.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,23 +17,23 @@ use serde_json::Value;
 
 use super::{DiscoveryOptions, xml};
 
-/// Least time that one request and its answer have, however often a service is asked.
+/// Minimum timeout for a request and its response, however short the refresh interval is.
 const TIME_MIN: Duration = Duration::from_secs(10);
-/// Longest answer that is taken.
+/// Maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
-/// Longest text of a refusal that is read, and that is told.
+/// Limits on the body of an error response: the bytes that are read, and the characters that are reported.
 const ERROR_BYTES_MAX: usize = 64 << 10;
 const ERROR_CHARS_MAX: usize = 300;
-/// Times that a busy server is asked.
+/// Maximum number of attempts when the server is busy.
 const TRIES_MAX: u32 = 3;
-/// Pause before the second try, unless the server asks for another.
+/// Delay before the first retry, unless the server sends `Retry-After`.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(super) struct ApiClient {
     client: HttpClient,
-    /// For one request and its answer.
+    /// Timeout for one request and its response.
     time_max: Duration,
 }
 
@@ -41,7 +43,7 @@ pub(super) enum ApiError {
     Request(#[from] RequestError),
     #[error("server returned HTTP status {status}: {message}")]
     Rejected { status: StatusCode, message: String },
-    #[error("broken answer of {at}: {problem}")]
+    #[error("invalid response from {at}: {problem}")]
     Broken { at: String, problem: String },
 }
 
@@ -49,7 +51,7 @@ pub(super) enum ApiError {
 pub(super) struct Answer {
     pub(super) headers: HeaderMap,
     pub(super) body: Vec<u8>,
-    /// Who gave it, for errors.
+    /// Host and path of the request, for error messages.
     at: String,
 }
 
@@ -58,7 +60,8 @@ impl Answer {
         serde_json::from_slice(&self.body).map_err(|error| self.broken(error.to_string()))
     }
 
-    /// The content of a document whose outermost element is `root`. What stands in an element called `raw` is taken as it is written.
+    /// Parses the body as an XML document whose root element is `root`. The content of elements named `raw` is kept
+    /// verbatim.
     pub(super) fn xml(&self, root: &str, raw: &str) -> Result<Value, ApiError> {
         let text = std::str::from_utf8(&self.body).map_err(|error| self.broken(error.to_string()))?;
         xml::parse(text, root, raw).map_err(|problem| self.broken(problem))
@@ -70,7 +73,7 @@ impl Answer {
 }
 
 impl ApiClient {
-    /// A request may take as long as the service is left alone for.
+    /// Creates a client whose request timeout is the refresh `interval`, but at least `TIME_MIN`.
     pub(super) fn new(
         config: HttpClientConfig,
         options: &DiscoveryOptions,
@@ -79,7 +82,7 @@ impl ApiClient {
         Ok(Self { client: HttpClient::new(config, options.context.clone())?, time_max: interval.max(TIME_MIN) })
     }
 
-    /// The same client, whose requests go to a Unix domain socket.
+    /// Makes the client send its requests to a Unix domain socket.
     pub(super) fn over_socket(self, socket: &Path) -> Self {
         Self { client: self.client.over_socket(socket), ..self }
     }
@@ -98,7 +101,7 @@ impl ApiClient {
         self.send(Method::POST, url, &headers, Bytes::from(body.to_string())).await
     }
 
-    /// An answer that is no refusal.
+    /// Sends a request and returns the response if its status is a success. Retries while the server is busy.
     pub(super) async fn send(
         &self,
         method: Method,
@@ -148,13 +151,13 @@ impl ApiClient {
 struct ErrorResponse {
     status: StatusCode,
     message: String,
-    /// What the server asks for.
+    /// The delay that the server requested with `Retry-After`.
     wait: Option<Duration>,
 }
 
 fn is_busy(status: StatusCode, message: &str) -> bool {
     matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE)
-        // So say services of AWS.
+        // AWS services report throttling with status 400.
         || status == StatusCode::BAD_REQUEST && message.contains("Throttling")
 }
 
@@ -162,7 +165,7 @@ async fn read(response: &mut Response, bytes_max: usize) -> Result<Vec<u8>, Stri
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| body_problem(&error))? {
         if body.len() + chunk.len() > bytes_max {
-            return Err(format!("it is longer than {bytes_max} bytes"));
+            return Err(format!("the body is longer than {bytes_max} bytes"));
         }
         body.extend_from_slice(&chunk);
     }
@@ -188,7 +191,7 @@ mod tests {
         let piece = Bytes::from(vec![b' '; 1 << 20]);
         let endless = move |_: &_| streamed("application/json", futures::stream::repeat(piece.clone()));
         let server = TestServer::start(endless).await;
-        let expected = format!("broken answer of 127.0.0.1/list: it is longer than {ANSWER_BYTES_MAX} bytes");
+        let expected = format!("invalid response from 127.0.0.1/list: the body is longer than {ANSWER_BYTES_MAX} bytes");
         assert_eq!(ask(&server).await, expected);
     }
 

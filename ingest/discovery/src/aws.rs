@@ -1,4 +1,5 @@
-//! Targets from the services of AWS. `aws_sd_configs` names any of them, others have a key of their own.
+//! Service discovery for AWS. `aws_sd_configs` selects any of the services by role, and each service also has its own
+//! configuration key.
 
 mod ec2;
 mod ecs;

@@ -1,5 +1,6 @@
-//! Targets from Azure: virtual machines, those of scale sets too.
-//! A machine's addresses are those of its network interface, which is asked for apart and remembered for some refreshes.
+//! Discovers Azure virtual machines, including those in scale sets.
+//!
+//! A machine's addresses come from its network interface, which is fetched separately and cached for several refreshes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,11 +25,12 @@ use super::labels::{MetaLabels, address, group};
 
 const COMPUTE: &str = "2024-07-01";
 const NETWORK: &str = "2024-05-01";
-/// Interfaces of scale sets have kept theirs.
+/// The network interfaces of scale sets are still on an older API version.
 const SCALE_SET_NETWORK: &str = "2018-10-01";
-/// Interfaces that are asked for at once.
+/// Maximum number of concurrent requests for network interfaces.
 const REQUESTS_AT_ONCE_MAX: usize = 16;
-/// Refreshes that an interface is remembered for: ten and up to three more, so that they are not asked for all at once.
+/// Number of refreshes for which an interface is cached. The spread is added as jitter, so that the entries do not all
+/// expire at once.
 const CACHED_REFRESHES: u64 = 10;
 const CACHED_REFRESHES_SPREAD: u64 = 3;
 
@@ -37,7 +39,7 @@ fields! { "camelCase"
         id: String,
         name: String,
         location: String,
-        /// Only in scale sets.
+        /// Only set for machines in a scale set.
         instance_id: String,
         tags: BTreeMap<String, Option<String>>,
         properties: MachineProperties,
@@ -75,7 +77,8 @@ struct Page<T> {
     next_link: Option<String>,
 }
 
-/// One of Azure's clouds: where it is managed, what tokens are for that, and where programs get them.
+/// The endpoints of an Azure cloud: its management API, the resource that tokens are requested for, and the authority
+/// that issues them.
 struct Cloud {
     management: &'static str,
     resource: &'static str,
@@ -110,7 +113,7 @@ pub(super) struct AzureDiscovery {
     clouds: Clouds,
     client: ApiClient,
     tokens: AzureTokens,
-    /// By id, with the refresh after which they are asked for again.
+    /// Cached network interfaces by ID, each with the number of the refresh at which it expires.
     interfaces: BTreeMap<String, (Interface, u64)>,
     refreshes: u64,
 }
@@ -135,7 +138,7 @@ impl Poll for AzureDiscovery {
             "SDK" => AzureIdentity::Environment { tenant: tenant_id },
             _ => AzureIdentity::Secret { tenant: tenant_id, client: client_id, secret: client_secret },
         };
-        let unknown = || DiscovererError::Server(config.environment.clone(), "there is no such environment of Azure");
+        let unknown = || DiscovererError::Server(config.environment.clone(), "unknown Azure environment");
         let cloud = Cloud::named(&config.environment).ok_or_else(unknown)?;
         let (clouds, context) = (options.clouds.clone(), options.context.clone());
         let tokens = AzureTokens::new(identity, cloud.authority, cloud.resource, clouds.clone(), context)?;
@@ -173,7 +176,7 @@ impl AzureDiscovery {
         Ok(all)
     }
 
-    /// All pages of a list.
+    /// Returns the items of all pages of a list.
     async fn list<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, RefreshError> {
         let mut url = self.url(path, COMPUTE)?;
         let mut all = Vec::new();
@@ -181,7 +184,7 @@ impl AzureDiscovery {
             let page: Page<T> = self.get(&url).await?;
             all.extend(page.value);
             let Some(next) = page.next_link.filter(|next| !next.is_empty()) else { return Ok(all) };
-            // The token may go nowhere else.
+            // The token must not be sent to any other host.
             if !next.starts_with(&format!("{}/", self.cloud.management)) {
                 return Err(CloudError::Url(next).into());
             }
@@ -206,7 +209,7 @@ impl AzureDiscovery {
         Ok(answer?)
     }
 
-    /// Asks for the interfaces of machines that are not known, or were asked for long ago.
+    /// Fetches the network interfaces of `machines` that are not cached or have expired.
     async fn load_interfaces(&mut self, machines: &[Member]) -> Result<(), RefreshError> {
         let now = self.refreshes;
         self.interfaces.retain(|_, (_, until)| now < *until);
@@ -224,12 +227,12 @@ impl AzureDiscovery {
         Ok(())
     }
 
-    /// `None` if it is gone.
+    /// Fetches a network interface. Returns `None` if it no longer exists.
     async fn interface(&self, member: &Member, id: &str) -> Result<Option<(String, Interface)>, RefreshError> {
         let (path, version) = match &*member.scale_set {
             "" => (id.to_owned(), NETWORK),
             set => {
-                // In a scale set the machine stands in the path; ids come without.
+                // In a scale set, the request path includes the machine, but the interface ID does not.
                 let (resource_group, name) = (resource_group(id), id.rsplit('/').next().unwrap_or_default());
                 let (subscription, instance) = (&self.config.subscription_id, &member.machine.instance_id);
                 let path = format!(
@@ -251,7 +254,7 @@ impl AzureDiscovery {
         }
     }
 
-    /// `None` for a machine that is not running, or has no primary interface.
+    /// Returns the target for a machine, or `None` if it is not running or has no primary interface.
     fn target(&self, Member { machine, scale_set }: &Member) -> Result<Option<(String, LabelSet)>, RefreshError> {
         for resource in &machine.properties.network_profile.network_interfaces {
             let Some((interface, _)) = self.interfaces.get(&resource.id) else { return Ok(None) };
@@ -285,7 +288,7 @@ impl AzureDiscovery {
     }
 }
 
-/// The resource group in an id: `/subscriptions/S/resourceGroups/G/…`.
+/// Extracts the resource group from a resource ID: `/subscriptions/S/resourceGroups/G/…`.
 fn resource_group(id: &str) -> &str {
     let mut parts = id.split('/');
     parts.find(|part| part.eq_ignore_ascii_case("resourceGroups")).and_then(|_| parts.next()).unwrap_or_default()
@@ -304,7 +307,7 @@ mod tests {
     const ANSWERS: &str = include_str!("../testdata/azure/answers.json");
     const ACCOUNT: &str = "subscription_id: s1, tenant_id: t, client_id: c, client_secret: s";
 
-    /// `tests/compat/clouds.py` compares what is expected with promtool.
+    /// `tests/compat/clouds.py` checks the expected labels against promtool.
     #[tokio::test]
     async fn labels_are_those_of_prometheus() {
         let server = TestServer::start(recorded_answers(ANSWERS)).await;

@@ -1,4 +1,4 @@
-//! What the task that owns the state is told.
+//! Commands for the task that owns the discovery state.
 
 use std::sync::Arc;
 
@@ -11,5 +11,5 @@ pub(super) enum Command {
     Report { provider: ProviderId, groups: Vec<Arc<TargetGroup>> },
 }
 
-/// Tells a running mechanism from one that it replaced.
+/// Distinguishes a running provider from one that it replaced.
 pub(super) type ProviderId = u64;

@@ -1,7 +1,8 @@
-//! Targets from Consul: the instances of services, each service a group.
+//! Service discovery for Consul. Each service is a target group, and its instances are the targets.
 //!
-//! An agent is asked by blocking queries ([`agent`]), one for the catalogue and one for each service; they answer when something changes.
-//! One task joins the answers. Nothing is reported before each service was asked once, so that a start makes no gap.
+//! The agent is watched with blocking queries ([`agent`]), which return when something changes: one for the catalog and
+//! one for each service. A single task merges the results. Nothing is reported until every service has been queried
+//! once, so that targets do not briefly disappear at startup.
 
 mod agent;
 mod groups;
@@ -27,9 +28,9 @@ use groups::Instance;
 use super::DiscoveryOptions;
 use super::discoverer::{Discoverer, DiscovererError, Reporter};
 
-/// Answers that wait for the task; queries wait when there are more.
+/// Capacity of the queue of query results. Queries wait while it is full.
 const FINDINGS_QUEUED_MAX: usize = 256;
-/// Longest pause after a failed query.
+/// Maximum delay before a failed query is retried.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(15);
 
 pub(super) struct ConsulDiscovery {
@@ -37,15 +38,15 @@ pub(super) struct ConsulDiscovery {
     agent: Agent,
 }
 
-/// What a query brought.
+/// The result of a query.
 enum Finding {
-    /// The names of all services that are wanted.
+    /// The names of all services that match the configuration.
     Services(BTreeSet<String>),
-    /// `None` when the service could not be asked for.
+    /// The target group of one service, or `None` if the query failed.
     Service(String, Option<TargetGroup>),
 }
 
-/// A service whose instances are asked for.
+/// A service whose instances are being watched.
 struct Service {
     task: AbortHandle,
     was_asked: bool,
@@ -76,7 +77,7 @@ impl Discoverer for ConsulDiscovery {
             while let Some(finding) = next {
                 match finding {
                     Finding::Services(names) => source.follow(names, &mut services, &mut tasks, &sender),
-                    // The last answer may come after the service has gone.
+                    // A result may still arrive after its service has been removed.
                     Finding::Service(name, found) => {
                         if let Some(service) = services.get_mut(&name) {
                             service.was_asked = true;
@@ -96,7 +97,7 @@ impl Discoverer for ConsulDiscovery {
 }
 
 impl ConsulDiscovery {
-    /// The one that is configured, else that of the agent.
+    /// Returns the configured datacenter, or else the agent's. Retries until the agent responds.
     async fn datacenter(&self) -> String {
         if !self.config.datacenter.is_empty() {
             return self.config.datacenter.clone();
@@ -111,12 +112,12 @@ impl ConsulDiscovery {
     }
 }
 
-/// Not shorter than users want queries to be apart, not longer than they would wait for targets.
+/// Returns the delay after a failed query: the refresh interval, capped so that targets are not delayed for long.
 fn retry_pause(config: &ConsulSdConfig) -> Duration {
     config.refresh_interval.as_std().min(RETRY_PAUSE_MAX)
 }
 
-/// What all queries share.
+/// The state that all queries share.
 #[derive(Clone)]
 struct Source {
     config: Arc<ConsulSdConfig>,
@@ -125,13 +126,13 @@ struct Source {
 }
 
 impl Source {
-    /// Whether the configuration names all services, so that the catalogue has nothing to add.
+    /// Returns whether the configuration names all services, so that the catalog need not be queried.
     fn has_fixed_services(&self) -> bool {
         let ConsulSdConfig { services, tags, filter, .. } = &*self.config;
         !services.is_empty() && tags.is_empty() && filter.is_empty()
     }
 
-    /// Asks for the instances of these services, and no longer for those of others.
+    /// Starts watching the services in `names` and stops watching all others.
     fn follow(
         &self,
         names: BTreeSet<String>,
@@ -193,7 +194,7 @@ impl Source {
     }
 }
 
-/// Metrics under Prometheus' names.
+/// Consul metrics, named as in Prometheus.
 #[derive(Clone, Debug)]
 pub(super) struct ConsulMetrics {
     failures: IntCounter,
@@ -221,5 +222,5 @@ impl ConsulMetrics {
     }
 }
 
-/// How many services are asked for.
+/// The number of services being watched.
 type Watches = Arc<AtomicUsize>;

@@ -1,4 +1,4 @@
-//! What a mechanism is: something that finds targets, and how it reports them.
+//! The traits that discovery mechanisms implement, and the channel through which they report targets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,29 +14,30 @@ use super::DiscoveryOptions;
 use super::api::ApiError;
 use super::command::{Command, ProviderId};
 
-/// Finds targets by one configuration. Most only have to be asked from time to time: see [`Poll`].
+/// A mechanism that discovers targets for one configuration. Most mechanisms only need periodic refreshes and implement
+/// [`Poll`] instead.
 pub(super) trait Discoverer: Sized + Send + 'static {
     type Config: Clone;
-    /// In metrics and the log.
+    /// The mechanism's name in metrics and log lines.
     const NAME: &'static str;
 
     fn new(config: Self::Config, options: &DiscoveryOptions) -> Result<Self, DiscovererError>;
 
-    /// Reports everything it knows, whenever that changes, until nobody listens any more.
+    /// Reports all current target groups whenever they change, until the receiver is gone.
     fn run(self, reporter: Reporter) -> impl Future<Output = ()> + Send;
 }
 
-/// A mechanism that asks again at its own times.
+/// A discovery mechanism that is refreshed periodically.
 pub(super) trait Poll: Sized + Send + 'static {
     type Config: Clone;
     const NAME: &'static str;
 
     fn new(config: Self::Config, options: &DiscoveryOptions) -> Result<Self, DiscovererError>;
-    /// All groups that it knows now.
+    /// Returns all current target groups.
     fn refresh(&mut self) -> impl Future<Output = Result<Vec<TargetGroup>, RefreshError>> + Send;
-    /// How often it is asked.
+    /// Returns the refresh interval.
     fn interval(&self) -> Duration;
-    /// Returns when it is time to look again.
+    /// Waits until the next refresh is due.
     fn wait(&mut self, ticks: &mut RefreshTimer) -> impl Future<Output = ()> + Send {
         ticks.tick()
     }
@@ -53,7 +54,7 @@ impl<P: Poll> Discoverer for P {
     async fn run(mut self, reporter: Reporter) {
         let name = <P as Poll>::NAME;
         let (clock, metrics) = (reporter.options.context.clock.clone(), reporter.options.metrics.clone());
-        // There from the start, so that the first failure is an increase.
+        // Create the counter up front, so that the first failure shows as an increase.
         let failures = metrics.refresh_failures.with_label_values(&[name, &reporter.job]);
         let mut ticks = RefreshTimer::new(self.interval());
         loop {
@@ -76,19 +77,19 @@ impl<P: Poll> Discoverer for P {
     }
 }
 
-/// Why a mechanism cannot be there at all.
+/// An error that prevents a mechanism from being created.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DiscovererError {
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// In the mechanism's own words.
+    /// A mechanism-specific error.
     #[error(transparent)]
     Access(Box<dyn std::error::Error + Send + Sync>),
     #[error("invalid server {0:?}: {1}")]
     Server(String, &'static str),
 }
 
-/// Why a refresh brought nothing new.
+/// An error that made a refresh fail.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RefreshError {
     #[error("{0}")]
@@ -99,7 +100,7 @@ pub(super) enum RefreshError {
     Cloud(#[from] CloudError),
 }
 
-/// Brings a mechanism's findings to the task that owns the state.
+/// Sends the target groups of a mechanism to the task that owns the discovery state.
 pub(super) struct Reporter {
     /// The first job that the mechanism runs for.
     pub(super) job: String,
@@ -109,14 +110,15 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    /// Groups without change should be the same `Arc` as before. `false` when nobody listens any more.
+    /// Reports all current groups. An unchanged group should be the same `Arc` as before. Returns `false` if the
+    /// receiver is gone.
     pub(super) async fn report(&self, groups: Vec<Arc<TargetGroup>>) -> bool {
         let Some(queue) = self.queue.upgrade() else { return false };
         queue.send(Command::Report { provider: self.provider, groups }).await.is_ok()
     }
 }
 
-/// When a mechanism is asked again. Its first tick comes after one interval; late ticks are skipped.
+/// The timer for periodic refreshes. The first tick comes after one interval, and missed ticks are skipped.
 pub(super) struct RefreshTimer(tokio::time::Interval);
 
 impl RefreshTimer {

@@ -1,5 +1,7 @@
-//! Targets from DNS: SRV, A, AAAA, MX and NS records.
-//! A name that cannot be resolved keeps the targets of its last answer; a name that has no records loses them.
+//! Discovers targets from DNS SRV, A, AAAA, MX and NS records.
+//!
+//! If a lookup fails, the name keeps the targets of its last successful lookup. If the name has no records, its targets
+//! are removed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +17,7 @@ use tracing::error;
 use super::discoverer::{DiscovererError, Poll, RefreshError};
 use super::{DiscoveryMetrics, DiscoveryOptions};
 
-/// Lookups of one configuration that are under way at once.
+/// Maximum number of concurrent lookups per configuration.
 const LOOKUPS_AT_ONCE_MAX: usize = 16;
 
 const NAME_LABEL: &str = "__meta_dns_name";
@@ -28,7 +30,7 @@ pub(super) struct DnsDiscovery {
     config: DnsSdConfig,
     resolver: Option<TokioResolver>,
     metrics: DiscoveryMetrics,
-    /// The newest answer for each name.
+    /// The result of the latest successful lookup of each name.
     groups: BTreeMap<String, TargetGroup>,
 }
 
@@ -71,7 +73,7 @@ impl DnsDiscovery {
             Err(error) => return Err(format!("could not resolve {name:?}: {error}")),
         };
         let mut group = TargetGroup { source: name.to_owned(), ..TargetGroup::default() };
-        // Servers rotate records; in order of address the targets stay the same.
+        // DNS servers rotate records. Sorting by address keeps the target list stable.
         let mut targets: Vec<_> = records.iter().filter_map(|record| self.target(name, record)).collect();
         targets.sort();
         targets.dedup();
@@ -89,7 +91,8 @@ impl DnsDiscovery {
         }
     }
 
-    /// Address and labels of the target that a record names. Other records than asked for, such as CNAME, give none.
+    /// Returns the address and labels of the target for a record, or `None` for a record of another type than
+    /// requested, such as CNAME.
     fn target(&self, name: &str, record: &RData) -> Option<(String, LabelSet)> {
         let mut labels = LabelSetBuilder::default();
         let mut named = |label: &str, value: String| {
@@ -118,7 +121,7 @@ impl DnsDiscovery {
     }
 }
 
-/// Whether "no records" only means that the server could not answer.
+/// Returns whether a "no records" error was caused by a server failure rather than by an absence of records.
 fn is_server_failure(error: &hickory_resolver::net::NetError) -> bool {
     use hickory_resolver::net::{DnsError, NetError};
     use hickory_resolver::proto::op::ResponseCode;

@@ -1,4 +1,4 @@
-//! Targets from a Docker daemon: its containers, or the nodes, services and tasks of a swarm.
+//! Discovers targets through a Docker daemon: its containers, or the nodes, services and tasks of a swarm.
 
 mod containers;
 mod swarm;
@@ -20,7 +20,7 @@ use super::discoverer::{DiscovererError, Poll, RefreshError};
 use super::fields::fields;
 use super::labels::MetaLabels;
 
-/// Version of the API that answers are read as. An older daemon is asked for its own.
+/// The API version to request. An older daemon is queried with its own version.
 const API_VERSION: (u32, u32) = (1, 47);
 
 fields! { "PascalCase"
@@ -34,13 +34,13 @@ fields! { "PascalCase"
     }
 }
 
-/// Where a daemon is asked.
+/// A client for a Docker daemon.
 struct Daemon {
     client: ApiClient,
     server: Url,
-    /// What containers, nodes, services or tasks must be like.
+    /// The configured filters for containers, nodes, services or tasks, encoded as JSON.
     filters: String,
-    /// Whether only this machine can ask it.
+    /// Whether the daemon is reachable only from this host.
     is_local: bool,
 }
 
@@ -60,9 +60,9 @@ impl Daemon {
                 ("http://localhost".to_owned(), client, true)
             }
             Some(("http" | "https", _)) => (host.to_owned(), client(http)?, false),
-            // The keys of HTTP clients are for the protocols above.
+            // The HTTP client settings apply only to the `http` and `https` schemes.
             Some(("tcp", rest)) => (format!("http://{rest}"), client(HttpClientConfig::default())?, false),
-            _ => return Err(invalid("docker is asked by unix, tcp, http or https")),
+            _ => return Err(invalid("the scheme must be unix, tcp, http or https")),
         };
         let server = Url::parse(&text).ok().filter(Url::has_host).ok_or_else(|| invalid("no host"))?;
         let mut by_name: BTreeMap<&str, Vec<&String>> = BTreeMap::new();
@@ -72,7 +72,7 @@ impl Daemon {
         Ok(Self { client, server, filters, is_local })
     }
 
-    /// Asks for the version to speak, anew for each refresh: a daemon may be replaced.
+    /// Negotiates the API version. This is repeated for each refresh, because the daemon may have been replaced.
     async fn connect(&self) -> Result<Session<'_>, ApiError> {
         let answer = self.client.get(&self.url("_ping"), &HeaderMap::new()).await?;
         let version = answer.headers.get("api-version").and_then(|value| {
@@ -90,14 +90,14 @@ impl Daemon {
     }
 }
 
-/// Requests of one refresh.
+/// A daemon and its negotiated API version, for the requests of one refresh.
 struct Session<'a> {
     daemon: &'a Daemon,
     version: String,
 }
 
 impl Session<'_> {
-    /// Those that the configuration asks for.
+    /// Lists the objects at `path` that match the configured filters.
     async fn filtered<T: DeserializeOwned>(&self, path: &str) -> Result<Vec<T>, ApiError> {
         self.list(path, &self.daemon.filters).await
     }
@@ -175,7 +175,7 @@ impl Poll for DockerSwarmDiscovery {
         Ok(Self { config, daemon })
     }
 
-    /// The managers of a swarm all know the same, whoever asks which of them.
+    /// Lists the swarm's targets. All managers return the same data to every client, so the group is never node-local.
     async fn refresh(&mut self) -> Result<Vec<TargetGroup>, RefreshError> {
         let (session, port) = (self.daemon.connect().await?, self.config.port);
         let group = match self.config.role.as_str() {

@@ -1,4 +1,4 @@
-//! Targets from Eureka: the instances of applications that are registered there.
+//! Discovers the application instances that are registered in Eureka.
 
 use http::HeaderMap;
 use pharos_config::discovery::EurekaSdConfig;

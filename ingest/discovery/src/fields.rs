@@ -1,12 +1,12 @@
-//! The fields of an API's answers that matter. All else in them is passed over. They are read into structs, or found by their place
-//! in an answer (RFC 6901).
+//! Helpers that extract the relevant fields from API responses and ignore the rest. Fields are either deserialized into
+//! structs or looked up by JSON pointer (RFC 6901).
 
 use serde::de::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use super::labels::{MetaLabels, sanitized};
 
-/// Defines structs to read JSON into. First comes how their fields are written there.
+/// Defines structs to deserialize JSON into. The first argument is the case convention of the JSON field names.
 macro_rules! fields {
     ($case:tt $( $(#[$meta:meta])* struct $name:ident { $( $(#[$fmeta:meta])* $field:ident: $ty:ty, )* } )*) => {
         $(
@@ -22,14 +22,14 @@ macro_rules! fields {
 
 pub(crate) use fields;
 
-/// `null` is as good as absent.
+/// Deserializes `null` as the default value, like an absent field.
 pub(crate) fn or_default<'de, T: Deserialize<'de> + Default, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<T, D::Error> {
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// A field as text. What is absent, or no single value, is empty.
+/// Returns a field as a string, which is empty if the field is absent or not a scalar.
 pub(crate) fn text(of: &Value, pointer: &str) -> String {
     match of.pointer(pointer) {
         Some(Value::String(text)) => text.clone(),
@@ -46,17 +46,17 @@ pub(crate) fn texts(of: &Value, pointer: &str) -> Vec<String> {
     items(of, pointer).iter().map(|item| text(item, "")).collect()
 }
 
-/// Names and their values.
+/// Returns the keys and values of the object at `pointer`.
 pub(crate) fn pairs<'a>(of: &'a Value, pointer: &str) -> impl Iterator<Item = (&'a String, String)> {
     of.pointer(pointer).and_then(Value::as_object).into_iter().flatten().map(|(key, value)| (key, text(value, "")))
 }
 
-/// A label for each pair of a name and the field that it has.
+/// Sets one label for each pair of label name and JSON pointer in `fields`.
 pub(crate) fn fill(labels: &mut MetaLabels, of: &Value, fields: &[(&str, &str)]) {
     fields.iter().for_each(|(name, pointer)| labels.set(name, text(of, pointer)));
 }
 
-/// A label for each tag. Some services write its parts in lower case.
+/// Sets one label for each tag. Some services spell `Key` and `Value` in lower case.
 pub(crate) fn fill_tags(labels: &mut MetaLabels, name: &str, tags: &[Value]) {
     let part = |tag: &Value, names: [&str; 2]| names.map(|name| text(tag, name)).concat();
     let tags = tags.iter().map(|tag| (part(tag, ["/Key", "/key"]), part(tag, ["/Value", "/value"])));

@@ -1,5 +1,7 @@
-//! Targets from JSON and YAML files. Folders of the patterns are watched; files are also read again at an interval,
-//! for file systems that report no changes. A file that cannot be read or parsed keeps the groups it last had.
+//! Discovers targets from JSON and YAML files.
+//!
+//! The directories of the patterns are watched. Files are also reread at the refresh interval, for file systems that do
+//! not report changes. A file that cannot be read or parsed keeps its previous groups.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,9 +26,9 @@ pub(super) struct FileDiscovery {
     fs: Arc<dyn ConfigFiles>,
     metrics: DiscoveryMetrics,
     groups: BTreeMap<PathBuf, Vec<TargetGroup>>,
-    /// Told by the watcher's thread; many changes make one refresh.
+    /// Notified by the watcher thread. Multiple changes are coalesced into one refresh.
     changed: Arc<Notify>,
-    /// `None` where the system cannot watch; the interval is left.
+    /// `None` if the system cannot watch files, which leaves only the periodic refresh.
     watcher: Option<RecommendedWatcher>,
 }
 
@@ -67,9 +69,9 @@ impl Poll for FileDiscovery {
         }
     }
 
-    /// Blocking, but for small local files.
+    /// Rereads all files. This blocks, which is acceptable for small local files.
     async fn refresh(&mut self) -> Result<Vec<TargetGroup>, RefreshError> {
-        // Watched before reading, so that a change during the reading is noticed.
+        // Watch before reading, so that a change during the read is not missed.
         self.watch_folders();
         let mut old = std::mem::take(&mut self.groups);
         for path in self.files() {
@@ -83,7 +85,7 @@ impl Poll for FileDiscovery {
             }
         }
         for path in old.keys().filter(|path| !self.groups.contains_key(*path)) {
-            // There is none if the file was never read.
+            // The series does not exist if the file was never read.
             let _ = self.metrics.file_mtime.remove_label_values(&[&path.to_string_lossy()]);
         }
         Ok(self.groups.values().flatten().cloned().collect())
@@ -116,7 +118,8 @@ impl FileDiscovery {
         Ok(groups)
     }
 
-    /// Watches the folder of each pattern; done anew each time, because folders come and go.
+    /// Watches the directory of each pattern. This is repeated on every refresh, because directories can be created and
+    /// deleted.
     fn watch_folders(&mut self) {
         let Some(watcher) = &mut self.watcher else { return };
         for pattern in &self.config.files {
@@ -128,7 +131,7 @@ impl FileDiscovery {
     }
 }
 
-/// The groups of a file, which is JSON or YAML by its name.
+/// Reads the target groups of a file. The extension decides whether it is parsed as JSON or YAML.
 pub fn read_groups(fs: &dyn ConfigFiles, path: &Path) -> Result<Vec<TargetGroup>, String> {
     let text = read_text(fs, path).map_err(|error| error.to_string())?;
     if path.extension().is_some_and(|ext| ext.eq_ignore_ascii_case("json")) {

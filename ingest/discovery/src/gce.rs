@@ -1,4 +1,4 @@
-//! Targets from Google Compute Engine: the instances of one zone.
+//! Discovers the Google Compute Engine instances of one zone.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,7 @@ const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
 fields! { "camelCase"
     struct Page { items: Vec<Instance>, next_page_token: String, }
     struct Instance {
-        /// A number, written as text.
+        /// A number encoded as a string.
         id: String,
         name: String,
         zone: String,
@@ -99,7 +99,7 @@ impl Poll for GceDiscovery {
     }
 }
 
-/// `None` for an instance without a network.
+/// Returns the target for an instance, or `None` if it has no network interface.
 fn target(instance: &Instance, config: &GceSdConfig) -> Option<(String, LabelSet)> {
     let first = instance.network_interfaces.first()?;
     let mut labels = MetaLabels::new("__meta_gce_");
@@ -131,7 +131,7 @@ mod tests {
     use super::super::tests::promtool::assert_recorded_labels;
     use super::*;
 
-    /// `tests/compat/clouds.py` compares what is expected with promtool.
+    /// `tests/compat/clouds.py` checks the expected labels against promtool.
     #[tokio::test]
     async fn labels_are_those_of_prometheus() {
         let server = TestServer::start(recorded_answers(include_str!("../testdata/gce/answers.json"))).await;

@@ -1,4 +1,5 @@
-//! Targets from companies that rent out machines: where each lists them, and which fields of its answers become labels.
+//! Service discovery for hosting providers. Each submodule defines the provider's list endpoints and which response
+//! fields become labels.
 
 mod digitalocean;
 mod hetzner;

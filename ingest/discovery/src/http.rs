@@ -1,5 +1,5 @@
-//! Targets from an HTTP server that answers a JSON list of groups.
-//! A failed request, or an answer that is not such a list, changes nothing.
+//! Discovers targets from an HTTP endpoint that returns a JSON list of target groups. A failed request or an invalid
+//! response leaves the targets unchanged.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use pharos_model::text;
 use super::discoverer::{DiscovererError, Poll, RefreshError};
 use super::{DiscoveryMetrics, DiscoveryOptions};
 
-/// Longest list that is taken.
+/// Maximum size of the response body.
 const TARGET_LIST_BYTES_MAX: usize = 64 << 20;
 
 const URL_LABEL: &str = "__meta_url";
@@ -24,7 +24,7 @@ pub(super) struct HttpDiscovery {
     url: RedactedUrl,
     client: HttpClient,
     headers: HeaderMap,
-    /// Also the time limit of a request, as in Prometheus.
+    /// The refresh interval, which is also the request timeout, as in Prometheus.
     refresh_interval: Duration,
     metrics: DiscoveryMetrics,
 }
@@ -90,7 +90,7 @@ impl HttpDiscovery {
     }
 }
 
-/// `application/json`, with no other parameter than the charset UTF-8.
+/// Returns whether the content type is `application/json`, with no parameter other than a UTF-8 charset.
 fn is_json(content_type: &str) -> bool {
     let lower = content_type.trim().to_ascii_lowercase();
     match lower.split_once(';') {

@@ -1,4 +1,4 @@
-//! Mechanisms that ask a service for all of its targets now and then, and have them in one group.
+//! Shared code for mechanisms that periodically fetch a service's full list of targets and report it as one group.
 
 use std::time::Duration;
 
@@ -15,13 +15,13 @@ use super::api::{ApiClient, ApiError};
 use super::discoverer::{DiscovererError, Poll, RefreshError};
 use super::labels::group;
 
-/// Pages of one list.
+/// Maximum number of pages in one list.
 pub(super) const PAGES_MAX: u32 = 10_000;
 
-/// Address and labels.
+/// A target's address and labels.
 pub(super) type Target = (String, LabelSet);
 
-/// What a configuration says of how its service is asked. [`inventories!`] writes it.
+/// The settings that every inventory configuration provides. Implemented by [`inventories!`].
 pub(super) trait InventoryConfig: Clone + Send + Sync + 'static {
     const NAME: &'static str;
 
@@ -29,12 +29,13 @@ pub(super) trait InventoryConfig: Clone + Send + Sync + 'static {
     fn interval(&self) -> Duration;
 }
 
-/// What sets one service apart from the others.
+/// The service-specific part of a mechanism: fetching its targets.
 pub(super) trait Inventory: InventoryConfig {
     fn targets(&self, api: &Api) -> impl Future<Output = Result<Vec<Target>, RefreshError>> + Send;
 }
 
-/// Names mechanisms: their type, configuration and name, and which of its keys tell about HTTP.
+/// Declares mechanisms. Each entry gives the discovery type, the configuration type, the name, and optionally which
+/// configuration key holds the HTTP client settings.
 macro_rules! inventories {
     ($( $discovery:ident: $config:ident, $name:literal $(, $key:ident)?; )*) => {
         $(
@@ -85,25 +86,27 @@ impl<C: Inventory> Poll for InventoryDiscovery<C> {
     }
 }
 
-/// Asks for lists.
+/// A client for list APIs.
 pub(super) struct Api {
     pub(super) client: ApiClient,
     pub(super) clouds: Clouds,
     pub(super) context: ClientContext,
 }
 
-/// A list, and how to get all of it.
+/// A list request and its pagination scheme.
 pub(super) struct List<'a> {
-    /// The known address, with what is asked for.
+    /// The service's default URL for the list, including the query parameters.
     pub(super) url: &'a str,
     pub(super) headers: HeaderMap,
-    /// Where the list is in an answer.
+    /// JSON pointer to the items in a response.
     pub(super) items: &'static str,
-    /// The parameter that chooses a page, and its value for the page after an answer. `None` at the end.
+    /// The query parameter that selects a page, and the function that computes its next value. `None` if the list is
+    /// not paginated.
     pub(super) next: Option<(&'static str, NextPage)>,
 }
 
-/// Of an answer, the number of its items and its own number, which begins with 1.
+/// Computes the parameter value for the next page from a response, its item count and its page number (starting at 1).
+/// Returns `None` after the last page.
 pub(super) type NextPage = fn(&Value, usize, u32) -> Option<String>;
 
 impl Api {
@@ -115,7 +118,7 @@ impl Api {
             let mut page: Value = answer.json()?;
             let items = match page.pointer_mut(list.items).map(Value::take) {
                 Some(Value::Array(items)) => items,
-                // An empty one may be left out.
+                // An empty list may be omitted.
                 None | Some(Value::Null) => Vec::new(),
                 Some(_) => return Err(answer.broken(format!("{} is not a list", list.items)).into()),
             };
@@ -128,7 +131,8 @@ impl Api {
         Err(endless(list.url))
     }
 
-    /// A secret that stands in the configuration, or in a file that is read each time, so that a new one is used at once.
+    /// Returns the secret from `file` if that is set, or else `inline`. The file is read on every call, so that a
+    /// rotated secret takes effect immediately.
     pub(super) fn secret(&self, inline: &Secret, file: &str) -> Result<Secret, RefreshError> {
         if file.is_empty() {
             return Ok(inline.clone());
@@ -139,22 +143,22 @@ impl Api {
     }
 }
 
-/// For a list whose pages do not end.
+/// Returns the error for a list that has more than `PAGES_MAX` pages.
 pub(super) fn endless(at: &str) -> RefreshError {
     ApiError::Broken { at: at.to_owned(), problem: format!("the list has more than {PAGES_MAX} pages") }.into()
 }
 
-/// A header that is not printed.
+/// Builds a header value that is marked as sensitive, so that it is not printed.
 pub(super) fn secret_header(text: &str) -> Result<HeaderValue, RefreshError> {
     Ok(cloud::secret_header(text).map_err(CloudError::from)?)
 }
 
-/// For pages of a fixed length: the last one is shorter.
+/// Paginates lists with a fixed page size, where a shorter page is the last one.
 pub(super) fn while_full<const LENGTH: usize>(_: &Value, items: usize, number: u32) -> Option<String> {
     (items >= LENGTH).then(|| (number + 1).to_string())
 }
 
-/// Parameters that are set, each with `&` before it.
+/// Encodes the non-empty parameters as a query string, each preceded by `&`.
 pub(super) fn form(fields: &[(&str, &str)]) -> String {
     let mut url = reqwest::Url::parse("http://form").expect("a URL");
     url.query_pairs_mut().extend_pairs(fields.iter().filter(|(_, value)| !value.is_empty()));

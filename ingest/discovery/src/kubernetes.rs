@@ -1,8 +1,8 @@
-//! Targets from the API of a Kubernetes cluster.
+//! Service discovery for Kubernetes.
 //!
-//! [`plan`] says what a configuration has to know; a [`follow::Follower`] for each kind of objects lists and watches them by [`api`];
-//! [`store`] keeps the fields that matter and makes [`groups`] of them, again when something that they are made of changes. One task
-//! joins these; changes that come together are reported together.
+//! [`plan`] determines which objects a configuration needs. One [`follow::Follower`] per object kind lists and watches
+//! them through [`api`]. [`store`] keeps the relevant fields, builds [`groups`] from them, and rebuilds a group when
+//! one of its inputs changes. A single task connects these parts and reports bursts of changes as one update.
 
 mod access;
 mod api;
@@ -42,9 +42,9 @@ use store::{Change, Event, Store};
 use super::DiscoveryOptions;
 use super::discoverer::{Discoverer, DiscovererError, Reporter};
 
-/// Events that wait for the task; watches wait when there are more.
+/// Capacity of the event queue. Watches wait while it is full.
 const EVENTS_QUEUED_MAX: usize = 256;
-/// Groups that are made before others get their turn.
+/// Maximum number of groups that are built before yielding to other tasks.
 const GROUPS_AT_ONCE_MAX: usize = 32;
 
 pub(super) struct KubernetesDiscovery {
@@ -92,7 +92,7 @@ impl Discoverer for KubernetesDiscovery {
                     return;
                 }
                 has_reported = true;
-                // Busy is who had to wait for the end of the last pause.
+                // Back off if this report had to wait for the previous pause, or came soon after it.
                 pause = self.pace.join(pause, Instant::now() < due + pause);
                 due = Instant::now() + pause;
                 continue;
@@ -101,7 +101,7 @@ impl Discoverer for KubernetesDiscovery {
                 true => tokio::time::timeout_at(due, events.recv()).await,
                 false => Ok(events.recv().await),
             };
-            // After the pause groups are made.
+            // The pause has elapsed, so the next iteration rebuilds the groups.
             let Ok(event) = event else { continue };
             let (number, event): (usize, Event) = event.expect("a sender is kept");
             store.apply(number, event, |kind, change| self.api.metrics.count(self.kind, kind, change));
@@ -109,7 +109,7 @@ impl Discoverer for KubernetesDiscovery {
     }
 }
 
-/// Metrics under Prometheus' names.
+/// Kubernetes metrics, named as in Prometheus.
 #[derive(Clone, Debug)]
 pub(super) struct KubernetesMetrics {
     events: IntCounterVec,
@@ -139,8 +139,8 @@ impl KubernetesMetrics {
         Ok(metrics)
     }
 
-    /// Counts what became of an object where objects of kind `target` are looked for. Nodes and pods that only add labels make no
-    /// event of their own, but for pods that change.
+    /// Counts a change to an object of kind `kind` while discovering objects of kind `target`. Nodes and pods that only
+    /// contribute labels are not counted, except for pod updates.
     fn count(&self, target: Kind, kind: Kind, change: Change) {
         let is_counted = match kind {
             Kind::Node => target == Kind::Node,

@@ -1,4 +1,5 @@
-//! Targets from Kuma: the data planes of its meshes. Its control plane holds a request back until something has changed.
+//! Discovers the data planes of Kuma meshes. Requests are long polls: the control plane responds when something has
+//! changed.
 
 use std::time::Duration;
 
@@ -16,14 +17,14 @@ use super::inventory::Target;
 use super::labels::{MetaLabels, group};
 
 const ASSIGNMENT: &str = "type.googleapis.com/kuma.observability.v1.MonitoringAssignment";
-/// What a request may take beyond the time that it is held back for.
+/// How long a request may take beyond its long-poll timeout.
 const OVERHEAD: Duration = Duration::from_secs(15);
 
 pub(super) struct KumaDiscovery {
     config: KumaSdConfig,
     client: ApiClient,
     url: Url,
-    /// Version and nonce of the newest answer.
+    /// The version and nonce of the latest response.
     known: (String, String),
     groups: Vec<TargetGroup>,
 }
@@ -34,7 +35,7 @@ impl Poll for KumaDiscovery {
 
     fn new(mut config: KumaSdConfig, options: &DiscoveryOptions) -> Result<Self, DiscovererError> {
         let server = Url::parse(&config.server).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let mut url = server.ok_or_else(|| DiscovererError::Server(config.server.clone(), "no URL of HTTP"))?;
+        let mut url = server.ok_or_else(|| DiscovererError::Server(config.server.clone(), "not an HTTP or HTTPS URL"))?;
         let path = ["v3", "discovery:monitoringassignments"];
         url.path_segments_mut().expect("HTTP has paths").pop_if_empty().extend(path);
         url.query_pairs_mut().clear().append_pair("fetch-timeout", &config.fetch_timeout.to_string());
@@ -55,7 +56,7 @@ impl Poll for KumaDiscovery {
             answer => answer?,
         };
         let found: Value = answer.json()?;
-        // Both ways to write a name are valid.
+        // Field names may be in snake case or camel case.
         let field = |names: [&str; 2]| names.map(|name| text(&found, name)).concat();
         let kind = field(["/type_url", "/typeUrl"]);
         if kind != ASSIGNMENT {

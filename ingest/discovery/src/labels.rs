@@ -1,4 +1,4 @@
-//! Labels of targets under the names of a mechanism, `__meta_<mechanism>_…`, and groups of such targets.
+//! Helpers to build the `__meta_<mechanism>_…` labels of targets, and target groups.
 
 use std::fmt::Display;
 
@@ -16,12 +16,12 @@ impl MetaLabels {
         Self { prefix, labels: LabelSetBuilder::default() }
     }
 
-    /// A label without the prefix. An empty value is none.
+    /// Sets a label, adding the prefix to `name`. An empty value means no label.
     pub(super) fn set(&mut self, name: &str, value: impl Display) {
         self.labels.set(&format!("{}{name}", self.prefix), &value.to_string());
     }
 
-    /// A label whose name has no prefix.
+    /// Sets a label without adding the prefix.
     pub(super) fn set_plain(&mut self, name: &str, value: impl Display) {
         self.labels.set(name, &value.to_string());
     }
@@ -32,14 +32,15 @@ impl MetaLabels {
         }
     }
 
-    /// A label for each pair. Of names that become the same the last one counts, on every node alike.
+    /// Sets one label for each pair. If sanitized names collide, the last one wins, which is the same on every node.
     pub(super) fn pairs<'a, V: Display + 'a>(&mut self, name: &str, pairs: impl IntoIterator<Item = (&'a String, V)>) {
         for (key, value) in pairs {
             self.set(&format!("{name}{}", sanitized(key)), value);
         }
     }
 
-    /// A list with separators around it too, so that a regular expression need not care for positions. An empty one is no label.
+    /// Sets a label to a list that is both joined and surrounded by `separator`, so that a regular expression can match
+    /// an item at any position. An empty list sets no label.
     pub(super) fn list<T: AsRef<str>>(&mut self, name: &str, separator: &str, items: &[T]) {
         if !items.is_empty() {
             self.set(name, surrounded(separator, items));
@@ -51,25 +52,26 @@ impl MetaLabels {
     }
 }
 
-/// `,a,b,`
+/// Joins and surrounds `items` with `separator`: `,a,b,`.
 pub(super) fn surrounded<T: AsRef<str>>(separator: &str, items: &[T]) -> String {
     let items: Vec<&str> = items.iter().map(AsRef::as_ref).collect();
     format!("{separator}{}{separator}", items.join(separator))
 }
 
-/// A group of targets with their addresses. They are sorted, so that an API's order makes no news.
+/// Builds a group from addresses and labels. The targets are sorted, so that a different order in the API response is
+/// not seen as a change.
 pub(super) fn group(source: &str, mut targets: Vec<(String, LabelSet)>) -> TargetGroup {
     targets.sort_unstable();
     let (targets, target_labels) = targets.into_iter().unzip();
     TargetGroup { source: source.to_owned(), targets, target_labels, ..TargetGroup::default() }
 }
 
-/// What may not be in the name of a label is an underscore, a character each.
+/// Replaces each character that is invalid in a label name with an underscore.
 pub(super) fn sanitized(name: &str) -> String {
     name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect()
 }
 
-/// Host and port as one text, IPv6 addresses in brackets.
+/// Joins a host and port, putting IPv6 addresses in brackets.
 pub(super) fn address(host: &str, port: impl Display) -> String {
     if host.contains([':', '%']) { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

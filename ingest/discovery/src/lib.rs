@@ -1,11 +1,15 @@
-//! Service discovery: keeps, for each job, the newest target groups that its mechanisms have found.
+//! Service discovery: maintains the latest target groups of each job.
 //!
-//! One task owns the state ([`Discovery::start`]). Each mechanism runs in a task of its own, for all jobs that have it with the same
-//! configuration, and reports everything it knows now; what it cannot learn stays as it last was. [`Discovery::targets`] always
-//! holds the newest state, so a slow reader skips states but never queues them. Leaves relabelling to whoever uses the targets.
+//! One task owns the state ([`Discovery::start`]). Each mechanism runs in its own task, which is shared by all jobs
+//! that configure it identically, and always reports its complete set of groups. Groups that cannot be refreshed keep
+//! their previous contents. [`Discovery::targets`] always holds the latest state, so a slow reader skips updates
+//! instead of queueing them. Relabelling is left to the consumer of the targets.
 //!
-//! Invariants: a mechanism whose configuration did not change is not restarted; groups of one that was replaced stay
-//! until all mechanisms of the job have reported once, so that a new configuration makes no gap.
+//! Invariants:
+//!
+//! - A mechanism whose configuration did not change is not restarted.
+//! - The groups of a replaced mechanism are kept until all mechanisms of the job have reported once, so that a reload
+//!   does not briefly drop targets.
 
 mod api;
 mod command;
@@ -56,21 +60,21 @@ pub use kubernetes::{ServiceAccount, monitors};
 pub use metrics::DiscoveryMetrics;
 use state::State;
 
-/// Reports of mechanisms, and commands, that wait for the task.
+/// Capacity of the queue of reports and commands for the state task.
 const QUEUED_MAX: usize = 64;
 
 /// The target groups of every job.
 pub type TargetSets = BTreeMap<String, Vec<Arc<TargetGroup>>>;
 
-/// What discovery is given by who runs it.
+/// The dependencies that the caller provides to discovery.
 #[derive(Clone)]
 pub struct DiscoveryOptions {
     pub context: ClientContext,
-    /// Answers DNS discovery; `None` when the machine has no usable configuration, lookups then fail.
+    /// The resolver for DNS discovery. `None` if the host has no usable DNS configuration, in which case lookups fail.
     pub resolver: Option<TokioResolver>,
-    /// How a process in a pod reaches its own cluster.
+    /// The in-cluster Kubernetes configuration, for a process that runs in a pod.
     pub service_account: ServiceAccount,
-    /// Where the services of clouds are, and who this process is there.
+    /// The endpoints of cloud services, and this process's credentials for them.
     pub clouds: Clouds,
     pub metrics: DiscoveryMetrics,
 }
@@ -81,7 +85,8 @@ impl std::fmt::Debug for DiscoveryOptions {
     }
 }
 
-/// A resolver as the machine is configured (`/etc/resolv.conf`), without a cache: each refresh asks anew.
+/// Returns a resolver that uses the system configuration (`/etc/resolv.conf`). It has no cache, so every refresh sends
+/// new queries.
 pub fn system_resolver() -> Option<TokioResolver> {
     let built = TokioResolver::builder_tokio().and_then(|mut builder| {
         builder.options_mut().cache_size = 0;
@@ -90,7 +95,7 @@ pub fn system_resolver() -> Option<TokioResolver> {
     built.inspect_err(|error| warn!(%error, "no DNS resolver for service discovery")).ok()
 }
 
-/// A handle to the running task; dropping it ends discovery.
+/// A handle to the discovery task. Dropping it stops discovery.
 #[derive(Debug)]
 pub struct Discovery {
     commands: mpsc::Sender<Command>,
@@ -99,7 +104,7 @@ pub struct Discovery {
 }
 
 impl Discovery {
-    /// Starts without any job.
+    /// Starts the discovery task with no jobs.
     pub fn start(options: DiscoveryOptions) -> Self {
         let (commands, queue) = mpsc::channel(QUEUED_MAX);
         let (publish, targets) = watch::channel(Arc::default());
@@ -109,22 +114,22 @@ impl Discovery {
         Self { commands, targets, _task: task }
     }
 
-    /// Takes a new set of jobs. When it returns, [`Self::targets`] knows the static targets of all of them.
+    /// Replaces the set of jobs. When this returns, [`Self::targets`] contains the static targets of all jobs.
     pub async fn apply(&self, jobs: &[Arc<ScrapeConfig>]) {
         self.look_for(jobs.iter().map(|job| (job.job_name.clone(), job.discovery.clone())).collect()).await;
     }
 
-    /// The same for targets that are not there to be scraped. Names are those of [`TargetSets`].
+    /// Like `apply`, but for targets that are not scrape targets. The names become the keys of [`TargetSets`].
     pub async fn look_for(&self, jobs: Vec<(String, DiscoveryConfigs)>) {
         let (done, applied) = oneshot::channel();
         let command = Command::Apply { jobs, done };
-        // Both fail only when the task has ended, and then there is nothing to wait for.
+        // Both calls fail only if the task has exited, and then there is nothing to wait for.
         if self.commands.send(command).await.is_ok() {
             let _ = applied.await;
         }
     }
 
-    /// The newest groups of each job.
+    /// Returns a receiver for the latest target groups of each job.
     pub fn targets(&self) -> watch::Receiver<Arc<TargetSets>> {
         self.targets.clone()
     }

@@ -1,4 +1,4 @@
-//! Targets from Marathon: the tasks of its applications, at each of their ports.
+//! Discovers the tasks of Marathon applications, with one target for each port.
 
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
@@ -20,7 +20,7 @@ impl Inventory for MarathonSdConfig {
             headers.insert(AUTHORIZATION, secret_header(&format!("token={}", token.expose()))?);
         }
         let mut failed = RefreshError::Http("no Marathon server is configured".into());
-        // All of them know everything.
+        // Every server has the complete list, so the first successful response is enough.
         for server in &self.servers {
             let url = api.clouds.url(&format!("{server}/v2/apps/?embed=apps.tasks"))?;
             match api.client.get_json::<Value>(&url, &headers).await {
@@ -32,9 +32,9 @@ impl Inventory for MarathonSdConfig {
     }
 }
 
-/// A port that an application declares, and what its labels are called.
+/// A port that an application declares, with the prefix and the source of its labels.
 struct Declared<'a> {
-    /// 0 where each task has its own.
+    /// 0 if the port is assigned per task.
     port: u64,
     labels: (&'static str, &'a Value),
 }
@@ -70,9 +70,9 @@ fn targets(application: &Value) -> Vec<Target> {
 
 fn declared(application: &Value, has_own_network: bool) -> Vec<Declared<'_>> {
     let mapped = if has_own_network { "/containerPort" } else { "/hostPort" };
-    // Without `requirePorts` it is that of a load balancer in front.
+    // Without `requirePorts`, the declared port belongs to a load balancer in front of the tasks.
     let defined = if text(application, "/requirePorts") == "true" { "/port" } else { "/none" };
-    // Marathon before 1.5 has the mappings elsewhere.
+    // Before version 1.5, Marathon has the port mappings under `docker`.
     let pointers = [
         ("/container/portMappings", mapped, "port_mapping_label_"),
         ("/container/docker/portMappings", mapped, "port_mapping_label_"),

@@ -1,4 +1,4 @@
-//! The table of all that find targets. A new one is a module of its own, and a line in the table.
+//! The table of all discovery mechanisms. A new mechanism needs its own module and one line in this table.
 
 use pharos_config::DiscoveryConfigs;
 
@@ -7,7 +7,7 @@ use super::{DiscoveryMetrics, DiscoveryOptions};
 
 macro_rules! mechanisms {
     ($( $key:ident: $module:ident::$mechanism:ident, )*) => {
-        /// A configuration of any mechanism. Jobs with equal ones share what they find.
+        /// The configuration of any mechanism. Jobs with equal configurations share one running mechanism.
         #[derive(Clone, PartialEq)]
         #[expect(clippy::enum_variant_names, reason = "they are named as the mechanisms")]
         pub(super) enum DiscovererConfig {
@@ -15,14 +15,14 @@ macro_rules! mechanisms {
         }
 
         impl DiscovererConfig {
-            /// Those of a job, without its static targets.
+            /// Returns the mechanism configurations of a job, excluding its static targets.
             pub(super) fn all(config: &DiscoveryConfigs) -> Vec<Self> {
                 let mut all = Vec::new();
                 $( all.extend(config.$key.iter().cloned().map(|config| Self::$mechanism(Box::new(config)))); )*
                 all
             }
 
-            /// What keeps the mechanism running, once it could be created.
+            /// Creates the mechanism and returns a function that runs it.
             pub(super) fn start(
                 &self,
                 options: &DiscoveryOptions,
@@ -36,7 +36,7 @@ macro_rules! mechanisms {
             }
         }
 
-        /// Their names in metrics.
+        /// The names of all mechanisms, as used in metrics.
         pub(super) const NAMES: &[&str] = &[$( <super::$module::$mechanism as Discoverer>::NAME, )*];
         #[cfg(test)]
         pub(super) const KEYS: &[&str] = &[$( stringify!($key), )*];
@@ -84,7 +84,7 @@ mechanisms! {
     vultr_sd_configs: hosters::VultrDiscovery,
 }
 
-/// Metrics of a job that is no longer configured; that there are none is no error.
+/// Removes the metrics of a job that is no longer configured, if it has any.
 pub(super) fn forget_job(metrics: &DiscoveryMetrics, job: &str) {
     NAMES.iter().for_each(|name| metrics.forget_refreshes(name, job));
 }

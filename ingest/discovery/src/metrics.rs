@@ -1,4 +1,4 @@
-//! Metrics of service discovery under Prometheus' names.
+//! Service discovery metrics, named as in Prometheus.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use super::kubernetes::KubernetesMetrics;
 
 const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 
-/// Clones count together.
+/// The service discovery metrics. Clones share the same underlying series.
 #[derive(Clone, Debug)]
 pub struct DiscoveryMetrics {
-    /// What targets are found for.
+    /// The value of the `name` label, which identifies the consumer of the targets: `scrape` or `notify`.
     name: &'static str,
     failed_configs: IntGaugeVec,
     discovered_targets: IntGaugeVec,
@@ -38,7 +38,7 @@ pub struct DiscoveryMetrics {
 }
 
 impl DiscoveryMetrics {
-    /// Creates the metrics and registers them. Fails when the registry has them already.
+    /// Creates and registers the metrics. Fails if they are already registered.
     pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let metrics = Self {
             name: "scrape",
@@ -143,12 +143,12 @@ impl DiscoveryMetrics {
         Ok(metrics.there_from_the_start())
     }
 
-    /// The same metrics, for Alertmanagers that are found.
+    /// Returns the same metrics, labelled for Alertmanager discovery.
     pub fn of_alertmanagers(&self) -> Self {
         Self { name: "notify", ..self.clone() }.there_from_the_start()
     }
 
-    /// So that the first event is an increase.
+    /// Creates the series up front, so that the first event shows as an increase.
     fn there_from_the_start(self) -> Self {
         self.failed_configs.with_label_values(&[self.name]);
         self.received_updates.with_label_values(&[self.name]);
@@ -161,7 +161,7 @@ impl DiscoveryMetrics {
         self.refresh_duration_histogram.with_label_values(&[mechanism]).observe(took.as_secs_f64());
     }
 
-    /// Counts how many configurations have no mechanism.
+    /// Returns the gauge of configurations whose mechanism could not be created.
     pub(super) fn failed(&self) -> IntGauge {
         self.failed_configs.with_label_values(&[self.name])
     }
@@ -174,19 +174,19 @@ impl DiscoveryMetrics {
         self.discovered_targets.with_label_values(&[self.name, job]).set(targets as i64);
     }
 
-    /// Counts that whoever uses the targets was told of the groups of these jobs.
+    /// Records that an update with the groups of `jobs` was sent to the consumer.
     pub(super) fn sent_update<'a>(&self, jobs: impl Iterator<Item = &'a String>, now: TimestampMs) {
         self.updates.with_label_values(&[self.name]).inc();
         jobs.for_each(|job| self.last_update.with_label_values(&[self.name, job]).set(now as f64 / 1000.0));
     }
 
-    /// Drops the series of a job that is no longer configured; that there are none is no error.
+    /// Removes the series of a job that is no longer configured, if it has any.
     pub(super) fn forget_job(&self, job: &str) {
         let _ = self.discovered_targets.remove_label_values(&[self.name, job]);
         let _ = self.last_update.remove_label_values(&[self.name, job]);
     }
 
-    /// Drops what was counted of a mechanism that asks for a job; that there is nothing is no error.
+    /// Removes the refresh metrics of one mechanism and job, if there are any.
     pub(super) fn forget_refreshes(&self, mechanism: &str, job: &str) {
         let _ = self.refresh_failures.remove_label_values(&[mechanism, job]);
         self.refresh_duration.remove([mechanism, job]);

@@ -1,4 +1,4 @@
-//! Targets from Nomad: the instances of services that are registered there.
+//! Discovers the instances of the services that are registered in Nomad.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use super::discoverer::{DiscovererError, Poll, RefreshError};
 use super::fields::fields;
 use super::labels::{MetaLabels, address, group};
 
-/// Services that are asked for at once.
+/// Maximum number of services that are fetched concurrently.
 const REQUESTS_AT_ONCE_MAX: usize = 16;
 
 fields! { "PascalCase"
@@ -47,7 +47,7 @@ impl Poll for NomadDiscovery {
 
     fn new(config: NomadSdConfig, options: &DiscoveryOptions) -> Result<Self, DiscovererError> {
         let server = Url::parse(&config.server).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let server = server.ok_or_else(|| DiscovererError::Server(config.server.clone(), "no URL of HTTP"))?;
+        let server = server.ok_or_else(|| DiscovererError::Server(config.server.clone(), "not an HTTP or HTTPS URL"))?;
         let client = ApiClient::new(config.http.clone(), options, config.refresh_interval.as_std())?;
         Ok(Self { config, client, server })
     }

@@ -1,4 +1,4 @@
-//! Targets from PuppetDB: the nodes whose resources a query finds.
+//! Discovers the nodes whose resources match a PuppetDB query.
 
 use pharos_config::discovery::PuppetDbSdConfig;
 use pharos_model::number::format_g;
@@ -40,7 +40,7 @@ impl Inventory for PuppetDbSdConfig {
     }
 }
 
-/// Those within another get its name in front.
+/// Sets a label for each parameter. Nested parameters are prefixed with the name of their parent.
 fn fill_parameters(labels: &mut MetaLabels, prefix: &str, parameters: &Map<String, Value>) {
     for (key, value) in parameters {
         let name = format!("{prefix}{}", sanitized(key));

@@ -1,5 +1,5 @@
-//! What the task of discovery owns: jobs, and the mechanisms that run for them. Jobs whose configuration of a mechanism is equal
-//! share one.
+//! The state of the discovery task: the jobs and the mechanisms that run for them. Jobs that configure a mechanism
+//! identically share one instance of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,8 @@ pub(super) struct State {
     providers: BTreeMap<ProviderId, Provider>,
     running: JoinSet<()>,
     next_id: ProviderId,
-    /// Handed to mechanisms; weak, so that the queue ends with the handle and not with them.
+    /// Handed to the mechanisms. It is weak so that the queue closes when the `Discovery` handle is dropped, even
+    /// though mechanisms are still running.
     reports: mpsc::WeakSender<Command>,
     publish: watch::Sender<Arc<TargetSets>>,
 }
@@ -56,7 +57,7 @@ impl State {
             match command {
                 Command::Apply { jobs, done } => {
                     self.apply(jobs);
-                    // The caller may have gone away meanwhile.
+                    // The caller may have stopped waiting.
                     let _ = done.send(());
                 }
                 Command::Report { provider, groups } => self.report(provider, groups),
@@ -87,7 +88,7 @@ impl State {
         self.publish();
     }
 
-    /// Takes mechanisms that run already, and starts those that are new.
+    /// Updates a job, reusing the mechanisms that are already running and starting the new ones.
     fn update_job(&mut self, name: &str, mut job: Job, config: &DiscoveryConfigs) -> Job {
         let mut providers = Vec::new();
         for config in DiscovererConfig::all(config) {
@@ -153,7 +154,7 @@ impl State {
 }
 
 impl Job {
-    /// Whether a mechanism has yet to report for the first time.
+    /// Returns whether any of the job's mechanisms has not reported yet.
     fn is_waiting(&self, providers: &BTreeMap<ProviderId, Provider>) -> bool {
         self.providers.iter().any(|id| providers[id].groups.is_none())
     }

@@ -1,4 +1,5 @@
-//! Discovery against real files, servers on loopback and a DNS server of its own; every wait is for a new state.
+//! Tests discovery against real files, loopback servers and a mock DNS server. The tests wait for state changes, not
+//! for fixed durations.
 
 pub(crate) mod answers;
 mod credentials;
@@ -53,7 +54,7 @@ pub(crate) fn job(yaml: &str) -> Arc<ScrapeConfig> {
     Arc::new(parse(yaml).unwrap_or_else(|e| panic!("{yaml}: {e}")).unwrap())
 }
 
-/// Addresses and labels of a job, one target a line, once they are what is expected.
+/// Waits until the addresses and labels of a job's targets, one target per line, equal `expected`.
 pub(crate) async fn await_targets(targets: &mut watch::Receiver<Arc<TargetSets>>, job: &str, expected: &str) {
     let show = |sets: &Arc<TargetSets>| {
         let groups = sets.get(job).into_iter().flatten();
@@ -72,13 +73,13 @@ pub(crate) fn sample(registry: &Registry, line: &str) -> bool {
     prometheus::TextEncoder::new().encode_to_string(&registry.gather()).unwrap().lines().any(|l| l == line)
 }
 
-/// Waits until two more refreshes have failed: the second began after the call.
+/// Waits for two more failed refreshes, so that the second one is known to have started after this call.
 pub(crate) async fn await_failures(registry: &Registry, mechanism: &str, job: &str) {
     let series = format!("prometheus_sd_refresh_failures_total{{config=\"{job}\",mechanism=\"{mechanism}\"}} ");
     await_increase(registry, &series, 2).await;
 }
 
-/// Waits for three more refreshes: the second began after the call, and has reported before the third.
+/// Waits for three more refreshes. The second one starts after this call and has reported before the third one.
 pub(crate) async fn await_refreshes(registry: &Registry, mechanism: &str, job: &str) {
     let series = format!("prometheus_sd_refresh_duration_seconds_count{{mechanism=\"{mechanism}\",config=\"{job}\"}} ");
     await_increase(registry, &series, 3).await;
@@ -141,7 +142,7 @@ async fn alertmanagers_are_found_beside_targets_to_scrape() {
     assert!(sample(&registry, "prometheus_sd_updates_total{name=\"notify\"} 1"));
 }
 
-/// Writes as editors and operators do: a new file, moved into place.
+/// Writes a file as editors and operators do: creates a new file and renames it into place.
 fn write(path: &Path, text: &str) {
     let temporary = path.with_extension("tmp");
     std::fs::write(&temporary, text).unwrap();
@@ -170,7 +171,8 @@ async fn files_are_watched_and_bad_ones_change_nothing() {
     let second = format!("{{__address__=\"h:2\", __meta_filepath=\"{json}\"}}");
     await_targets(&mut targets, "f", &format!("{first}\n{second}")).await;
 
-    // The broken file keeps its group; the good change beside it is seen, so the broken one has been read.
+    // The invalid file keeps its group. Once the valid change to the other file is visible, the invalid file has been
+    // read too.
     write(&at("a.yml"), "- target: ['h:3']\n");
     write(&at("b.json"), r#"[{"targets": ["h:4"]}]"#);
     let third = format!("{{__address__=\"h:4\", __meta_filepath=\"{json}\"}}");
@@ -214,7 +216,7 @@ async fn a_http_server_is_asked() {
     let (options, registry) = options();
     let discovery = Discovery::start(options);
     let url = server.url("/targets");
-    // The interval is the time that an answer may take too.
+    // The refresh interval is also the request timeout.
     let config =
         format!("{{job_name: h, http_sd_configs: [{{url: '{url}', refresh_interval: 1m500ms, bearer_token: t}}]}}");
     discovery.apply(&[job(&config)]).await;
@@ -284,7 +286,8 @@ async fn answers_that_are_no_target_list_are_refused() {
     }
 }
 
-/// Answers every question by its name, on loopback; with a server failure while it is `broken`.
+/// Starts a DNS server on loopback that responds according to the queried name. It returns a server failure while
+/// `broken` is set.
 async fn dns_server(broken: Arc<AtomicBool>) -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
@@ -423,7 +426,7 @@ async fn jobs_with_the_same_configuration_share_what_is_found() {
     discovery.apply(&[config("a"), config("b")]).await;
     await_targets(&mut targets, "a", &expected).await;
     await_targets(&mut targets, "b", &expected).await;
-    // One that joins has the targets at once, and they stay when the first goes.
+    // A job that joins a running mechanism gets its targets immediately, and keeps them when the first job is removed.
     discovery.apply(&[config("c")]).await;
     assert_eq!(targets.borrow().keys().collect::<Vec<_>>(), ["c"]);
     await_targets(&mut targets, "c", &expected).await;

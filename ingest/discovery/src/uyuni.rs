@@ -1,4 +1,4 @@
-//! Targets from Uyuni: the exporters of the systems that it manages. It is asked by XML-RPC.
+//! Discovers the exporters on the systems that Uyuni manages, through its XML-RPC API.
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -29,7 +29,7 @@ impl Inventory for UyuniSdConfig {
     async fn targets(&self, api: &Api) -> Result<Vec<Target>, RefreshError> {
         let url = api.clouds.url(&format!("{}/rpc/api", self.server.trim_end_matches('/')))?;
         let service = Service { api, url };
-        // The session ends with the next refresh.
+        // The session only needs to last until the next refresh.
         let seconds = format!("<int>{}</int>", self.interval().as_secs().max(60));
         let user = [string(&self.username), string(self.password.expose()), seconds];
         let session = string(&text(&service.call("auth.login", &user).await?, ""));
@@ -77,7 +77,7 @@ impl Service<'_> {
             return Err(answer.broken(format!("{method} failed: {}", text(&plain(fault), "/faultString"))).into());
         }
         let value = found.pointer("/params/param/value");
-        Ok(plain(value.ok_or_else(|| answer.broken(format!("{method} gave no value")))?))
+        Ok(plain(value.ok_or_else(|| answer.broken(format!("{method} returned no value")))?))
     }
 }
 
@@ -85,7 +85,7 @@ fn string(text: &str) -> String {
     format!("<string>{}</string>", escape(text))
 }
 
-/// A value without its types: lists, objects and texts.
+/// Converts an XML-RPC value to plain arrays, objects and strings, dropping the type elements.
 fn plain(value: &Value) -> Value {
     let Some(fields) = value.as_object() else { return value.clone() };
     match fields.iter().next() {

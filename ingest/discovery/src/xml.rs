@@ -1,15 +1,17 @@
-//! Answers in XML, read into the same values as those in JSON. An element is an object of those in it, or the text in it; elements of the
-//! same name are a list. An attribute stands beside its element, as `element@attribute`.
+//! Parses XML responses into JSON values.
+//!
+//! An element becomes an object of its child elements, or a string if it contains only text. Repeated elements become
+//! an array. An attribute is stored next to its element, as `element@attribute`.
 
 use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::{BytesStart, Event};
 use serde_json::{Map, Value};
 
-/// Elements within each other that are followed.
+/// Maximum nesting depth of elements.
 const DEPTH_MAX: usize = 64;
 
-/// Reads a document whose outermost element is `root`. What stands in an element called `raw` is taken as it is written.
+/// Parses a document whose root element is `root`. The content of elements named `raw` is kept verbatim.
 pub(super) fn parse(text: &str, root: &str, raw: &str) -> Result<Value, String> {
     let mut parser = Parser { reader: Reader::from_str(text), raw };
     loop {
@@ -17,15 +19,15 @@ pub(super) fn parse(text: &str, root: &str, raw: &str) -> Result<Value, String> 
             Event::Start(start) if name(&start) == root => return parser.content(root == raw, DEPTH_MAX),
             Event::Empty(start) if name(&start) == root => return Ok(Value::Null),
             Event::Start(start) | Event::Empty(start) => {
-                return Err(format!("it is no <{root}> but a <{}>", name(&start)));
+                return Err(format!("expected the root element <{root}>, found <{}>", name(&start)));
             }
-            Event::Eof => return Err("it ends too early".to_owned()),
+            Event::Eof => return Err("unexpected end of the XML document".to_owned()),
             _ => {}
         }
     }
 }
 
-/// A list, even one of a single element.
+/// Returns the list at `pointer`, treating a single element as a list of one.
 pub(super) fn items<'a>(of: &'a Value, pointer: &str) -> &'a [Value] {
     match of.pointer(pointer) {
         Some(Value::Array(items)) => items,
@@ -44,10 +46,10 @@ impl<'a> Parser<'a> {
         self.reader.read_event().map_err(|error| error.to_string())
     }
 
-    /// What stands in the element that has just begun.
+    /// Parses the content of the element that was just opened.
     fn content(&mut self, is_raw: bool, depth: usize) -> Result<Value, String> {
         if depth == 0 {
-            return Err(format!("it has more than {DEPTH_MAX} elements within each other"));
+            return Err(format!("XML elements are nested more than {DEPTH_MAX} levels deep"));
         }
         let (mut fields, mut text) = (Map::new(), String::new());
         loop {
@@ -75,7 +77,7 @@ impl<'a> Parser<'a> {
                 },
                 Event::End(_) if fields.is_empty() => return Ok(Value::String(text)),
                 Event::End(_) => return Ok(Value::Object(fields)),
-                Event::Eof => return Err("it ends too early".to_owned()),
+                Event::Eof => return Err("unexpected end of the XML document".to_owned()),
                 Event::Comment(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => {}
             }
         }
@@ -123,11 +125,11 @@ mod tests {
     fn half_a_document_and_others_are_refused() {
         let deep = "<a>".repeat(DEPTH_MAX + 1);
         for (text, problem) in [
-            ("", "it ends too early"),
-            ("<a><b>1</b>", "it ends too early"),
-            ("<a><b>1", "it ends too early"),
-            ("<html><a/></html>", "it is no <a> but a <html>"),
-            (&deep, "it has more than 64 elements within each other"),
+            ("", "unexpected end of the XML document"),
+            ("<a><b>1</b>", "unexpected end of the XML document"),
+            ("<a><b>1", "unexpected end of the XML document"),
+            ("<html><a/></html>", "expected the root element <a>, found <html>"),
+            (&deep, "XML elements are nested more than 64 levels deep"),
         ] {
             assert_eq!(parse(text, "a", "").unwrap_err(), problem, "{text}");
         }

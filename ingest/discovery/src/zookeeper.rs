@@ -1,7 +1,8 @@
-//! Targets from ZooKeeper: each node below the configured paths that says of a target is a group.
+//! Service discovery for ZooKeeper. Each node below the configured paths that describes a target becomes a target
+//! group.
 //!
-//! All nodes are read once for each session, then those that have changed. When a session ends, the targets stay until another one has
-//! read everything. A path that is not there has no targets, and is watched too.
+//! All nodes are read once per session, and after that only those that change. When a session is lost, the targets are
+//! kept until a new session has read everything. A path that does not exist has no targets, but is still watched.
 
 mod members;
 mod session;
@@ -24,19 +25,19 @@ use super::DiscoveryOptions;
 use super::discoverer::{Discoverer, DiscovererError, Reporter};
 use super::labels::group;
 
-/// Pause after all servers have failed.
+/// Delay before retrying after all servers have failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) type ServersetDiscovery = ZookeeperDiscovery<ServersetSdConfig>;
 pub(super) type NerveDiscovery = ZookeeperDiscovery<NerveSdConfig>;
 
-/// How the data of a node says what a target is.
+/// A format in which a node's data describes a target.
 pub(super) trait Format: Clone + Send + Sync + 'static {
     const NAME: &'static str;
 
-    /// The servers, the paths, and how long a session outlives its connection.
+    /// Returns the servers, the paths and the session timeout.
     fn servers(&self) -> (&[String], &[String], Duration);
-    /// `None` for other data.
+    /// Parses a node's data as a target. Returns `None` if the data is not in this format.
     fn target(path: &str, data: &[u8]) -> Option<(String, LabelSet)>;
 }
 
@@ -44,7 +45,7 @@ pub(super) struct ZookeeperDiscovery<C> {
     config: C,
 }
 
-/// The nodes that are known, by path, with the group of those that are targets.
+/// The known nodes by path, each with its target group if it describes a target.
 type Nodes = BTreeMap<String, Option<Arc<TargetGroup>>>;
 
 impl<C: Format> Discoverer for ZookeeperDiscovery<C> {
@@ -62,14 +63,14 @@ impl<C: Format> Discoverer for ZookeeperDiscovery<C> {
             for server in servers {
                 let Err(error) = follow::<C>(server, paths, timeout, &reporter).await else { return };
                 failures.inc();
-                error!(job = reporter.job, discovery = C::NAME, server, %error, "lost ZooKeeper, targets stay as they are");
+                error!(job = reporter.job, discovery = C::NAME, server, %error, "ZooKeeper session failed, keeping the current targets");
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 }
 
-/// Reports what a server has until the session ends, which is an error, or nobody listens.
+/// Reports the targets on one server. Returns an error when the session is lost, and `Ok` when the receiver is gone.
 async fn follow<C: Format>(
     server: &str,
     paths: &[String],
@@ -87,7 +88,7 @@ async fn follow<C: Format>(
     }
 }
 
-/// Reads nodes anew, and those below them that are not known yet.
+/// Rereads the `changed` nodes, and any of their descendants that are not known yet.
 async fn read<C: Format>(
     session: &mut Session,
     changed: Vec<String>,
@@ -102,7 +103,8 @@ async fn read<C: Format>(
         for ((path, data), children) in paths.into_iter().zip(data).zip(children) {
             let (Some(mut data), Some(mut children)) = (data, children) else {
                 forget(nodes, &path);
-                // Its parent tells when it is there again; a path that is configured may have none.
+                // The watch on the parent reports when the node is recreated, but the parent of a configured path may
+                // not be watched.
                 if roots.contains(&path)
                     && session.ask(Question::Exists, std::slice::from_ref(&path)).await?[0].is_some()
                 {
@@ -113,7 +115,7 @@ async fn read<C: Format>(
             let target = C::target(&path, &take_bytes(&mut data)?);
             let found = target.map(|target| group(&path, vec![target]));
             let node = nodes.entry(path.clone()).or_default();
-            // One without change stays the same.
+            // An unchanged group keeps its `Arc`.
             if node.as_deref() != found.as_ref() {
                 *node = found.map(Arc::new);
             }
@@ -129,14 +131,14 @@ async fn read<C: Format>(
     Ok(())
 }
 
-/// The known nodes below one.
+/// Returns the known descendants of `path`.
 fn below<'n>(nodes: &'n Nodes, path: &str) -> impl Iterator<Item = &'n String> + use<'n> {
     let start = format!("{path}/");
     let first = (Bound::Excluded(start.clone()), Bound::Unbounded);
     nodes.range(first).map(|(known, _)| known).take_while(move |known| known.starts_with(&start))
 }
 
-/// Removes a node and all below it.
+/// Removes a node and its descendants.
 fn forget(nodes: &mut Nodes, path: &str) {
     let gone: Vec<String> = below(nodes, path).cloned().collect();
     gone.iter().for_each(|gone| _ = nodes.remove(gone));

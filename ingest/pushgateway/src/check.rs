@@ -1,7 +1,9 @@
-//! Whether pushed metrics fit to those that are there: one type for a name, no series twice, no names that are parts of a summary or
-//! histogram. In the words of Prometheus' Go library, which the Pushgateway checks with.
+//! Checks that pushed metrics are consistent with the stored ones: each name has one type, no series is duplicated, and
+//! no name collides with the series of a summary or histogram. The error texts are those of the Prometheus Go client
+//! library, which the Pushgateway uses for this check.
 //!
-//! It decides while a record is applied, so every release has to decide alike: what else is refused belongs to [`crate::readable`].
+//! The check runs while a Raft entry is applied, so every release must reach the same decision. Additional validation
+//! belongs in [`crate::readable`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +16,11 @@ use crate::family::{
 };
 use crate::stored_family::{StoredFamily, series};
 
-/// Problems that are told; of more only their number.
+/// Maximum number of problems that an error lists. Further problems are only counted.
 const PROBLEMS_SHOWN_MAX: usize = 20;
 
-/// Gives each metric the labels of its group, and an empty `instance` if it has none: a scraper would add its own.
+/// Adds the grouping labels to each metric. Also adds an empty `instance` label if there is none, because the scraper
+/// would otherwise add its own.
 pub(crate) fn sanitize(family: &mut MetricFamily, group: &Labels) {
     for metric in &mut family.metric {
         for (name, value) in group {
@@ -35,7 +38,7 @@ pub(crate) fn sanitize(family: &mut MetricFamily, group: &Labels) {
 
 pub(crate) struct Check<'a, F> {
     pushed: &'a BTreeMap<String, MetricFamily>,
-    /// Families of a name that are there besides.
+    /// Returns the stored families of a given name that this push does not replace.
     elsewhere: F,
     problems: Vec<String>,
 }
@@ -81,13 +84,13 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
         }
     }
 
-    /// The type that a name has once all is pushed.
+    /// Returns the type that a metric name will have after the push.
     fn type_of(&self, name: &str) -> Option<i32> {
         let pushed = self.pushed.get(name).map(|family| family.r#type.unwrap_or(COUNTER));
         pushed.or_else(|| (self.elsewhere)(name).first().map(|other| other.r#type))
     }
 
-    /// Summaries and histograms have series whose names end in a way of their own.
+    /// Checks for a collision with the `_count`, `_sum` or `_bucket` series of a summary or histogram.
     fn collision(&self, name: &str, r#type: i32) -> Option<String> {
         for suffix in ["_count", "_sum", "_bucket"] {
             let Some(base) = name.strip_suffix(suffix).filter(|base| !base.is_empty()) else { continue };
@@ -106,7 +109,7 @@ impl<'a, F: Fn(&str) -> Vec<&'a StoredFamily>> Check<'a, F> {
             HISTOGRAM => ("histogram or summary", &["_count", "_sum", "_bucket"]),
             _ => return None,
         };
-        // Of a part that is new too, that is told where it is checked itself.
+        // If the colliding name is part of this push too, the collision is reported when that name is checked.
         let is_there = |part: &String| !(self.elsewhere)(part).is_empty();
         let part = suffixes.iter().map(|suffix| format!("{name}{suffix}")).find(is_there)?;
         let what = if part.ends_with("_bucket") { "histogram" } else { what };
@@ -145,7 +148,7 @@ fn wrong_labels(metric: &Metric) -> Option<String> {
     None
 }
 
-/// As messages of protobuf are printed. Of histograms their classic buckets.
+/// Formats a metric like protobuf's text format. Histograms show only their classic buckets.
 fn shown(metric: &Metric) -> String {
     let label = |pair: &LabelPair| format!("label:{{name:{} value:{}}}", quote(pair.name()), quote(pair.value()));
     let simple = |kind: &str, value: f64| format!("{kind}:{{value:{}}}", number(value));

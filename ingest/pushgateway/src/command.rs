@@ -1,4 +1,4 @@
-//! What requests want, as the log has it: `docs/format/pushed-metrics.md`.
+//! Pushgateway commands as they are stored in the Raft log. See `docs/format/pushed-metrics.md`.
 
 use std::collections::BTreeMap;
 
@@ -6,23 +6,23 @@ use prost::Message;
 
 use crate::family::{LabelPair, MetricFamily};
 
-/// The first byte of a command. Samples, rule groups and remote write have others.
+/// The first byte of a Pushgateway command. Samples, rule groups and remote write use other values.
 pub const RECORD_KIND: u8 = 130;
 
-/// Labels of a group: what it is known by.
+/// The grouping key: the labels that identify a group.
 pub type Labels = BTreeMap<String, String>;
 
-/// A change of what was pushed.
+/// A change to the pushed metrics.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Command {
-    /// When it was asked for, in nanoseconds since 1970.
+    /// The time of the request, in nanoseconds since the Unix epoch.
     pub at_ns: i64,
     pub change: Change,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// Metrics take the place of those with their names, or of all in the group.
+    /// Replaces the group's metrics that have the same names, or all of its metrics if `replace` is set.
     Push {
         group: Labels,
         families: BTreeMap<String, MetricFamily>,
@@ -36,7 +36,8 @@ pub enum Change {
 }
 
 impl Change {
-    /// Notes the time of a failure in a group, and changes nothing else: a push that every release refuses, for its timestamp.
+    /// Returns a change that only records a failure time in a group. It is a push with a timestamp, which every release
+    /// rejects.
     pub fn failure(group: Labels) -> Self {
         let mut family = MetricFamily::gauge("failure", "", 0.0);
         family.metric.iter_mut().for_each(|metric| metric.timestamp_ms = Some(0));
@@ -44,11 +45,11 @@ impl Change {
     }
 }
 
-/// What became of a command.
+/// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Done,
-    /// Nothing was pushed, for this reason.
+    /// The push was rejected for the given reason.
     Refused(String),
 }
 

@@ -1,4 +1,4 @@
-//! What was pushed, for scrapers, and as the Pushgateway's API tells it.
+//! Renders the pushed metrics for scrapers and for the Pushgateway's JSON API.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 use crate::family::{COUNTER, GAUGE_HISTOGRAM, HISTOGRAM, Histogram, LabelPair, Metric, MetricFamily, SUMMARY, TYPES};
 use crate::groups::Groups;
 
-/// The metrics of all groups, by name and then by labels.
+/// Merges the metrics of all groups, sorted by name and then by labels.
 fn families(groups: &Groups) -> BTreeMap<String, MetricFamily> {
     let mut all: BTreeMap<String, MetricFamily> = BTreeMap::new();
     groups.each(|_, group| {
@@ -21,7 +21,8 @@ fn families(groups: &Groups) -> BTreeMap<String, MetricFamily> {
             let mut family = own.family();
             match all.get_mut(name) {
                 Some(known) => known.metric.append(&mut family.metric),
-                // Its type was compared with no other, and would be taken for that of all.
+                // The type of an empty family was never checked against the others, so it must not become the type of
+                // the merged family.
                 None if family.metric.is_empty() => {}
                 None => drop(all.insert(name.clone(), family)),
             }
@@ -34,12 +35,12 @@ fn families(groups: &Groups) -> BTreeMap<String, MetricFamily> {
     all
 }
 
-/// Each family with its length before.
+/// Encodes all families as length-delimited protobuf.
 pub fn as_protobuf(groups: &Groups) -> Vec<u8> {
     families(groups).into_values().flat_map(|family| family.encode_length_delimited_to_vec()).collect()
 }
 
-/// Prometheus' text format.
+/// Encodes all families in the Prometheus text format.
 pub fn as_text(groups: &Groups) -> String {
     let mut out = String::new();
     for (name, family) in families(groups) {
@@ -107,7 +108,7 @@ fn value(metric: &Metric) -> f64 {
     simple.or_else(|| Some(counter.as_ref()?.value())).unwrap_or(0.0)
 }
 
-/// A name that is not in the old alphabet stands in quotes, and among the labels.
+/// Writes a series' name and labels. A name outside the legacy character set is quoted and placed inside the braces.
 fn write_series(out: &mut String, name: &str, labels: &[LabelPair], bound: Option<(&str, f64)>) {
     let bound = bound.map(|(name, value)| (name.to_owned(), unsigned_zero(value)));
     let pairs = labels.iter().map(|pair| (pair.name().to_owned(), pair.value().to_owned())).chain(bound);
@@ -125,7 +126,7 @@ fn named(name: &str) -> String {
     if is_legacy_metric_name(name) { name.to_owned() } else { quoted(name) }
 }
 
-/// The Pushgateway writes no sign before 0.
+/// Formats a value with negative zero written as `0`, as the Pushgateway does.
 fn unsigned_zero(value: f64) -> String {
     format_g(value + 0.0)
 }
@@ -134,7 +135,7 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('\n', "\\n").replace('"', "\\\""))
 }
 
-/// A list of groups, as `/api/v1/metrics` of the Pushgateway has them.
+/// Returns the groups in the format of the Pushgateway's `/api/v1/metrics`.
 pub fn as_json(groups: &Groups) -> Value {
     let mut list = Vec::new();
     groups.each(|labels, group| {
@@ -187,7 +188,7 @@ fn json_of(r#type: i32, metric: &Metric) -> Value {
     }
 }
 
-/// Those that are not empty, as the query API has them.
+/// Returns the non-empty buckets in the format of the query API.
 fn native_buckets(histogram: &FloatHistogram) -> Value {
     let count = |count: f64| if count.fract() == 0.0 { format_f(count) } else { format_g(count) };
     let buckets = histogram.buckets().filter(|own| own.count != 0.0);

@@ -1,4 +1,4 @@
-//! Metric families as clients of Prometheus know them: `io.prometheus.client`.
+//! The `io.prometheus.client` protobuf messages that Prometheus clients use for metric families.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use pharos_model::histogram::Span;
 use pharos_model::histogram::integer::IntegerHistogram;
 use prost::Message;
 
-/// Of the types' numbers in [`MetricFamily::type`].
+/// The names of the metric types, indexed by the number in [`MetricFamily::type`].
 pub(crate) const TYPES: [&str; 6] = ["COUNTER", "GAUGE", "SUMMARY", "UNTYPED", "HISTOGRAM", "GAUGE_HISTOGRAM"];
 pub(crate) const COUNTER: i32 = 0;
 pub(crate) const GAUGE: i32 = 1;
@@ -57,7 +57,7 @@ pub struct LabelPair {
     pub value: Option<String>,
 }
 
-/// One value; of metrics without a type too.
+/// A single value. Also used for untyped metrics.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct Gauge {
     #[prost(double, optional, tag = "1")]
@@ -94,7 +94,7 @@ pub struct Quantile {
     pub value: Option<f64>,
 }
 
-/// Classic, native or both.
+/// A histogram with classic buckets, native buckets, or both.
 #[derive(Clone, PartialEq, Message)]
 pub struct Histogram {
     #[prost(uint64, optional, tag = "1")]
@@ -183,7 +183,7 @@ impl MetricFamily {
 }
 
 impl Histogram {
-    /// `None` without native buckets, or with such that make no sense.
+    /// Converts to a native histogram. Returns `None` if there are no native buckets or they are invalid.
     pub(crate) fn native(&self) -> Option<FloatHistogram> {
         let spans = |spans: &[BucketSpan]| {
             spans.iter().map(|own| Span { offset: own.offset(), length: own.length() }).collect()
@@ -215,7 +215,7 @@ impl LabelPair {
     }
 }
 
-/// Families with their length before each. Of two with one name the last counts.
+/// Parses length-delimited metric families. If two have the same name, the last one wins.
 pub fn parse_protobuf(mut body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, String> {
     let mut families = BTreeMap::new();
     while !body.is_empty() {

@@ -1,4 +1,4 @@
-//! All that was pushed. The same on every replica of its log.
+//! The state of all pushed groups. It is identical on every replica that has applied the same Raft log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +10,9 @@ use crate::command::{Answer, Change, Command, Labels, labels, pairs};
 use crate::family::{LabelPair, MetricFamily};
 use crate::stored_family::StoredFamily;
 
-/// Most bytes of one group.
+/// Maximum size of one group, in bytes.
 pub const GROUP_BYTES_MAX: usize = 1 << 20;
-/// Most bytes of all groups together. Each checkpoint and copy of the partition has them.
+/// Maximum total size of all groups, in bytes. Every checkpoint and Raft snapshot of the partition includes them.
 pub const GROUPS_BYTES_MAX: usize = 16 << 20;
 
 const PUSHED: &str = "push_time_seconds";
@@ -22,19 +22,19 @@ const FAILED_HELP: &str = "Last Unix time when changing this group in the Pushga
 
 pub(crate) type Group = BTreeMap<String, StoredFamily>;
 
-/// Groups by their labels.
+/// The pushed groups, keyed by their grouping labels.
 #[derive(Debug, Default)]
 pub struct Groups(RwLock<State>);
 
 #[derive(Debug, Default)]
 struct State {
     groups: BTreeMap<Labels, Group>,
-    /// Which groups have a family of a name.
+    /// For each family name, the groups that have such a family.
     names: BTreeMap<String, BTreeSet<Labels>>,
     bytes: usize,
 }
 
-/// Bytes that are no groups.
+/// The error for bytes that cannot be decoded as groups.
 #[derive(Debug, thiserror::Error)]
 #[error("pushed metrics: {0}")]
 pub struct Malformed(#[from] prost::DecodeError);
@@ -62,11 +62,11 @@ struct FamilyMessage {
 }
 
 impl Groups {
-    /// Applies a command of the log, and says what became of it.
+    /// Applies a command from the Raft log and returns its result.
     pub fn apply(&self, command: &[u8]) -> Answer {
         let Some(Command { at_ns, change }) = Command::decode(command) else {
             return Answer::Refused(
-                "the record cannot be read: is this node older than the one that has written it?".into(),
+                "cannot decode the record: this node may run an older version than the node that wrote it".into(),
             );
         };
         let mut state = self.0.write();
@@ -83,7 +83,7 @@ impl Groups {
         Answer::Done
     }
 
-    /// Takes the place of what was there, with a copy from another replica.
+    /// Replaces all groups with those from another replica's Raft snapshot.
     pub fn replace(&self, other: Self) {
         *self.0.write() = other.0.into_inner();
     }
@@ -92,13 +92,13 @@ impl Groups {
         self.0.read().groups.is_empty()
     }
 
-    /// How many groups there are, and the bytes of all.
+    /// Returns the number of groups and their total size in bytes.
     pub fn size(&self) -> (usize, usize) {
         let state = self.0.read();
         (state.groups.len(), state.bytes)
     }
 
-    /// For checkpoints and other nodes. Nothing where nothing is pushed.
+    /// Encodes all groups for checkpoints and Raft snapshots. The result is empty if there are no groups.
     pub fn encode(&self) -> Vec<u8> {
         let group = |(labels, group): (&Labels, &Group)| GroupMessage {
             labels: pairs(labels),
@@ -123,7 +123,7 @@ impl Groups {
         Ok(Self(RwLock::new(state)))
     }
 
-    /// Calls for each group, in the order of their labels.
+    /// Calls `take` for each group, in the order of the grouping labels.
     pub(crate) fn each(&self, mut take: impl FnMut(&Labels, &Group)) {
         self.0.read().groups.iter().for_each(|(labels, group)| take(labels, group));
     }
@@ -142,7 +142,7 @@ impl State {
         }
         let known = self.groups.get(group);
         families.insert(PUSHED.into(), MetricFamily::gauge(PUSHED, PUSHED_HELP, seconds(at_ns)));
-        // The time of a failure is kept.
+        // An existing failure time is preserved.
         if !known.is_some_and(|known| known.contains_key(FAILED)) {
             families.insert(FAILED.into(), MetricFamily::gauge(FAILED, FAILED_HELP, 0.0));
         }
@@ -161,7 +161,7 @@ impl State {
         let own_bytes = stored.values().map(|own| own.message.len()).chain(kept).sum::<usize>();
         let before = known.map_or(0, bytes_of);
         let too_much = |what: &str, max: usize| {
-            Err(format!("{what} would take more than {max} bytes: push less, or delete groups that are over"))
+            Err(format!("{what} would take more than {max} bytes: push fewer metrics, or delete groups that are no longer needed"))
         };
         if own_bytes > GROUP_BYTES_MAX {
             return too_much("the group", GROUP_BYTES_MAX);
@@ -177,7 +177,8 @@ impl State {
         Ok(())
     }
 
-    /// A push that failed makes a group too, where there is none. Not one whose times would be those of another.
+    /// Records the time of a failed push, creating the group if necessary. Does nothing if the group's time series
+    /// would collide with those of another group.
     fn note_failure(&mut self, at_ns: i64, group: &Labels) {
         let mut times = vec![(FAILED, FAILED_HELP, seconds(at_ns))];
         if !self.groups.get(group).is_some_and(|known| known.contains_key(PUSHED)) {
@@ -209,7 +210,7 @@ impl State {
         self.groups.remove(group);
     }
 
-    /// A family that the group does not have.
+    /// Inserts a family. The group must not already have a family of this name.
     fn insert(&mut self, group: &Labels, name: String, family: StoredFamily) {
         self.bytes += family.message.len();
         self.names.entry(name.clone()).or_default().insert(group.clone());

@@ -1,10 +1,12 @@
-//! Metrics that batch jobs push, as Prometheus' Pushgateway keeps them: by group, until somebody deletes them.
+//! Stores the metrics that batch jobs push, like the Prometheus Pushgateway: by group, until they are deleted.
 //!
-//! A request is read by [`group_labels`] and [`parse_text`] or [`parse_protobuf`], and becomes a [`Command`]. All commands go through one log, and
-//! [`Groups::apply`] decides on each replica what they do, whether a push fits to what is there included. So what was pushed is equal
-//! everywhere, and what was answered is durable.
+//! A request is parsed by [`group_labels`] and by [`parse_text`] or [`parse_protobuf`], and becomes a [`Command`]. All
+//! commands go through one Raft log. [`Groups::apply`] decides their effect on each replica, including whether a push
+//! is consistent with the stored metrics. All replicas therefore hold the same metrics, and an acknowledged push is
+//! durable.
 //!
-//! Invariant: all groups together are one valid exposition. A push that would break that leaves only the time at which it failed.
+//! Invariant: all groups together form one valid exposition. A push that would violate this only records its failure
+//! time.
 
 mod request;
 pub use request::{RequestError, group_labels};

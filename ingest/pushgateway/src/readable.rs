@@ -1,4 +1,5 @@
-//! Refuses a push, before it is proposed, that the Pushgateway's own check lets pass and that would fail the scrape of all groups.
+//! Validates a push before it is proposed. Rejects metrics that pass the Pushgateway's own check but would make the
+//! scrape of all groups fail.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ fn problem_of(group: &Labels, name: &str, family: &MetricFamily) -> Option<Strin
     } else if !(COUNTER..=GAUGE_HISTOGRAM).contains(&r#type) {
         Some(format!("unknown metric type {type} of {shown}"))
     } else if name == FAILED && r#type != GAUGE {
-        // Any group gets that gauge when a push fails.
+        // Every group gets a gauge of this name when a push fails.
         Some(format!("collected metric {shown} is not a GAUGE"))
     } else if r#type == GAUGE_HISTOGRAM && family.metric.iter().any(|metric| metric.histogram.is_none()) {
         Some(format!("collected metric {shown} is not a GAUGE_HISTOGRAM"))

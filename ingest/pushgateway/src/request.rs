@@ -1,4 +1,4 @@
-//! Which group a request is about: the part of its path behind `/metrics`.
+//! Parses the grouping key from the part of a request path that follows `/metrics`.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,10 @@ use pharos_model::labels::{is_legacy_label_name, quote};
 
 use crate::command::Labels;
 
-/// Behind the name of a label whose value is in base64.
+/// The suffix of a label name whose value is base64-encoded.
 const BASE64: &str = "@base64";
 
-/// Without padding. What the last digit says too much is not looked at, as in Go.
+/// URL-safe base64 without padding. As in Go, unused trailing bits are ignored.
 const LENIENT: GeneralPurpose = GeneralPurpose::new(
     &URL_SAFE,
     GeneralPurposeConfig::new()
@@ -19,17 +19,17 @@ const LENIENT: GeneralPurpose = GeneralPurpose::new(
         .with_decode_padding_mode(DecodePaddingMode::RequireNone),
 );
 
-/// Why a path names no group.
+/// The reason why a path does not identify a group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// Nothing is served there.
+    /// The path is not a Pushgateway route.
     #[error("404 page not found")]
     NotFound,
     #[error("{0}")]
     Invalid(String),
 }
 
-/// The labels of a group, of the path `/job/NAME{/LABEL/VALUE}` with everything in it decoded.
+/// Parses the grouping labels from an already percent-decoded path of the form `/job/NAME{/LABEL/VALUE}`.
 pub fn group_labels(path: &str) -> Result<Labels, RequestError> {
     let invalid = |text: String| Err(RequestError::Invalid(text));
     let (kind, rest) = path.strip_prefix("/job").and_then(|rest| rest.split_once('/')).ok_or(RequestError::NotFound)?;
@@ -81,14 +81,15 @@ fn split(labels: &str) -> Result<Labels, String> {
     Ok(found)
 }
 
-/// Base64 for URLs, with padding or without. An error comes with what was read before it, in Go's words.
+/// Decodes URL-safe base64, with or without padding. On failure, returns the part that was decoded so far and an error
+/// worded as in Go.
 fn decode(text: &str) -> Result<String, (String, String)> {
     let bare = text.trim_end_matches('=');
     let bytes = |text: &str| LENIENT.decode(text).expect("it has whole bytes in its alphabet");
     let read = |text: &str| String::from_utf8_lossy(&bytes(text)).into_owned();
     let is_digit = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
     let wrong = bare.bytes().position(|byte| !is_digit(byte));
-    // One digit alone says less than a byte.
+    // A single trailing character encodes less than one byte.
     let wrong = wrong.or((bare.len() % 4 == 1).then(|| bare.len() - 1));
     match wrong {
         Some(at) => Err((read(&bare[..at / 4 * 4]), format!("illegal base64 data at input byte {at}"))),

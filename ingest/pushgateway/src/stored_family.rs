@@ -1,4 +1,4 @@
-//! What is kept of a pushed family.
+//! The stored form of a pushed metric family.
 
 use std::collections::BTreeSet;
 
@@ -7,14 +7,14 @@ use twox_hash::XxHash3_64;
 
 use crate::family::{COUNTER, Metric, MetricFamily};
 
-/// A family of one group.
+/// A metric family of one group.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct StoredFamily {
     pub(crate) pushed_at_ns: i64,
     pub(crate) r#type: i32,
-    /// Hashes of name and labels.
+    /// The hash of each series' name and labels.
     pub(crate) series: BTreeSet<u64>,
-    /// Encoded: most of what is pushed is only ever read as a whole.
+    /// The family as protobuf. It stays encoded because most pushed data is only read as a whole.
     pub(crate) message: Vec<u8>,
 }
 
@@ -30,7 +30,7 @@ impl StoredFamily {
     }
 }
 
-/// What a series is told apart by.
+/// Returns the hash that identifies a series.
 pub(crate) fn series(name: &str, metric: &Metric) -> u64 {
     let mut text = name.to_owned();
     for pair in &metric.label {

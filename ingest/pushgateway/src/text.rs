@@ -1,5 +1,7 @@
-//! The text format as metric families. Other parsers yield samples; here it matters which of them make one summary or histogram, and that a
-//! body is refused with the words that users of the Pushgateway know.
+//! Parses the text format into metric families.
+//!
+//! The scrape parsers yield individual samples. This parser groups the samples into summaries and histograms, and
+//! rejects a body with the same error texts as the Pushgateway.
 
 mod tokens;
 
@@ -47,21 +49,21 @@ type Labels = BTreeMap<String, String>;
 struct Parser<'a> {
     tokens: Tokens<'a>,
     families: BTreeMap<String, MetricFamily>,
-    /// Where in its family a summary or histogram is that several lines tell of.
+    /// The position within its family of each summary or histogram, which spans several lines.
     parts: HashMap<(String, Labels), usize>,
     line: usize,
 }
 
-/// A sample whose value comes next.
+/// A sample that has been parsed up to its value.
 struct Sample {
     family: String,
     part: Part,
     labels: Vec<(String, String)>,
-    /// Value of `quantile` or `le`, which is not among the labels then.
+    /// The value of the `quantile` or `le` label, which is then omitted from `labels`.
     bound: Option<f64>,
 }
 
-/// What a line tells of a summary or histogram.
+/// The part of a summary or histogram that a line provides.
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
     Value,
@@ -78,7 +80,7 @@ fn float(text: &str) -> Option<f64> {
 }
 
 impl Parser<'_> {
-    /// From its first byte that is no blank.
+    /// Parses one line, starting at its first non-blank byte.
     fn read_line(&mut self) -> Result<(), Stop> {
         match self.tokens.byte {
             b'#' => self.comment(),
@@ -143,7 +145,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// The family that a name belongs to, and what of it the name stands for.
+    /// Returns the family that `name` belongs to, creating it if necessary, and the part of it that the name denotes.
     fn family(&mut self, name: &str) -> Result<(String, Part), Stop> {
         if !is_legacy_metric_name(name) {
             return error(format!("invalid metric name {}", quote(name)));
@@ -170,14 +172,14 @@ impl Parser<'_> {
         self.families.get(family).and_then(|family| family.r#type).unwrap_or(COUNTER)
     }
 
-    /// A family is without a type from its first sample on, if no line has told it.
+    /// Starts a sample. A family that has no `TYPE` line before its first sample becomes untyped.
     fn begin(&mut self, name: &str) -> Result<Sample, Stop> {
         let (family, part) = self.family(name)?;
         self.families.get_mut(&family).expect("it was made").r#type.get_or_insert(UNTYPED);
         Ok(Sample { family, part, labels: Vec::new(), bound: None })
     }
 
-    /// Everything up to the closing brace. A name may be among the labels if there was none before them.
+    /// Parses labels up to the closing brace. The metric name may appear among them if it did not precede the brace.
     fn labels(&mut self, sample: &mut Option<Sample>) -> Result<(), Stop> {
         let may_name = sample.is_none();
         let mut early = Vec::new();
@@ -219,7 +221,7 @@ impl Parser<'_> {
         self.tokens.skip_blanks()
     }
 
-    /// Its value, and what ends it. `early` are labels before the name of their metric.
+    /// Parses a label's value and the delimiter after it. `early` collects the labels that precede the metric name.
     fn label(
         &mut self,
         name: String,
@@ -295,7 +297,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Where in its family the metric is that a sample is of.
+    /// Returns the position within its family of the metric that a sample belongs to, adding the metric if it is new.
     fn metric_position(&mut self, sample: &Sample) -> usize {
         let family = self.families.get_mut(&sample.family).expect("it was made");
         let next = family.metric.len();
@@ -359,7 +361,7 @@ fn set_value(metric: &mut Metric, r#type: i32, sample: &Sample, value: f64) -> R
     Ok(())
 }
 
-/// Counts of a histogram are all whole, or all floats.
+/// Converts all counts of a histogram to floats if any of them is a float.
 fn normalize(metric: &mut Metric) {
     let Some(histogram) = &mut metric.histogram else { return };
     let is_float = |count: Option<f64>| count.unwrap_or(0.0) != 0.0;
@@ -375,7 +377,7 @@ fn normalize(metric: &mut Metric) {
     }
 }
 
-/// As Go prints a byte in single quotes.
+/// Formats a byte in single quotes, as Go does.
 fn quote_byte(byte: u8) -> String {
     match char::from(byte) {
         '\'' => "'\\''".into(),
@@ -384,7 +386,7 @@ fn quote_byte(byte: u8) -> String {
     }
 }
 
-/// As [`quote`], of what is not UTF-8.
+/// Like [`quote`], for bytes that are not valid UTF-8.
 fn quote_bytes(bytes: &[u8]) -> String {
     let mut shown = String::new();
     for chunk in bytes.utf8_chunks() {

@@ -1,21 +1,25 @@
-//! What one target exposed last time, so that a steady target's lines are never parsed again.
+//! A per-target cache of the series in the previous scrape, so that the lines of a steady target are not parsed again.
 //!
-//! Remembers for each series text its keyed hash, the store's handle and whether it was there in the last scrape:
-//! about 40 bytes, no label sets. Lines that come in the order of the last scrape are found without a table probe.
-//! Leaves relabelling, appending and staleness markers to the scrape loop.
+//! For each series text it stores a keyed hash, the store's series handle, and whether the series was in the last
+//! scrape. That is about 40 bytes per series, with no label sets. Lines that arrive in the same order as in the last
+//! scrape are found without a hash table probe. Relabelling, appending and staleness markers are left to the scrape
+//! loop.
 //!
-//! One scrape, in calls:
-//! 1. [`LineCache::look_up`] each sample. For [`Lookup::Fresh`] parse the labels (`Sample::labels`), relabel, and
-//!    either [`LineCache::drop_series`] or append the sample with labels.
-//! 2. After the append [`LineCache::insert`] the handles of the fresh samples; for positions in `outcome.unknown_handles`
-//!    [`LineCache::forget`] their slots and go over the same body once more: exactly the forgotten ones come back as fresh.
-//! 3. Send staleness markers to [`LineCache::disappeared`], then [`LineCache::commit`].
+//! A scrape makes these calls:
 //!
-//! When a scrape fails: [`LineCache::abort`] if lookups were made, markers to [`LineCache::disappeared`] (then: every
-//! series of the scrape before), and [`LineCache::commit`]. When the target goes away: markers to [`LineCache::exposed`].
-//! When its labels or relabelling change: the markers too, then [`LineCache::clear`].
+//! 1. Call [`LineCache::look_up`] for each sample. On [`Lookup::Fresh`], parse the labels (`Sample::labels`), relabel
+//!    them, and either call [`LineCache::drop_series`] or append the sample with its labels.
+//! 2. After the append, [`LineCache::insert`] the handles of the fresh samples. For the positions in
+//!    `outcome.unknown_handles`, [`LineCache::forget`] their slots and process the same body again. Exactly the
+//!    forgotten series then come back as fresh.
+//! 3. Send staleness markers for [`LineCache::disappeared`], then call [`LineCache::commit`].
 //!
-//! Invariant: between `commit` and the next `look_up` no entry is marked as seen in the current scrape.
+//! If a scrape fails, call [`LineCache::abort`] if any lookups were made, send markers for [`LineCache::disappeared`]
+//! (which is then every series of the previous scrape), and call [`LineCache::commit`]. If the target is removed, send
+//! markers for [`LineCache::current`]. If its labels or relabelling rules change, send the same markers and then call
+//! [`LineCache::clear`].
+//!
+//! Invariant: between `commit` and the next `look_up`, no entry is marked as seen in the current scrape.
 
 use std::collections::HashSet;
 
@@ -24,34 +28,34 @@ use pharos_append::SeriesHandle;
 
 use crate::series_hash::SeriesHasher;
 
-/// Scrapes that a series may miss before its entry goes.
+/// Number of consecutive scrapes that a series may miss before its entry is evicted.
 const MISSED_SCRAPES_MAX: u8 = 10;
-/// Entries that missed a scrape are swept out once they are more than this and more than the rest.
+/// All entries that missed a scrape are evicted once they outnumber both this minimum and the remaining entries.
 const MISSED_ENTRIES_MIN: usize = 1000;
 
-/// Between scrapes an eighth more room is kept than there are entries.
+/// Between scrapes, spare capacity is limited to this fraction (1/8) of the entries.
 const SPARE_PART: usize = 8;
 
-/// The place of a series in the cache. Valid until [`LineCache::commit`] or [`LineCache::clear`].
+/// The position of a series in the cache. Valid until [`LineCache::commit`] or [`LineCache::clear`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Slot(u32);
 
-/// What the cache knows of a series text.
+/// The cached state of a series text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lookup {
-    /// The store knows it: append by handle.
+    /// The store knows the series, so the sample can be appended by handle.
     Known { handle: SeriesHandle, slot: Slot },
-    /// Relabelling drops it: nothing to append.
+    /// Relabelling drops the series, so there is nothing to append.
     Dropped,
-    /// Parse and relabel it, then [`LineCache::insert`] or [`LineCache::drop_series`].
+    /// The series must be parsed and relabelled, followed by [`LineCache::insert`] or [`LineCache::drop_series`].
     Fresh(Slot),
 }
 
-/// What [`LineCache::look_up`] found.
+/// The result of [`LineCache::look_up`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CachedSeries {
     pub lookup: Lookup,
-    /// The current scrape had a sample of this series text before.
+    /// Whether the current scrape already had a sample with this series text.
     pub again: bool,
 }
 
@@ -67,17 +71,18 @@ struct Entry {
     hash: u128,
     handle: SeriesHandle,
     state: State,
-    /// Seen with a staleness-tracked sample in the last committed scrape, in the current one.
+    /// Whether the series had a staleness-tracked sample in the last committed scrape (`tracked_before`) and in the
+    /// current one (`tracked_now`).
     tracked_before: bool,
     tracked_now: bool,
     seen_now: bool,
-    /// No committed scrape has had it yet.
+    /// Whether the series has not appeared in any committed scrape yet.
     is_new: bool,
     missed_scrapes: u8,
 }
 
 impl Entry {
-    /// What the entry at a place says.
+    /// Returns the lookup result for this entry, which is at index `at`.
     fn lookup(&self, at: usize) -> Lookup {
         match self.state {
             State::Known => Lookup::Known { handle: self.handle, slot: Slot(at as u32) },
@@ -87,27 +92,27 @@ impl Entry {
     }
 }
 
-/// The line cache of one target. See the module for the order of calls.
+/// The line cache of one target. The module documentation describes the order of calls.
 #[derive(Debug)]
 pub struct LineCache {
     hasher: SeriesHasher,
-    /// In the order of first appearance, which is the order of later scrapes for nearly every exporter.
+    /// The entries in order of first appearance. Nearly all exporters keep this order in later scrapes.
     entries: Vec<Entry>,
     by_hash: HashTable<u32>,
-    /// The entry that the next line will most likely hit.
+    /// The index of the entry that the next line will most likely hit.
     expected: usize,
-    /// Tells series of one text apart: see [`Self::set_context`].
+    /// Distinguishes different series that have the same text. See [`Self::set_context`].
     context: u128,
 }
 
 impl LineCache {
-    /// All caches of a process may share one hasher.
+    /// Creates an empty cache. All caches of a process may share one hasher.
     pub fn new(hasher: SeriesHasher) -> Self {
         Self { hasher, entries: Vec::new(), by_hash: HashTable::new(), expected: 0, context: 0 }
     }
 
-    /// Tells which series the texts to come stand for, where the same text can stand for several. No bytes are what a scrape
-    /// begins with.
+    /// Sets the context of the following lookups, for cases where the same text can denote different series. A scrape
+    /// starts with an empty context.
     pub fn set_context(&mut self, context: &[u8]) {
         self.context = if context.is_empty() { 0 } else { self.hasher.hash(context) };
     }
@@ -116,9 +121,10 @@ impl LineCache {
         self.hasher.hash(series) ^ self.context
     }
 
-    /// Finds the series of a sample by its text ([`super::Sample::series`]) and marks it as seen in the current scrape.
-    /// `tracked` says whether it gets a staleness marker when it vanishes: no for samples with an explicit timestamp
-    /// unless `track_timestamps_staleness` is on.
+    /// Looks up a sample's series by its text ([`super::Sample::series`]) and marks it as seen in the current scrape.
+    ///
+    /// `tracked` is whether the series gets a staleness marker when it disappears. It is false for samples with an
+    /// explicit timestamp, unless `track_timestamps_staleness` is enabled.
     pub fn look_up(&mut self, series: &[u8], tracked: bool) -> CachedSeries {
         let hash = self.hash(series);
         let at = match self.entries.get(self.expected) {
@@ -132,13 +138,13 @@ impl LineCache {
         CachedSeries { lookup: entry.lookup(at), again }
     }
 
-    /// What is known of a series text, `None` when it was never looked up. Remembers nothing.
+    /// Returns the cached state of a series text without modifying the cache, or `None` if it was never looked up.
     pub fn peek(&self, series: &[u8]) -> Option<Lookup> {
         let at = self.find(self.hash(series))?;
         Some(self.entries[at].lookup(at))
     }
 
-    /// Whether no committed scrape has had this series.
+    /// Returns whether the series has not appeared in any committed scrape.
     pub fn is_new(&self, slot: Slot) -> bool {
         self.entries[slot.0 as usize].is_new
     }
@@ -168,25 +174,25 @@ impl LineCache {
         at as usize
     }
 
-    /// The store gave a fresh series its handle.
+    /// Records the handle that the store assigned to a fresh series.
     pub fn insert(&mut self, slot: Slot, handle: SeriesHandle) {
         let entry = &mut self.entries[slot.0 as usize];
         entry.state = State::Known;
         entry.handle = handle;
     }
 
-    /// Relabelling dropped a fresh series; it will be [`Lookup::Dropped`] from now on.
+    /// Records that relabelling dropped a fresh series. Later lookups return [`Lookup::Dropped`].
     pub fn drop_series(&mut self, slot: Slot) {
         self.entries[slot.0 as usize].state = State::Dropped;
     }
 
-    /// The store no longer takes the handle: the series is [`Lookup::Fresh`] again.
+    /// Discards a handle that the store no longer accepts. The series becomes [`Lookup::Fresh`] again.
     pub fn forget(&mut self, slot: Slot) {
         self.entries[slot.0 as usize].state = State::Fresh;
     }
 
-    /// Handles of the series that were exposed in the last committed scrape and are not in the current one. A series
-    /// whose text changed while its labels did not (labels in another order) has not vanished.
+    /// Returns the handles of the series that were in the last committed scrape but are not in the current one. A
+    /// series whose text changed but whose labels did not, such as by reordering, has not disappeared.
     pub fn disappeared(&self) -> Vec<SeriesHandle> {
         let known = || self.entries.iter().filter(|entry| entry.state == State::Known);
         let gone: HashSet<SeriesHandle> =
@@ -203,7 +209,7 @@ impl LineCache {
         gone
     }
 
-    /// Handles of all tracked series of the last committed scrape, each once.
+    /// Returns the distinct handles of all tracked series of the last committed scrape.
     pub fn current(&self) -> Vec<SeriesHandle> {
         let tracked = self.entries.iter().filter(|entry| entry.state == State::Known && entry.tracked_before);
         let mut handles: Vec<_> = tracked.map(|entry| entry.handle).collect();
@@ -212,7 +218,7 @@ impl LineCache {
         handles
     }
 
-    /// Ends the current scrape: what it exposed is what the next one is compared with.
+    /// Completes the current scrape, which becomes the baseline for the next one.
     pub fn commit(&mut self) {
         let mut missed = 0;
         for entry in &mut self.entries {
@@ -231,7 +237,7 @@ impl LineCache {
         }
     }
 
-    /// Takes back the lookups since the last [`Self::commit`], as if the current scrape had exposed nothing.
+    /// Undoes the lookups since the last [`Self::commit`], as if the current scrape had exposed nothing.
     pub fn abort(&mut self) {
         for entry in &mut self.entries {
             (entry.tracked_now, entry.seen_now) = (false, false);
@@ -239,14 +245,14 @@ impl LineCache {
         self.expected = 0;
     }
 
-    /// Forgets everything.
+    /// Removes all entries.
     pub fn clear(&mut self) {
         self.entries = Vec::new();
         self.by_hash = HashTable::new();
         self.expected = 0;
     }
 
-    /// Number of remembered series texts.
+    /// Returns the number of cached series texts.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
@@ -255,7 +261,7 @@ impl LineCache {
         self.entries.is_empty()
     }
 
-    /// Heap bytes held.
+    /// Returns the cache's heap usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.entries.capacity() * size_of::<Entry>() + self.by_hash.allocation_size()
     }
@@ -282,7 +288,8 @@ mod tests {
         LineCache::new(SeriesHasher::new(7))
     }
 
-    /// One scrape of `texts`: gives every fresh series the handle of its first byte, and returns what vanished.
+    /// Simulates one scrape of `texts`, using the first byte of each fresh series as its handle. Returns the handles
+    /// that disappeared.
     fn scrape(cache: &mut LineCache, texts: &[&str]) -> Vec<u64> {
         for text in texts {
             if let Lookup::Fresh(slot) = cache.look_up(text.as_bytes(), true).lookup {

@@ -1,7 +1,7 @@
-//! Brings the series of classic histograms together and tells them as native ones with custom buckets.
+//! Converts the series of classic histograms to native histograms with custom buckets (NHCB).
 //!
-//! The series of one histogram come one after the other. The first that is of another one ends it, and then it is told.
-//! Series that make no histogram, because their counts contradict each other, are lost, as in Prometheus.
+//! The series of one histogram are contiguous. The histogram is emitted when the first series of another one arrives.
+//! As in Prometheus, series with inconsistent counts form no histogram and are dropped.
 
 use pharos_config::label_limits::LabelLimits;
 use pharos_model::histogram::classic::{ClassicHistogram, ClassicPart};
@@ -12,23 +12,23 @@ use pharos_model::{FloatHistogram, LabelSet, MetricType, TimestampMs};
 use super::error::{ParseError, ParseErrorKind};
 use super::{Event, Exemplar, ExemplarSource, ExposedLabels, Histogram, LabelSource, Sample};
 
-/// Begins the key of a gathered series: no text of a series does.
+/// The first byte of the key of a converted series. No series text starts with it.
 const KEY_PREFIX: u8 = 0xfe;
 
 #[derive(Debug)]
 pub(super) struct NhcbConverter {
-    /// Whether the series are told as well.
+    /// Whether the classic series are emitted as well.
     keep_parts: bool,
-    /// The family that was declared last, if it is one of histograms.
+    /// The most recently declared family, if its type is histogram.
     family: Option<String>,
     open: Option<Open>,
-    /// What the last series has ended.
+    /// The histogram that the last series completed, waiting to be emitted.
     done: Option<Done>,
-    /// What was told last: its event borrows from here.
+    /// The most recently emitted histogram, which its event borrows from.
     emitted: Option<EmittedSeries>,
 }
 
-/// A histogram whose series are still coming.
+/// A histogram whose series are still being collected.
 #[derive(Debug)]
 struct Open {
     emitted: EmittedSeries,
@@ -43,7 +43,7 @@ struct Done {
 
 #[derive(Debug)]
 struct EmittedSeries {
-    /// [`KEY_PREFIX`] and the bytes of the label set.
+    /// [`KEY_PREFIX`] followed by the bytes of the label set.
     key: Vec<u8>,
     labels: ExposedLabels,
     ts: Option<TimestampMs>,
@@ -58,12 +58,12 @@ struct OwnExemplar {
     ts: Option<TimestampMs>,
 }
 
-/// What a series says of its histogram.
+/// The role of a series within its histogram.
 struct SeriesRole {
     kind: ClassicPart,
-    /// Of the histogram.
+    /// The labels of the histogram.
     labels: ExposedLabels,
-    /// The bound of a bucket.
+    /// The upper bound, if the series is a bucket.
     le: f64,
 }
 
@@ -72,12 +72,16 @@ impl NhcbConverter {
         Self { keep_parts, family: None, open: None, done: None, emitted: None }
     }
 
-    /// Whether [`Self::histogram`] has one to tell.
+    /// Returns whether [`Self::histogram`] has a completed histogram to return.
     pub(super) fn has_histogram(&self) -> bool {
         self.done.is_some()
     }
 
-    /// # Panics Without one.
+    /// Returns the event for the completed histogram.
+    ///
+    /// # Panics
+    ///
+    /// Panics if there is no completed histogram.
     pub(super) fn histogram(&mut self) -> Event<'_> {
         let Done { emitted, histogram } = self.done.take().expect("a histogram is there to be told");
         let emitted = &*self.emitted.insert(emitted);
@@ -98,7 +102,7 @@ impl NhcbConverter {
         Event::Histogram(Box::new(Histogram { sample, histogram }))
     }
 
-    /// Takes what belongs to a histogram, and returns what is to be told now.
+    /// Collects the event if it is part of a histogram, and returns the event to emit in its place.
     pub(super) fn look_at<'p>(&'p mut self, event: Option<Event<'p>>) -> Result<Option<Event<'p>>, ParseError> {
         match event {
             Some(Event::Sample(sample)) => Ok(Some(if !self.take(&sample)? || self.keep_parts {
@@ -119,7 +123,7 @@ impl NhcbConverter {
         }
     }
 
-    /// Whether the sample is a series of a classic histogram; then it is taken.
+    /// Collects the sample if it is a series of a classic histogram, and returns whether it was.
     fn take(&mut self, sample: &Sample<'_>) -> Result<bool, ParseError> {
         let Some(family) = self.family.as_deref().filter(|_| !sample.beside_native) else { return Ok(false) };
         let Some(part) = part_of(sample, family)? else { return Ok(false) };
@@ -132,7 +136,7 @@ impl NhcbConverter {
             self.open = Some(Open { emitted, histogram: ClassicHistogram::default() });
         }
         let open = self.open.as_mut().expect("it was opened");
-        // The first error stays with the histogram and shows when it ends.
+        // The histogram remembers its first error and reports it when it is completed.
         let _ = match part.kind {
             ClassicPart::Bucket => open.histogram.set_bucket(part.le, sample.value),
             ClassicPart::Sum => open.histogram.set_sum(sample.value),
@@ -143,7 +147,7 @@ impl NhcbConverter {
                 Ok(labels) => {
                     open.emitted.exemplars.push(OwnExemplar { labels, value: exemplar.value, ts: exemplar.ts });
                 }
-                // Left out, as where its series is told by itself.
+                // Skip the exemplar, as would happen if its series were emitted on its own.
                 Err(error) if error.kind.is_about_labels() => {}
                 Err(error) => return Err(error),
             }
@@ -151,7 +155,7 @@ impl NhcbConverter {
         Ok(true)
     }
 
-    /// Ends the histogram that is open.
+    /// Completes the open histogram, if there is one.
     fn close(&mut self) {
         if let Some(Open { emitted, histogram }) = self.open.take()
             && let Ok(histogram) = histogram.to_native()
@@ -163,7 +167,7 @@ impl NhcbConverter {
 
 fn part_of(sample: &Sample<'_>, family: &str) -> Result<Option<SeriesRole>, ParseError> {
     let mut exposed = match sample.labels(&LabelLimits::EXPOSED) {
-        // Whoever reads the series decides what becomes of it.
+        // Leave a label limit violation to the consumer of the series.
         Err(ParseError { kind: ParseErrorKind::Limit(_), .. }) => return Ok(None),
         exposed => exposed?,
     };

@@ -1,7 +1,8 @@
-//! When the counters of OpenMetrics series began. Lines named `…_created` say so, behind the series that they are about.
+//! Finds the start timestamps of OpenMetrics counters. They are given by `…_created` lines, which follow the series
+//! that they apply to.
 //!
-//! Every answer is Prometheus': the next such line of the same run of series decides, if it is about the same metric, and
-//! holds for further series of that metric. A run is looked through once.
+//! The results match those of Prometheus. The next `_created` line in the same run of series applies if it belongs to
+//! the same metric, and it also applies to further series of that metric. Each run is scanned only once.
 
 use std::ops::Range;
 
@@ -13,18 +14,18 @@ use super::series::QUANTILE_LABEL;
 use pharos_model::labels::BUCKET_LABEL;
 
 const SUFFIX: &[u8] = b"_created";
-/// Stands between the parts of a key. No name or value has it.
+/// Separates the parts of a key. It cannot occur in a name or value.
 const SEPARATOR: u8 = 0xff;
 
-/// What the `_created` lines of a body say.
+/// The start timestamps from the `_created` lines of a body.
 #[derive(Debug, Default)]
 pub(super) struct CreatedTimestamps {
-    /// Length of the family's name in the last line of metadata.
+    /// The length of the family name in the most recent metadata line.
     family_bytes: usize,
-    /// The part of the body that `lines` are known of.
+    /// The range of the body that has been scanned into `lines`.
     looked_through: Range<usize>,
     lines: Vec<CreatedLine>,
-    /// What was found last.
+    /// The key and start timestamp of the most recent match.
     last: Option<(Vec<u8>, TimestampMs)>,
     scratch: Line,
 }
@@ -32,12 +33,12 @@ pub(super) struct CreatedTimestamps {
 #[derive(Debug)]
 struct CreatedLine {
     at: usize,
-    /// The metric that it is about.
+    /// The key of the metric that the line applies to.
     key: Vec<u8>,
     start: TimestampMs,
 }
 
-/// Whether samples of a type may have `_created` lines.
+/// Returns whether metrics of this type may have `_created` lines.
 fn has_starts(metric_type: MetricType) -> bool {
     matches!(metric_type, MetricType::Counter | MetricType::Summary | MetricType::Histogram)
 }
@@ -47,18 +48,18 @@ impl CreatedTimestamps {
         self.family_bytes = name.len();
     }
 
-    /// Where the line after a `_created` line begins, if one begins at `at`. It is no sample of its own.
+    /// If a `_created` line starts at `at`, returns the offset of the next line, so that it is not emitted as a sample.
     pub(super) fn skip(&mut self, body: &[u8], at: usize, metric_type: MetricType) -> Option<usize> {
         if !has_starts(metric_type) || !may_be_created(&body[at..]) {
             return None;
         }
         let mut lexer = Lexer::new(body, Dialect::OpenMetrics, at);
-        // What does not read is for the parser to refuse.
+        // Leave invalid lines for the main parser to reject.
         let is_series = matches!(self.scratch.read(&mut lexer), Ok(Some(Entry::Series)));
         (is_series && base(body, &self.scratch).is_some()).then_some(lexer.pos)
     }
 
-    /// When the counter of the series that begins at `at` began, whose line ends before `next`.
+    /// Returns the start timestamp of the series whose line spans `at..next`.
     pub(super) fn start_of(
         &mut self,
         body: &[u8],
@@ -83,7 +84,7 @@ impl CreatedTimestamps {
         self.last.as_ref().map(|(_, start)| *start).filter(|start| *start != 0)
     }
 
-    /// Finds the `_created` lines from a place on to the end of the series, which is the next line of metadata.
+    /// Collects the `_created` lines from `from` to the end of the run of series, which is the next metadata line.
     fn scan_ahead(&mut self, body: &[u8], from: usize, metric_type: MetricType) {
         self.lines.clear();
         let mut at = from;
@@ -104,18 +105,20 @@ impl CreatedTimestamps {
     }
 }
 
-/// Whether the name of the series that begins here can end as that of a `_created` line does. One in quotes always can.
+/// Returns whether the series at the start of `rest` may have a name that ends in `_created`. This is always true for a
+/// quoted name.
 fn may_be_created(rest: &[u8]) -> bool {
     rest.first() == Some(&b'{')
         || rest.iter().position(|byte| matches!(byte, b'{' | b' ')).is_some_and(|end| rest[..end].ends_with(SUFFIX))
 }
 
-/// What stands before the suffix in the name of a `_created` line.
+/// Returns the name of a `_created` line without the suffix, or `None` for other lines.
 fn base<'b>(body: &'b [u8], line: &Line) -> Option<&'b [u8]> {
     body[line.name.clone()?].strip_suffix(SUFFIX)
 }
 
-/// A metric by the name of its family and its labels, as they are written and in their order, without bound or quantile.
+/// Builds the key of a metric from its family name and its labels, verbatim and in exposed order, excluding `le` or
+/// `quantile`.
 fn key(body: &[u8], line: &Line, family: &[u8], metric_type: MetricType) -> Vec<u8> {
     let left_out = match metric_type {
         MetricType::Histogram => BUCKET_LABEL.as_bytes(),

@@ -1,4 +1,4 @@
-//! What is wrong with an exposition, in Prometheus' words: they end up as `lastError` on the targets page.
+//! Exposition parse errors. They are worded as in Prometheus, because they appear as `lastError` on the targets page.
 
 use std::fmt;
 
@@ -9,19 +9,19 @@ use pharos_model::labels::quote;
 use super::token::Token;
 use crate::wire::WireError;
 
-/// Longest piece of a body that an error repeats.
+/// Maximum length of the body excerpt in an error.
 const EXCERPT_BYTES_MAX: usize = 1024;
 
-/// Where in the body a parser gave up.
+/// The position in the body at which parsing failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
-    /// Line of a text format, counted from 1.
+    /// A line of a text format, counted from 1.
     Line(usize),
-    /// Byte of a protobuf body, or of a text whose error is in its labels alone, counted from 0.
+    /// A byte offset, counted from 0. Used for protobuf, and for errors in the labels of a text format.
     Byte(usize),
 }
 
-/// Why an exposition is refused. Displays as Prometheus' error, without the position.
+/// The reason why an exposition is rejected. Displays as the Prometheus error text, without the position.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{kind}")]
 pub struct ParseError {
@@ -96,13 +96,13 @@ pub enum ParseErrorKind {
 }
 
 impl ParseErrorKind {
-    /// Whether the text was read well and what is wrong is the label set that it says.
+    /// Returns whether the text is syntactically valid and only the resulting label set is invalid.
     pub fn is_about_labels(&self) -> bool {
         matches!(self, Self::DuplicateLabel(_) | Self::Limit(_))
     }
 }
 
-/// Why a text is no value. Texts are those of Go's `strconv` and of Prometheus.
+/// The reason why a string is not a valid float. The error texts are those of Go's `strconv` and of Prometheus.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FloatError {
     #[error("unsupported character in float")]
@@ -113,7 +113,7 @@ pub enum FloatError {
     Range(String),
 }
 
-/// What is wrong with a value in braces.
+/// An error in a composite value, which is written in braces.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CompositeError {
     #[error("composite value is not well formed")]
@@ -132,7 +132,7 @@ pub enum CompositeError {
     NoInfiniteBucket,
 }
 
-/// As Go's `%q` of a byte string: invalid UTF-8 as `\xff`. Long strings are cut short.
+/// Formats bytes like Go's `%q`, with invalid UTF-8 as `\xff`. Long strings are truncated.
 pub(super) fn quote_bytes(bytes: &[u8]) -> String {
     let (bytes, is_cut) = match bytes.get(..EXCERPT_BYTES_MAX) {
         Some(head) if bytes.len() > EXCERPT_BYTES_MAX => (head, true),
@@ -153,7 +153,7 @@ pub(super) fn quote_bytes(bytes: &[u8]) -> String {
     out
 }
 
-/// As Go's `%s` of a byte string, cut short.
+/// Formats bytes like Go's `%s`. Long strings are truncated.
 pub(super) fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(&bytes[..bytes.len().min(EXCERPT_BYTES_MAX)]).into_owned()
 }

@@ -1,10 +1,10 @@
-//! The short way through ordinary lines: one pass that finds the end of a series and reads a plain number, or the parts of
-//! a HELP or TYPE line.
+//! The fast path for ordinary lines: a single pass that finds the end of the series and reads a plain number, or that
+//! splits a HELP or TYPE line.
 //!
-//! Does not look into labels, so the series text is checked only when someone asks for its labels. Answers nothing for
-//! any line that is not perfectly ordinary; [`super::line`] then reads it strictly.
+//! It does not parse labels, so the series text is validated only when its labels are requested. It returns `None` for
+//! any line that is not entirely ordinary, and [`super::line`] then parses that line strictly.
 //!
-//! Invariant: where the strict way takes a line too, both find the same.
+//! Invariant: if the strict parser also accepts a line, both give the same result.
 
 use std::ops::Range;
 
@@ -18,7 +18,7 @@ pub(super) struct Sample {
     pub series: Range<usize>,
     pub value: f64,
     pub ts: Option<TimestampMs>,
-    /// Where the next line starts.
+    /// The offset of the next line.
     pub end: usize,
 }
 
@@ -26,13 +26,13 @@ pub(super) struct Sample {
 pub(super) struct Metadata<'a> {
     pub is_help: bool,
     pub family: &'a str,
-    /// Not blank; escapes are not undone.
+    /// The rest of the line, still escaped. Never blank.
     pub text: &'a str,
-    /// Where the next line starts.
+    /// The offset of the next line.
     pub end: usize,
 }
 
-/// Which bytes go on with a metric name.
+/// Lookup table of the bytes that can continue a metric name.
 const NAME_BYTES: [bool; 256] = {
     let mut table = [false; 256];
     let mut byte = 0;
@@ -44,7 +44,7 @@ const NAME_BYTES: [bool; 256] = {
     table
 };
 
-/// Reads the line that starts at `start`; `None` when it takes the strict way.
+/// Parses the sample line at `start`. Returns `None` if it needs the strict parser.
 #[inline]
 pub(super) fn sample(body: &[u8], start: usize, dialect: Dialect) -> Option<Sample> {
     debug_assert!((0..=255).all(|byte| NAME_BYTES[usize::from(byte)] == is_name_byte(byte)));
@@ -66,7 +66,8 @@ pub(super) fn sample(body: &[u8], start: usize, dialect: Dialect) -> Option<Samp
     Some(Sample { series: start..series_end, value, ts, end })
 }
 
-/// Reads the line that starts at `start`: `# HELP` or `# TYPE`, a legacy name and something after it, one space between each.
+/// Parses the line at `start` if it consists of `# HELP` or `# TYPE`, a legacy name and some text, separated by single
+/// spaces.
 pub(super) fn metadata(body: &[u8], start: usize) -> Option<Metadata<'_>> {
     let line = body.get(start..)?;
     let is_help = line.starts_with(b"# HELP ");
@@ -88,7 +89,7 @@ fn name_length(bytes: &[u8]) -> usize {
     bytes.iter().position(|byte| !NAME_BYTES[usize::from(*byte)]).unwrap_or(bytes.len())
 }
 
-/// The position after the closing brace. Only strings are told from the rest.
+/// Returns the position after the closing brace. Quoted strings are the only syntax that is recognized.
 #[inline]
 fn labels_end(body: &[u8], mut at: usize) -> Option<usize> {
     loop {
@@ -101,7 +102,7 @@ fn labels_end(body: &[u8], mut at: usize) -> Option<usize> {
     }
 }
 
-/// The position after the closing quote of a string without newlines.
+/// Returns the position after the closing quote, or `None` if the string contains a newline.
 #[inline]
 fn string_end(body: &[u8], mut at: usize) -> Option<usize> {
     loop {
@@ -115,7 +116,7 @@ fn string_end(body: &[u8], mut at: usize) -> Option<usize> {
     }
 }
 
-/// Blanks that may stand before a brace: none in OpenMetrics.
+/// Skips the blanks before a brace. OpenMetrics allows none.
 #[inline]
 fn skip_blanks(body: &[u8], mut at: usize, dialect: Dialect) -> usize {
     while dialect == Dialect::Text && matches!(body.get(at), Some(b' ' | b'\t')) {
@@ -124,7 +125,7 @@ fn skip_blanks(body: &[u8], mut at: usize, dialect: Dialect) -> usize {
     at
 }
 
-/// Exactly one space in OpenMetrics, one or more blanks in the text format.
+/// Skips a separator: exactly one space in OpenMetrics, or one or more blanks in the text format.
 #[inline]
 fn skip_one_or_more(body: &[u8], at: usize, dialect: Dialect) -> Option<usize> {
     match (body.get(at)?, dialect) {
@@ -134,7 +135,7 @@ fn skip_one_or_more(body: &[u8], at: usize, dialect: Dialect) -> Option<usize> {
     }
 }
 
-/// What follows the value: the end of the line, or a timestamp before it.
+/// Parses the optional timestamp and the newline that follow the value.
 #[inline]
 fn timestamp(body: &[u8], at: usize, dialect: Dialect) -> Option<(Option<TimestampMs>, usize)> {
     if body.get(at) == Some(&b'\n') {

@@ -1,21 +1,21 @@
-//! Tokens of the two text formats.
+//! The lexer for the two text formats.
 //!
-//! Follows Prometheus' lexers state by state, so that errors name the same token and the same piece of the line. Leaves
-//! the order of tokens to [`super::line`].
+//! It mirrors Prometheus' lexers state by state, so that errors name the same token and quote the same part of the
+//! line. The grammar is left to [`super::line`].
 
 use super::error::{ParseErrorKind, quote_bytes};
 use super::token::Token;
 
-/// Which text format is read.
+/// The text format being parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
-    /// Prometheus text 0.0.4 and 1.0.0: blanks between tokens, comments, a missing last newline is added.
+    /// Prometheus text 0.0.4 and 1.0.0. Allows blanks between tokens and comments. A missing final newline is implied.
     Text,
-    /// OpenMetrics 1.0: single spaces, no comments, ends with `# EOF`.
+    /// OpenMetrics 1.0. Requires single spaces, allows no comments, and ends with `# EOF`.
     OpenMetrics,
 }
 
-/// What the lexer expects next.
+/// The lexer state, named after the input that is expected next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Init,
@@ -26,20 +26,20 @@ enum State {
     Value,
     Timestamp,
     Exemplar,
-    /// A label value or the exemplar's own value, depending on the token before.
+    /// A label value or the exemplar's own value, depending on the previous token.
     ExemplarValue,
     ExemplarTimestamp,
 }
 
-/// Cuts a body into tokens.
+/// Splits a body into tokens.
 #[derive(Clone, Debug)]
 pub(super) struct Lexer<'a> {
     body: &'a [u8],
     pub dialect: Dialect,
     state: State,
-    /// Start of the last token.
+    /// The start offset of the last token.
     pub start: usize,
-    /// Where the next token starts; after [`Token::Invalid`] the byte that does not fit.
+    /// The start offset of the next token. After [`Token::Invalid`], the offset of the offending byte.
     pub pos: usize,
 }
 
@@ -56,12 +56,12 @@ fn is_blank(byte: u8) -> bool {
 }
 
 impl<'a> Lexer<'a> {
-    /// Starts at a line's beginning.
+    /// Creates a lexer at `pos`, which must be the start of a line.
     pub(super) fn new(body: &'a [u8], dialect: Dialect, pos: usize) -> Self {
         Self { body, dialect, state: State::Init, start: pos, pos }
     }
 
-    /// The bytes of the last token.
+    /// Returns the bytes of the last token.
     pub(super) fn token(&self) -> &'a [u8] {
         &self.body[self.start.min(self.body.len())..self.pos.min(self.body.len())]
     }
@@ -70,7 +70,7 @@ impl<'a> Lexer<'a> {
         self.body
     }
 
-    /// Length with the newline that the text format adds at the end.
+    /// Returns the body length, including the implied final newline of the text format.
     fn len(&self) -> usize {
         self.body.len() + usize::from(self.dialect == Dialect::Text)
     }
@@ -82,7 +82,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// The piece of the body from `start` to `end`, quoted for an error.
+    /// Returns the body from `start` to `end`, quoted for an error message.
     pub(super) fn excerpt(&self, start: usize, end: usize) -> String {
         let end = end.min(self.len());
         let mut bytes = self.body[start.min(self.body.len())..end.min(self.body.len())].to_vec();
@@ -92,7 +92,7 @@ impl<'a> Lexer<'a> {
         quote_bytes(&bytes)
     }
 
-    /// The error that `token` came instead of what was expected, in an entry that began at `entry`.
+    /// Builds the error for an unexpected `token` in the entry that starts at `entry`.
     pub(super) fn unexpected(&self, expected: &'static str, token: Token, entry: usize) -> ParseErrorKind {
         let end = self.pos + 1;
         ParseErrorKind::Unexpected {
@@ -103,7 +103,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// Lets another exemplar follow the one that was just read, as OpenMetrics 2.0 does.
+    /// Allows another exemplar after the one that was just read, as OpenMetrics 2.0 does.
     pub(super) fn expect_exemplar(&mut self) {
         self.state = State::Timestamp;
     }
@@ -141,7 +141,7 @@ impl<'a> Lexer<'a> {
         token
     }
 
-    /// Passes over bytes of the body that satisfy a condition, returns whether there were any.
+    /// Consumes bytes while `accept` holds, and returns whether there were any.
     fn take_while(&mut self, accept: impl Fn(u8) -> bool) -> bool {
         let rest = &self.body[self.pos.min(self.body.len())..];
         let taken = rest.iter().take_while(|byte| accept(**byte)).count();
@@ -149,7 +149,7 @@ impl<'a> Lexer<'a> {
         taken > 0
     }
 
-    /// Passes over the rest of the line.
+    /// Consumes the rest of the line, excluding the newline.
     fn take_line(&mut self) {
         let rest = &self.body[self.pos.min(self.body.len())..];
         self.pos += memchr::memchr(b'\n', rest).unwrap_or(rest.len());
@@ -180,7 +180,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// `# HELP `, `# TYPE ` or any other line that begins with `#`.
+    /// Lexes `# HELP `, `# TYPE `, or any other line that starts with `#`.
     fn text_comment(&mut self) -> Token {
         self.pos += 1;
         if self.take_while(is_blank) {
@@ -230,7 +230,7 @@ impl<'a> Lexer<'a> {
         Token::MetricName
     }
 
-    /// The rest of the line; nothing when it is blank.
+    /// Lexes the rest of the line. The token is empty if the rest is blank.
     fn text_meta_text(&mut self) -> Token {
         self.take_line();
         if self.token().iter().all(|byte| is_blank(*byte)) {
@@ -240,7 +240,7 @@ impl<'a> Lexer<'a> {
         Token::Text
     }
 
-    /// A space and the rest of the line with its newline.
+    /// Lexes a space and the rest of the line, including the newline.
     fn openmetrics_meta_text(&mut self, byte: u8) -> Token {
         if byte != b' ' {
             return Token::Invalid;
@@ -268,7 +268,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// A string in double quotes; a backslash takes the next byte along, whatever it is.
+    /// Lexes a double-quoted string. A backslash escapes any following byte except a newline.
     fn string(&mut self, byte: u8, token: Token, next: State) -> Token {
         if byte != b'"' {
             return Token::Invalid;
@@ -306,7 +306,7 @@ impl<'a> Lexer<'a> {
         if self.take_while(|byte| byte.is_ascii_digit()) { Token::Timestamp } else { Token::Invalid }
     }
 
-    /// A space and a word; the word is the token's bytes without the first.
+    /// Lexes a space followed by a word. The token includes the leading space.
     fn spaced_word(&mut self, byte: u8, token: Token, next: State) -> Token {
         if byte != b' ' {
             return Token::Invalid;
@@ -319,7 +319,7 @@ impl<'a> Lexer<'a> {
         token
     }
 
-    /// A timestamp, or ` # {`, which opens an exemplar.
+    /// Lexes a timestamp, or the ` # {` that opens an exemplar.
     fn openmetrics_timestamp(&mut self, byte: u8) -> Token {
         if self.body[self.pos..].starts_with(b" # ") {
             self.pos += 3;

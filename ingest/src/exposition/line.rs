@@ -1,6 +1,6 @@
-//! One entry of a text format, read strictly: the order of tokens, and what may not be combined.
+//! The strict parser for one entry of a text format. It checks the order of tokens and rejects invalid combinations.
 //!
-//! Leaves the meaning of labels to [`super::series`]. Everything is kept as places in the body; nothing is copied.
+//! The meaning of labels is left to [`super::series`]. All results are ranges in the body, so nothing is copied.
 
 use std::ops::Range;
 
@@ -12,15 +12,15 @@ use super::lexer::{Dialect, Lexer};
 use super::token::Token;
 use super::value;
 
-/// Where a label's name and value stand, without their quotes and with their escapes.
+/// The positions of a label's name and value, excluding quotes and still escaped.
 #[derive(Clone, Debug)]
 pub(super) struct LabelSpan {
     pub name: Range<usize>,
     pub value: Range<usize>,
 }
 
-/// The labels of a series or exemplar. What is beyond [`LabelLimits::CEILING`] is counted and not kept, because a label of five
-/// bytes takes 32 here.
+/// The labels of a series or exemplar. Labels beyond [`LabelLimits::CEILING`] are counted but not stored, because a
+/// 5-byte label takes 32 bytes here.
 #[derive(Debug, Default)]
 pub(super) struct LabelSpans {
     pub spans: Vec<LabelSpan>,
@@ -41,7 +41,7 @@ impl LabelSpans {
     }
 }
 
-/// What kind of entry [`Line::read`] found.
+/// The kind of entry that [`Line::read`] found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Entry {
     Help,
@@ -51,21 +51,22 @@ pub(super) enum Entry {
     Series,
 }
 
-/// The exemplar behind a sample's value.
+/// The exemplar that follows a sample's value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ExemplarValue {
     pub value: f64,
     pub ts: Option<TimestampMs>,
 }
 
-/// The parts of the last entry; which ones are filled depends on its kind. Kept between entries for its buffers.
+/// The parts of the last entry. Its kind determines which fields are set. The struct is reused between entries to keep
+/// its buffers.
 #[derive(Debug, Default)]
 pub(super) struct Line {
-    /// Metadata: the metric family and the rest of the line.
+    /// For metadata entries: the metric family, and in `text` the rest of the line.
     pub family: Range<usize>,
     pub text: Range<usize>,
     pub metric_type: MetricType,
-    /// Series: the text up to the end of the labels, and its parts.
+    /// For series entries: the text up to the end of the labels. The following fields hold the parsed parts.
     pub series: Range<usize>,
     pub name: Option<Range<usize>>,
     pub labels: LabelSpans,
@@ -73,14 +74,14 @@ pub(super) struct Line {
     pub ts: Option<TimestampMs>,
     pub exemplar: Option<ExemplarValue>,
     pub exemplar_labels: LabelSpans,
-    /// Where the entry starts, for errors.
+    /// The start offset of the entry, for error messages.
     start: usize,
 }
 
 type Result<T> = std::result::Result<T, ParseErrorKind>;
 
 impl Line {
-    /// Reads the next entry; `None` at the regular end of the body.
+    /// Reads the next entry. Returns `None` at the regular end of the body.
     pub(super) fn read(&mut self, lexer: &mut Lexer<'_>) -> Result<Option<Entry>> {
         loop {
             self.start = lexer.pos;
@@ -113,7 +114,8 @@ impl Line {
         self.read_series_after(lexer, first, entry).map(drop)
     }
 
-    /// As [`Self::read_series`] when the first token was read, in an entry that starts at `entry`. Returns the token behind the series.
+    /// Like [`Self::read_series`], when the first token of the entry at `entry` has already been read. Returns the
+    /// token after the series.
     pub(super) fn read_series_after(&mut self, lexer: &mut Lexer<'_>, first: Token, entry: usize) -> Result<Token> {
         self.start = entry;
         self.series_after(lexer, first)
@@ -126,7 +128,7 @@ impl Line {
         }
     }
 
-    /// Finds the family and the text of a metadata line whose keyword was read.
+    /// Locates the family name and text of a metadata line whose keyword has been read.
     pub(super) fn read_metadata(&mut self, lexer: &mut Lexer<'_>, keyword: Token, entry: usize) -> Result<()> {
         self.start = entry;
         let token = lexer.next();
@@ -142,13 +144,13 @@ impl Line {
         if lexer.next() != Token::Text {
             return Err(ParseErrorKind::NoText(keyword.as_str()));
         }
-        // The blank after the name is no part of the text, nor is OpenMetrics' newline.
+        // The text excludes the blank after the name and, in OpenMetrics, the newline.
         let end = lexer.pos - usize::from(lexer.dialect == Dialect::OpenMetrics);
         self.text = (lexer.start + 1).min(end)..end;
         Ok(())
     }
 
-    /// Reads the type that the text of a metadata line names, or checks that of its help.
+    /// Parses the type of a TYPE line, or checks that the text of a HELP line is valid UTF-8.
     pub(super) fn read_text(&mut self, lexer: &Lexer<'_>, keyword: Token) -> Result<()> {
         let bytes = &lexer.body()[self.text.clone()];
         let text = std::str::from_utf8(bytes).ok();
@@ -188,7 +190,7 @@ impl Line {
         Err(ParseErrorKind::Unit { unit: quote_bytes(unit), metric: quote_bytes(family) })
     }
 
-    /// The series whose first token was just read. Returns the token after it.
+    /// Parses the series whose first token was just read, and returns the token after it.
     fn series_after(&mut self, lexer: &mut Lexer<'_>, first: Token) -> Result<Token> {
         self.labels.clear();
         self.exemplar = None;
@@ -216,7 +218,7 @@ impl Line {
         }
     }
 
-    /// What stands between the braces of a series, the closing one included. A quoted string alone is the metric name.
+    /// Parses the labels of a series, including the closing brace. A quoted string without a value is the metric name.
     fn labels(&mut self, lexer: &mut Lexer<'_>) -> Result<()> {
         let mut token = lexer.next();
         loop {
@@ -277,7 +279,7 @@ impl Line {
         }
     }
 
-    /// The float that the last token is, without OpenMetrics' leading space.
+    /// Parses the last token as a float, ignoring the leading space in OpenMetrics.
     pub(super) fn float(&self, lexer: &Lexer<'_>) -> Result<f64> {
         match lexer.dialect {
             Dialect::Text => self.float_of(lexer.token(), lexer),
@@ -285,13 +287,13 @@ impl Line {
         }
     }
 
-    /// The float that a part of the last token is.
+    /// Parses `word`, a part of the last token, as a float.
     pub(super) fn float_of(&self, word: &[u8], lexer: &Lexer<'_>) -> Result<f64> {
         value::parse(word)
             .map_err(|reason| ParseErrorKind::Float { reason, line: lexer.excerpt(self.start, lexer.pos) })
     }
 
-    /// Milliseconds, digits only.
+    /// Parses an optional timestamp in milliseconds, which consists only of digits.
     fn text_timestamp(&mut self, lexer: &mut Lexer<'_>) -> Result<()> {
         match lexer.next() {
             Token::Linebreak => Ok(()),
@@ -308,7 +310,7 @@ impl Line {
         }
     }
 
-    /// Seconds as a float, then perhaps an exemplar.
+    /// Parses an optional timestamp in float seconds, followed by an optional exemplar.
     fn openmetrics_timestamp(&mut self, lexer: &mut Lexer<'_>) -> Result<()> {
         match lexer.next() {
             Token::Eof => Err(ParseErrorKind::NoEof),
@@ -348,7 +350,7 @@ impl Line {
     }
 }
 
-/// `=` and the value of a label whose name was read; `token` is the one after the name.
+/// Parses the `=` and the value of a label. `token` is the token after the label name.
 fn label_value(lexer: &mut Lexer<'_>, token: Token, entry: usize) -> Result<Range<usize>> {
     if token != Token::Equal {
         return Err(lexer.unexpected("expected equal", token, entry));
@@ -363,7 +365,7 @@ fn label_value(lexer: &mut Lexer<'_>, token: Token, entry: usize) -> Result<Rang
     Ok(lexer.start + 1..lexer.pos - 1)
 }
 
-/// The first token of the next label or the closing brace. The text format does without the comma.
+/// Returns the first token of the next label, or the closing brace. The comma is optional in the text format.
 fn after_label(lexer: &mut Lexer<'_>, entry: usize) -> Result<Token> {
     match lexer.next() {
         Token::Comma => Ok(lexer.next()),
@@ -372,13 +374,14 @@ fn after_label(lexer: &mut Lexer<'_>, entry: usize) -> Result<Token> {
     }
 }
 
-/// The place of the last token without its quotes.
+/// Returns the range of the last token, excluding its quotes.
 fn unquoted(lexer: &Lexer<'_>) -> Range<usize> {
     let quotes = usize::from(lexer.token().first() == Some(&b'"'));
     lexer.start + quotes..lexer.pos - quotes
 }
 
-/// Seconds to milliseconds as Go's `int64(ts * 1000)`; what is no point in time is returned as its name.
+/// Converts seconds to milliseconds like Go's `int64(ts * 1000)`. For NaN and infinities, the error is the name of the
+/// value.
 pub(super) fn milliseconds(seconds: f64) -> std::result::Result<TimestampMs, &'static str> {
     match seconds {
         s if s.is_nan() => Err("NaN"),
@@ -388,12 +391,12 @@ pub(super) fn milliseconds(seconds: f64) -> std::result::Result<TimestampMs, &'s
     }
 }
 
-/// Whether `family` ends with `_unit`.
+/// Returns whether `family` ends with an underscore followed by `unit`.
 pub(super) fn is_unit_suffix(family: &[u8], unit: &[u8]) -> bool {
     family.strip_suffix(unit).is_some_and(|stem| stem.last() == Some(&b'_'))
 }
 
-/// The type that a TYPE line of a dialect may name.
+/// Parses the type name of a TYPE line. Returns `None` if the dialect has no such type.
 pub(super) fn metric_type(word: &str, dialect: Dialect) -> Option<MetricType> {
     let metric_type = MetricType::parse(word)?;
     let is_known = match dialect {

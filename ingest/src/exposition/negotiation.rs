@@ -1,11 +1,11 @@
-//! Which exposition format a target is asked for, and which one it answered with.
+//! Content negotiation: builds the Accept header of a scrape and determines the format of the response.
 
 use pharos_config::scrape_protocol::{EscapingScheme, ScrapeProtocol};
 
-/// Number of protocols there are; weights in the Accept header start one above.
+/// The number of scrape protocols. The weights in the Accept header start one above it.
 const PROTOCOLS: usize = 6;
 
-/// The media type with the parameters that name the format.
+/// Returns the media type of a protocol, with the parameters that identify the format.
 fn media_type(protocol: ScrapeProtocol) -> &'static str {
     match protocol {
         ScrapeProtocol::PrometheusProto => {
@@ -19,7 +19,7 @@ fn media_type(protocol: ScrapeProtocol) -> &'static str {
     }
 }
 
-/// Whether targets that speak it understand the `escaping` parameter.
+/// Returns whether the protocol supports the `escaping` parameter.
 fn has_escaping(protocol: ScrapeProtocol) -> bool {
     matches!(
         protocol,
@@ -29,7 +29,7 @@ fn has_escaping(protocol: ScrapeProtocol) -> bool {
     )
 }
 
-/// The Accept header for `scrape_protocols`, most wanted first.
+/// Builds the Accept header for `scrape_protocols`, which is in order of preference.
 pub fn accept_header(protocols: &[ScrapeProtocol], escaping: EscapingScheme) -> String {
     let mut header = String::new();
     let mut weight = PROTOCOLS + 1;
@@ -46,7 +46,7 @@ pub fn accept_header(protocols: &[ScrapeProtocol], escaping: EscapingScheme) -> 
     header
 }
 
-/// A syntax that [`super::Parser`] reads. The text format has one parser for its versions 0.0.4 and 1.0.0.
+/// A format that [`super::Parser`] reads. Versions 0.0.4 and 1.0.0 of the text format share one parser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Format {
     Text,
@@ -55,7 +55,7 @@ pub enum Format {
     Protobuf,
 }
 
-/// Why a Content-Type gives no format of its own. Texts are Prometheus'.
+/// The reason why a Content-Type does not select a format. The error texts are those of Prometheus.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
     #[error(
@@ -76,8 +76,7 @@ pub enum FormatError {
     OpenMetrics2(String),
 }
 
-/// The format to parse with, and whether it is the fallback because the target's own header is of no use (worth a
-/// warning to the operator).
+/// The format to parse with, and whether it is the fallback for an unusable Content-Type, which warrants a warning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Negotiated {
     pub format: Format,
@@ -97,8 +96,8 @@ impl From<ScrapeProtocol> for Format {
 }
 
 impl Format {
-    /// Reads the Content-Type of an answer; `None` is a missing header. OpenMetrics 2.0 is an
-    /// experiment, and refused unless somebody wants it.
+    /// Determines the format from a response's Content-Type, which is `None` if the header is missing. OpenMetrics 2.0
+    /// is experimental and is rejected unless `wants_openmetrics2` is set.
     pub fn from_content_type(
         content_type: Option<&str>,
         fallback: Option<ScrapeProtocol>,
@@ -136,8 +135,8 @@ impl Format {
     }
 }
 
-/// The lower-case media type and the parameters of a Content-Type that is well formed, as Go's `mime.ParseMediaType` has it. Values keep
-/// their escapes.
+/// Parses a Content-Type into its lower-case media type and its parameters, like Go's `mime.ParseMediaType`. Parameter
+/// values are not unescaped.
 fn parse_content_type(content_type: &str) -> Option<(String, Vec<(String, &str)>)> {
     let mut parts = split_parameters(content_type);
     let media_type = parts.next()?.trim().to_ascii_lowercase();
@@ -154,7 +153,7 @@ fn parse_content_type(content_type: &str) -> Option<(String, Vec<(String, &str)>
         let quoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
         let value = quoted.or_else(|| is_token(value).then_some(value))?;
         match parameters.iter().find(|(known, _)| *known == name) {
-            // Proxies in between add what is there already.
+            // Tolerate exact duplicates, which proxies may add.
             Some((_, known)) if *known == value => {}
             None if is_token(&name) => parameters.push((name, value)),
             _ => return None,
@@ -174,7 +173,7 @@ fn split_parameters(header: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// RFC 9110's `token`.
+/// Returns whether `text` is a `token` as defined in RFC 9110.
 fn is_token(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&b))
 }

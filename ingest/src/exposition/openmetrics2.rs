@@ -1,7 +1,8 @@
-//! OpenMetrics 2.0 as Prometheus 3.16 reads it, where it is an experiment.
+//! The OpenMetrics 2.0 parser. It follows Prometheus 3.16, where the format is experimental.
 //!
-//! Names, labels and metadata are written as in 1.0. What differs stands behind a series: histograms and summaries have all of
-//! their values in one line ([`composite`]), start timestamps stand beside their samples, and a sample may have several exemplars.
+//! Names, labels and metadata are written as in 1.0. The differences come after the series: a histogram or summary has
+//! all of its values on one line ([`composite`]), the start timestamp is on the sample's line, and a sample may have
+//! several exemplars.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -26,32 +27,33 @@ mod composite;
 
 use composite::{HistogramSeries, Point};
 
-/// Stands between the parts of a series key: no text has it.
+/// Separates the parts of a series key. It cannot occur in valid UTF-8.
 const KEY_SEPARATOR: u8 = 0xff;
-/// All that a series says at one time.
+/// The point that stands for the whole line, with no name suffix and no bound.
 const WHOLE: Point = Point { suffix: "", bound: None, value: 0.0 };
 
 #[derive(Debug)]
 pub(super) struct Parser<'a> {
     body: &'a [u8],
     pos: usize,
-    /// The end of the body was reached, or an error.
+    /// Whether the parser has reached the end of the body or an error.
     is_done: bool,
     forms: HistogramConversion,
-    /// Whether series get their metadata as labels.
+    /// Whether the type and unit are added to series as labels.
     labels_metadata: bool,
-    /// The family that type and unit are of. Any other one has neither until it says so.
+    /// The family that `metric_type` and `unit` belong to. Any other family has neither until it declares them.
     family: &'a [u8],
     metric_type: MetricType,
     unit: &'a [u8],
-    /// Where the parts of the last line stand.
+    /// The positions of the parts of the last line.
     line: Line,
     ts: Option<TimestampMs>,
     start: Option<TimestampMs>,
     exemplars: Vec<ExemplarSpans>,
-    /// Places of points that are buckets, each with that of an exemplar that was counted there first.
+    /// Pairs of a bucket's index among the points and the index of an exemplar that falls into that bucket.
     in_buckets: BTreeSet<(usize, usize)>,
-    /// What of the last line is still to be told: the native histogram, then the points from `next_point` on.
+    /// The samples of the last line that have not been emitted yet: the native histogram first, then the points from
+    /// `next_point` on.
     pending: HistogramSeries,
     next_point: usize,
     key: Vec<u8>,
@@ -119,7 +121,8 @@ impl<'a> Parser<'a> {
         Ok(Some(Event::Sample(self.sample())))
     }
 
-    /// Reads a line: the keyword of its metadata, or [`Token::Value`] where [`Self::pending`] has its samples. `None` at the regular end.
+    /// Reads one line. Returns the keyword of a metadata line, [`Token::Value`] for a series whose samples are then in
+    /// [`Self::pending`], or `None` at the regular end of the body.
     fn read_entry(&mut self, lexer: &mut Lexer<'a>) -> Result<Option<Token>> {
         let entry = lexer.pos;
         match lexer.next() {
@@ -166,7 +169,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Forgets type and unit where another family begins.
+    /// Resets the type and unit if `family` differs from the current one.
     fn enter(&mut self, family: &'a [u8]) {
         if family != self.family {
             (self.family, self.metric_type, self.unit) = (family, MetricType::Unknown, &[]);
@@ -177,7 +180,7 @@ impl<'a> Parser<'a> {
         let token = self.line.read_series_after(lexer, first, entry)?;
         let name = self.line.name.clone().expect("a series without a name is refused when it is read");
         let text = &self.body[self.line.series.clone()];
-        // Between braces, the name comes first.
+        // A metric name inside the braces must come first.
         if text.starts_with(b"{") && name.start != self.line.series.start + 2 {
             return Err(ParseErrorKind::Names(lossy(text)));
         }
@@ -212,13 +215,13 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Whether the metric type has such values.
+    /// Returns whether `value` is valid for the current metric type.
     fn fits(&self, value: f64) -> bool {
         match self.metric_type {
             MetricType::Histogram | MetricType::GaugeHistogram | MetricType::Summary => false,
             MetricType::Counter => !value.is_nan(),
             MetricType::Info => value == 1.0,
-            // The label of the family's name says which state it is.
+            // The label that is named after the family identifies the state.
             MetricType::StateSet => {
                 let mut names = self.line.labels.spans.iter().map(|span| &self.body[span.name.clone()]);
                 (value == 0.0 || value == 1.0) && names.any(|name| name == self.family)
@@ -232,7 +235,7 @@ impl<'a> Parser<'a> {
         ParseErrorKind::ValueOfType { metric_type: self.metric_type, series }
     }
 
-    /// Timestamp, start timestamp and exemplars, each of which may be missing.
+    /// Parses the timestamp, the start timestamp and the exemplars, all of which are optional.
     fn read_rest(&mut self, lexer: &mut Lexer<'a>, entry: usize) -> Result<()> {
         (self.ts, self.start) = (None, None);
         self.exemplars.clear();
@@ -279,7 +282,8 @@ impl<'a> Parser<'a> {
         Ok(ExemplarSpans { labels: std::mem::take(&mut self.line.exemplar_labels), value, ts })
     }
 
-    /// An exemplar was counted first in the bucket with the least bound that is not below it; one that is no number, in the last.
+    /// Assigns each exemplar to the first bucket whose upper bound is not below its value. A NaN exemplar goes to the
+    /// last bucket.
     fn find_buckets(&mut self) {
         let points = &self.pending.points;
         let place_of = |value: f64| {
@@ -307,13 +311,13 @@ impl<'a> Parser<'a> {
         Event::Histogram(Box::new(Histogram { sample: self.sample(), histogram }))
     }
 
-    /// What was told last. Before the first of its points that is the native histogram.
+    /// Returns the most recently emitted point. Before the first point, this is the native histogram.
     fn point(&self) -> Point {
         let last = self.next_point.checked_sub(1);
         last.map_or(WHOLE, |last| self.pending.points[last])
     }
 
-    /// The sample that [`Self::point`] is.
+    /// Builds the sample for [`Self::point`].
     fn sample(&mut self) -> Sample<'_> {
         let point = self.point();
         let has_key = self.labels_metadata || !point.suffix.is_empty() || point.bound.is_some();
@@ -332,7 +336,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The series' text and what tells its samples apart.
+    /// Builds the series key from the series text and the parts that distinguish the line's samples.
     fn set_key(&mut self, point: Point) {
         self.key.clear();
         self.key.extend_from_slice(&self.body[self.line.series.clone()]);
@@ -349,7 +353,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Those of a classic histogram belong to its buckets.
+    /// Returns the exemplars of a point. The exemplars of a classic histogram belong to its buckets.
     fn exemplars_of(&self, point: Point) -> Box<[Exemplar<'_>]> {
         let open = |at: usize| {
             let place = &self.exemplars[at];
@@ -367,7 +371,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// The labels of the sample that the parser told last. It does not move on while it is borrowed here.
+/// The labels of the most recently emitted sample. The borrow keeps the parser from advancing.
 #[derive(Debug)]
 pub(super) struct SeriesLabels<'p> {
     parser: &'p Parser<'p>,

@@ -1,7 +1,7 @@
-//! Delimited `io.prometheus.client.MetricFamily` messages as the samples that a text format would have.
+//! Parses delimited `io.prometheus.client.MetricFamily` messages into the samples that a text format would have.
 //!
-//! Leaves the fields of one metric to [`metric`]. A sample's series bytes are the series name, the byte 0xff (which no
-//! name has), the label fields as they were sent and the bits of the bucket bound or quantile.
+//! The fields of a single metric are left to [`metric`]. A sample's series key consists of the series name, the byte
+//! 0xff (which no name contains), the label fields as they were sent, and the bits of the bucket bound or quantile.
 
 use std::borrow::Cow;
 
@@ -23,10 +23,10 @@ mod metric;
 
 use metric::{ExemplarPosition, Kind, Metric, PointValue, SeriesKind};
 
-/// Ends the name in a series key.
+/// Terminates the name in a series key.
 const KEY_SEPARATOR: u8 = 0xff;
 
-/// What precedes the samples of a family, in the order in which it is told.
+/// The stages of a family, in the order in which their events are emitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     Help,
@@ -42,7 +42,7 @@ struct Family<'a> {
     help: &'a str,
     unit: Cow<'a, str>,
     kind: Kind,
-    /// The rest of the family's message; metrics are found in it.
+    /// The unread remainder of the family's message, which contains its metrics.
     rest: Reader<'a>,
     stage: Stage,
 }
@@ -54,13 +54,13 @@ pub(super) struct Parser<'a> {
     families: Reader<'a>,
     family: Option<Family<'a>>,
     metric: Metric<'a>,
-    /// The next of the metric's points.
+    /// The index of the metric's next point.
     next_point: usize,
     key: Vec<u8>,
     native_only: usize,
-    /// The histogram of the point that the parser stands on, if it is a native one.
+    /// The native histogram of the current point, if it has one.
     native: Option<Native>,
-    /// Whether series get their metadata as labels.
+    /// Whether the type and unit are added to series as labels.
     labels_metadata: bool,
 }
 
@@ -101,7 +101,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Moves to the next thing to tell; for a sample `metric` and `next_point` then stand on it.
+    /// Advances to the next event. For a sample, `metric` and `next_point` then identify it.
     fn advance(&mut self) -> Result<Option<Stage>, ParseErrorKind> {
         loop {
             let Some(family) = &mut self.family else {
@@ -144,7 +144,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The sample that [`Self::advance`] stopped at.
+    /// Returns the sample that [`Self::advance`] stopped at.
     fn sample(&mut self) -> Sample<'_> {
         self.set_key();
         self.at_key()
@@ -164,7 +164,7 @@ impl<'a> Parser<'a> {
         self.key = key;
     }
 
-    /// The sample, when its key is made.
+    /// Returns the current sample. `set_key` must have been called for it.
     fn at_key(&self) -> Sample<'_> {
         let (_, point) = self.current();
         Sample {
@@ -178,13 +178,13 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// What [`Self::advance`] stopped at, if it was a sample.
+    /// Returns the family and point of the sample that [`Self::advance`] stopped at.
     fn current(&self) -> (&Family<'a>, &PointValue<'a>) {
         let family = self.family.as_ref().expect("a sample has a family");
         (family, &self.metric.points()[self.next_point - 1])
     }
 
-    /// Where the metric that was read last ends.
+    /// Returns the end position of the most recently read metric.
     fn position(&self) -> Position {
         let rest = self.family.as_ref().map_or(self.families, |family| family.rest);
         Position::Byte(rest.position())
@@ -192,7 +192,7 @@ impl<'a> Parser<'a> {
 }
 
 impl<'a> Family<'a> {
-    /// Reads everything but the metrics; `None` for a family without any.
+    /// Reads all fields except the metrics. Returns `None` for a family without metrics.
     fn read(message: Reader<'a>) -> Result<Option<Self>, ParseErrorKind> {
         let (mut name, mut help, mut unit, mut number, mut has_metrics) = (&b""[..], &b""[..], &b""[..], 0, false);
         let mut fields = message;
@@ -226,12 +226,12 @@ impl<'a> Family<'a> {
             .map_err(|_| ParseErrorKind::Help { metric: quote_bytes(name.as_bytes()), help: lossy(help) })?;
         let kind = Kind::from_number(number)
             .ok_or_else(|| ParseErrorKind::MetricTypeNumber { metric: quote_bytes(name.as_bytes()), number })?;
-        // As in Prometheus, a unit may be anything here: only OpenMetrics text demands that the name ends with it.
+        // As in Prometheus, any unit is accepted here. Only OpenMetrics text requires the name to end with the unit.
         let unit = String::from_utf8_lossy(unit);
         Ok(Some(Self { name, help, unit, kind, rest: message, stage: Stage::Help }))
     }
 
-    /// The next of help, unit and type, while there is one.
+    /// Returns the next metadata stage (help, unit or type), or `None` once all have been emitted.
     fn next_metadata(&mut self) -> Option<Stage> {
         let stage = self.stage;
         self.stage = match stage {
@@ -252,7 +252,7 @@ impl<'a> Family<'a> {
     }
 }
 
-/// The labels of the sample that the parser stands on. It does not move on while it is borrowed here.
+/// The labels of the current sample. The borrow keeps the parser from advancing.
 #[derive(Debug)]
 pub(super) struct MetricLabels<'p> {
     parser: &'p Parser<'p>,
@@ -309,7 +309,8 @@ impl<'p> ExemplarPosition<'p> {
     }
 }
 
-/// The `LabelPair`s of a metric or an exemplar, field 1 in both. Those beyond the limit are counted and not kept.
+/// Reads the `LabelPair`s of a metric or an exemplar, which are field 1 in both. Labels beyond the limit are counted
+/// but not stored.
 fn pairs<'m>(message: &'m [u8], limits: &LabelLimits, metric: &str) -> Result<Vec<Pair<'m>>, ParseErrorKind> {
     let (mut pairs, mut count) = (Vec::new(), 0);
     let mut fields = Reader::new(message);

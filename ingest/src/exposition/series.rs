@@ -1,7 +1,7 @@
-//! The labels of a series text, parsed on demand.
+//! Parses the labels of a series text on demand.
 //!
-//! Writes bucket bounds and quantiles as Prometheus 3 stores them (`le="1"` becomes `le="1.0"`). Leaves the labels of
-//! the target and relabelling to the scrape loop.
+//! Bucket bounds and quantiles are normalized as in Prometheus 3 (`le="1"` becomes `le="1.0"`). Target labels and
+//! relabelling are left to the scrape loop.
 
 use std::borrow::Cow;
 
@@ -21,9 +21,10 @@ pub(super) type Pair<'a> = (Cow<'a, str>, Cow<'a, str>);
 /// The labels of a series as it is exposed.
 #[derive(Clone, Debug, Default)]
 pub struct ExposedLabels {
-    /// Those that have a value.
+    /// The labels with a non-empty value.
     pub labels: LabelSetBuilder,
-    /// Names of those that have none. The series does not have them, but `honor_labels` keeps the target's away for them.
+    /// The names of the labels with an empty value. The series does not have them, but with `honor_labels` they
+    /// suppress the target labels of the same name.
     pub empty: Vec<String>,
 }
 
@@ -33,12 +34,12 @@ impl ExposedLabels {
     }
 }
 
-/// Undoes the escapes of a name or label value: `\"`, `\\` and `\n`; any other backslash stands for itself.
+/// Unescapes `\"`, `\\` and `\n` in a name or label value. Any other backslash is literal.
 pub(super) fn unescape(text: &str) -> Cow<'_, str> {
     unescape_some(text, true)
 }
 
-/// Undoes the escapes of a help text, where quotes are not escaped.
+/// Unescapes a help text, in which quotes are not escaped.
 pub(super) fn unescape_help(text: &str) -> Cow<'_, str> {
     unescape_some(text, false)
 }
@@ -64,7 +65,7 @@ fn unescape_some(text: &str, quotes: bool) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// Bounds of a classic histogram and quantiles of a summary in OpenMetrics' form, whatever the target wrote.
+/// Normalizes the bound of a classic histogram bucket or a summary quantile to the OpenMetrics float format.
 pub(super) fn normalize_bound<'a>(metric_type: MetricType, name: &str, text: Cow<'a, str>) -> Cow<'a, str> {
     let is_bound = match metric_type {
         MetricType::Histogram => name == BUCKET_LABEL,
@@ -77,8 +78,8 @@ pub(super) fn normalize_bound<'a>(metric_type: MetricType, name: &str, text: Cow
     parse_float_checked(&text).map_or(text, |bound| Cow::Owned(format_openmetrics(bound)))
 }
 
-/// Checks the labels of a series, the metric name among them. `text` is the series as the
-/// target wrote it, for errors.
+/// Validates and builds the labels of a series, including the metric name. `text` is the series as exposed, for error
+/// messages.
 pub(super) fn build(
     mut pairs: Vec<Pair<'_>>,
     limits: &LabelLimits,
@@ -95,7 +96,7 @@ pub(super) fn build(
     Ok(ExposedLabels { labels, empty: empty.collect() })
 }
 
-/// As [`build`] for the labels of an exemplar, which has no metric name.
+/// Like [`build`], for the labels of an exemplar, which has no metric name.
 pub(super) fn build_without_name(
     pairs: &mut [Pair<'_>],
     limits: &LabelLimits,

@@ -1,4 +1,4 @@
-//! The parsers as a whole: what they read, what they refuse and in which words, and that they agree with each other.
+//! Tests the parsers as a whole: accepted input, rejected input and its error texts, and agreement between the parsers.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -18,7 +18,7 @@ mod proto;
 
 const LIMITS: LabelLimits = LabelLimits::CEILING;
 
-/// Every entry of a body as one line, the way a person would write it down; an error ends the list.
+/// Formats each entry of a body as one readable line. An error ends the list.
 fn entries(body: &[u8], format: Format) -> Vec<String> {
     entries_with(body, format, HistogramConversion::default())
 }
@@ -82,7 +82,7 @@ fn describe(event: &Event<'_>) -> Result<String, ParseError> {
     })
 }
 
-/// The error of a body that has to have one.
+/// Returns the error of a body that is expected to be invalid.
 fn error(body: &[u8], format: Format) -> String {
     let mut lines = entries(body, format);
     let last = lines.pop().unwrap_or_default();
@@ -351,7 +351,7 @@ fn an_error_knows_its_line_and_ends_the_body() {
     assert!(parser.next().is_ok_and(|event| event.is_none()));
 }
 
-/// A body may have as many of these errors as lines, so none of them may cost a look at what stands before it.
+/// A body can have one such error per line, so computing the position must not scan the preceding text.
 #[test]
 fn an_error_of_labels_alone_knows_its_byte() {
     let mut parser = Parser::new(b"a 1\nb{x=\"1\",x=\"2\"} 2 # {y=\"1\",y=\"2\"} 3\nc 4\n# EOF\n", Format::OpenMetrics);
@@ -409,7 +409,7 @@ fn nan_is_always_the_canonical_one() {
     }
 }
 
-/// The folder of real expositions, unless the test has to be skipped.
+/// Returns the directory of real expositions, or `None` if the test has to be skipped.
 fn scrapes() -> Option<PathBuf> {
     let folder = std::env::var_os("PHAROS_SCRAPES").map(PathBuf::from);
     if folder.is_none() {
@@ -418,7 +418,7 @@ fn scrapes() -> Option<PathBuf> {
     folder
 }
 
-/// All samples of a body; text and protobuf of one target have the same labels.
+/// Returns all samples of a body. The text and protobuf expositions of one target have the same labels.
 fn samples(body: &[u8], format: Format) -> BTreeMap<LabelSet, f64> {
     let mut parser = Parser::new(body, format);
     let mut samples = BTreeMap::new();
@@ -449,7 +449,7 @@ fn text_and_protobuf_of_one_target_are_the_same_series() {
     assert!(text.len() > 200, "{}", text.len());
     let only_text: Vec<_> = text.keys().filter(|labels| !protobuf.contains_key(labels)).collect();
     assert!(only_text.is_empty(), "{only_text:?}");
-    // The text was scraped first, and that request made some series of its own.
+    // The text was scraped first, and that request created some series of its own.
     let of_that_scrape = |labels: &&LabelSet| labels.get("handler") == Some("/metrics");
     let only_protobuf = protobuf.keys().filter(|labels| !text.contains_key(labels));
     assert_eq!(only_protobuf.filter(|labels| !of_that_scrape(labels)).collect::<Vec<_>>(), Vec::<&LabelSet>::new());
@@ -477,7 +477,7 @@ prop_compose! {
     }
 }
 
-/// A series as a text format writes it, names quoted.
+/// Writes a series in the text format, with quoted names.
 fn write_series(labels: &LabelSet, out: &mut String) {
     let escape = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
     write!(out, "{{\"{}\"", escape(labels.metric_name().unwrap())).unwrap();
@@ -489,7 +489,7 @@ fn write_series(labels: &LabelSet, out: &mut String) {
 
 #[test]
 fn quotes_that_end_no_label_fail_when_the_labels_are_read() {
-    // The fast way takes such a line; the error tells the byte.
+    // The fast path accepts this line, so the error has a byte position.
     for format in [Format::Text, Format::OpenMetrics] {
         let last = entries(b"a{b=\"\"\"b=\"\"\"} 0\n", format).pop().unwrap();
         assert!(last.starts_with("byte "), "{last}");
@@ -514,7 +514,7 @@ proptest! {
                 let Some(Event::Sample(sample)) = parser.next().unwrap() else { panic!("too few samples") };
                 prop_assert_eq!(&sample.labels(&LIMITS).unwrap().build(), labels);
                 prop_assert!(sample.value == *value || sample.value.is_nan() && value.is_nan());
-                // OpenMetrics' seconds are a float: the last millisecond may be off, as in Prometheus.
+                // OpenMetrics timestamps are float seconds, so they may be off by one millisecond, as in Prometheus.
                 let off = sample.ts.unwrap_or_default() - ts.unwrap_or_default();
                 prop_assert!(off == 0 || format == Format::OpenMetrics && off.abs() == 1);
             }
@@ -534,7 +534,7 @@ proptest! {
                 prop_assert_eq!(fast.value.to_bits(), strict.value.to_bits());
                 prop_assert_eq!((fast.ts, fast.end), (strict.ts, lexer.pos));
             } else {
-                // What only the fast way takes has to fail as soon as its labels are wanted.
+                // A line that only the fast path accepts must fail as soon as its labels are parsed.
                 let format = if dialect == lexer::Dialect::Text { Format::Text } else { Format::OpenMetrics };
                 let last = entries(body.as_bytes(), format).pop().unwrap();
                 prop_assert!(last.starts_with("byte "), "{}", last);
@@ -556,7 +556,7 @@ proptest! {
                     prop_assert_eq!(fast.text, &body[strict.text.clone()]);
                     prop_assert_eq!(fast.end, lexer.pos);
                 }
-                // Only the dialect knows which types there are.
+                // The fast path does not validate the type name, because that depends on the dialect.
                 _ => prop_assert!(!fast.is_help && line::metric_type(fast.text, dialect).is_none()),
             }
         }

@@ -1,4 +1,5 @@
-//! The parser of both text formats: the short way for ordinary sample lines, the strict way for everything else.
+//! The parser for both text formats. It uses the fast path for ordinary lines and the strict parser for everything
+//! else.
 
 use std::borrow::Cow;
 
@@ -18,14 +19,16 @@ pub(super) struct Parser<'a> {
     body: &'a [u8],
     dialect: Dialect,
     pos: usize,
-    /// The end of the body was reached, or an error.
+    /// Whether the parser has reached the end of the body or an error.
     is_done: bool,
-    /// From the last TYPE line. As in Prometheus it holds until the next one, whatever the family of a sample.
+    /// The type from the last TYPE line. As in Prometheus, it applies until the next TYPE line, regardless of a
+    /// sample's family.
     metric_type: MetricType,
     line: Line,
-    /// Boxed because it is rare.
+    /// Finds start timestamps, if that is enabled. Boxed because it rarely is.
     created: Option<Box<CreatedTimestamps>>,
-    /// Where series get their metadata as labels: the unit of the last UNIT line, which as in Prometheus holds until the next one.
+    /// `Some` if metadata labels are enabled. Holds the unit from the last UNIT line, which as in Prometheus applies
+    /// until the next one.
     unit: Option<String>,
 }
 
@@ -35,7 +38,7 @@ impl<'a> Parser<'a> {
         Self { body, dialect, pos: 0, is_done: false, metric_type, line, created: None, unit: None }
     }
 
-    /// The text format does not say when counters began.
+    /// Enables start timestamps. This has no effect on the Prometheus text format, which has none.
     pub(super) fn read_starts(&mut self) {
         self.created = (self.dialect == Dialect::OpenMetrics).then(Box::default);
     }
@@ -73,7 +76,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// When the counter of the series that begins at `entry` began. The parser stands behind its line.
+    /// Returns the start timestamp of the series at `entry`. The parser must be positioned just after that line.
     #[inline]
     fn start_of(&mut self, entry: usize) -> Option<TimestampMs> {
         let created = self.created.as_mut()?;
@@ -152,7 +155,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The sample that was just read strictly.
+    /// Returns the sample that the strict parser has just read.
     fn sample(&self, start: Option<TimestampMs>) -> Sample<'_> {
         let line = &self.line;
         Sample {
@@ -172,7 +175,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Where the labels of a sample stand. The parser does not move on while it is borrowed here.
+/// The position of a sample's labels. The borrow keeps the parser from advancing.
 #[derive(Debug)]
 pub(super) struct SeriesText<'p> {
     parser: &'p Parser<'p>,
@@ -208,12 +211,12 @@ impl SeriesText<'_> {
     }
 }
 
-/// Where the labels of an exemplar stand.
+/// The position of an exemplar's labels.
 #[derive(Debug)]
 pub(super) struct ExemplarText<'p> {
     pub body: &'p [u8],
     pub labels: &'p LabelSpans,
-    /// For errors.
+    /// The byte offset to report in errors.
     pub at: usize,
 }
 
@@ -235,7 +238,8 @@ pub(super) fn pairs<'p>(body: &'p [u8], labels: &LabelSpans, text: &[u8]) -> Res
     labels.spans.iter().map(pair).collect()
 }
 
-/// A name or value without its escapes. Values were checked when they were read; names of any bytes come this far.
+/// Validates and unescapes a name or value. Values were already validated during parsing, but names can still contain
+/// any bytes.
 pub(super) fn utf8<'p>(bytes: &'p [u8], text: &[u8]) -> Result<Cow<'p, str>, ParseErrorKind> {
     match std::str::from_utf8(bytes) {
         Ok(bytes) => Ok(unescape(bytes)),
@@ -250,7 +254,7 @@ pub(super) fn plain(bytes: &[u8], unescape: impl for<'b> Fn(&'b str) -> Cow<'b, 
     }
 }
 
-/// For the error that ends a body: it counts all lines before it.
+/// Builds an error with a line number. It counts all preceding lines, so it is only for errors that end parsing.
 pub(super) fn at_line(body: &[u8], pos: usize, kind: ParseErrorKind) -> ParseError {
     let before = &body[..pos.min(body.len())];
     ParseError { kind, at: Position::Line(1 + before.iter().filter(|byte| **byte == b'\n').count()) }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A kind of token. Displays as Prometheus' error texts name it.
+/// A kind of token. Displays with the name that Prometheus uses in error texts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Token {
     Invalid,

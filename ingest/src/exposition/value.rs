@@ -1,20 +1,21 @@
-//! Floats of expositions, read as Prometheus reads them.
+//! Parses the floats in expositions as Prometheus does.
 
 use pharos_model::number;
 
 use super::error::{FloatError, quote_bytes};
 
-/// Powers of ten that a double holds exactly.
+/// The powers of ten that an `f64` represents exactly.
 const EXACT_POWERS: [f64; 23] = [
     1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16, 1e17, 1e18, 1e19, 1e20,
     1e21, 1e22,
 ];
-/// Digits that always fit a double's 53 bits.
+/// The number of decimal digits that always fit the 53-bit mantissa of an `f64`.
 const EXACT_DIGITS: usize = 15;
 
-/// Reads a plain decimal at the start of `bytes` and returns it with the number of bytes it takes. Answers only where
-/// a double division or multiplication is exact, which is nearly every value of an exposition; the caller has to check
-/// that the token ends there, and goes to [`parse`] for everything else.
+/// Parses a plain decimal at the start of `bytes`, and returns it with its length in bytes.
+///
+/// Succeeds only if a single `f64` division or multiplication gives the exact result, which holds for nearly all
+/// exposed values. The caller must check that the token ends there, and use [`parse`] for everything else.
 #[inline]
 pub(super) fn short_decimal(bytes: &[u8]) -> Option<(f64, usize)> {
     let is_negative = bytes.first() == Some(&b'-');
@@ -43,7 +44,7 @@ pub(super) fn short_decimal(bytes: &[u8]) -> Option<(f64, usize)> {
     Some((if is_negative { -magnitude } else { magnitude }, at))
 }
 
-/// `+06`, `-5`, `21`: at most three digits.
+/// Parses an exponent of at most three digits, such as `+06`, `-5` or `21`.
 fn short_exponent(bytes: &[u8]) -> Option<(i32, usize)> {
     let is_negative = bytes.first() == Some(&b'-');
     let start = usize::from(is_negative || bytes.first() == Some(&b'+'));
@@ -63,7 +64,7 @@ fn digit_at(bytes: &[u8], at: usize) -> Option<u64> {
     (digit < 10).then_some(u64::from(digit))
 }
 
-/// Reads a whole token: Go's float syntax without hexadecimal floats and underscores. NaN is the canonical one.
+/// Parses a whole token with Go's float syntax, excluding hexadecimal floats and underscores. NaN is canonicalized.
 pub(super) fn parse(token: &[u8]) -> Result<f64, FloatError> {
     if token.iter().any(|b| b"pP_".contains(b)) {
         return Err(FloatError::Unsupported);

@@ -1,14 +1,14 @@
-//! Lists of attributes.
+//! Reads OTLP attribute lists.
 
 mod value;
 
 pub(super) use self::value::Value;
 use crate::wire::{BYTES, Reader, WireError};
 
-/// Key and value.
+/// An attribute's key and value.
 pub(super) type Attribute<'a> = (&'a [u8], Value<'a>);
 
-/// The attributes that stand in a message under a field number.
+/// Reads the attributes in the repeated field `field` of a message.
 pub(super) fn read(mut fields: Reader<'_>, field: u32) -> Result<Vec<Attribute<'_>>, WireError> {
     let mut attributes = Vec::new();
     while let Some(attribute) = fields.next_message(field)? {
@@ -17,7 +17,7 @@ pub(super) fn read(mut fields: Reader<'_>, field: u32) -> Result<Vec<Attribute<'
     Ok(attributes)
 }
 
-/// A `KeyValue`.
+/// Reads a `KeyValue`.
 pub(super) fn read_one(mut fields: Reader<'_>) -> Result<Attribute<'_>, WireError> {
     let (mut key, mut value) = (&b""[..], Value::Empty);
     while let Some(tag) = fields.tag()? {
@@ -36,7 +36,7 @@ pub(super) fn read_one(mut fields: Reader<'_>) -> Result<Attribute<'_>, WireErro
     Ok((key, value))
 }
 
-/// The first value under a key, as a label has it.
+/// Returns the first value for `key`, formatted as a label value.
 pub(super) fn text_of(attributes: &[Attribute<'_>], key: &str) -> Result<Option<Vec<u8>>, WireError> {
     let found = attributes.iter().find(|(name, _)| *name == key.as_bytes());
     found.map(|(_, value)| Ok(value.text()?.into_owned())).transpose()

@@ -1,4 +1,4 @@
-//! Exemplars of points as those of series.
+//! Converts the exemplars of OTLP points to remote write exemplars.
 
 use pharos_config::label_limits::LabelLimits;
 use pharos_model::TimestampMs;
@@ -8,12 +8,13 @@ use super::message::{fixed, to_ms};
 use super::series::{put_double, put_label};
 use crate::wire::{BYTES, Reader, WireError, put_bytes, put_varint};
 
-/// Characters in names and values of an exemplar's labels, by the OpenMetrics specification.
+/// Maximum total number of characters in an exemplar's label names and values, according to the OpenMetrics
+/// specification.
 const LABEL_CHARS_MAX: usize = 128;
 const TRACE_ID: &str = "trace_id";
 const SPAN_ID: &str = "span_id";
 
-/// An exemplar, and the field that a series has of it.
+/// An exemplar, with its encoding as a field of a remote write series.
 #[derive(Debug)]
 pub(super) struct Exemplar {
     pub(super) value: f64,
@@ -21,13 +22,13 @@ pub(super) struct Exemplar {
     field: Vec<u8>,
 }
 
-/// Those without value are left out.
+/// Reads exemplars, skipping those without a value.
 pub(super) fn read(messages: &[Reader<'_>]) -> Result<Vec<Exemplar>, WireError> {
     let exemplars: Result<Vec<_>, _> = messages.iter().map(|message| read_one(*message)).collect();
     Ok(exemplars?.into_iter().flatten().collect())
 }
 
-/// The fields of some exemplars in the order of their times.
+/// Concatenates the encoded fields of `exemplars` in timestamp order.
 pub(super) fn fields(exemplars: &[Exemplar]) -> Vec<u8> {
     let mut ordered: Vec<_> = exemplars.iter().collect();
     ordered.sort_by(|a, b| a.ts.cmp(&b.ts).then(a.value.total_cmp(&b.value)));
@@ -59,7 +60,7 @@ fn read_one(message: Reader<'_>) -> Result<Option<Exemplar>, WireError> {
     Ok(Some(Exemplar { value, ts, field }))
 }
 
-/// Trace and span, and the attributes if all of them together are short enough.
+/// Encodes an exemplar's labels: the trace and span IDs, and also the attributes if everything fits the length limit.
 fn labels(trace: &[u8], span: &[u8], attributes: &[Attribute<'_>]) -> Result<Vec<u8>, WireError> {
     let (mut out, mut chars) = (Vec::new(), 0);
     let ids: Vec<_> = [(TRACE_ID, trace), (SPAN_ID, span)].into_iter().filter(|(_, id)| is_id(id)).collect();

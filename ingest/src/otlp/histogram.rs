@@ -1,4 +1,4 @@
-//! Histograms of points as native ones, written as [`crate::remote_write`] takes them.
+//! Converts OTLP histogram points to native histograms, encoded as [`crate::remote_write`] expects them.
 
 use pharos_model::TimestampMs;
 use pharos_model::binary::zigzag;
@@ -8,32 +8,33 @@ use super::message::{Buckets, Point, to_ms};
 use super::series::put_double;
 use crate::wire::{put_bytes, put_varint};
 
-/// The coarsest and the finest resolution that native histograms have.
+/// The coarsest and finest resolutions of native histograms.
 const SCALE_MIN: i32 = -4;
 const SCALE_MAX: i32 = 8;
-/// The schema of histograms that bring their own bounds.
+/// The schema of native histograms with custom buckets.
 const CUSTOM_BOUNDS: i64 = -53;
-/// What is taken for zero; the point's own threshold means something else.
+/// The zero threshold of all converted histograms. The point's own threshold is ignored, because it has a different
+/// meaning.
 const ZERO_THRESHOLD: f64 = 1e-128;
-/// Empty buckets in a row that are written out; more become a gap.
+/// Maximum number of consecutive empty buckets within a span. A longer run starts a new span.
 const EMPTY_BUCKETS_MAX: i64 = 2;
-/// `ResetHint` of histograms that do not count up.
+/// The `ResetHint` of gauge histograms.
 const GAUGE: u64 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot convert exponential to native histogram. Scale must be >= {min}, was {0}", min = SCALE_MIN)]
 pub(super) struct ScaleError(i32);
 
-/// Buckets that are not empty, or stand between such.
+/// The sparse layout of buckets: the non-empty ones, and short runs of empty ones between them.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Layout {
-    /// Offset and length.
+    /// The offset and length of each span.
     spans: Vec<(i64, u64)>,
     deltas: Vec<i64>,
 }
 
-/// Appends the field of an exponential histogram. Its buckets begin behind their lower bound, native ones end at their upper one,
-/// so they are one further.
+/// Appends an exponential histogram as a native histogram field. Bucket indexes are shifted by one, because OTLP
+/// indexes a bucket by its lower bound and Prometheus by its upper bound.
 pub(super) fn put_exponential(out: &mut Vec<u8>, point: &Point<'_>, is_delta: bool) -> Result<(), ScaleError> {
     if point.scale < SCALE_MIN {
         return Err(ScaleError(point.scale));
@@ -52,7 +53,7 @@ pub(super) fn put_exponential(out: &mut Vec<u8>, point: &Point<'_>, is_delta: bo
     Ok(())
 }
 
-/// Appends the field of a histogram with bounds of its own.
+/// Appends a histogram with explicit bounds as a native histogram field with custom buckets.
 pub(super) fn put_explicit(out: &mut Vec<u8>, point: &Point<'_>, is_delta: bool) {
     let mut fields = common_fields(point, CUSTOM_BOUNDS, is_delta);
     let buckets = point.counts.iter().enumerate().map(|(at, count)| (at as i64, *count));
@@ -80,7 +81,8 @@ fn common_fields(point: &Point<'_>, schema: i64, is_delta: bool) -> Vec<u8> {
 }
 
 impl Layout {
-    /// From indexes, ascending, and counts; those of one index are one bucket.
+    /// Builds the layout from pairs of index and count, in ascending index order. Counts with the same index are merged
+    /// into one bucket.
     fn new(buckets: impl Iterator<Item = (i64, u64)>) -> Self {
         let (mut layout, mut next, mut last) = (Self::default(), 0, 0i64);
         let mut buckets = buckets.peekable();
@@ -138,7 +140,7 @@ mod tests {
         assert_eq!(layout(&[(-2, 3), (-1, 5)]), (vec![(-2, 2)], vec![3, 2]));
         assert_eq!(layout(&[(1, 3), (2, 0), (3, 0), (4, 1)]), (vec![(1, 4)], vec![3, -3, 0, 1]));
         assert_eq!(layout(&[(1, 3), (5, 4)]), (vec![(1, 1), (3, 1)], vec![3, 1]));
-        // Two buckets of a finer resolution.
+        // Two buckets of a finer resolution are merged.
         assert_eq!(layout(&[(1, 3), (1, 4), (2, 1)]), (vec![(1, 2)], vec![7, -6]));
     }
 }

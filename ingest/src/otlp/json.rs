@@ -1,7 +1,7 @@
-//! OTLP's JSON as the protobuf message that it stands for, so that everything behind knows one form.
+//! Transcodes OTLP JSON to the equivalent protobuf message, so that later stages handle only one format.
 //!
-//! Fields may be in camel or in snake case, whole numbers and floats may be texts, names of enumerations are taken as well as
-//! their numbers; ids are hexadecimal, other bytes base64. Unknown fields are passed over, and `null` is no value.
+//! Field names may be in camel case or snake case. Integers and floats may be strings, and enums may be names or
+//! numbers. IDs are hexadecimal and other bytes are base64. Unknown fields are skipped, and `null` means absent.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -14,14 +14,14 @@ use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Seq
 use super::series::put_double;
 use crate::wire::{put_bytes, put_fixed64, put_varint};
 
-/// A field: its name in camel case, its number, and what it holds.
+/// A field's name in camel case, its number, and its type.
 type Field = (&'static str, u32, Type);
 
 #[derive(Clone, Copy)]
 enum Type {
     Text,
     Bytes,
-    /// So many bytes.
+    /// A hexadecimal ID of the given length in bytes.
     Id(usize),
     Bool,
     Double,
@@ -29,11 +29,11 @@ enum Type {
     SignedFixed64,
     Unsigned,
     Signed,
-    /// Small numbers below zero are short.
+    /// A zigzag-encoded integer, which keeps small negative numbers short.
     Zigzag,
     Temporality,
     Message(&'static [Field]),
-    /// A message that can have others of its kind in it.
+    /// An `AnyValue`, which can contain further `AnyValue`s.
     Any,
     List(&'static Type),
 }
@@ -137,11 +137,11 @@ const REQUEST: &[Field] = &[(
     ])),
 )];
 
-/// Names of `AggregationTemporality`, by their numbers.
+/// The names of the `AggregationTemporality` values, indexed by number.
 const TEMPORALITIES: [&str; 3] =
     ["AGGREGATION_TEMPORALITY_UNSPECIFIED", "AGGREGATION_TEMPORALITY_DELTA", "AGGREGATION_TEMPORALITY_CUMULATIVE"];
 
-/// The protobuf message of an `ExportMetricsServiceRequest` in JSON.
+/// Transcodes a JSON `ExportMetricsServiceRequest` to protobuf.
 pub(super) fn to_protobuf(json: &[u8]) -> Result<Vec<u8>, serde_json::Error> {
     let mut out = Vec::with_capacity(json.len() / 2);
     let mut deserializer = serde_json::Deserializer::from_slice(json);
@@ -150,13 +150,13 @@ pub(super) fn to_protobuf(json: &[u8]) -> Result<Vec<u8>, serde_json::Error> {
     Ok(out)
 }
 
-/// Writes the fields of a message.
+/// A visitor that encodes the fields of a message.
 struct Fields<'o> {
     fields: &'static [Field],
     out: &'o mut Vec<u8>,
 }
 
-/// Writes one field.
+/// A visitor that encodes one field.
 struct Content<'o> {
     number: u32,
     holds: Type,
@@ -252,7 +252,7 @@ impl<'de> Visitor<'de> for Content<'_> {
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.holds {
-            Text => "a text",
+            Text => "a string",
             Bytes => "base64",
             Id(_) => "hexadecimal digits",
             Bool => "true or false",

@@ -1,5 +1,7 @@
-//! The labels of points. What comes later wins: attributes, promoted attributes of the resource (which only fill gaps), then
-//! `job` and `instance`, the scope's, and the metric's own.
+//! Builds the labels of OTLP points.
+//!
+//! In increasing order of precedence, the sources are: the point's attributes, promoted resource attributes (which only
+//! fill gaps), `job` and `instance`, the scope labels, and the metric's own labels.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,22 +14,22 @@ use super::series::put_label;
 use super::settings::Settings;
 use crate::wire::{BYTES, Reader, WireError};
 
-/// The attributes that say which process a resource is: `job` and `instance` are made of them.
+/// The resource attributes that identify a process. `job` and `instance` are derived from them.
 pub(super) const IDENTIFYING: [&str; 3] = ["service.namespace", "service.name", "service.instance.id"];
 
-/// Labels that all points of a scope have.
+/// The labels that all points of a scope share.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shared {
-    /// For points that lack them.
+    /// Labels for points that do not have them already.
     defaults: BTreeMap<String, Vec<u8>>,
-    /// In place of what points have. One without value takes theirs away.
+    /// Labels that override those of a point. An empty value removes the point's label.
     fixed: BTreeMap<String, Vec<u8>>,
-    /// Label fields of the fixed ones.
+    /// The `fixed` labels, encoded as remote write label fields.
     fixed_fields: Vec<u8>,
 }
 
 impl Shared {
-    /// The resource's `job` and `instance`.
+    /// Derives `job` and `instance` from the resource attributes.
     pub(super) fn of_target(resource: &[Attribute<'_>]) -> Result<Self, WireError> {
         let mut shared = Self::default();
         if let Some(name) = text_of(resource, "service.name")? {
@@ -40,7 +42,7 @@ impl Shared {
         Ok(shared)
     }
 
-    /// What a copy takes, about.
+    /// Returns the approximate size of a clone, in bytes.
     pub(super) fn bytes(&self) -> usize {
         let bytes = |labels: &BTreeMap<String, Vec<u8>>| -> usize {
             labels.iter().map(|(name, value)| name.len() + value.len() + 64).sum()
@@ -52,7 +54,7 @@ impl Shared {
         !self.fixed.is_empty()
     }
 
-    /// Adds the attributes of the resource that the configuration wants on each series.
+    /// Adds the resource attributes that the configuration promotes to labels.
     pub(super) fn promote(
         &mut self,
         resource: &[Attribute<'_>],
@@ -69,7 +71,7 @@ impl Shared {
         Ok(Ok(()))
     }
 
-    /// Adds name, version and attributes of a scope that has a name.
+    /// Adds the name, version and attributes of a scope. A scope without a name is ignored.
     pub(super) fn add_scope(
         &mut self,
         scope: Option<Reader<'_>>,
@@ -102,7 +104,7 @@ impl Shared {
         Ok(Ok(()))
     }
 
-    /// Adds what is known of a metric.
+    /// Adds the metric's type and unit labels.
     pub(super) fn add_metadata(&mut self, metric_type: &str, unit: &str) {
         self.fix_any(TYPE_LABEL, metric_type.into());
         self.fix_any(UNIT_LABEL, unit.into());
@@ -123,19 +125,21 @@ impl Shared {
     }
 }
 
-/// The label fields of one point, without the metric's name.
+/// The encoded label fields of one point, without the metric name.
 #[derive(Debug, Default)]
 pub(super) struct PointLabels<'a> {
     fields: Vec<u8>,
-    /// Where the label ends that parts of the point have in another form; it is the last one.
+    /// The end of the labels that all series of the point share. Only the label that some series replace comes after
+    /// it.
     common_end: usize,
-    /// By name.
+    /// The labels from the point's own attributes, sorted by name.
     own: Vec<(Cow<'a, str>, Cow<'a, [u8]>)>,
-    /// The keys that these were made of, one each and in their order; none where that is not so.
+    /// The attribute key of each label in `own`, in the same order. Empty if keys and labels do not correspond one to
+    /// one.
     keys: Vec<&'a [u8]>,
 }
 
-/// Why a point has no labels.
+/// The reason why a point's labels cannot be built.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LabelsError {
     #[error(transparent)]
@@ -145,7 +149,7 @@ pub(super) enum LabelsError {
 }
 
 impl<'a> PointLabels<'a> {
-    /// Takes in the labels of a point. `replaced` is the one that some of its series have a value of their own for.
+    /// Builds the labels of a point. `replaced` names the label that some of its series set to their own value.
     pub(super) fn build(
         &mut self,
         attributes: &mut [Attribute<'a>],
@@ -153,11 +157,11 @@ impl<'a> PointLabels<'a> {
         ignored: &[&str],
         replaced: &str,
     ) -> Result<(), LabelsError> {
-        // In one order, so that equal sets are equal bytes, and values that are joined are joined alike.
+        // Sort, so that equal sets encode to equal bytes and colliding values are always joined in the same order.
         if !attributes.is_sorted_by_key(|(key, _)| *key) {
             attributes.sort_by_key(|(key, _)| *key);
         }
-        // Points of a metric mostly have the same keys, whose names are known then.
+        // The points of a metric usually have the same keys, so the label names of the previous point can be reused.
         if ignored.is_empty() && !self.keys.is_empty() && attributes.iter().map(|(key, _)| key).eq(&self.keys) {
             for ((_, own), (_, value)) in self.own.iter_mut().zip(attributes.iter()) {
                 *own = value.text()?;
@@ -200,7 +204,7 @@ impl<'a> PointLabels<'a> {
         Ok(())
     }
 
-    /// Names that became equal get all values, in the order of the attributes.
+    /// Joins the values of labels whose names collide after escaping, in attribute order.
     #[cold]
     fn join(&mut self) {
         self.own.sort_by(|(a, _), (b, _)| a.cmp(b));
@@ -243,7 +247,7 @@ impl<'a> PointLabels<'a> {
         &self.fields
     }
 
-    /// Without the one that is replaced.
+    /// Returns the label fields without the replaced label.
     pub(super) fn common(&self) -> &[u8] {
         &self.fields[..self.common_end]
     }

@@ -1,4 +1,4 @@
-//! Virtual machines. Those that are stopped are targets too: filters choose.
+//! Discovers EC2 instances. Stopped instances are targets too, unless a filter excludes them.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,8 @@ const NETWORK: &[(&str, &str)] = &[("vpc_id", "/vpcId"), ("primary_subnet_id", "
 
 pub(super) struct Instances {
     service: Service,
-    /// The ids of availability zones, whose names are other ones in each account. Asked for until they are known.
+    /// Availability zone IDs by zone name, which differs between accounts. Requested on each refresh until a request
+    /// succeeds.
     zones: Option<BTreeMap<String, String>>,
 }
 
@@ -53,7 +54,7 @@ impl Instances {
         }
         let region = self.service.region().await?;
         let filters = wanted.filters.iter().map(|filter| json!({ "Name": filter.name, "Value": filter.values }));
-        // The most that a page can have.
+        // 1000 is the maximum page size.
         let parameters = json!({ "MaxResults": 1000, "Filter": filters.collect::<Vec<_>>() });
         let pages = Pages { items: "/reservationSet/item", next: NEXT };
         let reservations = self.service.list("DescribeInstances", parameters, &pages).await?;
@@ -69,7 +70,7 @@ impl Instances {
         Ok(targets)
     }
 
-    /// `None` for an instance without any address.
+    /// Returns the host and labels of an instance, or `None` if it has no address.
     fn target(&self, instance: &Value) -> Option<(String, MetaLabels)> {
         let is_in_network = !text(instance, "/vpcId").is_empty();
         let (ipv6, primary_ipv6) = if is_in_network { ipv6_addresses(instance) } else { Default::default() };
@@ -102,9 +103,10 @@ impl Instances {
     }
 }
 
-/// All of them, and the primary ones: each at the number of its device, with empty places between.
+/// Returns all IPv6 addresses of an instance, and its primary IPv6 addresses. The primary addresses are indexed by
+/// device number, with empty strings in the gaps.
 fn ipv6_addresses(instance: &Value) -> (Vec<String>, Vec<String>) {
-    /// Devices of an instance: there are 15 at most today.
+    /// Upper bound on the device index. AWS currently allows at most 15 devices per instance.
     const DEVICES_MAX: usize = 256;
     let (mut all, mut primary) = (Vec::new(), Vec::<String>::new());
     let interfaces = items(instance, "/networkInterfaceSet/item").iter();

@@ -1,4 +1,4 @@
-//! Tasks of containers. Those without a network interface of their own have the address of the machine below them.
+//! Discovers ECS tasks. A task without its own network interface has the address of its EC2 instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,15 +37,15 @@ const MACHINE: &[(&str, &str)] = &[
 
 pub(super) struct Tasks {
     pub(super) ecs: Service,
-    /// Knows the machines, and the network interfaces.
+    /// The EC2 API, which describes the instances and network interfaces.
     pub(super) ec2: Box<Service>,
 }
 
-/// What is known beside the tasks of a cluster, by name or id.
+/// The resources of a cluster that its tasks refer to, by name or ID.
 struct ClusterContext<'a> {
     cluster: &'a Value,
     services: BTreeMap<String, Value>,
-    /// The ids of machines, by their name in the cluster.
+    /// EC2 instance IDs by container instance ARN.
     machine_ids: BTreeMap<String, String>,
     machines: BTreeMap<String, Value>,
     interfaces: BTreeMap<String, Value>,
@@ -64,7 +64,7 @@ impl Tasks {
         let parameters = |some: &[String]| json!({ "clusters": some, "include": ["TAGS"] });
         let clusters = self.ecs.describe("DescribeClusters", (&names, 100), parameters, "/clusters").await?;
         if clusters.len() < names.len() {
-            return Err(RefreshError::Http(format!("ECS knows only {} of {} clusters", clusters.len(), names.len())));
+            return Err(RefreshError::Http(format!("ECS found only {} of {} clusters", clusters.len(), names.len())));
         }
         let found = clusters.iter().map(|cluster| self.in_cluster(cluster, &region, wanted.port));
         Ok(all(found.collect()).await?.concat())
@@ -131,12 +131,12 @@ fn by<T>(all: &[Value], key: &str, value: impl Fn(&Value) -> T) -> BTreeMap<Stri
     all.iter().map(|item| (text(item, key), value(item))).collect()
 }
 
-/// The service that a task belongs to, if any.
+/// Returns the name of the service that a task belongs to, if any.
 fn service_of(task: &Value) -> Option<String> {
     text(task, "/group").strip_prefix("service:").map(str::to_owned)
 }
 
-/// The network interface of a task's own.
+/// Returns the task's own network interface, if it has one.
 fn interface(task: &Value) -> Option<&Value> {
     items(task, "/attachments").iter().find(|attachment| text(attachment, "/type") == "ElasticNetworkInterface")
 }
@@ -146,7 +146,7 @@ fn detail(interface: &Value, name: &str) -> String {
     found.map(|detail| text(detail, "/value")).unwrap_or_default()
 }
 
-/// `None` for a task without an address.
+/// Returns the target for a task, or `None` if it has no address.
 fn target(task: &Value, around: &ClusterContext<'_>) -> Option<Target> {
     let mut labels = MetaLabels::new("__meta_ecs_");
     let id = around.machine_ids.get(&text(task, "/containerInstanceArn"));

@@ -1,4 +1,4 @@
-//! Caches: those without servers, and the nodes of the others.
+//! Discovers ElastiCache serverless caches and the nodes of cache clusters.
 
 use pharos_config::discovery::AwsTargets;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ const SERVERLESS: Fields = Fields {
     plain: "
 ARN CreateTime DailySnapshotTime Description Engine FullEngineVersion KmsKeyId MajorEngineVersion
 SnapshotRetentionLimit Status UserGroupId",
-    // Some lack an underscore in Prometheus too.
+    // Some of these label names lack an underscore, as they do in Prometheus.
     renamed: &[
         ("name", "/ServerlessCacheName"),
         ("endpoint_address", "/Endpoint/Address"),
@@ -103,13 +103,14 @@ pub(super) async fn targets(service: &Service, wanted: &AwsTargets) -> Result<Ve
     Ok(all(found.collect()).await?.concat())
 }
 
-/// Those of a kind that are configured. They are ARNs: `arn:aws:elasticache:REGION:ACCOUNT:KIND:NAME`.
+/// Returns the names of the configured resources of type `kind`. They are configured as ARNs:
+/// `arn:aws:elasticache:REGION:ACCOUNT:KIND:NAME`.
 fn named(wanted: &AwsTargets, kind: &str) -> Vec<String> {
     let parts = wanted.clusters.iter().map(|arn| arn.split(':').collect::<Vec<_>>());
     parts.filter(|parts| parts.len() > 6 && parts[5] == kind).map(|parts| parts[6].to_owned()).collect()
 }
 
-/// All, or those with a name.
+/// Lists the resources with the given `names`, or all resources if `names` is empty.
 async fn find(
     service: &Service,
     (action, wanted, pages): (&str, Value, &Pages),
@@ -126,7 +127,7 @@ async fn find(
     Ok(all(found.collect()).await?.concat())
 }
 
-/// `None` for one without an address, as it is while it is made.
+/// Returns the target for a cache or node, or `None` if it has no address, as is the case while it is being created.
 fn at(endpoint: &Value, labels: &MetaLabels) -> Option<Target> {
     let [host, port] = ["/Endpoint/Address", "/Endpoint/Port"].map(|pointer| text(endpoint, pointer));
     (!host.is_empty() && !port.is_empty()).then(|| (address(&host, port), labels.build()))

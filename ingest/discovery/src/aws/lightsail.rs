@@ -1,4 +1,4 @@
-//! Small virtual machines.
+//! Discovers Lightsail instances.
 
 use pharos_config::discovery::AwsTargets;
 use serde_json::json;

@@ -1,4 +1,4 @@
-//! Brokers and controllers of Kafka.
+//! Discovers the brokers and controllers of MSK (managed Kafka) clusters.
 
 use pharos_config::discovery::AwsTargets;
 use serde_json::{Value, json};
@@ -41,7 +41,7 @@ pub(super) async fn targets(service: &Service, wanted: &AwsTargets) -> Result<Ve
             Ok(found.get("clusterInfo").cloned().unwrap_or_default())
         });
         let mut clusters = all(described.collect()).await?;
-        // Others have no nodes.
+        // Only provisioned clusters have nodes.
         clusters.retain(|cluster| text(cluster, "/clusterType") == "PROVISIONED");
         clusters
     };
@@ -54,12 +54,12 @@ pub(super) async fn targets(service: &Service, wanted: &AwsTargets) -> Result<Ve
     Ok(all(found.collect()).await?.concat())
 }
 
-/// In a path.
+/// Escapes an ARN for use as a URL path segment.
 fn escaped(arn: &str) -> String {
     arn.replace(':', "%3A").replace('/', "%2F")
 }
 
-/// One for each endpoint of a node.
+/// Returns one target for each endpoint of a node.
 fn targets_of(cluster: &Value, node: &Value, port: i64) -> Vec<Target> {
     let mut labels = MetaLabels::new("__meta_msk_");
     labels.pairs("cluster_tag_", pairs(cluster, "/tags"));

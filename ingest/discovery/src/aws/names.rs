@@ -1,13 +1,14 @@
-//! Labels of services that make nearly all of their fields one.
+//! Label naming for the AWS services that expose nearly all of their fields as labels.
 
 use serde_json::Value;
 
 use super::super::fields::text;
 use super::super::labels::MetaLabels;
 
-/// Fields whose labels have their name (`DBSystemId` is `db_system_id`), and those that have another.
+/// A mapping from response fields to labels. `plain` lists the fields whose label is the field name in snake case
+/// (`DBSystemId` becomes `db_system_id`), and `renamed` lists the others.
 pub(super) struct Fields {
-    /// Before all labels.
+    /// Prefix of every label name.
     pub(super) prefix: &'static str,
     pub(super) plain: &'static str,
     pub(super) renamed: &'static [(&'static str, &'static str)],
@@ -39,7 +40,7 @@ fn snake_case(name: &str) -> String {
     out
 }
 
-/// Times lose their fractions.
+/// Strips the fractional seconds from a timestamp. Other strings are returned unchanged.
 fn in_seconds(text: String) -> String {
     match text.split_once('.') {
         Some((time, rest)) if time.len() == "2026-01-02T03:04:05".len() && time.as_bytes()[10] == b'T' => {

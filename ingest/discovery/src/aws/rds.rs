@@ -1,4 +1,4 @@
-//! Databases, as far as they are in a cluster.
+//! Discovers RDS database instances that belong to a cluster.
 
 use pharos_config::discovery::AwsTargets;
 use serde_json::{Value, json};
@@ -98,7 +98,7 @@ async fn in_cluster(service: &Service, cluster: &Value, wanted: &AwsTargets) -> 
     Ok(instances.iter().filter_map(|instance| target(instance, cluster, common.clone(), wanted.port)).collect())
 }
 
-/// `None` for one without an address, as it is while it is made.
+/// Returns the target for an instance, or `None` if it has no address, as is the case while it is being created.
 fn target(instance: &Value, cluster: &Value, mut labels: MetaLabels, port: i64) -> Option<Target> {
     fill_tags(&mut labels, "instance_tag_", items(instance, "/TagList/Tag"));
     INSTANCE.fill(&mut labels, instance);

@@ -1,4 +1,4 @@
-//! Requests to a service of AWS, in the protocol that it speaks.
+//! Sends signed requests to an AWS service, using that service's protocol.
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
@@ -19,17 +19,17 @@ use super::super::fields::text;
 use super::super::inventory::{PAGES_MAX, endless};
 use super::super::xml::items;
 
-/// Requests that wait for others, or run.
+/// Maximum number of futures that `all` drives at once, whether they are in flight or waiting for a permit.
 const WAITING_MAX: usize = 64;
 const ACTION: HeaderName = HeaderName::from_static("x-amz-target");
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Protocol {
-    /// Forms, answered in XML. With the version of the API.
+    /// Form-encoded requests and XML responses. Holds the API version.
     Query(&'static str),
-    /// Objects both ways. With what stands before an action.
+    /// JSON requests and responses. Holds the prefix of the action name.
     Json(&'static str),
-    /// Paths, answered by objects.
+    /// GET requests to a path, with JSON responses.
     Rest,
 }
 
@@ -37,16 +37,17 @@ pub(super) struct Service {
     client: ApiClient,
     signer: Signer,
     clouds: Clouds,
-    /// Its name in addresses.
+    /// The service's name in endpoint host names.
     name: &'static str,
     protocol: Protocol,
-    /// In place of the known address, unless it is empty.
+    /// Overrides the default endpoint unless empty.
     endpoint: String,
-    /// For requests that may run at once.
+    /// Limits the number of concurrent requests.
     permits: Semaphore,
 }
 
-/// Where an answer has the items of a list, and the field that leads to the next page: in a request and in an answer.
+/// How a list is paginated. `items` is the JSON pointer to the items in a response. `next` holds the request parameter
+/// and the response pointer for the next-page token.
 pub(super) struct Pages {
     pub(super) items: &'static str,
     pub(super) next: (&'static str, &'static str),
@@ -76,7 +77,7 @@ impl Service {
         self.signer.region().await
     }
 
-    /// What an action, or a path, gives for its parameters.
+    /// Calls an action (a path, for the REST protocol) with `parameters` and returns the result.
     pub(super) async fn ask(&self, action: &str, parameters: &Value) -> Result<Value, RefreshError> {
         let mut url = if self.endpoint.is_empty() {
             self.clouds.url(&endpoint(self.name, &self.region().await?))?
@@ -113,11 +114,11 @@ impl Service {
             return Ok(answer.json()?);
         }
         let mut pointer = answer.xml(&format!("{action}Response"), "")?;
-        // All services but EC2 have it one step further in.
+        // Every service except EC2 wraps the result in one more element.
         Ok(pointer.get_mut(format!("{action}Result")).map(Value::take).unwrap_or(pointer))
     }
 
-    /// All items of a list.
+    /// Returns the items of all pages of a list.
     pub(super) async fn list(
         &self,
         action: &str,
@@ -137,7 +138,7 @@ impl Service {
         Err(endless(action))
     }
 
-    /// The items that an action finds for each of `ids`, of which a request takes `length`.
+    /// Calls `action` for `ids`, in batches of at most `length`, and returns the items of all responses.
     pub(super) async fn describe(
         &self,
         action: &str,
@@ -151,14 +152,15 @@ impl Service {
     }
 }
 
-/// What all of them give, in their order. They run together.
+/// Runs the futures concurrently and returns their results in order.
 pub(super) async fn all<T>(
     running: Vec<impl Future<Output = Result<T, RefreshError>>>,
 ) -> Result<Vec<T>, RefreshError> {
     futures::stream::iter(running).buffered(WAITING_MAX).try_collect().await
 }
 
-/// Fields within others have their names joined, and those of a list their number: `Filter.1.Name`.
+/// Form-encodes `first` and `parameters`. The names of nested fields are joined with dots, and list items are numbered
+/// from 1: `Filter.1.Name`.
 fn form(first: &[(&str, &str)], parameters: &Value) -> String {
     fn add(fields: &mut Vec<(String, String)>, name: &str, value: &Value) {
         let within = |part: &str| if name.is_empty() { part.to_owned() } else { format!("{name}.{part}") };

@@ -1,4 +1,4 @@
-//! EC2 on loopback: its answers as AWS documents them.
+//! Tests against a mock EC2 on loopback, whose responses follow the AWS documentation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -18,7 +18,7 @@ const ZONES: &str = "<DescribeAvailabilityZonesResponse><availabilityZoneInfo>\
     </availabilityZoneInfo></DescribeAvailabilityZonesResponse>";
 const THROTTLED: &str = "<Response><Errors><Error><Code>RequestLimitExceeded</Code></Error></Errors></Response>";
 
-/// Answers the second page with a status.
+/// Starts a mock EC2 server. `second` sets the HTTP status of the second page.
 async fn ec2(second: Arc<AtomicU16>) -> TestServer {
     TestServer::start_reading(move |_, body| {
         let form = String::from_utf8_lossy(body);
@@ -27,7 +27,7 @@ async fn ec2(second: Arc<AtomicU16>) -> TestServer {
             () if !form.contains("NextToken=more") => (200, PAGES[0]),
             () => match second.load(Ordering::SeqCst) {
                 200 => (200, PAGES[1]),
-                // The connection's end does not show in a body without length.
+                // Without a content length, a closed connection is indistinguishable from the end of the body.
                 206 => (200, &PAGES[1][..900]),
                 status => (status, THROTTLED),
             },

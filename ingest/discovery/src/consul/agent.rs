@@ -18,11 +18,12 @@ use super::super::discoverer::DiscovererError;
 use super::super::fields::fields;
 use super::{ConsulMetrics, Watches};
 
-/// How long an agent waits for a change before it answers all the same. It adds up to a sixteenth.
+/// How long the agent holds a blocking query when nothing changes. The agent adds up to 1/16 of this as jitter.
 const WAIT: Duration = Duration::from_secs(120);
 const GRACE: Duration = Duration::from_secs(15);
-/// Agents take 200 connections from one address (`limits.http_max_conns_per_client`). With more services than this they are asked
-/// at the refresh interval instead, and no query waits.
+/// Maximum number of services to watch with blocking queries. An agent accepts 200 connections per client address
+/// (`limits.http_max_conns_per_client`). With more services than this, queries do not block and are sent at the refresh
+/// interval instead.
 const WAITING_MAX: usize = 150;
 
 const TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
@@ -31,9 +32,9 @@ const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
 #[derive(Clone)]
 pub(super) struct Agent {
     client: ApiClient,
-    /// Where it is, with the path that stands before all others.
+    /// The agent's base URL, including the path prefix.
     server: Url,
-    /// What every query has.
+    /// Headers that are sent with every query.
     headers: HeaderMap,
     parameters: Vec<(&'static str, String)>,
     refresh_interval: Duration,
@@ -69,7 +70,7 @@ impl Agent {
         Ok(Self { client, server, headers, parameters, refresh_interval, watches: Watches::default(), metrics })
     }
 
-    /// The datacenter that it belongs to.
+    /// Returns the name of the agent's datacenter.
     pub(super) async fn datacenter(&self) -> Result<String, ApiError> {
         let answer = self.client.get(&self.url(&["v1", "agent", "self"]), &self.headers).await;
         let answer = answer.inspect_err(|_| self.metrics.failures.inc())?;
@@ -84,7 +85,7 @@ impl Agent {
     }
 }
 
-/// Where a configuration's agent is, and its socket if it is reached by one.
+/// Returns the base URL of the configured agent, and the socket path if it is reached over a Unix domain socket.
 fn server(config: &ConsulSdConfig) -> Result<(Url, Option<PathBuf>), DiscovererError> {
     let invalid = |problem| DiscovererError::Server(config.server.clone(), problem);
     let prefix = config.path_prefix.trim_matches('/');
@@ -92,9 +93,9 @@ fn server(config: &ConsulSdConfig) -> Result<(Url, Option<PathBuf>), DiscovererE
         None => (format!("{}://{}/{prefix}", config.scheme, config.server), None),
         Some(("unix", path)) => (format!("http://localhost/{prefix}"), Some(path.into())),
         Some((scheme @ ("http" | "https"), rest)) => {
-            // TLS that was asked for stays.
+            // Use TLS if either the address or `scheme` requests it.
             let scheme = if scheme == "https" { scheme } else { config.scheme.as_str() };
-            // A path in the address goes before the other key.
+            // A path in the address takes precedence over `path_prefix`.
             let prefix = if rest.contains('/') { "" } else { prefix };
             (format!("{scheme}://{}/{prefix}", rest.trim_end_matches('/')), None)
         }
@@ -104,18 +105,18 @@ fn server(config: &ConsulSdConfig) -> Result<(Url, Option<PathBuf>), DiscovererE
     Ok((url.ok_or_else(|| invalid("no host and port"))?, socket))
 }
 
-/// A query that is made again and again, and answered when something has changed.
+/// A repeated blocking query, which returns when something has changed.
 pub(super) struct Watch<'a> {
     agent: &'a Agent,
     call: &'static str,
     url: Url,
-    /// The version of the last answer. 0 is none: the next answer comes at once.
+    /// The Consul index of the last response. 0 means none, so the next query returns immediately.
     index: u64,
     ticks: Interval,
 }
 
 impl<'a> Watch<'a> {
-    /// `call` is its name in metrics.
+    /// Creates a watch on `path`. `call` is the value of the `call` label in metrics.
     pub(super) fn new(agent: &'a Agent, call: &'static str, path: &[&str]) -> Self {
         let mut url = agent.url(path);
         url.query_pairs_mut().extend_pairs(&agent.parameters);
@@ -124,14 +125,14 @@ impl<'a> Watch<'a> {
         Self { agent, call, url, index: 0, ticks }
     }
 
-    /// Adds a parameter unless it is empty.
+    /// Adds a query parameter, unless `value` is empty.
     pub(super) fn add(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
             self.url.query_pairs_mut().append_pair(name, value);
         }
     }
 
-    /// The next answer that is new. What goes wrong is logged and counted here.
+    /// Waits for the next changed result. Errors are logged and counted here.
     pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<T, ()> {
         loop {
             self.ticks.tick().await;
@@ -140,14 +141,14 @@ impl<'a> Watch<'a> {
                 Ok(None) => {}
                 Err(error) => {
                     self.agent.metrics.failures.inc();
-                    error!(path = self.url.path(), %error, "error asking Consul");
+                    error!(path = self.url.path(), %error, "error querying Consul");
                     return Err(());
                 }
             }
         }
     }
 
-    /// `None` where nothing has changed.
+    /// Sends one query. Returns `None` if nothing has changed.
     async fn ask<T: DeserializeOwned>(&mut self) -> Result<Option<T>, ApiError> {
         let mut url = self.url.clone();
         if self.index > 0 && self.agent.watches.load(Ordering::Relaxed) <= WAITING_MAX {
@@ -163,7 +164,7 @@ impl<'a> Watch<'a> {
             return Ok(None);
         }
         let found = answer.json()?;
-        // An index that falls is that of a restored server: what it was compared with is void.
+        // The index goes backwards when the server is restored from a snapshot. Earlier indexes are then meaningless.
         self.index = if index < self.index { 0 } else { index };
         Ok(Some(found))
     }

@@ -1,4 +1,4 @@
-//! Labels of the instances of a service.
+//! Builds the target group and labels for the instances of a Consul service.
 
 use std::collections::BTreeMap;
 
@@ -54,15 +54,15 @@ fn target(Instance { node, service, checks }: &Instance, separator: &str) -> (St
     labels.set("service_address", &service.address);
     labels.set("service_port", service.port);
     labels.set("service_id", &service.id);
-    // There is one even without tags.
+    // The label is set even if there are no tags.
     labels.set("tags", surrounded(separator, &service.tags));
     labels.set("health", health(checks));
-    // A service may be registered through another node than its own.
+    // A service may be registered through a node other than the one it runs on.
     let host = if service.address.is_empty() { &node.address } else { &service.address };
     (address(host, service.port), labels.build())
 }
 
-/// The worst of all checks; nothing if one has a state that is none.
+/// Returns the worst status of all checks, or an empty string if a check has an unknown status.
 fn health(checks: &[Check]) -> &'static str {
     let is_maintenance =
         |check: &&Check| check.check_id == "_node_maintenance" || check.check_id.starts_with("_service_maintenance:");

@@ -1,4 +1,4 @@
-//! An agent on loopback whose state changes; its queries wait as Consul's do.
+//! Tests against a mock agent on loopback that has mutable state and supports blocking queries.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::super::tests::{await_targets, job, options, sample};
 
 const INSTANCES: &str = include_str!("../../testdata/consul/health.json");
 
-/// What the agent knows: the version of all, and the answers by path.
+/// The mock agent's state: one index for all data, and the responses by path.
 #[derive(Clone)]
 struct State {
     index: u64,
@@ -124,7 +124,7 @@ async fn changes_are_followed_and_failures_change_nothing() {
     }
     await_targets(&mut targets, "c", &format!("{}\n{}", shown("a", 3), shown("b", 2))).await;
 
-    // Back again, with an older state than before: as after a restored snapshot.
+    // The agent comes back with an older index, as after a snapshot restore.
     agent.state.send_modify(|state| {
         *state = State { index: 2, status: 200, answers: state.answers.clone() };
         state.answers["/v1/catalog/services"] = json!({"b": []});

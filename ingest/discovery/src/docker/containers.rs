@@ -1,4 +1,4 @@
-//! Labels of containers: a target for each network and TCP port.
+//! Builds the targets of Docker containers: one for each network and TCP port.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,7 @@ pub(super) fn group(
         common.set("container_image", &container.image);
         common.set("container_image_id", &container.image_id);
         let endpoints = endpoints(container, &by_id).into_iter();
-        // The first by name.
+        // Networks are sorted by name, which defines the first one.
         for endpoint in endpoints.take(if config.match_first_network { 1 } else { usize::MAX }) {
             let mut of_network = common.clone();
             if let Some(network) = networks.get(&endpoint.network_id) {
@@ -78,7 +78,7 @@ pub(super) fn group(
                 has_port = true;
             }
             if !has_port {
-                // Those in the machine's own network have no ports that Docker knows.
+                // Docker does not know the ports of containers that use host networking.
                 let is_host = container.host_config.network_mode == "host";
                 let at = if is_host { config.host_networking_host.clone() } else { address(ip, config.port) };
                 targets.push((at, of_network.build()));
@@ -88,10 +88,11 @@ pub(super) fn group(
     group_of("Docker", targets)
 }
 
-/// The networks of a container, by name. One that shares those of another has none of its own.
+/// Returns a container's networks, sorted by name. A container that shares the network stack of another gets that
+/// container's networks.
 fn endpoints<'a>(container: &'a Container, by_id: &BTreeMap<&str, &'a Container>) -> Vec<&'a Endpoint> {
     let mut owner = container;
-    // Bounded, for two could name each other.
+    // The loop is bounded because two containers could refer to each other.
     for _ in 0..by_id.len() {
         if !owner.network_settings.networks.is_empty() {
             break;

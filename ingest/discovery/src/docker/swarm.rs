@@ -1,4 +1,4 @@
-//! Labels of a swarm's nodes, services and tasks.
+//! Builds the targets for the nodes, services and tasks of a swarm.
 
 use std::collections::BTreeMap;
 
@@ -84,7 +84,7 @@ fields! { "PascalCase"
     }
 }
 
-/// Something that matters only by being there.
+/// A field whose presence matters but whose value does not.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Present;
 
@@ -137,7 +137,7 @@ pub(super) fn nodes(nodes: &[Node], port: i64) -> TargetGroup {
     group(SOURCE, nodes.iter().map(target).collect())
 }
 
-/// A target for each address of a service and port that it publishes.
+/// Builds one target for each virtual IP and published port of a service.
 pub(super) fn services(services: &[Service], networks: &BTreeMap<String, Network>, port: i64) -> TargetGroup {
     let mut targets = Vec::new();
     for service in services {
@@ -168,7 +168,8 @@ pub(super) fn services(services: &[Service], networks: &BTreeMap<String, Network
     group(SOURCE, targets)
 }
 
-/// A target for each port that a task publishes on its node, and for each of its addresses and ports of its service.
+/// Builds one target for each port that a task publishes on its node, and one for each combination of task address and
+/// service port.
 pub(super) fn tasks(
     tasks: &[Task],
     services: &[Service],
@@ -218,7 +219,7 @@ fn tcp(ports: &[Port]) -> impl Iterator<Item = &Port> {
     ports.iter().filter(|port| port.protocol == "tcp")
 }
 
-/// `10.0.0.2/24` is `10.0.0.2`.
+/// Strips the prefix length: `10.0.0.2/24` becomes `10.0.0.2`.
 fn without_mask(address: &str) -> &str {
     address.split_once('/').map_or(address, |(ip, _)| ip)
 }

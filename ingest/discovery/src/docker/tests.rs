@@ -1,4 +1,4 @@
-//! A Docker daemon on loopback, by TCP and by socket.
+//! Tests against a mock Docker daemon, over loopback TCP and over a Unix domain socket.
 
 use pharos_test_server::{Body, TestServer, respond};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! DigitalOcean: its machines, or its databases.
+//! Discovers DigitalOcean droplets or databases.
 
 use pharos_config::discovery::{DigitalOceanRole, DigitalOceanSdConfig};
 use serde_json::Value;
@@ -45,7 +45,7 @@ impl Inventory for DigitalOceanSdConfig {
     }
 }
 
-/// `None` without an IPv4 address.
+/// Returns the target for a droplet, or `None` if it has no IPv4 address.
 fn droplet(droplet: &Value, port: i64) -> Option<Target> {
     items(droplet, "/networks/v4").first()?;
     let ip = |family: &str, kind: &str| {
@@ -63,11 +63,11 @@ fn droplet(droplet: &Value, port: i64) -> Option<Target> {
     Some((address(&public, port), labels.build()))
 }
 
-/// `None` without a host.
+/// Returns the target for a database cluster, or `None` if it has no host.
 fn database(cluster: &Value, port: i64) -> Option<Target> {
     let mut labels = MetaLabels::new(PREFIX);
     fill(&mut labels, cluster, DATABASE);
-    // The tags as they are, in the names of labels.
+    // Tags become part of the label names without being sanitized.
     texts(cluster, "/tags").iter().for_each(|tag| labels.set(&format!("db_tag_{tag}"), true));
     let hosts = ["/private_connection/host", "/connection/host"].map(|pointer| text(cluster, pointer));
     let host = hosts.iter().find(|host| !host.is_empty())?;

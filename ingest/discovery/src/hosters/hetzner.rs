@@ -1,4 +1,4 @@
-//! Hetzner: its cloud, and the machines of its older Robot.
+//! Discovers servers in Hetzner Cloud or in the older Hetzner Robot.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ fn of_cloud(server: &Value, networks: &BTreeMap<String, String>, port: i64) -> T
     let mut labels = MetaLabels::new("__meta_hetzner_");
     fill(&mut labels, server, CLOUD);
     labels.set("role", "hcloud");
-    // Older answers have it in the datacenter, whose labels have kept their names.
+    // Older responses nest the location in the datacenter. The datacenter labels keep their names either way.
     for path in ["/datacenter/location", "/location"].into_iter().filter(|path| server.pointer(path).is_some()) {
         for name in ["hcloud_location", "hcloud_datacenter_location"] {
             labels.set(name, text(server, &format!("{path}/name")));
@@ -76,7 +76,8 @@ fn of_cloud(server: &Value, networks: &BTreeMap<String, String>, port: i64) -> T
         labels.set(&format!("hcloud_labelpresent_{}", sanitized(key)), true);
         labels.set(&format!("hcloud_label_{}", sanitized(key)), text(value, ""));
     }
-    // Prometheus has `<nil>` as the address of a machine without a public one.
+    // Prometheus uses `<nil>` as the address of a server without a public IP. The first private IP is used here
+    // instead.
     let public = text(server, "/public_net/ipv4/ip");
     let host = if public.is_empty() { private.first().map_or("", |(_, ip)| ip) } else { &public };
     (address(host, port), labels.build())

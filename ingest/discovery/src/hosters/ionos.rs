@@ -1,4 +1,4 @@
-//! IONOS: the servers of one datacenter.
+//! Discovers the servers of one IONOS datacenter.
 
 use std::collections::BTreeMap;
 
@@ -28,13 +28,13 @@ impl Inventory for IonosSdConfig {
         let list = format!("{}/servers", self.datacenter_id);
         let url = format!("https://api.ionos.com/cloudapi/v6/datacenters/{list}?depth=3");
         let servers = api.list(List { url: &url, headers: Default::default(), items: "/items", next: None }).await?;
-        // The list's own id is that of its path.
+        // The ID of the server list is its path.
         let list = format!("datacenters/{list}");
         Ok(servers.iter().filter_map(|server| target(server, &list, self.port)).collect())
     }
 }
 
-/// `None` for a server without addresses. Those of its last interface come first.
+/// Returns the target for a server, or `None` if it has no addresses. The addresses of its last interface come first.
 fn target(server: &Value, list: &str, port: i64) -> Option<Target> {
     let (mut all, mut by_interface) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
     for interface in items(server, "/entities/nics/items").iter().filter(|of| of.get("properties").is_some()) {

@@ -1,4 +1,4 @@
-//! Linode. Addresses are listed apart from instances.
+//! Discovers Linode instances. IP addresses are listed separately from instances.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use pharos_config::discovery::LinodeSdConfig;
@@ -43,7 +43,7 @@ impl Inventory for LinodeSdConfig {
     }
 }
 
-/// An address and the name that it has.
+/// An IP address and its reverse DNS name.
 #[derive(Default)]
 struct Named {
     ip: String,
@@ -57,7 +57,7 @@ impl Named {
     }
 }
 
-/// `None` for an instance without IPv4 addresses.
+/// Returns the target for an instance, or `None` if it has no IPv4 address.
 fn target(config: &LinodeSdConfig, instance: &Value, ips: &[Value], ranges: &[Value]) -> Option<Target> {
     let (mut public, mut private, mut extra) = (Named::default(), Named::default(), Vec::new());
     let own = texts(instance, "/ipv4");
@@ -83,7 +83,7 @@ fn target(config: &LinodeSdConfig, instance: &Value, ips: &[Value], ranges: &[Va
         labels.set(&format!("{name}_rdns"), &address.name);
     }
     for name in ["disk", "memory", "transfer"] {
-        // They are in MB.
+        // The API reports these sizes in MB.
         let size = instance.pointer(&format!("/specs/{name}")).and_then(Value::as_u64).unwrap_or(0);
         labels.set(&format!("specs_{name}_bytes"), size << 20);
     }

@@ -1,4 +1,5 @@
-//! Oracle's cloud. Compartments list instances and their network interfaces; an interface's addresses are asked for apart.
+//! Discovers Oracle Cloud Infrastructure instances. Instances and their interface attachments are listed per
+//! compartment, and the addresses of each interface are fetched separately.
 
 use futures::{StreamExt, TryStreamExt};
 use http::{HeaderMap, StatusCode};
@@ -13,7 +14,7 @@ use super::super::fields::{fill, items, text, texts};
 use super::super::inventory::{Api, Inventory, PAGES_MAX, Target, endless, form};
 use super::super::labels::{MetaLabels, address, sanitized};
 
-/// Interfaces that are asked for at once.
+/// Maximum number of concurrent requests for network interfaces.
 const REQUESTS_AT_ONCE_MAX: usize = 4;
 const INSTANCE: &[(&str, &str)] = &[
     ("instance_id", "/id"),
@@ -51,7 +52,7 @@ impl Inventory for OciSdConfig {
     }
 }
 
-/// Who asks.
+/// An API client that signs requests with the configured user's key.
 struct User<'a> {
     config: &'a OciSdConfig,
     api: &'a Api,
@@ -59,7 +60,8 @@ struct User<'a> {
 }
 
 impl User<'_> {
-    /// Those that are configured, else the root and all active ones below it that the user may see.
+    /// Returns the configured compartments, or else the root compartment and all active ones below it that the user can
+    /// access.
     async fn compartments(&self) -> Result<Vec<String>, RefreshError> {
         if !self.config.compartments.is_empty() {
             return Ok(self.config.compartments.clone());
@@ -83,7 +85,7 @@ impl User<'_> {
         found.try_filter_map(|found| async { Ok(found) }).try_collect().await
     }
 
-    /// `None` for an instance without an address.
+    /// Returns the target for an instance, or `None` if it has no address.
     async fn target(&self, instance: &Value, attached: &[Value]) -> Result<Option<Target>, RefreshError> {
         let id = text(instance, "/id");
         let own =
@@ -94,7 +96,7 @@ impl User<'_> {
                 Ok((interface, _)) if text(&interface, "/isPrimary") == "true" => {
                     return Ok(target(self.config, instance, &interface));
                 }
-                // It was detached meanwhile.
+                // The interface is not the primary one, or has been detached since it was listed.
                 Ok(_) | Err(RefreshError::Api(ApiError::Rejected { status: StatusCode::NOT_FOUND, .. })) => {}
                 Err(error) => return Err(error),
             }
@@ -121,7 +123,7 @@ impl User<'_> {
         Err(endless(path))
     }
 
-    /// An answer, and the name of the page after it.
+    /// Sends a signed GET request and returns the response and the token of the next page.
     async fn get(&self, url: &reqwest::Url) -> Result<(Value, Option<String>), RefreshError> {
         let OciSdConfig { tenancy, user, fingerprint, .. } = self.config;
         let (key_id, now) = (format!("{tenancy}/{user}/{fingerprint}"), self.api.context.clock.now_ms());

@@ -1,4 +1,4 @@
-//! OpenStack: its instances, the machines below them, or load balancers that show metrics.
+//! Discovers OpenStack instances, hypervisors, or load balancers that expose metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +54,8 @@ impl Inventory for OpenStackSdConfig {
     }
 }
 
-/// Who asks: by the configuration, or by the variables that the `openstack` program reads when that names no identity service.
+/// Returns the configuration with the credentials to use. If it has no identity endpoint, they come from the
+/// environment variables that the `openstack` CLI reads.
 fn identity(config: &OpenStackSdConfig, api: &Api) -> OpenStackSdConfig {
     if !config.identity_endpoint.is_empty() {
         return config.clone();
@@ -79,7 +80,7 @@ fn identity(config: &OpenStackSdConfig, api: &Api) -> OpenStackSdConfig {
     }
 }
 
-/// The request for a token. What the identity service lacks in it, it says itself.
+/// Builds the body of a token request. Missing fields are left for the identity service to report.
 fn credentials(account: &OpenStackSdConfig) -> Value {
     let domain = if account.domain_id.is_empty() {
         json!({ "name": account.domain_name })
@@ -96,7 +97,7 @@ fn credentials(account: &OpenStackSdConfig) -> Value {
             "" => json!({ "name": account.application_credential_name, "user": user, "secret": secret }),
             id => json!({ "id": id, "secret": secret }),
         };
-        // It belongs to a project already.
+        // An application credential is already scoped to a project.
         return json!({ "auth": { "identity": {
             "methods": ["application_credential"], "application_credential": credential,
         } } });
@@ -118,7 +119,7 @@ struct Session<'a> {
     config: &'a OpenStackSdConfig,
     api: &'a Api,
     headers: HeaderMap,
-    /// Where the services are.
+    /// The service catalog, which lists the endpoints.
     catalog: Vec<Value>,
 }
 
@@ -138,7 +139,7 @@ impl<'a> Session<'a> {
         Ok(Self { config, api, headers: HeaderMap::from_iter([(TOKEN, token)]), catalog })
     }
 
-    /// The address of a service in the region, without a version.
+    /// Returns the URL of a service in the configured region, without adding an API version.
     fn endpoint(&self, service: &str) -> Result<String, RefreshError> {
         let OpenStackSdConfig { region, availability, .. } = self.config;
         let endpoints = self.catalog.iter().filter(|entry| text(entry, "/type") == service);
@@ -156,7 +157,7 @@ impl<'a> Session<'a> {
         self.api.list(List { url, headers: self.headers.clone(), items, next: Some(("marker", marker)) }).await
     }
 
-    /// A list of a service whose paths begin with its version.
+    /// Lists the items of a service whose paths start with `/v2.0`.
     async fn list_v2(&self, service: &str, path: &str, items: &'static str) -> Result<Vec<Value>, RefreshError> {
         let endpoint = self.endpoint(service)?;
         let endpoint = endpoint.trim_end_matches("/v2.0");
@@ -181,7 +182,7 @@ impl<'a> Session<'a> {
             let mut labels = MetaLabels::new(PREFIX);
             labels.pairs("tag_", pairs(server, "/metadata"));
             fill(&mut labels, server, INSTANCE);
-            // Older answers have only its id.
+            // Older responses contain only the flavor's ID.
             let flavor = ["/flavor/original_name", "/flavor/id"].map(|pointer| text(server, pointer));
             labels.set_if("instance_flavor", flavor.iter().find(|flavor| !flavor.is_empty()));
             for (pool, ips) in server.get("addresses").and_then(Value::as_object).into_iter().flatten() {
@@ -231,7 +232,8 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Which item the next page begins after. The link to it could lead to an address that is only known inside.
+/// Extracts the pagination marker from the link to the next page. The link itself is not followed, because it may point
+/// to an address that is only reachable inside the cloud.
 fn marker(page: &Value, _: usize, _: u32) -> Option<String> {
     let links = page.as_object()?.iter().filter(|(name, _)| name.ends_with("_links"));
     let next = links.flat_map(|(_, links)| items(links, "")).find(|link| text(link, "/rel") == "next")?;

@@ -1,4 +1,4 @@
-//! Outscale. Its requests are signed as those to AWS.
+//! Discovers Outscale virtual machines. Requests are signed like AWS requests.
 
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -44,7 +44,7 @@ impl Inventory for OutscaleSdConfig {
     }
 }
 
-/// `None` for a machine without an address.
+/// Returns the target for a machine, or `None` if it has no address.
 fn target(config: &OutscaleSdConfig, machine: &Value) -> Option<Target> {
     let mut labels = MetaLabels::new("__meta_outscale_vm_");
     fill_tags(&mut labels, "tag_", items(machine, "/Tags"));

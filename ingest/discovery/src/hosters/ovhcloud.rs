@@ -1,4 +1,4 @@
-//! OVHcloud: whole machines, or virtual ones. Each is asked for apart, and so are its addresses.
+//! Discovers OVHcloud dedicated servers or VPSs. The details and the addresses of each machine are fetched separately.
 
 use std::net::IpAddr;
 
@@ -15,7 +15,7 @@ use super::super::fields::{fill, text, texts};
 use super::super::inventory::{Api, Inventory, Target};
 use super::super::labels::MetaLabels;
 
-/// Machines that are asked for at once.
+/// Maximum number of machines that are fetched concurrently.
 const REQUESTS_AT_ONCE_MAX: usize = 4;
 const ENDPOINTS: &[(&str, &str)] = &[
     ("ovh-eu", "https://eu.api.ovh.com/1.0"),
@@ -65,7 +65,7 @@ impl Inventory for OvhCloudSdConfig {
         let endpoint = known.or(own).ok_or_else(|| CloudError::Url(self.endpoint.clone()))?;
         let endpoint = api.clouds.url(endpoint)?;
         let mut account = Account { config: self, api, endpoint, ahead_ms: 0 };
-        // Signatures are good for a short time by its clock.
+        // Signatures are valid only briefly, as measured by the server's clock.
         let time: i64 = api.client.get_json(&account.url(&["auth", "time"])?, &HeaderMap::new()).await?;
         account.ahead_ms = time.saturating_mul(1000).saturating_sub(api.context.clock.now_ms());
         let kind: &[&str] = if self.service == "vps" { &["vps"] } else { &["dedicated", "server"] };
@@ -80,7 +80,7 @@ struct Account<'a> {
     config: &'a OvhCloudSdConfig,
     api: &'a Api,
     endpoint: Url,
-    /// By how much the service's clock is ahead of ours.
+    /// How far the server's clock is ahead of the local clock, in milliseconds.
     ahead_ms: i64,
 }
 
@@ -100,7 +100,7 @@ impl Account<'_> {
         Ok(self.api.client.get_json(&url, &headers).await?)
     }
 
-    /// `None` for one without an address, or that is gone meanwhile.
+    /// Fetches the target for a machine. Returns `None` if it has no address or has been deleted since it was listed.
     async fn machine(&self, kind: &[&str], name: &str) -> Result<Option<Target>, RefreshError> {
         let path = [kind, &[name]].concat();
         let ips = [&*path, &["ips"]].concat();
@@ -114,7 +114,7 @@ impl Account<'_> {
 }
 
 fn target(machine: &Value, ips: &Value, is_virtual: bool) -> Option<Target> {
-    // Whole networks are no addresses.
+    // Skip entries that are whole networks rather than single addresses.
     let ips = texts(ips, "").into_iter().filter_map(|ip| ip.trim_end_matches("/32").parse::<IpAddr>().ok());
     let ips: Vec<IpAddr> = ips.filter(|ip| !ip.is_unspecified()).collect();
     let [ipv4, ipv6] = [IpAddr::is_ipv4, IpAddr::is_ipv6].map(|is| ips.iter().rfind(|ip| is(ip)));

@@ -1,4 +1,4 @@
-//! Scaleway: its instances, or its whole machines.
+//! Discovers Scaleway instances or bare-metal servers.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::super::labels::{MetaLabels, address};
 
 const PREFIX: &str = "__meta_scaleway_";
 const TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
-/// Interfaces whose addresses one request asks for.
+/// Maximum number of network interfaces whose addresses are fetched in one request.
 const INTERFACES_AT_ONCE: usize = 50;
 const INSTANCE: &[(&str, &str)] = &[
     ("instance_boot_type", "/boot_type"),
@@ -59,7 +59,7 @@ struct Lists<'a> {
 }
 
 impl Lists<'_> {
-    /// `path` and its parameters, in pages of 100.
+    /// Lists all items at `path`, which includes the query string. Pages must be requested with a size of 100.
     async fn all(&self, path: &str, items: &'static str) -> Result<Vec<Value>, RefreshError> {
         let url = format!("{}{path}", self.config.api_url.trim_end_matches('/'));
         let next = Some(("page", while_full::<100> as _));
@@ -74,7 +74,7 @@ impl Lists<'_> {
         Ok(servers.iter().filter_map(|server| instance(server, &private, *port)).collect())
     }
 
-    /// Addresses of private interfaces, by the interface's id, of those servers that have no other.
+    /// Fetches the private interface addresses of the servers that have no other address, keyed by interface ID.
     async fn private_addresses(&self, servers: &[Value]) -> Result<BTreeMap<String, String>, RefreshError> {
         let without = servers.iter().filter(|server| host(server).is_empty());
         let ids = without.flat_map(|server| items(server, "/private_nics")).map(|interface| text(interface, "/id"));
@@ -105,18 +105,18 @@ impl Lists<'_> {
     }
 }
 
-/// `fr-par-1` is in `fr-par`.
+/// Returns the region of a zone: `fr-par-1` is in `fr-par`.
 fn region(zone: &str) -> &str {
     zone.rsplit_once('-').map_or(zone, |(region, _)| region)
 }
 
-/// Where a server says that it is.
+/// Returns the first address in the server's own record, or an empty string.
 fn host(server: &Value) -> String {
     let pointers = ["/private_ip", "/public_ip/address", "/ipv6/address"];
     pointers.into_iter().map(|pointer| text(server, pointer)).find(|host| !host.is_empty()).unwrap_or_default()
 }
 
-/// `None` for a server without any address.
+/// Returns the target for an instance, or `None` if it has no address.
 fn instance(server: &Value, private: &BTreeMap<String, String>, port: i64) -> Option<Target> {
     let mut labels = MetaLabels::new(PREFIX);
     fill(&mut labels, server, INSTANCE);

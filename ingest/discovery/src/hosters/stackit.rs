@@ -1,4 +1,4 @@
-//! STACKIT. A service account signs a statement, and gets a token for it.
+//! Discovers STACKIT servers. A service account signs a JWT and exchanges it for an access token.
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -37,14 +37,15 @@ impl Inventory for StackitSdConfig {
     }
 }
 
-/// Headers with a token; none where the keys of the HTTP client say who asks.
+/// Returns the headers that carry an access token. They are empty if no service account key is configured, which leaves
+/// authentication to the HTTP client settings.
 async fn log_in(config: &StackitSdConfig, api: &Api) -> Result<HeaderMap, RefreshError> {
     let account = api.secret(&config.service_account_key, &config.service_account_key_path)?;
     if account.is_empty() {
         return Ok(HeaderMap::new());
     }
-    let failed = |problem: &str| CloudError::Credentials(format!("service account key of STACKIT: {problem}"));
-    // The parser's message could repeat the key.
+    let failed = |problem: &str| CloudError::Credentials(format!("STACKIT service account key: {problem}"));
+    // Discard the parser's error message, because it could contain the key.
     let account: Value = serde_json::from_str(account.expose()).map_err(|_| failed("not a JSON file"))?;
     let mut key = api.secret(&config.private_key, &config.private_key_path)?;
     if key.is_empty() {
@@ -64,7 +65,7 @@ async fn log_in(config: &StackitSdConfig, api: &Api) -> Result<HeaderMap, Refres
     Ok(HeaderMap::from_iter([(AUTHORIZATION, header)]))
 }
 
-/// `None` for a server without an address.
+/// Returns the target for a server, or `None` if it has no address.
 fn target(config: &StackitSdConfig, server: &Value) -> Option<Target> {
     let mut labels = MetaLabels::new("__meta_stackit_");
     for (key, value) in server.pointer("/labels").and_then(Value::as_object).into_iter().flatten() {

@@ -1,5 +1,6 @@
-//! All hosters as one server on loopback, each below its own host's name, or at a configured address. Only there promtool can be asked
-//! too.
+//! Tests against one mock server on loopback that stands in for all hosting providers. Each provider is served under a
+//! path named after its host, or at a configured address. Only those with a configurable address can also be checked
+//! with promtool.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -95,7 +96,7 @@ async fn a_list_that_fails_keeps_its_machines_and_an_empty_one_has_none() {
     let server = TestServer::start(move |request| match (state.load(Ordering::SeqCst), request.uri.query()) {
         (200, _) => answer(request),
         (204, _) => respond(200, "application/json", r#"{"instances": [], "meta": {"links": {"next": ""}}}"#),
-        // Only the second page.
+        // Only the second page fails.
         (_, Some(query)) if !query.contains("cursor") => answer(request),
         (206, _) => respond(200, "application/json", r#"{"instances": [{"id": "#),
         (status, _) => {

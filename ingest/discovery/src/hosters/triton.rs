@@ -1,4 +1,4 @@
-//! Triton: its containers, or the machines that they run on (compute nodes).
+//! Discovers Triton containers, or the compute nodes that they run on.
 
 use pharos_config::discovery::TritonSdConfig;
 use serde_json::Value;

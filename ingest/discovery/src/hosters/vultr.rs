@@ -1,4 +1,4 @@
-//! Vultr.
+//! Discovers Vultr instances.
 
 use pharos_config::discovery::VultrSdConfig;
 

@@ -1,4 +1,5 @@
-//! Where the API server is and who asks it: the pod's own account, `api_server`, or a kubeconfig.
+//! Resolves the API server's address and the credentials, from the pod's service account, `api_server`, or a
+//! kubeconfig.
 
 mod kubeconfig;
 
@@ -15,7 +16,8 @@ use reqwest::Url;
 use super::exec::ExecConfig;
 use kubeconfig::ClusterClient;
 
-/// What a pod knows of its cluster: where the API is, and the folder with the token of its account.
+/// The in-cluster configuration of a pod: the API server's address and the directory that holds the service account
+/// token.
 #[derive(Clone, Debug, Default)]
 pub struct ServiceAccount {
     pub api_host: String,
@@ -24,7 +26,7 @@ pub struct ServiceAccount {
 }
 
 impl ServiceAccount {
-    /// That of this process, by its environment.
+    /// Reads the in-cluster configuration of this process from its environment variables.
     pub fn from_lookup(lookup: impl Fn(&str) -> Option<String>) -> Self {
         let variable = |name: &str| lookup(name).unwrap_or_default();
         Self {
@@ -43,7 +45,7 @@ impl ServiceAccount {
 pub(crate) enum AccessError {
     #[error(
         "unable to load in-cluster configuration, KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT must be defined: outside of a \
-         pod, api_server or kubeconfig_file says which cluster is meant"
+         pod, set api_server or kubeconfig_file to select the cluster"
     )]
     NotInPod,
     #[error("could not determine the pod's namespace: {path}: {source}")]
@@ -58,13 +60,13 @@ pub(crate) enum AccessError {
     Kubeconfig { path: String, problem: String },
 }
 
-/// A server, and the HTTP client block for it.
+/// An API server and the HTTP client settings for it.
 #[derive(Debug)]
 pub(super) struct Access {
     pub(super) server: Url,
     pub(super) http: HttpClientConfig,
     pub(super) exec: Option<ExecConfig>,
-    /// The pod's namespace, if it is asked for.
+    /// The pod's namespace, if the configuration sets `own_namespace`.
     pub(super) own_namespace: Option<String>,
 }
 
@@ -95,7 +97,7 @@ impl Access {
         let server =
             if host.contains(':') { format!("https://[{host}]:{port}") } else { format!("https://{host}:{port}") };
         let http = HttpClientConfig {
-            // Read again for each request: the token holds for an hour or so, and the file is renewed before.
+            // The file is reread for each request: a token is valid for about an hour and is rotated before it expires.
             authorization: Some(Authorization {
                 auth_type: "Bearer".into(),
                 credentials_file: account.file("token"),
@@ -118,7 +120,7 @@ impl Access {
     }
 }
 
-/// A server's URL. One without a scheme is reached by TLS if that is configured.
+/// Parses a server URL. Without a scheme, `https` is used if TLS is configured and `http` otherwise.
 fn server_url(text: &str, http: &HttpClientConfig) -> Result<Url, AccessError> {
     let scheme = if http.tls_config == TlsConfig::default() { "http" } else { "https" };
     let full = if text.contains("://") { text.to_owned() } else { format!("{scheme}://{text}") };

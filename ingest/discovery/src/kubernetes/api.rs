@@ -1,4 +1,5 @@
-//! One request to the API: lists in pages, and the stream of a watch. Answers are judged here; what follows is `follow`'s.
+//! Individual requests to the Kubernetes API: paginated lists and watch streams. This module classifies the responses,
+//! and `follow` decides how to react to them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,22 +17,22 @@ use super::object::{Object, Page};
 use super::plan::Watch;
 use crate::DiscoveryOptions;
 
-/// Objects of a page.
+/// Maximum number of objects per page.
 pub(super) const PAGE_OBJECTS_MAX: &str = "500";
-/// Longest page that is taken.
+/// Maximum size of a page.
 const PAGE_BYTES_MAX: usize = 128 << 20;
-/// Longest event that is taken: the API keeps objects of 1.5 MB at most.
+/// Maximum size of a watch event. The API server stores objects of at most 1.5 MB.
 const EVENT_BYTES_MAX: usize = 16 << 20;
-/// Longest text of a refusal that is read.
+/// Maximum number of bytes that are read from the body of an error response.
 const ERROR_BYTES_MAX: usize = 64 << 10;
-/// A page that is not there by then has failed.
+/// Timeout for fetching one page.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(60);
-/// What a watch may take longer than was agreed with the server.
+/// How long a watch may run beyond the timeout that was sent to the server.
 const WATCH_GRACE: Duration = Duration::from_secs(30);
-/// Longest wait that a server can ask for.
+/// Upper limit on the delay that a server can request with `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
-/// Where the API is, and how it is asked.
+/// A client for the Kubernetes API.
 #[derive(Clone, Debug)]
 pub(super) struct Api {
     pub(super) server: Url,
@@ -46,18 +47,18 @@ pub(super) enum ApiError {
     Request(#[from] RequestError),
     #[error("{0}")]
     Credentials(String),
-    #[error("no answer within {} s", .0.as_secs())]
+    #[error("no response within {} s", .0.as_secs())]
     Timeout(Duration),
     #[error("server returned HTTP status {status}: {message}")]
     Rejected { status: StatusCode, message: String, retry_after: Option<Duration> },
-    /// The version is too old, or not there yet: all has to be listed again.
+    /// The resource version is too old or not yet known to the server, so all objects must be listed again.
     #[error("version expired: {0}")]
     Expired(String),
-    #[error("broken answer: {0}")]
+    #[error("invalid response: {0}")]
     Broken(String),
 }
 
-/// What the API says in place of objects.
+/// The `Status` object that the API returns on errors.
 #[derive(Debug, Default, serde::Deserialize)]
 #[serde(default)]
 struct Status {
@@ -83,7 +84,7 @@ impl Api {
         Ok(Self { server: access.server, client, exec, metrics: options.metrics.kubernetes.clone() })
     }
 
-    /// All objects of a watch, and the version that the watch goes on from.
+    /// Lists all objects for `watch`, and returns them with the resource version to watch from.
     pub(super) async fn list(&self, watch: &Watch) -> Result<(Vec<Object>, String), ApiError> {
         let (mut objects, mut next) = (Vec::new(), String::new());
         loop {
@@ -101,7 +102,7 @@ impl Api {
     async fn page(&self, kind: Kind, url: &Url) -> Result<Page, ApiError> {
         let mut response = self.get(url).await?;
         let body = body(&mut response, PAGE_BYTES_MAX).await?;
-        // Some thousand objects take a while.
+        // Parsing thousands of objects is too slow for an async worker thread.
         let read = tokio::task::spawn_blocking(move || {
             let mut page = Object::read_page(kind, &body)?;
             page.objects.iter_mut().for_each(|object| drop(object.strip()));
@@ -111,7 +112,7 @@ impl Api {
         page.map_err(|error| ApiError::Broken(error.to_string()))
     }
 
-    /// Opens the stream of what changes after a version. It ends by itself about when `lasts` is over.
+    /// Opens a stream of the changes after `version`. The server closes it after about `lasts`.
     pub(super) async fn watch(&self, watch: &Watch, version: &str, lasts: Duration) -> Result<Stream, ApiError> {
         let seconds = lasts.as_secs().to_string();
         let url = self.url(
@@ -129,7 +130,7 @@ impl Api {
         Ok(Stream { kind: watch.kind, response, ends, read: Vec::new(), searched: 0 })
     }
 
-    /// Whatever is at a path: an object, or a page of a list.
+    /// Fetches the JSON at `path`: a single object or one page of a list.
     pub(super) async fn read(&self, path: &str, parameters: &[(&str, &str)]) -> Result<serde_json::Value, ApiError> {
         let url = self.at(path, parameters.iter().copied());
         let read = async { body(&mut self.get(&url).await?, PAGE_BYTES_MAX).await };
@@ -142,7 +143,7 @@ impl Api {
         self.at(&watch.kind.path(watch.namespace.as_deref()), parameters.iter().copied().chain(selectors))
     }
 
-    /// Parameters without a value are left out.
+    /// Builds the URL for `path`, omitting parameters with an empty value.
     fn at<'a>(&self, path: &str, parameters: impl Iterator<Item = (&'a str, &'a str)>) -> Url {
         let mut url = self.server.clone();
         url.set_path(&format!("{}{path}", self.server.path().trim_end_matches('/')));
@@ -150,7 +151,7 @@ impl Api {
         url
     }
 
-    /// An answer that is no refusal.
+    /// Sends a GET request and returns the response if its status is 200.
     async fn get(&self, url: &Url) -> Result<Response, ApiError> {
         let mut headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static("application/json"))]);
         if let Some(exec) = &self.exec {
@@ -182,31 +183,31 @@ async fn body(response: &mut Response, bytes_max: usize) -> Result<Vec<u8>, ApiE
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(|error| ApiError::Broken(body_problem(&error)))? {
         if body.len() + chunk.len() > bytes_max {
-            return Err(ApiError::Broken(format!("it is longer than {bytes_max} bytes")));
+            return Err(ApiError::Broken(format!("the body is longer than {bytes_max} bytes")));
         }
         body.extend_from_slice(&chunk);
     }
     Ok(body)
 }
 
-/// What a watch tells, one after the other.
+/// The event stream of a watch.
 #[derive(Debug)]
 pub(super) struct Stream {
     kind: Kind,
     response: Response,
     ends: tokio::time::Instant,
-    /// What has come of events that are not taken yet.
+    /// Received bytes that have not been parsed into events yet.
     read: Vec<u8>,
-    /// So much of it is known to have no line's end.
+    /// Length of the prefix of `read` that is known to contain no newline.
     searched: usize,
 }
 
-/// A change, with the version that it made.
+/// A change to an object, with the resulting resource version.
 #[derive(Debug)]
 pub(super) enum WatchEvent {
     Changed(Object, String),
     Gone(Object, String),
-    /// Nothing but the version.
+    /// A new resource version without a change to any object.
     Bookmark(String),
 }
 
@@ -228,7 +229,7 @@ struct Marked {
 }
 
 impl Stream {
-    /// `None` at its end.
+    /// Returns the next event, or `None` at the end of the stream.
     pub(super) async fn next(&mut self) -> Result<Option<WatchEvent>, ApiError> {
         loop {
             if let Some(at) = self.read[self.searched..].iter().position(|byte| *byte == b'\n') {
@@ -241,21 +242,21 @@ impl Stream {
             }
             self.searched = self.read.len();
             let chunk = tokio::time::timeout_at(self.ends, self.response.chunk()).await;
-            let chunk = chunk.map_err(|_| ApiError::Broken("the server does not end the watch".into()))?;
+            let chunk = chunk.map_err(|_| ApiError::Broken("the server did not close the watch after its timeout".into()))?;
             match chunk.map_err(|error| ApiError::Broken(body_problem(&error)))? {
                 Some(_) if self.read.len() > EVENT_BYTES_MAX => {
                     return Err(ApiError::Broken(format!("an event is longer than {EVENT_BYTES_MAX} bytes")));
                 }
                 Some(chunk) => self.read.extend_from_slice(&chunk),
                 None if self.read.trim_ascii().is_empty() => return Ok(None),
-                None => return Err(ApiError::Broken("it ends in the middle of an event".into())),
+                None => return Err(ApiError::Broken("the stream ends in the middle of an event".into())),
             }
         }
     }
 
     fn event(&self, line: &[u8]) -> Result<WatchEvent, ApiError> {
         let broken = |error: serde_json::Error| ApiError::Broken(error.to_string());
-        // Apart, for a status could be read as an object of any kind.
+        // Parse the event type first, because a `Status` would also parse as an object of any kind.
         let Head { event } = serde_json::from_slice(line).map_err(broken)?;
         match event.as_str() {
             "ERROR" => {

@@ -1,16 +1,17 @@
-//! How long to wait after failures.
+//! Backoff delays for retries and for batching reports.
 
 use std::time::Duration;
 
-/// Bounds of waiting.
+/// The limits of the backoff delays.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BackoffOptions {
-    /// After the first failure; it doubles with each that follows.
+    /// The delay after the first failure. It doubles with each further failure.
     pub(super) retry_min: Duration,
     pub(super) retry_max: Duration,
-    /// A watch that held so long was well: the next failure is a first one.
+    /// A watch that lasts this long counts as healthy and resets the failure count.
     pub(super) recovered: Duration,
-    /// Changes are told together, so much apart where there are few and where they do not end.
+    /// The interval at which changes are batched into reports: `join_min` when they are rare, growing to `join_max`
+    /// under constant churn.
     pub(super) join_min: Duration,
     pub(super) join_max: Duration,
 }
@@ -28,15 +29,15 @@ impl Default for BackoffOptions {
 }
 
 impl BackoffOptions {
-    /// The wait after so many failures in a row, between one and two times what it is for all: nodes that lost the same server
-    /// return one after the other. `random` is any number.
+    /// Returns the delay after `failures` consecutive failures. Jitter of up to 100% is added, so that nodes that lost
+    /// the same server do not all reconnect at once. `random` can be any number.
     pub(super) fn retry(&self, failures: u32, random: u64) -> Duration {
         let doubled = self.retry_min.saturating_mul(1 << failures.saturating_sub(1).min(16));
         let spread = (random % 1024) as f64 / 1024.0;
         doubled.min(self.retry_max).mul_f64(1.0 + spread)
     }
 
-    /// How far apart changes are told next, after `last`.
+    /// Returns the next batching interval, given the previous one in `last`.
     pub(super) fn join(&self, last: Duration, is_busy: bool) -> Duration {
         if is_busy { (last * 2).clamp(self.join_min, self.join_max) } else { self.join_min }
     }

@@ -1,4 +1,4 @@
-//! The objects that are known, by kind, namespace and name.
+//! The cache of known objects, keyed by kind, namespace and name.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::kind::Kind;
 use super::object::{Object, key};
 
-/// An object among all.
+/// The unique identifier of an object.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct ObjectId {
     pub(super) kind: Kind,
-    /// As [`key`] makes it.
+    /// The namespace and name, as formatted by [`key`].
     pub(super) key: Arc<str>,
 }
 
@@ -28,7 +28,7 @@ impl ObjectId {
     }
 }
 
-/// All objects, each with the watch that told of it.
+/// All known objects, each with the index of the watch that reported it.
 #[derive(Debug, Default)]
 pub(super) struct Objects(HashMap<ObjectId, (usize, Object)>);
 

@@ -1,4 +1,4 @@
-//! A kubeconfig's user whose token a program prints, as those of EKS, GKE and AKS do.
+//! Exec credential plugins: kubeconfig users whose token is printed by a program, as on EKS, GKE and AKS.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use serde_json::json;
 use tokio::process::Command;
 use tokio::sync::Mutex;
 
-/// A token is replaced so long before its end.
+/// How long before its expiry a token is refreshed.
 const EARLY_MS: i64 = 10_000;
 
-/// The key `exec` of a user.
+/// The `exec` section of a kubeconfig user.
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct ExecConfig {
@@ -31,7 +31,7 @@ struct Variable {
     value: String,
 }
 
-/// Arguments and variables may be secrets.
+/// Prints only the command, because arguments and environment variables may contain secrets.
 impl std::fmt::Debug for ExecConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.command)
@@ -39,7 +39,8 @@ impl std::fmt::Debug for ExecConfig {
 }
 
 impl ExecConfig {
-    /// A command with a slash is relative to the folder of the file, another one is looked for on the path.
+    /// Resolves a command that contains a slash relative to the kubeconfig's directory. Other commands are looked up in
+    /// `PATH`.
     pub(super) fn in_folder(self, folder: &Path) -> Self {
         let is_path = self.command.contains('/');
         Self { command: if is_path { folder.join(&self.command).display().to_string() } else { self.command }, ..self }
@@ -58,12 +59,14 @@ struct Token {
     expiration_timestamp: Option<String>,
 }
 
-/// Runs the program when there is no token, or it has ended, or the server has refused it.
+/// Caches the plugin's token. The plugin is run when there is no token, the token has expired, or the server has
+/// rejected it.
 #[derive(Debug)]
 pub(super) struct ExecTokens {
     config: ExecConfig,
     clock: Arc<dyn Clock>,
-    /// With the time until which it is used. Locked while the program runs, so that it runs once for all watches.
+    /// The cached header and the time until which it is used. The lock is held while the plugin runs, so that one run
+    /// serves all watches.
     current: Mutex<Option<(HeaderValue, TimestampMs)>>,
 }
 
@@ -72,7 +75,7 @@ impl ExecTokens {
         Self { config, clock, current: Mutex::default() }
     }
 
-    /// The header `Authorization`.
+    /// Returns the value of the `Authorization` header.
     pub(super) async fn header(&self) -> Result<HeaderValue, String> {
         let mut current = self.current.lock().await;
         if let Some((header, _)) = current.as_ref().filter(|(_, until_ms)| self.clock.now_ms() < *until_ms) {

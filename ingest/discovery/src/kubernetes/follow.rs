@@ -1,5 +1,5 @@
-//! Keeps one watch up to date: lists, then watches, and does what each failure asks for. What is known stays until a new list is
-//! complete.
+//! Keeps the objects of one watch up to date: lists them, watches for changes, and recovers from failures. Known
+//! objects are kept until a new list is complete.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -14,21 +14,22 @@ use super::backoff::BackoffOptions;
 use super::plan::Watch;
 use super::store::Event;
 
-/// A watch is asked for this long at least, and up to twice as long: nodes do not renew theirs together.
+/// Minimum requested duration of a watch. Jitter of up to 100% is added, so that nodes do not renew their watches at
+/// the same time.
 const WATCH_TIME_MIN: Duration = Duration::from_secs(300);
 
-/// One watch and where its events go.
+/// Runs one watch and forwards its events.
 #[derive(Debug)]
 pub(super) struct Follower {
     pub(super) api: Api,
     pub(super) watch: Watch,
-    /// Its number among those of the configuration.
+    /// The index of this watch among those of the configuration.
     pub(super) number: usize,
     pub(super) pace: BackoffOptions,
     pub(super) events: mpsc::Sender<(usize, Event)>,
 }
 
-/// Nobody listens any more.
+/// The receiver of the events is gone.
 struct Closed;
 
 enum Ending {
@@ -50,7 +51,7 @@ impl From<ApiError> for Ending {
 
 impl Follower {
     pub(super) async fn run(self) {
-        // Differs from node to node.
+        // A source of jitter that is seeded differently on each node.
         let random = RandomState::new();
         let (mut version, mut failures, mut rounds) = (None, 0, 0_u64);
         loop {
@@ -62,7 +63,7 @@ impl Follower {
                 failures = 0;
             }
             let error = match ending {
-                // A server may end watches as soon as they begin.
+                // Avoid a busy loop if the server closes watches as soon as they start.
                 Ok(()) => {
                     tokio::time::sleep_until(began + self.pace.retry_min).await;
                     continue;
@@ -94,7 +95,7 @@ impl Follower {
         }
     }
 
-    /// Lists if there is no version to go on from, then tells of changes until the stream ends.
+    /// Lists the objects if there is no resource version to resume from, then forwards changes until the stream ends.
     async fn round(&self, version: &mut Option<String>, lasts: Duration) -> Result<(), Ending> {
         let from = match version {
             Some(version) => version,
@@ -127,16 +128,16 @@ impl Follower {
         let Watch { kind, namespace, .. } = &self.watch;
         let scope = namespace.as_ref().map_or("all namespaces".to_owned(), |name| format!("namespace {name:?}"));
         let status = match error {
-            // It happens after each long break, and the list that follows mends it.
+            // This is expected after any long interruption, and the following list recovers from it.
             ApiError::Expired(_) => return,
             ApiError::Rejected { status, .. } => Some(*status),
             _ => None,
         };
         let advice = match status {
             Some(StatusCode::FORBIDDEN) => {
-                format!("; the account needs the right to list and watch {} in {scope}", kind.resource())
+                format!("; the account needs permission to list and watch {} in {scope}", kind.resource())
             }
-            Some(StatusCode::UNAUTHORIZED) => "; the server does not take the credentials".to_owned(),
+            Some(StatusCode::UNAUTHORIZED) => "; the server rejected the credentials".to_owned(),
             Some(StatusCode::NOT_FOUND) => format!("; the cluster may be too old to have {}", kind.resource()),
             _ => String::new(),
         };

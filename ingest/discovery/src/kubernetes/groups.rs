@@ -1,4 +1,5 @@
-//! The groups of targets that objects become, a file for each role: functions of the objects alone.
+//! Converts Kubernetes objects to target groups, with one submodule per role. A group is a pure function of the
+//! objects.
 
 pub(super) mod endpoints;
 mod endpointslice;
@@ -17,7 +18,8 @@ use super::kind::Kind;
 use super::labels::MetaLabels;
 use super::object::{Bare, Node, Object, Pod, Service};
 
-/// What groups are made from. Notes which objects were looked for, there or not: when one of them changes, the group does.
+/// Looks up the objects that a group is built from. It records every lookup, including those that find nothing, so that
+/// the group can be rebuilt when one of these objects changes.
 pub(super) struct Reader<'a> {
     objects: &'a Objects,
     attach: &'a AttachMetadata,
@@ -29,7 +31,7 @@ impl<'a> Reader<'a> {
         Self { objects, attach, looked_for: RefCell::default() }
     }
 
-    /// The group of an object, and what else it was made from.
+    /// Builds the group for an object, and returns it with the IDs of the other objects that it depends on.
     pub(super) fn build(self, object: &Object) -> (TargetGroup, Vec<ObjectId>) {
         let group = match object {
             Object::Node(node) => node::group(node),
@@ -78,7 +80,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Adds what `attach_metadata.namespace` asks for.
+    /// Adds the namespace's labels if `attach_metadata.namespace` is set.
     fn attach_namespace(&self, labels: &mut MetaLabels, name: &str) {
         if self.attach.namespace
             && let Some(namespace) = self.bare(Kind::Namespace, "", name)
@@ -87,7 +89,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Adds what `attach_metadata.node` asks for.
+    /// Adds the node's labels if `attach_metadata.node` is set.
     fn attach_node(&self, labels: &mut MetaLabels, name: Option<&str>) {
         if self.attach.node
             && let Some(node) = name.and_then(|name| self.node(name))
@@ -97,7 +99,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A group without targets.
+/// Returns a group without targets.
 fn empty(kind: &str, key: &str) -> TargetGroup {
     TargetGroup { source: format!("{kind}/{key}"), ..TargetGroup::default() }
 }

@@ -1,4 +1,4 @@
-//! The kinds of objects that are read, and where the API has them.
+//! The kinds of objects that are read, and their API paths.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// The API group and its version, and the name of the kind there.
+    /// Returns the API group, its version, and the resource name.
     fn api_location(self) -> (&'static str, &'static str, &'static str) {
         match self {
             Self::Node => ("", "v1", "nodes"),
@@ -33,7 +33,7 @@ impl Kind {
         }
     }
 
-    /// The path of all objects of the kind, in one namespace or in all.
+    /// Returns the API path that lists objects of this kind, in one namespace or in all.
     pub(super) fn path(self, namespace: Option<&str>) -> String {
         let (group, version, name) = self.api_location();
         let root = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
@@ -43,7 +43,7 @@ impl Kind {
         }
     }
 
-    /// As rules of access name it: `endpointslices.discovery.k8s.io`.
+    /// Returns the resource name as used in RBAC rules, such as `endpointslices.discovery.k8s.io`.
     pub(super) fn resource(self) -> String {
         match self.api_location() {
             ("", _, name) => name.to_owned(),
@@ -51,7 +51,7 @@ impl Kind {
         }
     }
 
-    /// The role whose events are counted for it; `None` for what only adds labels.
+    /// Returns the role under which events of this kind are counted, or `None` for kinds that only contribute labels.
     pub(super) fn role(self) -> Option<KubernetesRole> {
         match self {
             Self::Node => Some(KubernetesRole::Node),
@@ -64,7 +64,7 @@ impl Kind {
         }
     }
 
-    /// The kind whose objects become groups of targets.
+    /// Returns the kind whose objects become the target groups of `role`.
     pub(super) fn of(role: KubernetesRole) -> Self {
         match role {
             KubernetesRole::Node => Self::Node,

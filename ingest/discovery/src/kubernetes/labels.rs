@@ -1,4 +1,4 @@
-//! Labels under their names of `__meta_kubernetes_…`.
+//! A builder for `__meta_kubernetes_…` labels.
 
 use pharos_model::{LabelSet, LabelSetBuilder};
 
@@ -12,7 +12,7 @@ const PRESENT: &str = "true";
 pub(super) struct MetaLabels(LabelSetBuilder);
 
 impl MetaLabels {
-    /// A label without the prefix. An empty value is none.
+    /// Sets a label, adding the prefix to `name`. An empty value means no label.
     pub(super) fn set(&mut self, name: &str, value: &str) {
         self.0.set(&format!("{PREFIX}{name}"), value);
     }
@@ -23,24 +23,25 @@ impl MetaLabels {
         }
     }
 
-    /// A label under its whole name.
+    /// Sets a label without adding the prefix.
     pub(super) fn set_plain(&mut self, name: &str, value: &str) {
         self.0.set(name, value);
     }
 
-    /// Name, labels and annotations of an object that users know as `kind`.
+    /// Adds the name, labels and annotations of an object. `kind` is the object's kind as it appears in label names.
     pub(super) fn object(&mut self, kind: &str, meta: &Meta) {
         self.set(&format!("{kind}_name"), &meta.name);
         self.marks(kind, meta);
     }
 
-    /// Labels and annotations alone.
+    /// Adds only the labels and annotations of an object.
     pub(super) fn marks(&mut self, kind: &str, meta: &Meta) {
         self.pairs(&format!("{kind}_label_"), &format!("{kind}_labelpresent_"), &meta.labels);
         self.pairs(&format!("{kind}_annotation_"), &format!("{kind}_annotationpresent_"), &meta.annotations);
     }
 
-    /// Of names that become the same the last one counts, on every node alike.
+    /// Adds a value label and a presence label for each pair. If sanitized names collide, the last one wins, which is
+    /// the same on every node.
     pub(super) fn pairs(&mut self, value_prefix: &str, present_prefix: &str, pairs: &Pairs) {
         for (name, value) in pairs.iter() {
             let name = sanitized(name);
@@ -49,7 +50,7 @@ impl MetaLabels {
         }
     }
 
-    /// Takes all labels of the other; they count where both have one.
+    /// Adds all labels of `other`, overwriting existing labels of the same name.
     pub(super) fn merge(&mut self, other: &Self) {
         for label in other.0.iter() {
             self.0.set(label.name, label.value);

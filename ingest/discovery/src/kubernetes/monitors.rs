@@ -1,9 +1,13 @@
-//! Objects of the Prometheus operator as files that a `prometheus.yml` can name: a `ServiceMonitor`, `PodMonitor` or `Probe` becomes
-//! `scrape_configs`, a `PrometheusRule` a rule file. They are what the operator itself makes for a `Prometheus` without settings that
-//! change them, but for sharding, which Pharos does by itself, and for certificates, which are within the text.
+//! Converts Prometheus Operator objects to files that a `prometheus.yml` can reference. A `ServiceMonitor`,
+//! `PodMonitor` or `Probe` becomes `scrape_configs`, and a `PrometheusRule` becomes a rule file.
 //!
-//! [`objects`] has what was read, from files or by [`cluster`]; [`job`] and [`probe`] with their parts are pure translation.
-//! Invariant: an object is translated whole or left out with a reason.
+//! The output matches what the operator generates for a `Prometheus` object with default settings, with two exceptions.
+//! There is no sharding, which Pharos does itself, and certificates are inlined.
+//!
+//! [`objects`] holds the objects, read from files or by [`cluster`]. [`job`], [`probe`] and their helpers are pure
+//! translation.
+//!
+//! Invariant: an object is either translated completely or skipped with a reason.
 
 mod client;
 mod cluster;
@@ -25,25 +29,25 @@ pub use cluster::{MonitorCluster, MonitorClusterError};
 use job::Monitor;
 pub use objects::{MonitorObjects, Reference};
 
-/// What became of the objects.
+/// The result of the conversion.
 #[derive(Debug, Default)]
 pub struct Converted {
-    /// A configuration with `scrape_configs` alone, for `scrape_config_files`.
+    /// A configuration that contains only `scrape_configs`, for use in `scrape_config_files`.
     pub scrape_configs: String,
-    /// Texts of rule files by their names.
+    /// The contents of the rule files, by file name.
     pub rule_files: BTreeMap<String, String>,
-    /// Objects that are left out, each with the reason.
+    /// The objects that were skipped, each with the reason.
     pub problems: Vec<String>,
-    /// What they refer to and is not there.
+    /// The Secrets and ConfigMaps that skipped objects refer to and that were not found.
     pub missing: BTreeSet<Reference>,
 }
 
-/// Why an object is left out.
+/// The reason why an object is skipped.
 #[derive(Debug, thiserror::Error)]
 enum Problem {
     #[error("{0}")]
     Invalid(String),
-    #[error("{0} is not there, or may not be read")]
+    #[error("{0} does not exist or is not readable")]
     Missing(Reference),
     #[error("{0} has no key {1:?}")]
     NoKey(Reference, String),
@@ -51,7 +55,7 @@ enum Problem {
 
 type Translate = fn(&Value, &MonitorObjects) -> Result<Vec<Value>, Problem>;
 
-/// In the order in which the operator has their jobs.
+/// The monitor kinds, in the order in which the operator emits their jobs.
 const KINDS: [(&str, Translate); 3] = [
     ("ServiceMonitor", |object, all| Monitor::Service.jobs(object, all)),
     ("PodMonitor", |object, all| Monitor::Pod.jobs(object, all)),
@@ -99,12 +103,12 @@ fn without_class(object: &Value) -> Result<(), Problem> {
     match object["spec"]["scrapeClass"].as_str() {
         None | Some("") => Ok(()),
         Some(class) => {
-            Err(Problem::Invalid(format!("there is no scrape class {class:?}, for these are settings of the operator")))
+            Err(Problem::Invalid(format!("scrape class {class:?} is not supported, because scrape classes are defined in the operator's settings")))
         }
     }
 }
 
-/// One job that is refused would keep a server from loading all of them.
+/// Validates the jobs, because one invalid job would prevent a server from loading any of them.
 fn checked(jobs: Vec<Value>) -> Result<Vec<Value>, Problem> {
     let text = text(&json!({"scrape_configs": jobs}))?;
     let config = ConfigText { name: Path::new("it"), dir: Path::new("/"), text };
@@ -113,7 +117,8 @@ fn checked(jobs: Vec<Value>) -> Result<Vec<Value>, Problem> {
     Ok(jobs)
 }
 
-/// What Prometheus does not know is for Thanos alone, and an empty duration is none.
+/// Removes `partial_response_strategy`, which only Thanos supports, and empty strings, since an empty duration means
+/// unset.
 fn rule_groups(groups: &Value) -> Value {
     let mut groups = groups.clone();
     for group in groups.as_array_mut().into_iter().flatten() {
@@ -127,7 +132,7 @@ fn rule_groups(groups: &Value) -> Value {
     groups
 }
 
-/// Copies what is there. Empty texts and lists are as good as absent.
+/// Copies the fields listed in `keys` under their new names. Empty strings, lists and objects are treated as absent.
 fn copy(to: &mut Map<String, Value>, from: &Value, keys: &[(&str, &str)]) {
     for (theirs, ours) in keys {
         let value = &from[theirs];

@@ -1,5 +1,5 @@
-//! Objects of the API with the fields that labels are made of. All else is passed over while reading: what is equal here makes no
-//! work, so that the signs of life of nodes and pods cost nothing.
+//! Kubernetes objects, reduced to the fields that labels are built from. All other fields are skipped during parsing.
+//! Objects that compare equal cause no work, so node and pod heartbeats do not rebuild any group.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ fields! { "camelCase"
         labels: Pairs,
         annotations: Pairs,
         owner_references: Vec<Owner>,
-        /// Taken away from objects that are kept.
+        /// Cleared before the object is cached.
         resource_version: String,
     }
     struct Owner { kind: Text, name: Text, controller: bool, }
@@ -90,11 +90,11 @@ fields! { "camelCase"
     struct IngressHttp { paths: Vec<IngressPath>, }
     struct IngressPath { path: Text, }
 
-    /// Namespaces, ReplicaSets and Jobs.
+    /// An object of which only the metadata is used: a Namespace, ReplicaSet or Job.
     struct Bare { metadata: Meta, }
 }
 
-/// Labels or annotations in the order of their names.
+/// Labels or annotations, sorted by name.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Pairs(Box<[(Text, Text)]>);
 
@@ -115,7 +115,7 @@ impl<'de> Deserialize<'de> for Pairs {
             type Value = Pairs;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("names with texts")
+                f.write_str("a map of strings")
             }
 
             fn visit_map<M: MapAccess<'de>>(self, mut map: M) -> Result<Pairs, M::Error> {
@@ -132,12 +132,12 @@ impl<'de> Deserialize<'de> for Pairs {
 }
 
 impl Meta {
-    /// Who looks after the object.
+    /// Returns the owner that is the object's controller.
     pub(super) fn controller(&self) -> Option<&Owner> {
         self.owner_references.iter().find(|owner| owner.controller)
     }
 
-    /// `NAMESPACE/NAME`, or the name of what is in no namespace.
+    /// Returns `NAMESPACE/NAME`, or just the name for a cluster-scoped object.
     pub(super) fn key(&self) -> String {
         key(&self.namespace, &self.name)
     }
@@ -155,14 +155,14 @@ macro_rules! objects {
         }
 
         impl Object {
-            /// The object of a watch's event.
+            /// Parses the object of a watch event.
             pub(super) fn read_event(kind: Kind, json: &[u8]) -> serde_json::Result<Self> {
                 Ok(match kind {
                     $( Kind::$variant => Self::$variant(Box::new(serde_json::from_slice::<Event<$ty>>(json)?.object)), )*
                 })
             }
 
-            /// One page of a list.
+            /// Parses one page of a list.
             pub(super) fn read_page(kind: Kind, json: &[u8]) -> serde_json::Result<Page> {
                 match kind {
                     $( Kind::$variant => {
@@ -207,7 +207,8 @@ objects! {
 }
 
 impl Object {
-    /// Leaves out what no label is made of. Answers the version, which changes when nothing else does.
+    /// Removes the fields that no label is built from. Returns the resource version, which changes even when no
+    /// relevant field does.
     pub(super) fn strip(&mut self) -> String {
         if let Self::ReplicaSet(owned) | Self::Job(owned) = self {
             let meta = &mut owned.metadata;
@@ -227,7 +228,7 @@ pub(super) struct Page {
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct PageMeta {
     pub(super) resource_version: String,
-    /// Where the next page begins; empty on the last one.
+    /// The continuation token for the next page. Empty on the last page.
     #[serde(rename = "continue")]
     pub(super) next: String,
 }

@@ -1,4 +1,4 @@
-//! Which objects a configuration needs, as a function of it.
+//! Derives from a configuration which objects need to be watched.
 
 use pharos_config::discovery::{KubernetesRole, KubernetesSdConfig};
 
@@ -8,15 +8,16 @@ use super::kind::Kind;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Watch {
     pub(super) kind: Kind,
-    /// `None` is all.
+    /// `None` means all namespaces.
     pub(super) namespace: Option<String>,
     pub(super) label_selector: String,
     pub(super) field_selector: String,
-    /// Targets are found without it too, if the account may not read it.
+    /// Whether discovery proceeds without these objects if they cannot be read.
     pub(super) is_optional: bool,
 }
 
-/// `own` is the namespace of the pod that this process runs in, if the configuration asks for it.
+/// Returns the watches that a configuration needs. `own` is the namespace of this process's pod, if the configuration
+/// sets `own_namespace`.
 pub(super) fn watches(config: &KubernetesSdConfig, role: KubernetesRole, own: Option<&str>) -> Vec<Watch> {
     let watch = |kind: Kind, namespace: Option<&String>| {
         let selector = config.selectors.iter().find(|selector| selector.role.is_some_and(|of| Kind::of(of) == kind));
@@ -47,7 +48,7 @@ pub(super) fn watches(config: &KubernetesSdConfig, role: KubernetesRole, own: Op
     }
     for namespace in namespaces(config, own) {
         watches.extend(kinds.iter().map(|kind| Watch {
-            // As in Prometheus, which waits for them only where pods themselves are the targets.
+            // Prometheus also waits for ReplicaSets and Jobs only in the `pod` role.
             is_optional: matches!(kind, Kind::ReplicaSet | Kind::Job) && role != KubernetesRole::Pod,
             ..watch(*kind, namespace.as_ref())
         }));
@@ -61,13 +62,13 @@ pub(super) fn watches(config: &KubernetesSdConfig, role: KubernetesRole, own: Op
     watches
 }
 
-/// Each once; `None` is all of them.
+/// Returns the namespaces to watch, without duplicates. `None` means all namespaces.
 fn namespaces(config: &KubernetesSdConfig, own: Option<&str>) -> Vec<Option<String>> {
     let mut names = config.namespaces.names.clone();
     names.extend(own.map(str::to_owned));
     names.sort();
     names.dedup();
-    // Its name is empty where all are meant.
+    // An empty name means all namespaces.
     if names.first().is_none_or(String::is_empty) { vec![None] } else { names.into_iter().map(Some).collect() }
 }
 

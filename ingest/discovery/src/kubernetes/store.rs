@@ -1,7 +1,9 @@
-//! The objects that are known and the groups that they become. No IO: events go in, groups come out.
+//! Holds the known objects and the target groups built from them. It does no IO: events go in and groups come out.
 //!
-//! Invariants: no group is made before all that its labels need is listed once; a group is made anew when an object that it was made
-//! from changes, comes or goes.
+//! Invariants:
+//!
+//! - No group is built until all objects that its labels need have been listed once.
+//! - A group is rebuilt when an object that it depends on is changed, added or deleted.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -16,20 +18,20 @@ use super::kind::Kind;
 use super::object::Object;
 use super::plan::Watch;
 
-/// What a watch tells.
+/// An event from a watch.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// All objects that there are; others are gone.
+    /// The complete list of objects. Objects that are not in it have been deleted.
     Listed(Vec<Object>),
     Changed(Object),
     Gone(Object),
-    /// The first list could not be had, and targets are found without it.
+    /// The initial list of an optional watch failed, and discovery proceeds without it.
     Unreadable,
-    /// The account may not have it. Its namespace has no targets then.
+    /// The account is not allowed to list the objects, so the watch's namespace has no targets.
     Forbidden,
 }
 
-/// What became of an object, as metrics count it.
+/// The type of a change to an object, as counted in metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Add,
@@ -50,19 +52,19 @@ impl Change {
 }
 
 pub(super) struct Store {
-    /// Objects of this kind become groups.
+    /// The kind of the objects that become target groups.
     kind: Kind,
     attach: AttachMetadata,
     objects: Objects,
-    /// Watches that have told of nothing yet.
+    /// The watches that have not reported anything yet.
     waits_for: BTreeSet<usize>,
-    /// Those that may not, with their namespaces: one that may not be read keeps no targets but its own.
+    /// The forbidden watches, with their namespaces. A namespace that cannot be read holds back only its own targets.
     forbidden: BTreeMap<usize, Option<String>>,
     namespaces: Vec<Option<String>>,
     groups: BTreeMap<ObjectId, CachedGroup>,
-    /// Which groups were made from an object, there or not.
+    /// For each object, whether or not it exists, the groups that depend on it.
     readers: HashMap<ObjectId, HashSet<ObjectId>>,
-    /// Groups that are to be made anew.
+    /// The groups that need to be rebuilt.
     stale: BTreeSet<ObjectId>,
 }
 
@@ -86,7 +88,7 @@ impl Store {
         }
     }
 
-    /// Takes what a watch tells, and tells `count` what became of each object.
+    /// Applies an event from a watch, and calls `count` for each object that it affects.
     pub(super) fn apply(&mut self, watch: usize, event: Event, mut count: impl FnMut(Kind, Change)) {
         match event {
             Event::Listed(objects) => {
@@ -119,7 +121,7 @@ impl Store {
         if let (None, Object::Endpoints(new)) = (is_known, &object)
             && endpoints::is_over_capacity(new)
         {
-            let text = "endpoints are missing in an object, for it can hold 1000: use \"role: endpointslice\" instead";
+            let text = "the Endpoints object is truncated to 1000 endpoints: use \"role: endpointslice\" instead";
             warn!(endpoints = &*id.key, "{text}");
         }
         self.touch(&id);
@@ -133,7 +135,7 @@ impl Store {
         }
     }
 
-    /// Notes what has to be made anew for the sake of an object.
+    /// Marks the groups that depend on an object as stale.
     fn touch(&mut self, id: &ObjectId) {
         if id.kind == self.kind {
             self.stale.insert(id.clone());
@@ -141,7 +143,8 @@ impl Store {
         self.stale.extend(self.readers.get(id).into_iter().flatten().cloned());
     }
 
-    /// Whether groups can be made and there are some to make. Also once when everything is there for the first time.
+    /// Returns whether there are stale groups that can be rebuilt. No group can be built before the initial lists are
+    /// complete.
     pub(super) fn is_stale(&self) -> bool {
         self.next_stale().is_some()
     }
@@ -157,7 +160,7 @@ impl Store {
         self.waits_for.is_empty() && self.forbidden.values().all(Option::is_some)
     }
 
-    /// Makes some groups anew. Answers whether one of them is not as it was.
+    /// Rebuilds up to `groups_max` stale groups. Returns whether any of them changed.
     pub(super) fn make(&mut self, groups_max: usize) -> bool {
         let mut is_changed = false;
         for _ in 0..groups_max {
@@ -196,7 +199,7 @@ impl Store {
         !is_same
     }
 
-    /// The groups that have targets.
+    /// Returns the groups that have targets.
     pub(super) fn groups(&self) -> Vec<Arc<TargetGroup>> {
         self.groups.values().map(|made| &made.group).filter(|group| !group.targets.is_empty()).cloned().collect()
     }

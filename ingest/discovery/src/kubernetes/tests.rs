@@ -1,4 +1,4 @@
-//! Discovery against an API server on loopback. Waits are for a state, never for a time.
+//! Tests discovery against a mock API server on loopback. The tests wait for conditions, never for fixed durations.
 
 mod faults;
 mod labels;
@@ -21,9 +21,9 @@ use super::super::DiscoveryMetrics;
 use super::super::command::Command;
 use super::*;
 
-/// Objects that have everything that labels are made of.
+/// Objects that set every field that labels are built from.
 const OBJECTS: &str = include_str!("../../testdata/kubernetes/objects.json");
-/// Longest wait for a state, on a slow machine too.
+/// Timeout when waiting for a condition, long enough for a slow machine.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 pub(super) fn options(service_account: ServiceAccount) -> (DiscoveryOptions, Registry) {
@@ -38,14 +38,14 @@ pub(super) fn options(service_account: ServiceAccount) -> (DiscoveryOptions, Reg
     (DiscoveryOptions { context, resolver: None, service_account, clouds: Default::default(), metrics }, registry)
 }
 
-/// The labels of targets, each once, in order.
+/// The label sets of targets, sorted and deduplicated.
 type Lines = BTreeSet<String>;
 
 fn lines<'a>(groups: impl IntoIterator<Item = &'a Arc<TargetGroup>>) -> Lines {
     groups.into_iter().flat_map(|group| group.label_sets().map(|l| l.to_string()).collect::<Vec<_>>()).collect()
 }
 
-/// A running discovery and what it has reported.
+/// A running discovery and the groups that it has reported.
 struct Running {
     reports: mpsc::Receiver<Command>,
     reported: Vec<Arc<TargetGroup>>,
@@ -55,7 +55,7 @@ struct Running {
 }
 
 impl Running {
-    /// One of a `kubernetes_sd_configs` item, without pauses between its steps.
+    /// Starts discovery for one `kubernetes_sd_configs` item, without backoff delays.
     fn start(config: &str, service_account: ServiceAccount) -> Self {
         let (options, registry) = options(service_account);
         let config = parse(config).unwrap_or_else(|error| panic!("{config}: {error}")).unwrap();
@@ -86,7 +86,7 @@ impl Running {
         lines(&self.reported)
     }
 
-    /// Waits until the targets are these.
+    /// Waits until the reported targets equal `expected`.
     async fn until(&mut self, expected: &Lines) {
         while lines(&self.reported) != *expected {
             self.next().await;
@@ -99,7 +99,7 @@ impl Running {
     }
 }
 
-/// Lets others work until something holds.
+/// Yields to other tasks until `holds` returns true.
 async fn wait_for(holds: impl Fn() -> bool) {
     let waited = async {
         while !holds() {

@@ -1,6 +1,8 @@
-//! Answers of services, kept in `testdata` by path and by what tells requests apart: parts of their query, body or action, with ` & `
-//! between. The one with the longest counts. Those for a service without targets have `empty ` in front, if they are no JSON. What is not
-//! to fail has `always`.
+//! Mock services that replay response fixtures from `testdata`.
+//!
+//! Responses are keyed by path and then by what distinguishes the requests: fragments of the query, body or action,
+//! separated by ` & `. The longest matching key wins. Non-JSON responses for a service without targets have the key
+//! prefix `empty `. Requests that must never fail are marked with `always`.
 
 use std::collections::BTreeSet;
 
@@ -16,36 +18,36 @@ use tokio::sync::watch;
 use super::super::{Discovery, DiscoveryOptions, TargetSets};
 use super::{await_failures, await_refreshes, job, options};
 
-/// Answers with what is kept for a path, and 404 elsewhere.
+/// Returns a handler that serves the fixture for a path, and 404 for unknown paths.
 pub(crate) fn recorded_answers(answers: &str) -> impl Fn(&Parts) -> Response<Body> + Send + Sync + 'static {
     let answers: Value = serde_json::from_str(answers).unwrap();
     move |request| answer(&answers, State::Whole, request, &Bytes::new())
 }
 
-/// What a service does.
+/// How the mock service behaves.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum State {
     Whole,
     Fails,
-    /// Ends in the middle of an answer.
+    /// Cuts off its responses midway.
     Half,
-    /// Says nothing.
+    /// Never responds.
     Silent,
-    /// Has no targets.
+    /// Reports no targets.
     Empty,
 }
 
-/// A service on loopback.
+/// A mock service on loopback.
 pub(crate) struct Service {
     pub(crate) server: TestServer,
-    /// With the one request that it holds for, if not for all.
+    /// The behaviour, and the only request that it applies to. `None` means all requests.
     state: watch::Sender<(State, Option<String>)>,
-    /// All that differ.
+    /// All distinct requests received so far.
     requests: watch::Sender<BTreeSet<String>>,
 }
 
 impl Service {
-    /// With the answers of a folder in `testdata`.
+    /// Starts a service with the fixtures from the directory `name` in `testdata`.
     pub(crate) async fn start(name: &str) -> Self {
         let path = format!("{}/testdata/{name}/answers.json", env!("CARGO_MANIFEST_DIR"));
         Self::answering(serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap()).await
@@ -65,14 +67,15 @@ impl Service {
         Self { server: server.await, state, requests }
     }
 
-    /// For a mechanism that would ask a cloud.
+    /// Returns options that redirect a mechanism's cloud requests to this service.
     pub(crate) fn options(&self) -> (DiscoveryOptions, Registry) {
         let (mut options, registry) = options();
         options.clouds = Clouds::at(self.server.url("/"), |_| None);
         (options, registry)
     }
 
-    /// Shows that failures, of all requests or of any one, keep the targets of a mechanism, and that only an empty list removes them.
+    /// Asserts that a mechanism keeps its targets when all requests or any single request fails, and that only an empty
+    /// list removes them.
     pub(crate) async fn assert_lasting(&self, config: &str) {
         let (mechanism, _) = config.split_once("_sd_configs").unwrap();
         self.requests.send_modify(BTreeSet::clear);
@@ -90,7 +93,7 @@ impl Service {
             assert_eq!(count(&targets.borrow_and_update()), all, "{mechanism}: {state:?}");
             for request in &requests {
                 self.state.send_replace((state, Some(request.clone())));
-                // It need not fail: some answers are cached, and some only add labels.
+                // The refresh may still succeed, because some responses are cached and some only add labels.
                 await_refreshes(&registry, mechanism, "k").await;
                 assert_eq!(count(&targets.borrow_and_update()), all, "{mechanism}: {state:?} of {request}");
             }
@@ -114,7 +117,7 @@ fn answer(answers: &Value, state: State, request: &Parts, body: &Bytes) -> Respo
     };
     let text = page.as_str().map_or_else(|| page.to_string(), str::to_owned);
     let text = text.replace("http://SERVER", &format!("http://{}", header("host")));
-    // OpenStack makes a token.
+    // OpenStack responds with 201 when it creates a token.
     let status = if request.uri.path().ends_with("/auth/tokens") { 201 } else { 200 };
     let mut response = match state {
         State::Whole | State::Empty => respond(status, "application/json", text),
@@ -126,14 +129,14 @@ fn answer(answers: &Value, state: State, request: &Parts, body: &Bytes) -> Respo
     response
 }
 
-/// The answer for the most that fits a request.
+/// Returns the response with the longest key that matches the request.
 fn page<'a>(pages: &'a Value, kind: &str, asked: &str) -> Option<&'a Value> {
     let pages = pages.as_object()?.iter().filter_map(|(key, page)| Some((key.strip_prefix(kind)?, page)));
     let pages = pages.filter(|(key, _)| key.split(" & ").all(|part| asked.contains(part)));
     pages.max_by_key(|(key, _)| key.len()).map(|(_, page)| page)
 }
 
-/// With empty lists.
+/// Returns `value` with all lists emptied.
 fn emptied(value: &Value) -> Value {
     match value {
         Value::Array(_) => Value::Array(Vec::new()),

@@ -1,4 +1,4 @@
-//! A file of credentials that changes is used without a reload.
+//! Tests that a changed credentials file takes effect without a reload.
 
 use pharos_http_client::cloud::Clouds;
 use pharos_test_server::{TestServer, respond};
@@ -10,7 +10,7 @@ use super::{await_failures, job, options, write};
 
 const TOKEN: &str = "authorization: {credentials_file: 'FILE'}";
 const AWS: &str = "endpoint: 'SERVER', region: r";
-/// The variable that names the file, and what is in it.
+/// The environment variable that names the file, and the file's contents.
 type File = (&'static str, &'static str);
 const PLAIN: File = ("", "SECRET");
 const AWS_KEYS: File = ("AWS_SHARED_CREDENTIALS_FILE", "[default]\naws_access_key_id=SECRET\naws_secret_access_key=s");
@@ -21,7 +21,8 @@ const GOOGLE_USER: File = (
 const SCALEWAY: &str = "api_url: 'SERVER', role: instance, access_key: SCWXXXXXXXXXXXXXXXXX, \
                         project_id: cb334986-b054-4725-9d3a-30850fdc6015";
 
-/// Mechanism, its configuration in two parts, and the file. Kubernetes and Marathon have tests of their own.
+/// For each mechanism: its name, its configuration in two parts, and the credentials file. Kubernetes and Marathon have
+/// their own tests.
 const MECHANISMS: &[(&str, &str, &str, File)] = &[
     (
         "azure",
@@ -60,7 +61,7 @@ async fn a_changed_file_of_credentials_is_used() {
     let server = TestServer::start_reading(move |request, body| {
         let parts = request.headers.values().map(|value| value.as_bytes()).chain([&body[..]]);
         requests.send_modify(|text| text.extend(parts.map(String::from_utf8_lossy)));
-        // A token that has ended, so that the next refresh needs another.
+        // The token is already expired, so that the next refresh needs a new one.
         respond(200, "application/json", r#"{"access_token": "t", "expires_in": 0}"#)
     })
     .await;
@@ -84,7 +85,7 @@ async fn a_changed_file_of_credentials_is_used() {
     }
 }
 
-/// A signature does not show its key, so the file goes away.
+/// A signature does not reveal its key, so this test deletes the file instead of changing it.
 #[tokio::test]
 async fn a_file_with_a_key_to_sign_is_read_at_each_refresh() {
     let account = r#"service_account_key: '{"credentials": {"iss": "me", "sub": "id", "aud": "a", "kid": "k"}}'"#;

@@ -1,6 +1,9 @@
-//! Labels as Prometheus gives them: kept in `testdata`, one target a line. They are those of promtool 3.16.
-//! `PHAROS_PROMTOOL=/path/to/promtool` asks that program in place of the files, and `PHAROS_PROMTOOL_RENEW=1` keeps what it says. It asks the
-//! same server on loopback; `unshare -rn` around the tests makes sure that it asks no other. AWS_CA_BUNDLE must not be set: promtool refuses that.
+//! Compares discovered labels with those of Prometheus. The fixtures in `testdata` hold the output of promtool 3.16,
+//! one target per line.
+//!
+//! Set `PHAROS_PROMTOOL=/path/to/promtool` to run promtool instead of reading the fixtures, and
+//! `PHAROS_PROMTOOL_RENEW=1` to save its output. promtool queries the same loopback server. Run the tests under
+//! `unshare -rn` to make sure that it contacts no other. `AWS_CA_BUNDLE` must not be set, because promtool rejects it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,16 +13,17 @@ use pharos_model::LabelSet;
 
 use super::*;
 
-/// The labels of targets, each once, in order.
+/// The label sets of targets, sorted and deduplicated.
 pub(crate) type Lines = BTreeSet<String>;
 
-/// Runs the discovery of a job and compares what it finds first.
+/// Runs discovery for a job and compares its first result with the expected labels.
 pub(crate) async fn assert_labels(name: &str, config: &str) {
     let expected = expected(name, config).await.expect("promtool knows the configuration");
     assert_found(options().0, name, config, expected).await;
 }
 
-/// The same for services whose address promtool cannot be told: `tests/compat/clouds.py` compares these files with it.
+/// Like `assert_labels`, for services whose address cannot be configured in promtool. `tests/compat/clouds.py` checks
+/// these fixtures against promtool.
 pub(crate) async fn assert_recorded_labels(options: DiscoveryOptions, name: &str, config: &str) {
     assert_found(options, name, config, recorded_labels(name)).await;
 }
@@ -48,7 +52,7 @@ fn recorded_labels(name: &str) -> Lines {
     std::fs::read_to_string(path(name)).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
-/// `None` if promtool does not know the configuration.
+/// Returns the expected labels, or `None` if promtool does not support the configuration.
 pub(crate) async fn expected(name: &str, config: &str) -> Option<Lines> {
     let Some(promtool) = std::env::var_os("PHAROS_PROMTOOL").map(PathBuf::from) else {
         return Some(recorded_labels(name));
@@ -60,7 +64,7 @@ pub(crate) async fn expected(name: &str, config: &str) -> Option<Lines> {
     Some(found)
 }
 
-/// What discovery alone finds: without the defaults of the job.
+/// Runs promtool and returns the discovered labels, without the job's default labels.
 async fn ask(promtool: &Path, config: &str) -> Option<Lines> {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("prometheus.yml");

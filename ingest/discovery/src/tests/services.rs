@@ -1,4 +1,4 @@
-//! What each mechanism finds, and that it keeps it while its service fails.
+//! Tests the targets that each mechanism discovers, and that it keeps them while its service fails.
 
 use super::answers::Service;
 use super::promtool::{assert_labels, assert_recorded_labels};
@@ -9,7 +9,8 @@ const PUPPETDB: &str = r#"url: 'http://SERVER', query: 'resources { type = "Apac
 const TRITON: &str = "account: a, dns_suffix: triton.example, endpoint: triton.example";
 const AWS: &str = "endpoint: 'http://SERVER/', region: eu-west-1, access_key: a, secret_key: s";
 
-/// Mechanism, the file with what is expected, and the configuration: what several share, and the rest.
+/// For each case: the mechanism, the fixture with the expected labels, the shared part of the configuration, and the
+/// rest of it.
 const MECHANISMS: &[(&str, &str, &str, &str)] = &[
     ("openstack", "instances", OPENSTACK, "role: instance, port: 9100, all_tenants: true"),
     ("openstack", "hypervisors", OPENSTACK, "role: hypervisor"),
@@ -39,7 +40,7 @@ async fn labels_are_those_of_prometheus_and_failures_keep_the_targets() {
         let config = format!("{mechanism}_sd_configs: [{{{shared}, {own}}}]");
         let config = config.replace("SERVER", &service.server.address.to_string());
         let name = format!("{mechanism}/{name}");
-        // Others than these are asked where the configuration says, and promtool adds nothing to their labels.
+        // All other mechanisms query the configured address, and promtool adds nothing to their labels.
         if matches!(*mechanism, "triton" | "ecs" | "kuma") {
             assert_recorded_labels(service.options().0, &name, &config).await;
         } else {

@@ -1,5 +1,7 @@
-//! What the nodes of ZooKeeper say of targets: members of Finagle's server sets, and of AirBnB's Nerve.
-//! They are read as Go reads JSON: names in any case, `null` as good as absent, and a field of another type makes the node no target.
+//! Parses targets from ZooKeeper node data: members of Finagle serversets and of Airbnb's Nerve.
+//!
+//! The JSON is interpreted as in Go. Field names are case-insensitive, `null` is the same as an absent field, and a
+//! node with a field of the wrong type is not a target.
 
 use pharos_config::discovery::{NerveSdConfig, ServersetSdConfig};
 use pharos_model::LabelSet;

@@ -1,7 +1,8 @@
-//! A session with a ZooKeeper server: requests in order, and the paths at which watched nodes have changed.
+//! A read-only session with a ZooKeeper server. It sends requests in order and collects the paths of watched nodes that
+//! have changed.
 //!
-//! Each message is its length and fields as `zookeeper.jute` of ZooKeeper has them: big-endian, texts and buffers with their length before
-//! them. Requests are only ever for reading.
+//! Each message consists of its length and the fields defined in ZooKeeper's `zookeeper.jute`. Integers are big-endian,
+//! and strings and buffers are length-prefixed.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,9 +14,9 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 const DEFAULT_PORT: u16 = 2181;
-/// Longest message that is taken.
+/// Maximum size of a received message.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Questions that are sent before their answers are read.
+/// Maximum number of requests that are pipelined before their responses are read.
 const QUESTIONS_MAX: usize = 100;
 
 const EXISTS: i32 = 3;
@@ -30,17 +31,17 @@ const NO_NODE: i32 = -101;
 pub(super) enum SessionError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("no answer for {0:?}")]
+    #[error("no response within {0:?}")]
     Silent(Duration),
-    #[error("the server has ended the session")]
+    #[error("the server closed the session")]
     Expired,
-    #[error("the server refuses a request with error {0}")]
+    #[error("the server rejected a request with error {0}")]
     Rejected(i32),
-    #[error("broken message of the server")]
+    #[error("malformed message from the server")]
     Malformed,
 }
 
-/// What is asked of a node. Each also asks to be told once of the next change.
+/// The type of a request for a node. Each request also sets a one-time watch on the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Question {
     Exists,
@@ -51,7 +52,7 @@ pub(super) enum Question {
 pub(super) struct Session {
     stream: TcpStream,
     received: BytesMut,
-    /// After so long without a message the other side counts as gone.
+    /// The session timeout. The server is considered down after this long without a message.
     timeout: Duration,
     last_sent: Instant,
     next_xid: i32,
@@ -59,7 +60,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Begins a session with a server.
+    /// Connects to a server and opens a session.
     pub(super) async fn open(server: &str, session_timeout: Duration) -> Result<Self, SessionError> {
         let has_port = server.rsplit_once(':').is_some_and(|(host, _)| !host.contains(':') || host.ends_with(']'));
         let server = if has_port { server.to_owned() } else { format!("{server}:{DEFAULT_PORT}") };
@@ -78,14 +79,14 @@ impl Session {
         request.put_i32(0);
         request.put_i64(0);
         request.put_i32(i32::try_from(session_timeout.as_millis()).unwrap_or(i32::MAX));
-        // A new session, without a password.
+        // Session ID 0 and an all-zero password request a new session.
         request.put_i64(0);
         put_bytes(&mut request, &[0; 16]);
         session.send(&request).await?;
         let mut answer = session.receive(session_timeout).await?;
         let _version = take_i32(&mut answer)?;
         let granted_ms = take_i32(&mut answer)?;
-        // The server may grant less or more.
+        // The server may grant a shorter or longer timeout than requested.
         session.timeout = match u64::try_from(granted_ms) {
             Ok(granted_ms @ 1..) => Duration::from_millis(granted_ms),
             _ => return Err(SessionError::Expired),
@@ -93,7 +94,7 @@ impl Session {
         Ok(session)
     }
 
-    /// Asks the same of several nodes. `None` for those that are not there.
+    /// Sends the same request for several nodes. The result is `None` for each node that does not exist.
     pub(super) async fn ask(
         &mut self,
         question: Question,
@@ -102,7 +103,7 @@ impl Session {
         let mut answers = Vec::with_capacity(paths.len());
         for paths in paths.chunks(QUESTIONS_MAX) {
             let first = self.next_xid;
-            // Numbers below 0 have a meaning of their own.
+            // Negative xids are reserved, so wrap around before they overflow.
             self.next_xid = first.checked_add(paths.len() as i32).filter(|xid| *xid < i32::MAX >> 1).unwrap_or(1);
             let mut requests = BytesMut::new();
             for (xid, path) in (first..).zip(paths) {
@@ -126,7 +127,7 @@ impl Session {
         Ok(answers)
     }
 
-    /// Waits until a watched node has changed: answers the paths of all that have.
+    /// Waits until a watched node changes, and returns the paths of all changed nodes.
     pub(super) async fn changed(&mut self) -> Result<Vec<String>, SessionError> {
         let (pause, mut last_heard) = (self.timeout / 3, Instant::now());
         while self.changed.is_empty() {
@@ -145,7 +146,7 @@ impl Session {
                 Err(error) => return Err(error),
             }
         }
-        // One change makes several events.
+        // One change triggers several events, so also process those that have already arrived.
         while let Some(message) = self.take_message()? {
             self.take(message)?;
         }
@@ -163,7 +164,7 @@ impl Session {
         }
     }
 
-    /// The number and the content of an answer. What is none is taken in.
+    /// Returns the xid and result of a response. Ping replies and watch events are handled here and yield `None`.
     #[expect(clippy::type_complexity, reason = "an answer may be that there is none")]
     fn take(&mut self, mut message: Bytes) -> Result<Option<(i32, Result<Option<Bytes>, SessionError>)>, SessionError> {
         let xid = take_i32(&mut message)?;
@@ -194,7 +195,7 @@ impl Session {
         Ok(self.stream.write_all(&framed).await?)
     }
 
-    /// The next message. Nothing is lost when there is none in time.
+    /// Receives the next message. No data is lost if this times out.
     async fn receive(&mut self, within: Duration) -> Result<Bytes, SessionError> {
         let ends = Instant::now() + within;
         loop {
@@ -209,7 +210,7 @@ impl Session {
         }
     }
 
-    /// A message that has come whole.
+    /// Removes one complete message from the receive buffer, if there is one.
     fn take_message(&mut self) -> Result<Option<Bytes>, SessionError> {
         let Some(length) = self.received.first_chunk::<4>() else { return Ok(None) };
         let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| SessionError::Malformed)?;
@@ -233,7 +234,7 @@ fn take_i32(message: &mut Bytes) -> Result<i32, SessionError> {
     message.try_get_i32().map_err(|_| SessionError::Malformed)
 }
 
-/// A buffer; one that is missing has the length -1.
+/// Reads a length-prefixed buffer. A null buffer has length -1 and is returned as empty.
 pub(super) fn take_bytes(message: &mut Bytes) -> Result<Bytes, SessionError> {
     let length = usize::try_from(take_i32(message)?).unwrap_or(0);
     if length > message.len() { Err(SessionError::Malformed) } else { Ok(message.split_to(length)) }
@@ -243,7 +244,7 @@ fn take_text(message: &mut Bytes) -> Result<String, SessionError> {
     String::from_utf8(take_bytes(message)?.into()).map_err(|_| SessionError::Malformed)
 }
 
-/// The names of a node's children.
+/// Reads the names of a node's children.
 pub(super) fn take_names(message: &mut Bytes) -> Result<Vec<String>, SessionError> {
     (0..take_i32(message)?).map(|_| take_text(message)).collect()
 }

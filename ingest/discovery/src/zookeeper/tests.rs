@@ -1,4 +1,4 @@
-//! A server on loopback that has what these clients ask for: nodes, and watches that are told once.
+//! Tests against a mock ZooKeeper on loopback that implements what these clients use: nodes and one-time watches.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,7 +20,7 @@ const STAT: [u8; 68] = [0; 68];
 #[derive(Default)]
 struct State {
     nodes: BTreeMap<String, String>,
-    /// Whom to tell, whether of new and lost children, and of which node.
+    /// For each watch: the client to notify, whether it watches for added and removed children, and the node's path.
     watches: Vec<(mpsc::UnboundedSender<Vec<u8>>, bool, String)>,
 }
 
@@ -47,7 +47,7 @@ impl Server {
         server
     }
 
-    /// Writes a node, or removes it.
+    /// Writes a node, or removes it if `data` is `None`.
     fn set(&self, path: &str, data: Option<&str>) {
         let mut state = self.state.lock();
         let before = match data {
@@ -63,7 +63,7 @@ impl Server {
                 watched == path
             };
             if is_told {
-                // Clients read the node anew whatever the kind of the event is.
+                // Clients reread the node regardless of the event type.
                 let event = [&numbers(&[-1, 0, 0, 0, 3, 3])[..], &text(watched)].concat();
                 let _ = client.send(event);
             }
@@ -71,7 +71,7 @@ impl Server {
         });
     }
 
-    /// Cuts all connections.
+    /// Closes all connections.
     fn cut(&self) {
         self.connections.lock().abort_all();
     }
@@ -177,7 +177,7 @@ async fn changes_are_followed_and_a_lost_server_changes_nothing() {
     let member = |port: u16| format!(r#"{{"host": "h", "port": {port}}}"#);
     let server = Server::start(&[("/a", ""), ("/a/x", &member(1)), ("/a/y", "")]).await;
     let discovery = Discovery::start(options().0);
-    // The second path is not there yet. The servers are tried in turn.
+    // The second path does not exist yet. The servers are tried in turn.
     let config = server.config("nerve_sd_configs", "/a, /b").replacen("['", &format!("['{}', '", server.address), 1);
     discovery.apply(&[job(&format!("{{job_name: z, {config}}}"))]).await;
     let mut targets = discovery.targets();

@@ -13,7 +13,7 @@ fn push(groups: &Groups, at: i64, labels: &[(&str, &str)], body: &str, replace: 
     groups.apply(&Command { at_ns: at * SECOND, change }.encode())
 }
 
-/// Samples without those of times.
+/// Returns the exposed samples, without the push time metrics.
 fn shown(groups: &Groups) -> Vec<String> {
     let text = as_text(groups);
     text.lines().filter(|line| !line.starts_with('#') && !line.starts_with("push_")).map(str::to_owned).collect()
@@ -58,7 +58,7 @@ fn a_push_that_fails_leaves_its_time_and_nothing_else() {
     assert_eq!(times(&groups), one("1", "2"));
     refused(3, &[("job", "b")], "# TYPE x counter\nx 1\n", "is not a GAUGE");
     refused(3, &[("job", "b")], "# TYPE x_sum gauge\nx_sum 1\n# TYPE x summary\nx_count 1\n", "is not a GAUGE");
-    // Its series would be those of the other group.
+    // The series of this group would collide with those of the other group.
     refused(4, &[("job", "a"), ("instance", "")], "x 1\n", "was collected before with the same name and label values");
     assert_eq!((times(&groups).len(), shown(&groups).len()), (4, 1));
 }
@@ -107,7 +107,7 @@ fn a_copy_goes_on_as_the_original() {
     assert!(Groups::decode(b"\x0a\x09").is_err());
 }
 
-/// Bodies with what Pushgateway 1.11.5 made of them.
+/// Checks request bodies against the results that Pushgateway 1.11.5 produced for them.
 #[test]
 fn bodies_are_taken_and_refused_as_by_the_pushgateway() {
     let cases: serde_json::Value = serde_json::from_str(include_str!("../../testdata/bodies.json")).unwrap();
@@ -153,7 +153,7 @@ fn a_refusal_shows_the_metric_as_the_pushgateway_does() {
     }
 }
 
-/// A family that only protobuf can say.
+/// Pushes a family after `change` has modified it in a way that only protobuf can express.
 fn push_changed(groups: &Groups, job: &str, body: &str, change: impl Fn(&mut MetricFamily)) -> Answer {
     let mut family = text::parse(body.as_bytes()).unwrap().into_values().next().unwrap();
     change(&mut family);

@@ -1,19 +1,20 @@
-//! Tokens of the text format, byte by byte as Prometheus' own parser takes them: its errors tell where it was.
+//! The tokenizer for the text format. It consumes bytes exactly like Prometheus' own parser, because the error messages
+//! depend on the position.
 
 use pharos_model::labels::quote;
 
-/// Why reading ends.
+/// The reason why parsing stopped.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Stop {
-    /// There are no more bytes. Only between lines that is no error.
+    /// The input is exhausted. This is an error unless it happens between lines.
     End,
     Error(String),
 }
 
-/// Reads with one byte in hand.
+/// A tokenizer with one byte of lookahead.
 pub(super) struct Tokens<'a> {
     rest: std::slice::Iter<'a, u8>,
-    /// Read, and not yet part of a token.
+    /// The current byte, which has been read but is not yet part of a token.
     pub(super) byte: u8,
 }
 
@@ -27,13 +28,13 @@ impl<'a> Tokens<'a> {
         Ok(self.byte)
     }
 
-    /// To the next byte that is no blank.
+    /// Advances to the next non-blank byte.
     pub(super) fn skip_blanks(&mut self) -> Result<(), Stop> {
         while is_blank(self.next()?) {}
         Ok(())
     }
 
-    /// As [`Self::skip_blanks`], if the byte in hand is a blank.
+    /// Like [`Self::skip_blanks`], but only if the current byte is a blank.
     pub(super) fn skip_blanks_from_here(&mut self) -> Result<(), Stop> {
         if is_blank(self.byte) { self.skip_blanks() } else { Ok(()) }
     }
@@ -64,7 +65,7 @@ impl<'a> Tokens<'a> {
         Ok(text(token))
     }
 
-    /// What is left of a line. Backslashes are not there.
+    /// Reads the rest of the line, dropping backslashes.
     pub(super) fn line(&mut self) -> Result<String, Stop> {
         let mut token = Vec::new();
         while self.byte != b'\n' {
@@ -84,7 +85,7 @@ impl<'a> Tokens<'a> {
         self.name("label name", is_name_start)
     }
 
-    /// Empty where none begins.
+    /// Reads a name. Returns an empty string if no name starts at the current byte.
     fn name(&mut self, what: &str, starts: impl Fn(u8) -> bool) -> Result<String, Stop> {
         let (mut token, mut is_quoted) = (Vec::new(), false);
         if !starts(self.byte) {
@@ -116,7 +117,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Up to the second quote; the first one is in hand.
+    /// Reads up to the closing quote. The current byte is the opening quote.
     pub(super) fn label_value(&mut self) -> Result<Vec<u8>, Stop> {
         let mut token = Vec::new();
         loop {
@@ -135,7 +136,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// What a backslash in hand and the byte behind it mean.
+    /// Decodes the escape sequence that starts with the backslash at the current byte.
     fn escaped(&mut self) -> Result<u8, Stop> {
         match self.next()? {
             b'n' => Ok(b'\n'),

@@ -1,6 +1,7 @@
-//! The values of histograms and summaries in OpenMetrics 2.0: `{count:3,sum:6.0,bucket:[0.1:1,+Inf:3]}`.
+//! Parses the composite values of OpenMetrics 2.0 histograms and summaries, such as
+//! `{count:3,sum:6.0,bucket:[0.1:1,+Inf:3]}`.
 //!
-//! A value becomes the samples that it has in other formats, or one native histogram.
+//! A value becomes the samples that it would have in other formats, or one native histogram.
 
 use pharos_model::histogram::Span;
 use pharos_model::histogram::classic::ClassicHistogram;
@@ -13,17 +14,17 @@ use super::super::value;
 use super::super::{HistogramConversion, POINTS_MAX};
 use crate::native_histogram::{Native, NativeParts, Side};
 
-/// One of the samples that a value stands for.
+/// One of the samples that a composite value expands to.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Point {
-    /// What the sample's name has behind the family's.
+    /// The suffix that the sample's name adds to the family name.
     pub suffix: &'static str,
-    /// The label that only this sample has.
+    /// The `le` or `quantile` label that distinguishes this sample.
     pub bound: Option<(&'static str, f64)>,
     pub value: f64,
 }
 
-/// What a histogram's value is told as.
+/// The native histogram and classic samples that a composite value expands to.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct HistogramSeries {
     pub native: Option<FloatHistogram>,
@@ -32,7 +33,7 @@ pub(super) struct HistogramSeries {
 
 type Result<T, E = CompositeError> = std::result::Result<T, E>;
 
-/// The fields of a value: names, and texts that are not looked into yet.
+/// The fields of a composite value, as names and unparsed text.
 struct Fields<'t>(Vec<(&'static str, &'t str)>);
 
 impl<'t> Fields<'t> {
@@ -69,13 +70,13 @@ impl<'t> Fields<'t> {
         number(field, self.find(field).ok_or(CompositeError::MissingField(field))?)
     }
 
-    /// A number that counts something.
+    /// Parses a field as a count, which must not be negative.
     fn count(&self, field: &'static str) -> Result<f64> {
         let count = self.number(field)?;
         if count < 0.0 { Err(invalid(field, &count.to_string())) } else { Ok(count) }
     }
 
-    /// The parts of a list; none where there is no such field.
+    /// Returns the items of a list field. A missing field is an empty list.
     fn list(&self, field: &'static str) -> Result<impl Iterator<Item = &'t str>> {
         let text = self.find(field).unwrap_or("[]");
         let inner = text.strip_prefix('[').and_then(|text| text.strip_suffix(']'));
@@ -83,7 +84,7 @@ impl<'t> Fields<'t> {
         Ok(inner.split(',').filter(|part| !part.is_empty()))
     }
 
-    /// A list of `bound:value` by ascending bound.
+    /// Parses a list of `bound:value` pairs, whose bounds must be strictly ascending.
     fn bounds(&self, field: &'static str) -> Result<Vec<(f64, f64)>, ParseErrorKind> {
         self.find(field).ok_or(CompositeError::MissingField(field))?;
         let mut bounds: Vec<(f64, f64)> = Vec::new();
@@ -123,7 +124,7 @@ pub(super) fn summary(text: &str) -> Result<Vec<Point>, ParseErrorKind> {
     Ok(points)
 }
 
-/// What the fields of a histogram are called.
+/// The field names and series suffixes of a counter or gauge histogram.
 #[derive(Clone, Copy)]
 struct Names {
     count: &'static str,
@@ -135,7 +136,7 @@ struct Names {
 const COUNTER: Names = Names { count: "count", sum: "sum", count_suffix: "_count", sum_suffix: "_sum" };
 const GAUGE: Names = Names { count: "gcount", sum: "gsum", count_suffix: "_gcount", sum_suffix: "_gsum" };
 
-/// Reads the value of a histogram. It is a native one where it has a schema.
+/// Parses the value of a histogram. It is a native histogram if it has a schema.
 pub(super) fn histogram(
     text: &str,
     hint: CounterResetHint,
@@ -172,7 +173,7 @@ pub(super) fn histogram(
     Ok(HistogramSeries { native: None, points: classic()? })
 }
 
-/// The samples of a classic histogram. Of a native one without classic buckets that is the one without a bound.
+/// Returns the samples of a classic histogram. A native histogram without classic buckets gets only the `+Inf` bucket.
 fn classic(fields: &Fields<'_>, names: Names, has_native: bool) -> Result<Vec<Point>, ParseErrorKind> {
     let count = fields.number(names.count)?;
     let buckets = match fields.find("bucket") {
@@ -188,7 +189,7 @@ fn classic(fields: &Fields<'_>, names: Names, has_native: bool) -> Result<Vec<Po
     Ok(points)
 }
 
-/// A classic histogram as a native one.
+/// Converts a classic histogram to a native one with custom buckets.
 fn with_custom_buckets(
     fields: &Fields<'_>,
     names: Names,
@@ -197,7 +198,7 @@ fn with_custom_buckets(
     let mut classic = ClassicHistogram::default();
     let buckets = if fields.find("bucket").is_some() { fields.buckets()? } else { Vec::new() };
     let (count, sum) = (fields.number(names.count)?, fields.number(names.sum)?);
-    // The first error stays with the histogram.
+    // The histogram remembers its first error, and `to_native` returns it.
     let _ = classic.set_count(count);
     let _ = classic.set_sum(sum);
     for (le, count) in buckets {
@@ -217,7 +218,7 @@ fn native(fields: &Fields<'_>, names: Names, hint: CounterResetHint) -> Result<F
     }
     let buckets = ["positive_buckets", "negative_buckets"];
     let has_fraction = |field| fields.find(field).is_some_and(|text: &str| text.contains(['.', 'e', 'E']));
-    // Counts that no integer holds are floats too.
+    // Counts that do not fit an integer also make it a float histogram.
     let is_whole = |count: f64| count.fract() == 0.0 && count < u64::MAX as f64;
     let is_float = !is_whole(count) || !is_whole(zero_count) || buckets.into_iter().any(has_fraction);
     let side = |spans_field, buckets_field| -> Result<Side> {
@@ -249,7 +250,7 @@ fn native(fields: &Fields<'_>, names: Names, hint: CounterResetHint) -> Result<F
     }
 }
 
-/// `offset:length`.
+/// Parses a span of the form `offset:length`.
 fn span(text: &str) -> Option<Span> {
     let (offset, length) = text.split_once(':')?;
     Some(Span { offset: offset.parse().ok()?, length: length.parse().ok()? })
@@ -267,5 +268,5 @@ fn invalid(field: &'static str, text: &str) -> CompositeError {
     CompositeError::Field { field, text: text.chars().take(TEXT_SHOWN_MAX).collect() }
 }
 
-/// Characters of a wrong text that its error repeats.
+/// Maximum number of characters of an invalid field that an error quotes.
 const TEXT_SHOWN_MAX: usize = 50;

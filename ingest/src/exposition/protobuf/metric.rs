@@ -1,8 +1,8 @@
-//! One `io.prometheus.client.Metric` as the points it stands for: a counter is one, a classic histogram has a count, a sum
-//! and its buckets, a native one is one.
+//! Expands one `io.prometheus.client.Metric` into points. A counter or a native histogram is one point. A classic
+//! histogram has one each for its count, its sum and every bucket.
 //!
-//! Repeated occurrences of a submessage are merged, as protobuf demands. Native buckets are walked over unless
-//! they are wanted.
+//! Repeated occurrences of a submessage are merged, as protobuf requires. Native buckets are skipped unless native
+//! histograms are enabled.
 
 use pharos_model::sample::NORMAL_NAN_BITS;
 use pharos_model::{CounterResetHint, TimestampMs};
@@ -37,7 +37,7 @@ impl Kind {
     }
 }
 
-/// Which sample of its metric a point is.
+/// The role of a point within its metric.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum SeriesKind {
     Plain,
@@ -50,7 +50,7 @@ pub(super) enum SeriesKind {
 }
 
 impl SeriesKind {
-    /// What the sample's name has behind the family's.
+    /// Returns the suffix that the sample's name adds to the family name.
     pub(super) fn suffix(self) -> &'static str {
         match self {
             Self::Plain | Self::Quantile(_) | Self::Native => "",
@@ -68,7 +68,7 @@ impl SeriesKind {
     }
 }
 
-/// An exemplar's scalars, and its message for the labels.
+/// An exemplar's value and timestamp, and the raw message from which its labels are parsed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ExemplarPosition<'a> {
     pub value: f64,
@@ -83,10 +83,10 @@ pub(super) struct PointValue<'a> {
     pub exemplar: Option<ExemplarPosition<'a>>,
 }
 
-/// The metric that was read last. Its buffers are reused.
+/// The most recently read metric. Its buffers are reused.
 #[derive(Debug, Default)]
 pub(super) struct Metric<'a> {
-    /// The `LabelPair` fields, tags included, one after the other.
+    /// The concatenated `LabelPair` fields, including their tags.
     pub labels: Vec<u8>,
     pub ts: Option<TimestampMs>,
     pub start: Option<TimestampMs>,
@@ -94,13 +94,13 @@ pub(super) struct Metric<'a> {
     plain: f64,
     exemplar: Option<ExemplarPosition<'a>>,
     count: u64,
-    /// Counts of float histograms; 0 where the histogram has integer counts.
+    /// The count of a float histogram, or 0 if the histogram has integer counts.
     count_float: f64,
     sum: f64,
     has_native_buckets: bool,
     is_native_only: bool,
     forms: HistogramConversion,
-    /// Beside `count` and `sum`; read only if native histograms are wanted.
+    /// The native histogram fields other than `count` and `sum`. Only read if native histograms are enabled.
     native: NativeParts,
     native_exemplars: Vec<ExemplarPosition<'a>>,
 }
@@ -116,17 +116,17 @@ impl<'a> Metric<'a> {
         &self.points
     }
 
-    /// Whether it is a histogram with native buckets alone.
+    /// Returns whether the metric is a histogram with only native buckets.
     pub(super) fn is_native_only(&self) -> bool {
         self.is_native_only
     }
 
-    /// Whether a native histogram is told too.
+    /// Returns whether a native histogram is emitted for this metric.
     pub(super) fn has_native(&self) -> bool {
         self.forms.native && self.has_native_buckets
     }
 
-    /// The native histogram. It can be taken once.
+    /// Takes the native histogram. This can be called only once per metric.
     pub(super) fn take_native(&mut self) -> Result<Native> {
         let mut parts = std::mem::take(&mut self.native);
         (parts.count.integer, parts.count.float, parts.sum) = (self.count, self.count_float, self.sum);
@@ -134,12 +134,13 @@ impl<'a> Metric<'a> {
         parts.finish(is_float).map_err(|reason| ParseErrorKind::Histogram(reason.to_string()))
     }
 
-    /// Those with a time: its own, or else those of the classic buckets.
+    /// Returns the native histogram's exemplars that have a timestamp. If it has no exemplars of its own, those of the
+    /// classic buckets are used.
     pub(super) fn native_exemplars(&self) -> impl Iterator<Item = ExemplarPosition<'a>> {
         self.native_exemplars.iter().copied().filter(|exemplar| exemplar.ts.is_some())
     }
 
-    /// Reads the next metric of a family; false at the family's end.
+    /// Reads the next metric of a family. Returns `false` at the end of the family.
     pub(super) fn read_next(&mut self, family: &mut Reader<'a>, kind: Kind) -> Result<bool> {
         self.clear();
         while let Some(tag) = family.tag()? {
@@ -177,7 +178,7 @@ impl<'a> Metric<'a> {
                 }
                 6 => {
                     tag.expect(VARINT)?;
-                    // Prometheus takes 0 for no timestamp: proto3 cannot tell them apart.
+                    // Prometheus treats 0 as no timestamp, because proto3 cannot distinguish the two.
                     self.ts = Some(fields.varint()? as TimestampMs).filter(|ts| *ts != 0);
                 }
                 _ => fields.skip(tag)?,
@@ -291,7 +292,7 @@ impl<'a> Metric<'a> {
         self.points.push(PointValue { kind, value, exemplar });
     }
 
-    /// Adds a bucket or quantile, of which a body may have any number.
+    /// Adds a bucket or quantile, enforcing the limit on their number.
     fn push_repeated(&mut self, kind: SeriesKind, value: f64, exemplar: Option<ExemplarPosition<'a>>) -> Result<()> {
         if self.points.len() == POINTS_MAX {
             return Err(ParseErrorKind::Points { limit: POINTS_MAX });
@@ -300,7 +301,7 @@ impl<'a> Metric<'a> {
         Ok(())
     }
 
-    /// Adds the points that are not repeated fields: in front of quantiles and buckets, where Prometheus has them.
+    /// Adds the points of the non-repeated fields. They go before the quantiles and buckets, as in Prometheus.
     fn finish(&mut self, kind: Kind) {
         let count = either_count(self.count_float, self.count);
         match kind {
@@ -320,7 +321,7 @@ impl<'a> Metric<'a> {
         }
     }
 
-    /// Puts the native histogram before the classic one, or in its place.
+    /// Inserts the native histogram before the classic points, or replaces them with it.
     fn put_native(&mut self, kind: Kind) {
         if kind == Kind::GaugeHistogram {
             self.native.hint = CounterResetHint::Gauge;
@@ -334,7 +335,7 @@ impl<'a> Metric<'a> {
         self.points.insert(0, PointValue { kind: SeriesKind::Native, value: 0.0, exemplar: None });
     }
 
-    /// The last bucket is the one without a bound; what follows an explicit one is ignored.
+    /// Makes `+Inf` the last bucket, adding it if it is missing. Buckets after an explicit `+Inf` are ignored.
     fn end_with_infinity(&mut self, count: f64) {
         let infinite = |point: &PointValue<'_>| point.kind == SeriesKind::Bucket(f64::INFINITY);
         match self.points.iter().position(infinite) {
@@ -344,7 +345,7 @@ impl<'a> Metric<'a> {
     }
 }
 
-/// Whether `field` of a metric carries the value of its kind; other ones are ignored.
+/// Returns whether `field` holds the value of a metric of this kind. The value fields of other kinds are ignored.
 fn is_value_of(kind: Kind, field: u32) -> bool {
     field
         == match kind {
@@ -356,7 +357,7 @@ fn is_value_of(kind: Kind, field: u32) -> bool {
         }
 }
 
-/// Float histograms leave the integer at 0 and the other way round.
+/// Returns whichever count is set. Float histograms leave the integer count at 0, and vice versa.
 fn either_count(float: f64, integer: u64) -> f64 {
     if float == 0.0 { integer as f64 } else { float }
 }
@@ -372,12 +373,12 @@ fn integer(fields: &mut Reader<'_>, tag: Tag) -> Result<u64> {
     Ok(fields.varint()?)
 }
 
-/// When a counter began. Prometheus takes 0 for not known.
+/// Reads a counter's start timestamp. As in Prometheus, 0 means unknown.
 fn start(fields: &mut Reader<'_>, tag: Tag) -> Result<Option<TimestampMs>> {
     Ok(Some(timestamp(fields, tag)?).filter(|start| *start != 0))
 }
 
-/// `google.protobuf.Timestamp` in milliseconds.
+/// Reads a `google.protobuf.Timestamp` as milliseconds.
 fn timestamp(fields: &mut Reader<'_>, tag: Tag) -> Result<TimestampMs> {
     tag.expect(BYTES)?;
     let mut fields = fields.message(tag.field)?;

@@ -1,8 +1,9 @@
-//! `_created` lines as start timestamps. The cases are those of Prometheus' own tests.
+//! Tests `_created` lines as start timestamps. The cases come from Prometheus' own tests.
 
 use super::*;
 
-/// The samples of a body as name, labels and start, those without labels and start by their names alone.
+/// Formats the samples of a body as name, labels and start timestamp. Samples without labels or a start timestamp are
+/// shown by name only.
 fn start_timestamps(body: &str) -> Vec<String> {
     let body = format!("{body}# EOF\n");
     let read = entries_of(Parser::new(body.as_bytes(), Format::OpenMetrics).reading_starts());
@@ -69,7 +70,7 @@ fn each_metric_of_a_family_has_its_own_start() {
     );
 }
 
-/// So it is in Prometheus: only what follows a series is looked at.
+/// As in Prometheus, only the lines after a series are considered.
 #[test]
 fn a_line_before_its_series_says_nothing_and_is_no_sample() {
     check("# TYPE a counter\na_created 5\na_total 1\n", &[r#"{"a_total"} -"#]);

@@ -1,4 +1,4 @@
-//! Classic histograms that are told as native ones.
+//! Tests the conversion of classic histograms to native ones.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! OpenMetrics 2.0: what Prometheus 3.16 makes of a body, and what it refuses.
+//! Tests that OpenMetrics 2.0 bodies are parsed and rejected as in Prometheus 3.16.
 
 use super::*;
 
@@ -81,10 +81,10 @@ fn a_native_histogram_comes_in_the_form_that_is_wanted() {
     assert_eq!(with(HistogramConversion::default(), &both), classic);
     let beside = with(HistogramConversion { always_classic: true, ..NATIVE }, &both);
     assert_eq!((&beside[..1], &beside[1..]), (&native[..], &classic.map(str::to_owned)[..]));
-    // Without classic buckets there is one for all observations.
+    // Without classic buckets, a single `+Inf` bucket holds all observations.
     let alone = with(HistogramConversion::default(), value);
     assert_eq!(alone[2..], [r#"{__name__="h_bucket", le="+Inf"} 12 # {} 2 @4000"#]);
-    // Counts that are no integers.
+    // Non-integer counts.
     let float = with(
         NATIVE,
         "count:1.5,sum:1,schema:0,zero_threshold:0,zero_count:0,positive_spans:[0:1],positive_buckets:[1.5]",
@@ -103,7 +103,7 @@ fn a_classic_histogram_may_be_told_as_a_native_one() {
     assert_eq!(told[3], told[1].replace("Unknown", "Gauge").replace(" @5000", ""));
 }
 
-/// A bucket has those above the bucket before it.
+/// A bucket gets the exemplars above the previous bucket's bound.
 #[test]
 fn exemplars_of_a_classic_histogram_belong_to_its_buckets() {
     let lines = "# TYPE h histogram\nh {count:3,sum:6,bucket:[1:2,2:2,+Inf:3]} # {a=\"1\"} 1 1 # {a=\"2\"} 1.5 1 # {a=\"3\"} NaN 1 # {a=\"4\"} -9 1";
@@ -118,7 +118,7 @@ fn exemplars_of_a_classic_histogram_belong_to_its_buckets() {
     );
 }
 
-/// To look at each of them for each bucket would take minutes.
+/// Checking every exemplar against every bucket would take minutes.
 #[test]
 fn many_exemplars_find_their_buckets_among_many() {
     const COUNT: usize = 50_000;

@@ -1,4 +1,4 @@
-//! The protobuf parser against messages that prost wrote.
+//! Tests the protobuf parser against messages encoded by prost.
 
 use prost::Message;
 
@@ -276,7 +276,7 @@ fn native_buckets_are_passed_over_and_counted_when_alone() {
     assert_eq!(parser.native_only_histograms(), 1);
 }
 
-/// Two classic buckets, and two native ones.
+/// Returns a histogram with two classic and two native buckets.
 fn both_kinds() -> Histogram {
     let exemplar = |value, timestamp| Some(Exemplar { label: vec![pair("id", "x")], value, timestamp });
     let mut both = histogram();
@@ -299,11 +299,11 @@ fn native_histograms_come_in_place_of_classic_ones_or_beside_them() {
     let beside = histogram_entries_with(both_kinds(), 4, HistogramConversion { always_classic: true, ..native });
     let classic = histogram_entries_with(both_kinds(), 4, HistogramConversion::default());
     assert_eq!((beside[0].as_str(), &beside[1..]), (with_exemplar.as_str(), &classic[..]));
-    // Without native buckets, and in a gauge histogram.
+    // A histogram without native buckets, and then a gauge histogram.
     assert_eq!(histogram_entries_with(histogram(), 4, native), histogram_entries(histogram()));
     let gauge = histogram_entries_with(both_kinds(), 5, native);
     assert_eq!(gauge, [with_exemplar.replace("Unknown", "Gauge")]);
-    // Its own exemplars come before those of the buckets.
+    // The histogram's own exemplars take precedence over those of the buckets.
     let own = Exemplar { value: 9.0, timestamp: Some(Timestamp::default()), ..Exemplar::default() };
     let own = Histogram { exemplars: vec![own], ..both_kinds() };
     assert_eq!(histogram_entries_with(own, 4, native), [format!("{text} # {{}} 9")]);

@@ -1,4 +1,4 @@
-//! The values that an attribute can have, as texts of labels.
+//! OTLP attribute values and their conversion to label values.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use pharos_model::number::format_json;
 
 use crate::wire::{BYTES, FIXED64, Reader, VARINT, WireError};
 
-/// Lists in lists deeper than this are taken for nothing.
+/// Maximum nesting depth of lists and maps. Deeper values are rendered as `null`.
 const DEPTH_MAX: usize = 32;
 
 /// An `AnyValue`.
@@ -53,7 +53,7 @@ impl<'a> Value<'a> {
         Ok(value)
     }
 
-    /// As a label has it. Lists and maps are JSON.
+    /// Formats the value as a label value. Lists and maps become JSON.
     pub(in crate::otlp) fn text(self) -> Result<Cow<'a, [u8]>, WireError> {
         let text = match self {
             Self::Empty => return Ok(Cow::Borrowed(b"")),
@@ -62,7 +62,7 @@ impl<'a> Value<'a> {
             Self::Integer(value) => value.to_string(),
             Self::Double(f64::INFINITY) => "Infinity".into(),
             Self::Double(f64::NEG_INFINITY) => "-Infinity".into(),
-            // Go pads small exponents to two digits, JavaScript and this do not.
+            // Go pads small exponents to two digits. This format, like JavaScript, does not.
             Self::Double(value) => format_json(value).replace("e-0", "e-"),
             Self::Bytes(bytes) => BASE64.encode(bytes),
             Self::List(_) | Self::Map(_) => self.json(0)?.unwrap_or_default(),
@@ -70,7 +70,7 @@ impl<'a> Value<'a> {
         Ok(Cow::Owned(text.into_bytes()))
     }
 
-    /// `None` where something has no form in JSON.
+    /// Formats the value as JSON. Returns `None` if it contains a value that JSON cannot represent.
     fn json(self, depth: usize) -> Result<Option<String>, WireError> {
         Ok(Some(match self {
             Self::Empty => "null".into(),
@@ -109,7 +109,7 @@ fn map_json(map: Reader<'_>, depth: usize) -> Result<Option<String>, WireError> 
     Ok(Some(format!("{{{}}}", entries.join(","))))
 }
 
-/// As Go writes texts: JavaScript's line ends are escaped too.
+/// Quotes a JSON string as Go does, which also escapes the JavaScript line terminators.
 fn quoted(text: &[u8]) -> String {
     let quoted = serde_json::Value::from(String::from_utf8_lossy(text)).to_string();
     quoted.replace('\u{2028}', "\\u2028").replace('\u{2029}', "\\u2029")

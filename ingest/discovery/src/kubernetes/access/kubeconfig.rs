@@ -1,4 +1,4 @@
-//! The file that `kubectl` uses too: the cluster and the user of its current context.
+//! Reads the cluster and user of the current context from a kubeconfig file, as used by `kubectl`.
 
 use std::path::Path;
 
@@ -22,7 +22,7 @@ struct Kubeconfig {
     users: Vec<Named>,
 }
 
-/// An entry of any of the lists.
+/// An entry of the `contexts`, `clusters` or `users` list.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Named {
@@ -68,7 +68,7 @@ struct User {
     impersonated: Option<IgnoredAny>,
 }
 
-/// The server of a file, and how it is asked.
+/// The API server that a kubeconfig selects, and the client settings for it.
 #[derive(Debug)]
 pub(super) struct ClusterClient {
     pub server: String,
@@ -111,7 +111,7 @@ impl Kubeconfig {
             ..HttpClientConfig::default()
         };
         user.check()?;
-        // As in kubectl, the program is for a user who has nothing else.
+        // As in kubectl, the exec plugin is used only if the user has no other credentials.
         let has_certificate = !http.tls_config.cert.is_empty() || !http.tls_config.cert_file.is_empty();
         let has_credentials = has_certificate || http.authorization.is_some() || http.basic_auth.is_some();
         let exec = user.exec.clone().filter(|_| !has_credentials).map(|exec| exec.in_folder(folder));
@@ -120,7 +120,7 @@ impl Kubeconfig {
 }
 
 impl User {
-    /// Refuses what would make requests of somebody else.
+    /// Rejects the unsupported settings, because ignoring them would send requests under a different identity.
     fn check(&self) -> Result<(), String> {
         let odd = [("auth-provider", self.auth_provider.is_some()), ("as", self.impersonated.is_some())];
         match odd.into_iter().find(|(_, is_used)| *is_used) {
@@ -134,7 +134,7 @@ impl User {
     fn authorization(&self, folder: &Path) -> Option<Authorization> {
         let file = beside(folder, &self.token_file);
         let has_token = !file.is_empty() || !self.token.is_empty();
-        // Of both the file counts, for it is renewed.
+        // If both are set, the token file takes precedence, because it is rotated.
         let credentials = if file.is_empty() { Secret::new(self.token.clone()) } else { Secret::default() };
         let auth_type = "Bearer".to_owned();
         has_token.then(|| Authorization { auth_type, credentials, credentials_file: file, ..Authorization::default() })
@@ -147,7 +147,7 @@ impl User {
     }
 }
 
-/// Data in the file itself counts before other files.
+/// Builds the TLS settings. Inline data takes precedence over referenced files.
 fn tls(cluster: &Cluster, user: &User, folder: &Path) -> Result<TlsConfig, String> {
     let pem = |key: &str, data: &str| {
         let bytes = BASE64_STANDARD.decode(data.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
@@ -175,7 +175,7 @@ fn proxy(url: &str) -> Result<ProxyConfig, String> {
     Ok(ProxyConfig { proxy_url: Some(ProxyUrl::Url(url)), ..ProxyConfig::default() })
 }
 
-/// A path in the file, which is relative to its folder.
+/// Resolves a path relative to the kubeconfig's directory.
 fn beside(folder: &Path, path: &str) -> String {
     if path.is_empty() { String::new() } else { folder.join(path).to_string_lossy().into_owned() }
 }

@@ -1,4 +1,5 @@
-//! Role `endpoints`: each address behind a service, and every other port of the pods there.
+//! The `endpoints` role: one target for each endpoint address and port of a service, and one for every other port of
+//! the backing pods.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use super::super::object::{EndpointAddress, Endpoints, Meta, Pod, Reference, Ser
 use super::pod::{POD, common_labels, container_labels, containers, port_labels};
 use super::{Reader, add, empty, service};
 
-/// Says of endpoints that there are more than the object can hold.
+/// The annotation that marks an Endpoints object as truncated.
 const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 
 pub(super) fn group(endpoints: &Endpoints, reader: &Reader<'_>) -> TargetGroup {
@@ -41,7 +42,7 @@ pub(super) fn group(endpoints: &Endpoints, reader: &Reader<'_>) -> TargetGroup {
     group
 }
 
-/// Whether the object cannot hold all endpoints.
+/// Returns whether the object is truncated because there are more endpoints than it can hold.
 pub(in super::super) fn is_over_capacity(endpoints: &Endpoints) -> bool {
     let Meta { annotations, labels, .. } = &endpoints.metadata;
     annotations.get(OVER_CAPACITY).or_else(|| labels.get(OVER_CAPACITY)).is_some()
@@ -63,7 +64,7 @@ fn address_labels(at: &EndpointAddress, port: &ServicePort, is_ready: &str, read
     labels
 }
 
-/// The pods that a group has met, in the order of their names.
+/// The pods that a group's endpoints refer to, sorted by name.
 #[derive(Default)]
 pub(super) struct Pods<'a>(BTreeMap<String, EndpointPod<'a>>);
 
@@ -71,12 +72,12 @@ pub(super) struct Pods<'a>(BTreeMap<String, EndpointPod<'a>>);
 pub(super) struct EndpointPod<'a> {
     pod: &'a Pod,
     labels: MetaLabels,
-    /// Ports that are targets already.
+    /// The ports that already have a target.
     ports: Vec<i32>,
 }
 
 impl<'a> Pods<'a> {
-    /// The pod that a reference names, if it is one and known.
+    /// Returns the pod that `target` refers to, or `None` if it is not a pod or is unknown.
     pub(super) fn find(&mut self, target: Option<&Reference>, reader: &Reader<'a>) -> Option<&mut EndpointPod<'a>> {
         let target = target.filter(|target| &*target.kind == POD)?;
         let key = format!("{}/{}", target.namespace, target.name);
@@ -87,7 +88,7 @@ impl<'a> Pods<'a> {
         self.0.get_mut(&key)
     }
 
-    /// Targets for the ports that no endpoint is for.
+    /// Adds targets for the container ports that no endpoint covers.
     pub(super) fn add_other_ports(&self, group: &mut TargetGroup) {
         for EndpointPod { pod, labels, ports } in self.0.values().filter(|met| !met.pod.status.pod_ip.is_empty()) {
             for (container, is_init) in containers(pod) {
@@ -103,8 +104,8 @@ impl<'a> Pods<'a> {
 }
 
 impl EndpointPod<'_> {
-    /// Adds the pod's labels to a target, and those of the container that listens there. `protocol` is the endpoint's, where that
-    /// is what counts.
+    /// Adds the labels of the pod, and of the container that listens on `port`, to a target. If `protocol` is given, it
+    /// is the endpoint's and overrides the container port's.
     pub(super) fn add_to(&mut self, target: &mut MetaLabels, port: i32, protocol: Option<&str>) {
         target.merge(&self.labels);
         for (container, is_init) in containers(self.pod) {
@@ -118,7 +119,7 @@ impl EndpointPod<'_> {
         }
     }
 
-    /// Adds the pod's labels alone, to a target that has no port.
+    /// Adds only the pod's labels, for a target that has no port.
     pub(super) fn add_without_port(&self, target: &mut MetaLabels) {
         target.merge(&self.labels);
     }

@@ -1,4 +1,4 @@
-//! Role `endpointslice`: as `endpoints`, for the objects that replaced them.
+//! The `endpointslice` role: like `endpoints`, but for the EndpointSlice objects that superseded Endpoints.
 
 use pharos_config::TargetGroup;
 
@@ -45,7 +45,8 @@ pub(super) fn group(slice: &EndpointSlice, reader: &Reader<'_>) -> TargetGroup {
     group
 }
 
-/// The same endpoints are there under their first address already.
+/// Returns whether `address_type` is the secondary IP family of a dual-stack service. Such endpoints are already
+/// targets under their primary address.
 fn is_second_family(service: &Service, address_type: &str) -> bool {
     let is_dual = matches!(&*service.spec.ip_family_policy, "PreferDualStack" | "RequireDualStack");
     is_dual && service.spec.ip_families.first().is_some_and(|first| &**first != address_type)

@@ -1,4 +1,4 @@
-//! Role `ingress`: each path of each host, for probes from outside.
+//! The `ingress` role: one target for each path of each host, for blackbox probing.
 
 use pharos_config::TargetGroup;
 
@@ -28,7 +28,7 @@ pub(super) fn group(ingress: &Ingress, reader: &Reader<'_>) -> TargetGroup {
     group
 }
 
-/// A rule without `http` is for all paths; one with an empty list is for none.
+/// Returns the paths of a rule. A rule without `http` matches all paths, and one with an empty list matches none.
 fn paths(rule: &IngressRule) -> Vec<&str> {
     match &rule.http {
         None => vec!["/"],
@@ -36,7 +36,7 @@ fn paths(rule: &IngressRule) -> Vec<&str> {
     }
 }
 
-/// Whether a host is the one named or, with a star in front, one right below it.
+/// Returns whether `host` matches `pattern`, in which a leading `*` stands for exactly one DNS label.
 fn covers(pattern: &str, host: &str) -> bool {
     let below = |text: &str| text.split_once('.').map(|(_, rest)| rest.to_owned());
     pattern == host || (pattern.split('.').next() == Some("*") && below(pattern) == below(host))

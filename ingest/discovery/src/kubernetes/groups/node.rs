@@ -1,4 +1,4 @@
-//! Role `node`: the kubelet of each.
+//! The `node` role: one target for the kubelet of each node.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use super::super::labels::{MetaLabels, address, sanitized};
 use super::super::object::Node;
 use super::{add, empty};
 
-/// The address of a node is the first of the first of these types that it has.
+/// Node address types in order of preference. The target uses the first address of the most preferred type that the
+/// node has.
 const PREFERRED: [&str; 6] = ["InternalIP", "InternalDNS", "ExternalIP", "ExternalDNS", "LegacyHostIP", "Hostname"];
 
 pub(super) fn group(node: &Node) -> TargetGroup {

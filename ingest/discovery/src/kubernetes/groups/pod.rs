@@ -1,4 +1,4 @@
-//! Role `pod`: each port of each container. The labels here are also those of pods behind endpoints.
+//! The `pod` role: one target for each port of each container. The same labels are used for the pods behind endpoints.
 
 use pharos_config::TargetGroup;
 
@@ -7,17 +7,17 @@ use super::super::labels::{MetaLabels, address};
 use super::super::object::{Container, ContainerPort, ContainerStatus, Pod};
 use super::{Reader, add, empty};
 
-/// The name of a kind in references to its objects.
+/// The value of `kind` in a reference to a pod.
 pub(super) const POD: &str = "Pod";
 
 pub(super) fn group(pod: &Pod, reader: &Reader<'_>) -> TargetGroup {
     let (meta, ip) = (&pod.metadata, &pod.status.pod_ip);
     let mut group = empty("pod", &meta.key());
-    // A pod that starts or was evicted has none.
+    // A pod that is starting or was evicted has no IP.
     if ip.is_empty() {
         return group;
     }
-    // Nodes that are not known are those that the selectors leave out.
+    // An unknown node is one that the selectors exclude, so its pods are skipped too.
     if reader.attach.node && reader.node(&pod.spec.node_name).is_none() {
         return group;
     }
@@ -42,13 +42,13 @@ pub(super) fn group(pod: &Pod, reader: &Reader<'_>) -> TargetGroup {
     group
 }
 
-/// Containers, then init containers, with whether they are such.
+/// Returns the containers and then the init containers, each with a flag that is true for init containers.
 pub(super) fn containers(pod: &Pod) -> impl Iterator<Item = (&Container, bool)> {
     let init = pod.spec.init_containers.iter().map(|container| (container, true));
     pod.spec.containers.iter().map(|container| (container, false)).chain(init)
 }
 
-/// What all targets of a pod have, but for the namespace.
+/// Returns the labels that all targets of a pod share, except for the namespace.
 pub(super) fn common_labels(pod: &Pod, reader: &Reader<'_>) -> MetaLabels {
     let (meta, status) = (&pod.metadata, &pod.status);
     let ready = status.conditions.iter().find(|condition| &*condition.condition_type == "Ready");
@@ -63,7 +63,7 @@ pub(super) fn common_labels(pod: &Pod, reader: &Reader<'_>) -> MetaLabels {
     let Some(owner) = meta.controller() else { return labels };
     labels.set("pod_controller_kind", &owner.kind);
     labels.set("pod_controller_name", &owner.name);
-    // Who looks after the owner, if it is what the label names.
+    // Finds the name of the owner's own controller, if that is of the wanted kind.
     let above = |kind: Kind, wanted: &str| {
         let above = reader.bare(kind, &meta.namespace, &owner.name)?.metadata.controller()?;
         (&*above.kind == wanted).then_some(&*above.name)

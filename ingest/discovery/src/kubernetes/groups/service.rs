@@ -1,4 +1,4 @@
-//! Role `service`: each port under the service's name in the cluster.
+//! The `service` role: one target for each port, addressed by the service's cluster DNS name.
 
 use pharos_config::TargetGroup;
 
@@ -30,7 +30,7 @@ pub(super) fn group(service: &Service, reader: &Reader<'_>) -> TargetGroup {
     group
 }
 
-/// What targets behind the service have too.
+/// Returns the service's labels, which the targets behind the service also get.
 pub(super) fn common_labels(service: &Service) -> MetaLabels {
     let mut labels = MetaLabels::default();
     labels.set("namespace", &service.metadata.namespace);
@@ -38,7 +38,7 @@ pub(super) fn common_labels(service: &Service) -> MetaLabels {
     labels
 }
 
-/// Those that it has, else the one that was asked for.
+/// Returns the assigned load balancer IPs, or else the requested one.
 fn load_balancer_ips(service: &Service) -> String {
     let found = service.status.load_balancer.ingress.iter().map(|ingress| &*ingress.ip);
     let found: Vec<&str> = found.filter(|ip| !ip.is_empty()).collect();

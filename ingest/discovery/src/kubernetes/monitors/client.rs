@@ -1,18 +1,19 @@
-//! How the endpoints of a monitor are asked: credentials, TLS and proxies, with what Secrets and ConfigMaps say.
+//! Translates the HTTP client settings of a monitor's endpoints: credentials, TLS and proxies. References to Secrets
+//! and ConfigMaps are resolved.
 
 use serde_json::{Map, Value, json};
 
 use super::objects::MonitorObjects;
 use super::{Problem, copy};
 
-/// Where the references of a monitor lead.
+/// Resolves a monitor's references to Secrets and ConfigMaps in its namespace.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Assets<'a> {
     pub(super) objects: &'a MonitorObjects,
     pub(super) namespace: &'a str,
 }
 
-/// Adds the keys of an HTTP client to a job.
+/// Adds an endpoint's HTTP client settings to a job.
 pub(super) fn add(job: &mut Map<String, Value>, endpoint: &Value, assets: Assets<'_>) -> Result<(), Problem> {
     copy(job, endpoint, &[("followRedirects", "follow_redirects"), ("enableHttp2", "enable_http2")]);
     add_proxy(job, endpoint, assets)?;
@@ -102,7 +103,7 @@ impl Assets<'_> {
         self.objects.referred("Secret", self.namespace, selector)
     }
 
-    /// `{secret: …}` or `{configMap: …}`.
+    /// Resolves a reference of the form `{secret: …}` or `{configMap: …}`.
     fn any(self, either: &Value) -> Result<String, Problem> {
         match &either["configMap"] {
             Value::Null => self.secret(&either["secret"]),

@@ -1,4 +1,4 @@
-//! Reads monitors, rules and what they refer to from a cluster.
+//! Reads monitors, rules, and the Secrets and ConfigMaps that they refer to from a Kubernetes cluster.
 
 use std::collections::BTreeSet;
 
@@ -14,16 +14,16 @@ use super::{MonitorObjects, Reference, convert};
 const GROUP: &str = "/apis/monitoring.coreos.com/v1";
 const RESOURCES: [&str; 4] = ["servicemonitors", "podmonitors", "probes", "prometheusrules"];
 
-/// Whose monitors are read.
+/// A Kubernetes cluster to read monitors from.
 #[derive(Debug)]
 pub struct MonitorCluster {
     api: Api,
-    /// None is all of them.
+    /// The namespaces to read. Empty means all namespaces.
     namespaces: Vec<String>,
     label_selector: String,
 }
 
-/// Why monitors cannot be read.
+/// An error while reading monitors from a cluster.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct MonitorClusterError(#[from] Reason);
@@ -35,7 +35,7 @@ enum Reason {
     #[error(transparent)]
     Client(#[from] ClientError),
     #[error(
-        "the cluster has no objects of monitoring.coreos.com: the definitions of the Prometheus operator are not installed"
+        "the cluster has no monitoring.coreos.com resources: the Prometheus operator's CRDs are not installed"
     )]
     NotInstalled,
     #[error("list {0}.monitoring.coreos.com: {1}")]
@@ -45,7 +45,7 @@ enum Reason {
 }
 
 impl MonitorCluster {
-    /// The cluster of a kubeconfig, or with an empty path that of this pod.
+    /// Creates a client for the cluster in `kubeconfig`, or for this pod's cluster if the path is empty.
     pub fn new(
         kubeconfig: String,
         namespaces: Vec<String>,
@@ -58,7 +58,7 @@ impl MonitorCluster {
         Ok(Self { api, namespaces, label_selector })
     }
 
-    /// All of them as they are now, or an error.
+    /// Reads all current objects. Fails rather than returning a partial list.
     pub async fn objects(&self) -> Result<MonitorObjects, MonitorClusterError> {
         let mut objects = MonitorObjects::default();
         let scopes: Vec<String> = match self.namespaces.as_slice() {
@@ -76,7 +76,7 @@ impl MonitorCluster {
         }
         let mut asked = BTreeSet::new();
         loop {
-            // What a monitor refers to comes to light one after the other.
+            // A conversion stops at a monitor's first missing reference, so references are found one round at a time.
             let missing: Vec<Reference> = convert(&objects).missing.difference(&asked).cloned().collect();
             if missing.is_empty() {
                 return Ok(objects);
@@ -86,7 +86,7 @@ impl MonitorCluster {
                 let path = format!("/api/v1/namespaces/{}/{resource}/{}", reference.namespace, reference.name);
                 match self.api.read(&path, &[]).await {
                     Ok(object) => objects.add(object),
-                    // The monitor is left out, and says why.
+                    // The conversion skips the monitor and reports the reason.
                     Err(ApiError::Rejected { status: StatusCode::NOT_FOUND | StatusCode::FORBIDDEN, .. }) => {}
                     Err(error) => return Err(Reason::Read(reference, error).into()),
                 }
@@ -95,7 +95,7 @@ impl MonitorCluster {
         }
     }
 
-    /// Answers whether the cluster has such objects at all.
+    /// Adds all objects of `resource` to `objects`. Returns `false` if the cluster does not define the resource.
     async fn list(&self, resource: &'static str, scope: &str, objects: &mut MonitorObjects) -> Result<bool, Reason> {
         let mut next = String::new();
         loop {

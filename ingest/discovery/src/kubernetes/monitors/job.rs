@@ -1,4 +1,4 @@
-//! One job for each endpoint of a `ServiceMonitor` or `PodMonitor`.
+//! Builds one scrape job for each endpoint of a `ServiceMonitor` or `PodMonitor`.
 
 use serde_json::{Map, Value, json};
 
@@ -13,7 +13,7 @@ pub(super) enum Monitor {
     Pod,
 }
 
-/// Keys of an endpoint, and what they are called in a job.
+/// The keys of an endpoint, and their names in a scrape job.
 pub(super) const OF_ENDPOINT: [(&str, &str); 6] = [
     ("honorTimestamps", "honor_timestamps"),
     ("trackTimestampsStaleness", "track_timestamps_staleness"),
@@ -23,7 +23,7 @@ pub(super) const OF_ENDPOINT: [(&str, &str); 6] = [
     ("params", "params"),
 ];
 
-/// Keys of a monitor that hold for each of its endpoints.
+/// The keys of a monitor that apply to all of its endpoints, and their names in a scrape job.
 pub(super) const OF_MONITOR: [(&str, &str); 14] = [
     ("sampleLimit", "sample_limit"),
     ("targetLimit", "target_limit"),
@@ -100,11 +100,11 @@ impl Monitor {
         steps.extend(relabelling(&endpoint["relabelings"]));
         job.insert("relabel_configs".into(), steps.into());
         copy(&mut job, spec, &OF_MONITOR);
-        // A quantity of Kubernetes: a text, mostly.
+        // This is a Kubernetes quantity, which is usually a string.
         if let Some(factor) = spec["nativeHistogramMinBucketFactor"].as_str() {
             let factor = factor
                 .parse::<f64>()
-                .map_err(|_| Problem::Invalid(format!("nativeHistogramMinBucketFactor {factor:?} is no number")))?;
+                .map_err(|_| Problem::Invalid(format!("nativeHistogramMinBucketFactor {factor:?} is not a number")))?;
             job.insert("native_histogram_min_bucket_factor".into(), factor.into());
         }
         let metric_steps = relabelling(&endpoint["metricRelabelings"]);
@@ -122,7 +122,7 @@ impl Monitor {
     }
 }
 
-/// Whether the API server selects, in place of relabelling.
+/// Returns whether the API server does the selection, instead of relabelling.
 fn has_role_selector(spec: &Value) -> bool {
     spec["selectorMechanism"] == "RoleSelector"
 }
@@ -147,7 +147,7 @@ pub(super) fn discovery(role: &str, namespace: &str, spec: &Value) -> Value {
     discovery.into()
 }
 
-/// Which port of a service, and the labels that its targets get.
+/// Returns the relabelling steps that select the service's port and set the standard target labels.
 fn service_steps(role: &str, endpoint: &Value) -> Vec<Value> {
     let of_endpoint =
         if role == "endpointslice" { "__meta_kubernetes_endpointslice" } else { "__meta_kubernetes_endpoint" };
@@ -185,13 +185,13 @@ fn pod_steps(endpoint: &Value) -> Vec<Value> {
     steps
 }
 
-/// A port of a container by its name or number.
+/// Returns the relabelling step that selects a container port by name or number.
 fn container_port(port: &Value) -> Option<Value> {
     let label = if port.is_string() { "name" } else { "number" };
     Some(keep_port(&format!("__meta_kubernetes_pod_container_port_{label}"), given(port)?))
 }
 
-/// A name or a number; none where it is empty or 0.
+/// Returns a port's name or number, or `None` if it is empty or 0.
 fn given(port: &Value) -> Option<String> {
     match port {
         Value::String(name) if !name.is_empty() => Some(name.clone()),
@@ -212,7 +212,7 @@ pub(super) fn rename(from: &str, to: &str, replacement: Option<&str>) -> Value {
     step
 }
 
-/// Gives a target a label of its service or pod, where that has it.
+/// Returns the relabelling step that copies a service or pod label to the target, if the label is present.
 fn keep_label(of: &str, label: &str, to: &str) -> Value {
     let from = format!("__meta_kubernetes_{of}_label_{}", sanitized(label));
     json!({"source_labels": [from], "target_label": sanitized(to), "regex": "(.+)", "replacement": "${1}"})
@@ -222,7 +222,7 @@ fn texts(list: &Value) -> impl Iterator<Item = &str> {
     list.as_array().into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// The steps that the monitor's author wrote.
+/// Translates the relabelling steps that are written in the monitor.
 pub(super) fn relabelling(steps: &Value) -> Vec<Value> {
     let keys = [
         ("sourceLabels", "source_labels"),
@@ -233,7 +233,7 @@ pub(super) fn relabelling(steps: &Value) -> Vec<Value> {
     let translated = steps.as_array().into_iter().flatten().map(|step| {
         let mut to = Map::new();
         copy(&mut to, step, &keys);
-        // An empty one counts.
+        // For these keys, an empty value is significant.
         for key in ["separator", "replacement"] {
             if !step[key].is_null() {
                 to.insert(key.into(), step[key].clone());

@@ -1,4 +1,4 @@
-//! What was read: monitors, rules, and the Secrets and ConfigMaps that they refer to.
+//! The objects that were read: monitors, rules, and the Secrets and ConfigMaps that they refer to.
 
 use std::fmt;
 
@@ -10,11 +10,11 @@ use serde_json::Value;
 
 use super::Problem;
 
-/// Objects in the order of their names.
+/// A set of Kubernetes objects, which are converted in order of their names.
 #[derive(Clone, Debug, Default)]
 pub struct MonitorObjects(Vec<Value>);
 
-/// A Secret or ConfigMap.
+/// A reference to a Secret or ConfigMap.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reference {
     pub(super) kind: &'static str,
@@ -29,9 +29,9 @@ impl fmt::Display for Reference {
 }
 
 impl MonitorObjects {
-    /// Takes objects and lists of them, in JSON or YAML, in one document or several.
+    /// Parses objects and lists of objects from JSON or YAML, in one or more documents.
     pub fn read(&mut self, text: &str) -> Result<(), ParseError> {
-        // A line that begins so is nothing else in YAML, in no text either.
+        // In YAML, a line that starts with `---` always separates documents, even inside a string.
         for document in text.split("\n---") {
             self.add(parse::<Value>(document.strip_prefix("---").unwrap_or(document))?.unwrap_or_default());
         }
@@ -43,7 +43,7 @@ impl MonitorObjects {
         let Some(kind) = object["kind"].as_str() else { return };
         let Some(of_items) = kind.strip_suffix("List") else { return self.0.push(object) };
         for mut item in items.as_ref().and_then(Value::as_array).into_iter().flatten().cloned() {
-            // Lists of one kind do not repeat it.
+            // The items of a single-kind list omit their `kind`.
             if let Some(fields) = item.as_object_mut() {
                 fields.entry("kind").or_insert_with(|| of_items.into());
             }
@@ -61,7 +61,7 @@ impl MonitorObjects {
         found
     }
 
-    /// What `{name: …, key: …}` refers to, in a Secret or a ConfigMap of a namespace.
+    /// Returns the value that a `{name: …, key: …}` selector refers to, in a Secret or ConfigMap of `namespace`.
     pub(super) fn referred(&self, kind: &'static str, namespace: &str, selector: &Value) -> Result<String, Problem> {
         let [name, key] = ["name", "key"].map(|field| selector[field].as_str().unwrap_or_default());
         let reference = Reference { kind, namespace: namespace.to_owned(), name: name.to_owned() };
@@ -80,7 +80,7 @@ impl MonitorObjects {
     }
 }
 
-/// As people name an object: `ServiceMonitor shop/web`.
+/// Returns a human-readable name for an object, such as `ServiceMonitor shop/web`.
 pub(super) fn title(object: &Value) -> String {
     let [namespace, name] = ["namespace", "name"].map(|key| object["metadata"][key].as_str().unwrap_or_default());
     format!("{} {namespace}/{name}", object["kind"].as_str().unwrap_or_default())

@@ -1,4 +1,4 @@
-//! The job of a `Probe`: addresses that another program, such as the blackbox exporter, looks at.
+//! Builds the scrape job for a `Probe`, whose targets are checked by a prober such as the blackbox exporter.
 
 use serde_json::{Map, Value, json};
 
@@ -71,7 +71,7 @@ fn parameters(spec: &Value) -> Map<String, Value> {
     parameters
 }
 
-/// The address that users of an ingress see.
+/// Returns the relabelling steps that probe the external URL of an ingress.
 fn ingress_steps() -> [Value; 4] {
     let parts = ["__meta_kubernetes_ingress_scheme", "__address__", "__meta_kubernetes_ingress_path"];
     [

@@ -1,10 +1,10 @@
-//! Which services or pods a monitor means, as relabelling steps or as a selector for the API.
+//! Translates a monitor's label selector to relabelling steps or to a selector for the Kubernetes API.
 
 use serde_json::{Value, json};
 
 use super::super::labels::sanitized;
 
-/// Steps that keep what a selector selects. `of` is `service` or `pod`.
+/// Returns relabelling steps that keep the targets that match `selector`. `of` is `service`, `pod` or `ingress`.
 pub(super) fn steps(of: &str, selector: &Value) -> Vec<Value> {
     let value = |key: &str| format!("__meta_kubernetes_{of}_label_{}", sanitized(key));
     let present = |key: &str| format!("__meta_kubernetes_{of}_labelpresent_{}", sanitized(key));
@@ -20,7 +20,7 @@ pub(super) fn steps(of: &str, selector: &Value) -> Vec<Value> {
     exact.chain(sets).collect()
 }
 
-/// The same as the API's `labelSelector`.
+/// Formats a selector for the API's `labelSelector` parameter.
 pub(super) fn text(selector: &Value) -> String {
     let exact = labels(selector).into_iter().map(|(key, value)| (key, format!("{key}={value}")));
     let sets = expressions(selector).map(|(key, operator, mut values)| {
@@ -46,7 +46,7 @@ fn labels(selector: &Value) -> Vec<(&str, &str)> {
     pairs
 }
 
-/// Key, operator and values.
+/// Returns the key, operator and values of each match expression.
 fn expressions(selector: &Value) -> impl Iterator<Item = (&str, &str, Vec<&str>)> {
     selector["matchExpressions"].as_array().into_iter().flatten().map(|expression| {
         let [key, operator] = ["key", "operator"].map(|field| expression[field].as_str().unwrap_or_default());

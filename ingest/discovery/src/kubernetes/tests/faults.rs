@@ -1,4 +1,4 @@
-//! What goes wrong between discovery and the API: nothing of it may lose targets that are there, or keep others.
+//! Tests failures between discovery and the API server. No failure may drop existing targets or keep deleted ones.
 
 use pharos_test_server::kubernetes::Cut;
 use serde_json::json;
@@ -15,7 +15,7 @@ fn pod(name: &str, ip: u32) -> serde_json::Value {
     })
 }
 
-/// What somebody finds who comes now.
+/// Returns the targets that a newly started discovery finds.
 async fn fresh(cluster: &Cluster, config: &str) -> Lines {
     Running::of(cluster, config).next().await
 }
@@ -60,7 +60,7 @@ async fn what_went_while_nobody_watched_is_gone() {
     running.next().await;
     for how in [Cut::Between, Cut::Expired] {
         wait_for(|| cluster.watches() == 1).await;
-        // The version is not there any more, as an answer and as an event.
+        // The resource version has expired, which is reported once in a response and once in an event.
         cluster.refuse(503, "starting");
         cluster.cut(how);
         cluster.delete("pods", "n", "a");
@@ -105,7 +105,7 @@ async fn refusals_keep_what_is_known_and_are_counted() {
     assert_eq!(running.next().await.len(), 2);
 }
 
-/// As in Prometheus, what only adds a label may be out of reach.
+/// As in Prometheus, objects that only contribute a label are allowed to be unreadable.
 #[tokio::test]
 async fn endpoints_are_found_without_the_right_to_read_replica_sets() {
     let cluster = Cluster::start().await;
@@ -175,7 +175,7 @@ async fn the_program_of_a_kubeconfig_is_run_again_when_its_token_is_refused() {
     assert_eq!(cluster.server.last_header("authorization"), "Bearer two");
 }
 
-/// Numbers that follow from a seed.
+/// A seeded pseudo-random number generator.
 struct Random(u64);
 
 impl Random {

@@ -1,8 +1,9 @@
-//! The query engine: typed plan, DataFusion operators, PromQL functions. The only crate that names datafusion.
+//! The query engine: the typed plan, the DataFusion operators and the PromQL functions. This is the only crate that
+//! depends on DataFusion.
 //!
-//! A query's way: [`engine`] parses it, [`lower`] makes a typed [`plan`], its passes rewrite it, [`exec`] binds it to
-//! evaluation times and runs it on DataFusion over [`source`]; [`functions`] are the pure kernels it calls; between
-//! operators there is one row for each series ([`batch`]).
+//! [`engine`] parses a query, [`lower`] turns it into a typed [`plan`], and the plan's passes rewrite it. [`exec`] then
+//! binds the plan to the evaluation times and runs it on DataFusion over a [`source`], calling the pure kernels in
+//! [`functions`]. Operators exchange batches with one row per series ([`batch`]).
 
 pub mod engine;
 pub mod error;
@@ -27,7 +28,7 @@ mod wire;
 pub mod script;
 pub mod testing;
 
-/// Stack of a thread that runs queries, which holds the calls of the deepest expression that the parser takes.
+/// Stack size for threads that run queries. It fits the recursion for the deepest expression that the parser accepts.
 pub const THREAD_STACK_BYTES: usize = 16 << 20;
 
 pub use engine::{Engine, EngineOptions, QueryOptions, QueryRange};

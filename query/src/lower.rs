@@ -1,5 +1,7 @@
-//! From syntax tree to plan: resolves times and durations, decides where metric names go, and picks an operator for
-//! each node. Pure: no clock, no data. Expects a tree whose types the parser has checked.
+//! Lowering of a syntax tree into a plan. It resolves times and durations, decides where metric names are dropped, and
+//! chooses an operator for each node.
+//!
+//! Lowering is pure and reads neither the clock nor any data. The parser must have type-checked the tree.
 
 mod aggregate;
 mod binary;
@@ -17,30 +19,31 @@ use crate::annotation::Annotation;
 use crate::error::QueryError;
 use crate::plan::{MapFunction, NameRule, Op, Plan, Query, Shape};
 
-/// What a plan depends on besides the expression.
+/// Everything that a plan depends on besides the expression.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub start_ms: TimestampMs,
-    /// As asked for, which may lie after the last step.
+    /// The requested end time, which may be after the last step.
     pub end_ms: TimestampMs,
     /// `None` for an instant query.
     pub step_ms: Option<i64>,
     pub lookback_ms: i64,
-    /// How much older the newest sample of an instant selector may be, because there is one for each window of so many milliseconds.
+    /// Extra lookback for instant selectors, in milliseconds, because downsampled data has only one sample per window
+    /// of this length.
     pub window_ms: i64,
-    /// Step of a subquery that names none.
+    /// The step of a subquery that specifies none.
     pub subquery_step_ms: i64,
-    /// Keep metric names to the end of the query.
+    /// Whether metric names are kept until the query ends.
     pub delayed_names: bool,
-    /// Series carry `__type__` and `__unit__`.
+    /// Whether series carry `__type__` and `__unit__` labels.
     pub type_and_unit_labels: bool,
-    /// Start timestamps are looked at.
+    /// Whether start timestamps are used.
     pub use_start_timestamps: bool,
 }
 
 #[cfg(test)]
 impl Settings {
-    /// An instant query at the epoch with the defaults of the flags, for tests to change.
+    /// Settings for an instant query at the epoch with default flags, as a base for tests.
     pub(crate) const INSTANT: Self = Self {
         start_ms: 0,
         end_ms: 0,
@@ -54,17 +57,18 @@ impl Settings {
     };
 }
 
-/// A plan, and what is to be said about it whatever the data.
+/// A plan, and the annotations that do not depend on the data.
 #[derive(Debug)]
 pub struct Lowered {
     pub query: Query,
     pub annotations: Vec<Annotation>,
 }
 
-/// Makes the plan of an expression.
+/// Lowers an expression into a plan.
 ///
-/// Errors: [`QueryError::Parse`] for types and durations that the parser cannot judge, [`QueryError::Execution`] for what
-/// Prometheus refuses when it evaluates.
+/// # Errors
+/// Returns [`QueryError::Parse`] for invalid types and durations that the parser cannot detect, and
+/// [`QueryError::Execution`] for expressions that Prometheus rejects during evaluation.
 pub fn lower(expr: &Expr, settings: &Settings) -> Result<Lowered, QueryError> {
     let mut lowering = Lowering { settings, annotations: Vec::new(), buckets: Buckets::NotCounted };
     let query = lowering.query(expr)?;
@@ -83,14 +87,14 @@ struct Lowering<'a> {
     buckets: Buckets,
 }
 
-/// What the functions around an expression make of the buckets of native histograms.
+/// Whether the functions that enclose an expression need the buckets of native histograms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Buckets {
-    /// No function around it says anything about them.
+    /// No enclosing function has determined this.
     NotCounted,
-    /// `histogram_count` and its like look at the totals only.
+    /// A function such as `histogram_count` uses only the totals.
     Unused,
-    /// Some operator needs them, wherever it is.
+    /// An enclosing operator needs the buckets, which overrides any function nested within it.
     Needed,
 }
 
@@ -115,7 +119,7 @@ impl Lowering<'_> {
         }
     }
 
-    /// The plan of a scalar or an instant vector.
+    /// Lowers a scalar or instant vector expression.
     fn plan(&mut self, expr: &Expr) -> Result<Plan, QueryError> {
         match &expr.kind {
             ExprKind::Number(literal) => Ok(Plan::constant(literal.value, expr.span)),
@@ -145,7 +149,7 @@ impl Lowering<'_> {
         self.map(MapFunction::Negate, vec![input], names, expr.span)
     }
 
-    /// Lowers what is inside of something that uses buckets, or does not.
+    /// Runs `lower` for the operands of an expression with the given need for buckets.
     fn with_buckets<T>(&mut self, buckets: Buckets, lower: impl FnOnce(&mut Self) -> T) -> T {
         let outside = self.buckets;
         if outside != Buckets::Needed {
@@ -156,12 +160,12 @@ impl Lowering<'_> {
         lowered
     }
 
-    /// What happens to the name of a series that now means something else.
+    /// Returns the name rule for an operation that changes the meaning of a series.
     fn changed(&self) -> NameRule {
         NameRule::of_change(self.settings.delayed_names)
     }
 
-    /// A map over the first input; the others are its scalar arguments.
+    /// Returns a map over the first input. The other inputs are its scalar arguments.
     fn map(&self, function: MapFunction, inputs: Vec<Plan>, names: NameRule, span: pharos_promql::Span) -> Plan {
         let params = (1..inputs.len()).map(crate::plan::Param::Input).collect();
         let (shape, unique) = (inputs[0].shape, self.is_unique_without_names(&inputs[0]));
@@ -170,7 +174,7 @@ impl Lowering<'_> {
     }
 }
 
-/// The node that sees to it that no two rows have the same labels.
+/// Wraps a plan in a merge node, which ensures that no two rows have the same labels.
 fn merged(plan: Plan, strict: bool) -> Plan {
     let span = plan.span;
     Plan::vector(Op::Merge { strict }, vec![plan], span)

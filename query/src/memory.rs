@@ -1,12 +1,12 @@
-//! The memory of everything that a node does for those who ask it, under one limit: queries with their answers, parts of other nodes'
-//! queries, questions about indexes, and the results cache, which gives its memory back when others need it.
+//! A node's memory budget for serving reads. One limit covers queries and their results, fragments of other nodes'
+//! queries, index lookups, and the results cache, which releases memory when others need it.
 //!
-//! Whoever holds memory has an [`Account`], and grows it before taking more. Who is refused because others have it gives up everything,
-//! waits for as much as was needed and more ([`MemoryBudget::reserve`]), and begins again: nobody waits with memory in hand, so nobody
-//! waits for each other.
+//! Each request has an [`Account`], which it grows before it allocates. A request that is rejected because the budget
+//! is exhausted releases all of its memory, waits for more than it needed ([`MemoryBudget::reserve`]), and restarts. No
+//! request holds memory while it waits, so requests cannot deadlock.
 //!
-//! Invariants: accounts hold no more than the limit together, no account more than half of it, and the last quarter is for small ones. So
-//! neither one huge request nor many large ones keep small ones from an answer.
+//! Invariants: all accounts together stay within the limit, no account holds more than half of it, and the last quarter
+//! is reserved for small accounts. Neither one huge request nor many large ones can therefore starve small requests.
 
 mod metrics;
 mod pool;
@@ -26,35 +26,35 @@ use self::waiting::Queue;
 pub use self::waits::{MEMORY_WAIT_MAX, MemoryWaits};
 pub use crate::error::MemoryError;
 
-/// One account may have this part of the limit.
+/// One account may hold the limit divided by this number.
 const ACCOUNT_PART: usize = 2;
-/// An account of up to this part of the limit is small.
+/// An account is small if it holds at most the limit divided by this number.
 const SMALL_PART: usize = 64;
-/// Only small accounts may take this last part of the limit.
+/// The limit divided by this number is reserved for small accounts.
 const KEPT_FOR_SMALL_PART: usize = 4;
 
-/// What memory is held for: the label `kind` of the metrics.
+/// The purpose that memory is held for, reported in the `kind` label of the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemoryKind {
-    /// A query that this node was asked, and its answer until that is sent.
+    /// A query that this node received, and its result until that has been sent.
     Query,
-    /// A part of a query that another node was asked.
+    /// A fragment of a query that another node received.
     Part,
-    /// Labels, series, exemplars, newest samples.
+    /// A lookup of labels, series, exemplars or newest samples.
     Metadata,
     ResultsCache,
-    /// What queries have read that are asked together.
+    /// The scan results shared by a group of queries.
     SharedScans,
 }
 
 impl MemoryKind {
-    /// Whether it spares work alone: it takes only what nobody else needs.
+    /// Returns whether the memory is only a cache, which may take only memory that no request needs.
     fn is_spare(self) -> bool {
         matches!(self, Self::ResultsCache | Self::SharedScans)
     }
 }
 
-/// What an answer takes of the memory for queries. The last copy gives it back.
+/// The memory reserved for a query result. It is released when the last clone is dropped.
 #[derive(Clone, Debug, Default)]
 pub struct AnswerMemory {
     _reservations: Arc<[MemoryReservation]>,
@@ -66,13 +66,13 @@ impl AnswerMemory {
     }
 }
 
-/// Who has memory that can be had back at any time.
+/// A holder of memory that can be reclaimed at any time.
 pub(crate) trait GivesBack: fmt::Debug + Send + Sync {
-    /// Gives up so many bytes, or what there is. Returns how many.
+    /// Releases `bytes` bytes, or as many as it holds. Returns the number released.
     fn give_back(&self, bytes: usize) -> usize;
 }
 
-/// All memory for queries of a node. Cheap to clone.
+/// A node's memory budget for all queries. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget(Arc<Shared>);
 
@@ -85,7 +85,7 @@ struct Shared {
     metrics: Metrics,
 }
 
-/// What one request holds. Gives all of it back when it is dropped.
+/// The memory that one request holds. Dropping the account releases all of it.
 #[derive(Debug)]
 pub struct Account {
     budget: MemoryBudget,
@@ -96,9 +96,9 @@ pub struct Account {
 #[derive(Debug, Default)]
 struct State {
     held: usize,
-    /// Paid for in advance, whether held or not.
+    /// Bytes charged to the budget in advance, whether or not they are in use.
     reserved: usize,
-    /// What it would have held when it was refused for want of memory.
+    /// The total that the account would have held when it was rejected because the budget was exhausted.
     needed: Option<usize>,
 }
 
@@ -121,22 +121,22 @@ impl MemoryBudget {
         }))
     }
 
-    /// Without a limit, for engines by themselves.
+    /// Creates a budget without a limit, for standalone engines.
     pub fn unlimited() -> Self {
         Self::new(usize::MAX)
     }
 
-    /// Collectors for the node's registry.
+    /// Returns the collectors for the node's metrics registry.
     pub fn metrics(&self) -> &Metrics {
         &self.0.metrics
     }
 
-    /// Bytes that all accounts have together.
+    /// Returns the bytes charged to all accounts together.
     pub fn used(&self) -> usize {
         self.0.used.load(Ordering::Relaxed)
     }
 
-    /// The most that one account may have.
+    /// Returns the maximum number of bytes that one account may hold.
     pub fn account_limit(&self) -> usize {
         self.0.limit / ACCOUNT_PART
     }
@@ -145,17 +145,17 @@ impl MemoryBudget {
         self.account_with(kind, 0)
     }
 
-    /// An account for which so many bytes are paid already.
+    /// Creates an account for `reserved` bytes that are already charged to the budget.
     fn account_with(&self, kind: MemoryKind, reserved: usize) -> Account {
         Account { budget: self.clone(), kind, state: Mutex::new(State { reserved, ..State::default() }) }
     }
 
-    /// Asked for its memory when others need it.
+    /// Registers the cache from which memory is reclaimed when requests need it.
     pub(crate) fn set_cache(&self, cache: Weak<dyn GivesBack>) {
         *self.0.cache.write() = Some(cache);
     }
 
-    /// Takes `more` bytes for an account that then has `total`.
+    /// Charges `more` bytes for an account that will then hold `total`.
     fn take(&self, kind: MemoryKind, total: usize, more: usize) -> Result<(), MemoryError> {
         let rejected = |error| {
             self.0.metrics.rejected(kind);
@@ -164,7 +164,7 @@ impl MemoryBudget {
         if total > self.account_limit() {
             return rejected(MemoryError::TooMuch { limit_bytes: self.account_limit() });
         }
-        // What the cache gives back may be taken by somebody else meanwhile; it ends when the cache has nothing left.
+        // Another request may take the memory that the cache releases, so loop until the cache is empty.
         while !self.take_free(kind, total, more) {
             if kind.is_spare() || self.take_from_cache(more) == 0 {
                 return rejected(MemoryError::Busy { limit_bytes: self.0.limit });
@@ -173,17 +173,18 @@ impl MemoryBudget {
         Ok(())
     }
 
-    /// Takes memory that nobody has.
+    /// Charges `more` bytes if they are free, without reclaiming from the cache. Returns whether it succeeded.
     fn take_free(&self, kind: MemoryKind, total: usize, more: usize) -> bool {
         let limit = self.0.limit;
         if kind.is_spare() && !self.0.waiting.is_empty() {
-            // Nobody asks it to give way to those who wait already.
+            // A cache must not grow while requests are waiting, because they will not reclaim from it again.
             return false;
         }
         let is_small = total <= limit / SMALL_PART && !kind.is_spare();
         let ceiling = if is_small { limit } else { limit - limit / KEPT_FOR_SMALL_PART };
         let add = |used: usize| used.checked_add(more).filter(|sum| *sum <= ceiling);
-        // Who gives memory back looks for those who wait afterwards, and who waits looks for memory afterwards: one sees the other.
+        // A releaser checks for waiters after releasing, and a waiter checks for free memory after queueing. `SeqCst`
+        // ensures that at least one sees the other.
         let taken = self.0.used.fetch_update(Ordering::SeqCst, Ordering::SeqCst, add).is_ok();
         if taken {
             self.0.metrics.took(kind, more);
@@ -206,12 +207,12 @@ impl MemoryBudget {
 }
 
 impl Account {
-    /// The most that it can hold.
+    /// Returns the maximum number of bytes that the account may hold.
     pub fn limit(&self) -> usize {
         self.budget.account_limit()
     }
 
-    /// Holds more, or as much as before where that is refused.
+    /// Grows the account by `bytes`. On failure, the account holds as much as before.
     pub fn try_grow(&self, bytes: usize) -> Result<(), MemoryError> {
         let mut state = self.state.lock();
         let held = state.held.saturating_add(bytes);
@@ -226,7 +227,7 @@ impl Account {
         Ok(())
     }
 
-    /// Holds more, whatever the limit: it is there already.
+    /// Grows the account regardless of the limit, for memory that is already allocated.
     fn grow(&self, bytes: usize) {
         let mut state = self.state.lock();
         let more = (state.held + bytes).saturating_sub(state.paid());
@@ -239,12 +240,12 @@ impl Account {
         self.lessen(|state| state.held = state.held.saturating_sub(bytes));
     }
 
-    /// Holds nothing any more: what it has paid for is gone.
+    /// Marks all of the account's memory as freed.
     pub fn clear(&self) {
         self.lessen(|state| state.held = 0);
     }
 
-    /// Gives back what was reserved and is not held: it will not grow any more.
+    /// Releases the unused part of the advance reservation, once the account will not grow any more.
     fn settle(&self) {
         self.lessen(|state| state.reserved = 0);
     }
@@ -259,7 +260,7 @@ impl Account {
         self.budget.give(self.kind, given);
     }
 
-    /// What it would have held when it was refused because others had the memory.
+    /// Returns the total that the account would have held when it was rejected because the budget was exhausted.
     pub(crate) fn needed(&self) -> Option<usize> {
         self.state.lock().needed
     }

@@ -1,56 +1,56 @@
-//! Where the parts of a query run: which worker answers for which partitions.
+//! Placement of query fragments, which determines the worker that reads each partition.
 
 use std::fmt;
 use std::sync::Arc;
 
 use url::Url;
 
-/// A worker's name: letters, digits, `.`, `-` and `_`. Errors show it.
+/// A worker's name, which appears in errors. It consists of letters, digits, `.`, `-` and `_`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WorkerId(Arc<str>);
 
-/// A name that no worker can have.
+/// An invalid worker name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a worker's name: letters, digits, `.`, `-` and `_` are")]
 pub struct WorkerIdError(String);
 
-/// What one worker reads of the whole.
+/// A worker's share: the partitions that it reads for a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkerPartitions {
     pub worker: WorkerId,
-    /// Ascending. A worker that has a partition reads its head and its data files as one, so it alone knows where the boundary
-    /// between them lies, and it may lie elsewhere than with another replica.
+    /// The partitions in ascending order. A worker reads both the head and the data files of a partition, because only
+    /// it knows the boundary between them, which may differ between replicas.
     pub partitions: Arc<Vec<usize>>,
 }
 
-/// The shares of all workers at one time. Each partition is in one of them.
+/// The shares of all workers at one point in time. Each partition is in exactly one share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacementSnapshot {
     shares: Arc<[WorkerPartitions]>,
 }
 
-/// Nobody can read a partition.
+/// The error for a partition that has no reachable replica.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no node that answers has a replica of partition {partition}")]
 pub struct NoReplica {
     pub partition: usize,
 }
 
-/// Who says where partitions are: [`FixedPlacement`], or whoever watches the replicas of a cluster.
+/// A source of partition locations: [`FixedPlacement`], or a component that watches the replicas of a cluster.
 pub trait Placement: fmt::Debug + Send + Sync {
-    /// The shares as they are now, without workers that a query has lost. `None` when the node that asks has all partitions:
-    /// its engine reads them itself, without a worker.
+    /// Returns the current shares, excluding the workers that a query has lost. Returns `None` if the local node holds
+    /// all partitions, in which case its engine reads them directly.
     fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica>;
-    /// The node that asks, if it is a worker too.
+    /// Returns the local node's worker ID, if it is a worker.
     fn local_worker(&self) -> Option<WorkerId>;
 }
 
-/// Partitions whose replicas do not move.
+/// A placement in which replicas do not move.
 #[derive(Clone, Debug)]
 pub struct FixedPlacement {
-    /// The workers that hold each partition, the one that is asked first in front.
+    /// The workers that hold each partition, in order of preference.
     pub replicas: Vec<Vec<WorkerId>>,
-    /// See [`Placement::here`].
+    /// See [`Placement::local_worker`].
     pub local_worker: Option<WorkerId>,
 }
 
@@ -67,7 +67,7 @@ impl WorkerId {
         &self.0
     }
 
-    /// The address that DataFusion's stages know the worker by.
+    /// Returns the URL that identifies the worker in DataFusion's stages.
     pub(super) fn url(&self) -> Url {
         Url::parse(&format!("worker://{}", self.0)).expect("the name is a host")
     }
@@ -82,12 +82,12 @@ impl WorkerPartitions {
         Self { worker, partitions: Arc::new(partitions) }
     }
 
-    /// A share that nobody can read.
+    /// Returns a placeholder share that no worker can read.
     pub(crate) fn nowhere() -> Self {
         Self::new(WorkerId("nowhere".into()), vec![usize::MAX])
     }
 
-    /// The part of it that lies among `partitions`.
+    /// Returns the part of the share that lies within `partitions`.
     pub(super) fn within(&self, partitions: &std::ops::Range<usize>) -> Self {
         let inside = self.partitions.iter().copied().filter(|partition| partitions.contains(partition));
         Self::new(self.worker.clone(), inside.collect())
@@ -95,8 +95,10 @@ impl WorkerPartitions {
 }
 
 impl PlacementSnapshot {
+    /// Creates a snapshot from the workers' shares.
+    ///
     /// # Panics
-    /// When a partition is in two shares: its series would be counted twice.
+    /// Panics if a partition is in two shares, because its series would be counted twice.
     pub fn new(shares: Vec<WorkerPartitions>) -> Self {
         let mut all: Vec<usize> = shares.iter().flat_map(|share| share.partitions.iter().copied()).collect();
         all.sort_unstable();

@@ -1,11 +1,13 @@
-//! The typed plan of a query: what is computed, without data, clocks or DataFusion.
+//! The typed plan of a query. It describes what to compute, independently of data, clocks and DataFusion.
 //!
-//! [`crate::lower`] makes a plan from a syntax tree; the passes here rewrite it; [`crate::exec`] binds it to a grid of
-//! evaluation times and runs it. Types were checked by the parser, durations are milliseconds, `start()`, `end()` and the like are
-//! numbers. No node knows its grid: that of the query reaches all nodes but those below a [`Op::RangeOverSubquery`]
-//! (its own grid) and an [`Op::Repeat`] (one step), so a pass may move subtrees freely.
+//! [`crate::lower`] builds a plan from a syntax tree, the passes in this module rewrite it, and [`crate::exec`] binds
+//! it to a grid of evaluation times and runs it. The parser has checked the types, durations are in milliseconds, and
+//! functions such as `start()` and `end()` are resolved to numbers.
 //!
-//! A scalar is a vector of one row without labels that has a value at each step ([`Shape::Scalar`]).
+//! Nodes do not store their grid, so a pass may move subtrees freely. The query's grid applies to all nodes except
+//! those below an [`Op::RangeOverSubquery`], which has its own grid, and below an [`Op::Repeat`], which has one step.
+//!
+//! A scalar is a vector of one row without labels that has a value at every step ([`Shape::Scalar`]).
 
 pub mod arithmetic;
 mod estimate;
@@ -24,7 +26,7 @@ pub use op::{
 use pharos_promql::Span;
 pub use time::{STEPS_MAX, SubqueryWindow, TimeShift};
 
-/// What the rows of a node are.
+/// The shape of a node's output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Shape {
     /// One row without labels, with a value at each step.
@@ -39,7 +41,7 @@ pub struct Plan {
     pub op: Op,
     pub inputs: Vec<Plan>,
     pub shape: Shape,
-    /// Where warnings point to.
+    /// The span of the query text that warnings point to.
     pub span: Span,
 }
 
@@ -50,13 +52,13 @@ pub enum Query {
     Rows(Plan),
     /// A string literal.
     Text(String),
-    /// A range selector evaluated once: raw samples.
+    /// A range selector that is evaluated once and returns raw samples.
     Raw { selector: Selector, range: RawRange, span: Span },
-    /// A subquery evaluated once: its inner plan on its own grid.
+    /// A subquery that is evaluated once and returns the result of its inner plan on its own grid.
     Subquery { window: SubqueryWindow, inner: Plan },
 }
 
-/// The window of a range selector that is shown as it is.
+/// The window of a range selector whose raw samples are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RawRange {
     pub range_ms: i64,
@@ -65,8 +67,8 @@ pub struct RawRange {
 }
 
 impl RawRange {
-    /// A plain selector looks no further back than its range. With this lookback, which no query has, it also has staleness markers. Nodes
-    /// of earlier releases leave them out.
+    /// A sentinel lookback that makes a plain range selector include staleness markers. Plain selectors do not
+    /// otherwise use the lookback, and no query has a lookback of 0. Nodes of earlier releases omit the markers.
     pub const WITH_MARKERS: i64 = 0;
 }
 
@@ -83,7 +85,7 @@ impl Plan {
         Self::scalar(Op::Constant(FloatBits(value)), Vec::new(), span)
     }
 
-    /// The value of a scalar that is known now.
+    /// Returns the value if the plan is a constant scalar.
     pub fn as_constant(&self) -> Option<f64> {
         match self.op {
             Op::Constant(value) => Some(value.0),
@@ -91,7 +93,7 @@ impl Plan {
         }
     }
 
-    /// Whether the order of rows says something: it is kept up to the answer of an instant query.
+    /// Returns whether the order of the rows is significant and must be preserved in the result of an instant query.
     pub fn is_ordered(&self) -> bool {
         match &self.op {
             Op::Sort(_) => true,

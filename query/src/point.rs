@@ -1,17 +1,17 @@
-//! A float or a histogram: what functions work on, and what answers are made of.
+//! The value type of functions and query results: a float or a native histogram.
 
 use std::sync::Arc;
 
 use pharos_model::FloatHistogram;
 
-/// What a series has at one time.
+/// The value of a series at one time.
 #[derive(Clone, Debug)]
 pub enum Point {
     Float(f64),
     Histogram(Arc<FloatHistogram>),
 }
 
-/// Floats by their bits, so that NaNs compare.
+/// Compares floats by their bits, so that NaNs can be equal.
 impl PartialEq for Point {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {

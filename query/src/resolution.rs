@@ -1,4 +1,4 @@
-//! Which data files a query reads: those with all samples, or their downsampled copies. See [`accuracy`] for what functions make of these.
+//! The choice between raw and downsampled data files for a query. See [`accuracy`] for the effect on each function.
 
 pub mod accuracy;
 
@@ -12,27 +12,29 @@ use self::accuracy::{Accuracy, accuracy_of};
 use crate::functions::Grid;
 use crate::plan::{Read, Scan};
 
-/// Samples of a copy that each step has at least, and each range, where [`Resolution::Step`] reads it.
+/// Minimum number of downsampled samples per step, and per range, for [`Resolution::Step`] to use a resolution.
 const SAMPLES_PER_STEP_MIN: i64 = 2;
 const SAMPLES_PER_RANGE_MIN: i64 = 5;
-/// By how much a range may be longer than whole windows, where their ends are read: Grafana's `$__rate_interval` is a step and a scrape interval.
+/// Maximum amount by which a range may exceed a whole number of downsampled windows when their ends are read. It allows
+/// for Grafana's `$__rate_interval`, which is a step plus a scrape interval.
 const TAIL_MS_MAX: i64 = 60_000;
 
-/// What a query may read.
+/// The resolution of the data that a query may read.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Resolution {
-    /// All samples.
+    /// Raw samples only.
     #[default]
     Raw,
-    /// Downsampled ones where the answer is that of all samples, and where those are out of retention.
+    /// Downsampled data where the result equals the raw result, and where the raw samples are past retention.
     Auto,
-    /// As `Auto`; and functions whose answer is near read those that are fine enough for their step and their range.
+    /// Like `Auto`, but functions with approximate results also read downsampled data that is fine enough for their
+    /// step and range.
     Step,
-    /// Downsampled ones of at most so many milliseconds, wherever a function can make something of them.
+    /// Downsampled data with a resolution of at most this many milliseconds, wherever the function supports it.
     UpTo(i64),
 }
 
-/// A text that names no resolution.
+/// The error for a string that is not a valid resolution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("must be raw, auto, step, 5m or 1h")]
 pub struct UnknownResolution;
@@ -40,7 +42,7 @@ pub struct UnknownResolution;
 impl FromStr for Resolution {
     type Err = UnknownResolution;
 
-    /// As in Thanos, another duration names the next finer resolution.
+    /// Parses a resolution. As in Thanos, any other duration selects the next finer resolution.
     fn from_str(text: &str) -> Result<Self, UnknownResolution> {
         match text {
             "raw" => return Ok(Self::Raw),
@@ -58,13 +60,14 @@ fn coarsest_within(at_most_ms: i64) -> Option<i64> {
 }
 
 impl Resolution {
-    /// What it comes to in a query with this step. One whose steps are too short for any copy is exact, so that its answer can be kept.
+    /// Returns the effective resolution for a query with this step. If the step is too short for any downsampled data,
+    /// `Step` becomes `Auto`, which is exact and so allows the result to be cached.
     pub(crate) fn at_step(self, step_ms: Option<i64>) -> Self {
         let is_short = step_ms.is_some_and(|step_ms| step_ms / SAMPLES_PER_STEP_MIN < RESOLUTIONS_MS[0]);
         if self == Self::Step && is_short { Self::Auto } else { self }
     }
 
-    /// The width of the windows that there may be one sample of.
+    /// Returns the width of the downsampled windows, each of which may have only one sample, or 0.
     pub(crate) fn window_ms(self) -> i64 {
         match self {
             Self::Raw | Self::Auto | Self::Step => 0,
@@ -73,7 +76,8 @@ impl Resolution {
     }
 }
 
-/// What a scan makes of downsampled samples; `None` where it needs all of them. `start_timestamps` says whether it looks at those.
+/// Returns how a scan reads downsampled data, or `None` if it needs raw samples. `start_timestamps` is whether the scan
+/// uses start timestamps.
 pub(crate) fn downsampling(
     scan: &Scan,
     grid: &Grid,
@@ -106,7 +110,7 @@ pub(crate) fn downsampling(
     Some(near_ms.map(at).or_else(|| aligned(scan, grid).find_map(exact)).unwrap_or(at(0)))
 }
 
-/// The resolutions, coarsest first, of which a window ends at each time that a scan looks at.
+/// Returns the resolutions, coarsest first, for which every reference time of a scan falls on the end of a window.
 fn aligned(scan: &Scan, grid: &Grid) -> impl Iterator<Item = i64> {
     let step_ms = if grid.n == 1 || scan.selector.shift.at.is_some() { 0 } else { grid.step_ms };
     let first_ms = scan.selector.shift.reference(grid.start_ms);

@@ -1,10 +1,12 @@
-//! Answers of range queries, kept by stretches of steps, so that a query that comes again computes only what it has not seen.
+//! The results cache for range queries. Results are cached as extents of consecutive steps, so that a repeated query
+//! computes only the new steps.
 //!
-//! What may be kept is decided by [`input_range`], how stretches are cut and joined by [`extents`]; [`lru`] is the memory with its limit.
-//! All of that is pure. [`crate::engine`] evaluates what is missing, and learns from the source what has changed meanwhile
-//! ([`crate::source::SeriesSource::rely`]).
+//! [`input_range`] decides what can be cached, [`extents`] splits and joins extents, and [`lru`] stores them within a
+//! size limit. All three are pure. [`crate::engine`] evaluates the missing steps and asks the source which samples have
+//! changed ([`crate::source::SeriesSource::track_changes`]).
 //!
-//! Invariant: an extent holds what a query of its steps alone would answer as long as no sample in the reach of its steps changes.
+//! Invariant: an extent equals the result of a query for just its steps, as long as no sample that those steps depend
+//! on changes.
 
 pub mod extents;
 pub mod input_range;

@@ -1,7 +1,7 @@
-//! Runs PromQL test scripts, Prometheus' own language for saying what expressions must return.
+//! A runner for PromQL test scripts, which use Prometheus' language for describing the expected results of expressions.
 //!
-//! A script's samples go into memory, its expressions through the whole engine. Each instant evaluation is also run in the ways
-//! that must not change its answer ([`variants`]).
+//! A script's samples are loaded into memory, and its expressions run through the whole engine. Each instant evaluation
+//! is also run in several variants that must give the same result (`variants`).
 
 mod compare;
 mod load;
@@ -18,28 +18,28 @@ pub use pharos_promql::script::ScriptError;
 use crate::engine::EngineOptions;
 use crate::error::QueryError;
 
-/// What came of a script.
+/// The outcome of a script.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Evaluations that returned what they must.
+    /// The number of evaluations that returned the expected result.
     pub passed: usize,
     pub total: usize,
-    /// One for each evaluation that did not pass.
+    /// The evaluations that failed.
     pub failures: Vec<Failure>,
 }
 
-/// An evaluation that returned something else than it must.
+/// An evaluation that returned an unexpected result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Of the command, counted from one.
+    /// The line of the command, starting at 1.
     pub line: usize,
-    /// The expression, and how it was run when not as written.
+    /// The expression, and the variant in which it was run, if any.
     pub eval: String,
     pub expected: String,
     pub got: String,
 }
 
-/// Why a script was not run to its end.
+/// An error that stopped a script before its end.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
     #[error(transparent)]
@@ -50,8 +50,8 @@ pub enum RunError {
     Engine(#[from] QueryError),
 }
 
-/// The engine that Prometheus' own scripts are written for: every part of the language, names removed at the end,
-/// few samples.
+/// Returns the engine options that Prometheus' scripts assume: all language features, delayed name removal and a low
+/// sample limit.
 pub fn engine_options() -> EngineOptions {
     EngineOptions {
         timeout: Duration::from_secs(100),

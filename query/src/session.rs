@@ -1,6 +1,7 @@
-//! DataFusion's session, built once for an engine; each query adds its own context and memory pool.
+//! The DataFusion session, which is built once per engine. Each query adds its own context and memory pool.
 //!
-//! [`planner`] makes physical plans of the operators of [`crate::exec`]; [`stages`] hands those over workers to [`crate::distributed`].
+//! [`planner`] builds physical plans from the operators of [`crate::exec`]. [`stages`] passes plans that run on workers
+//! to [`crate::distributed`].
 
 mod planner;
 mod stages;
@@ -25,7 +26,7 @@ use stages::Stages;
 pub(crate) struct Session {
     state: SessionState,
     planner: Arc<RowsPlanner>,
-    /// Of queries that have a snapshot of workers.
+    /// The session for queries that have a placement snapshot and so run on workers.
     stages: Option<Stages>,
 }
 
@@ -36,12 +37,13 @@ impl std::fmt::Debug for Session {
 }
 
 impl Session {
-    /// Each selector is read in `scan_partitions` parts, on `threads` if it is worth that.
+    /// Creates a session in which each selector is read in `scan_partitions` partitions, on up to `threads` threads if
+    /// it is large enough.
     pub(crate) fn new(scan_partitions: usize, threads: usize) -> Result<Self> {
         let state = SessionStateBuilder::new()
             .with_config(SessionConfig::new().with_target_partitions(threads))
             .with_runtime_env(RuntimeEnvBuilder::new().build_arc()?)
-            // Our plans are rewritten before, and their nodes are opaque: DataFusion's rules would find nothing to do.
+            // Plans are already rewritten and their nodes are opaque, so DataFusion's rules would have nothing to do.
             .with_analyzer_rules(Vec::new())
             .with_optimizer_rules(Vec::new())
             .with_physical_optimizer_rules(Vec::new())
@@ -49,13 +51,14 @@ impl Session {
         Ok(Self { state, planner: Arc::new(RowsPlanner::new(scan_partitions)), stages: None })
     }
 
-    /// Lets queries run on workers too.
+    /// Enables running queries on workers.
     pub(crate) fn with_workers(mut self, channels: Arc<dyn Channels>) -> Result<Self> {
         self.stages = Some(Stages::new(&self.state, Arc::clone(&self.planner), channels)?);
         Ok(self)
     }
 
-    /// The physical plan, with all rows in one partition. A plan that reads nothing, or only here, has no boundary.
+    /// Returns the physical plan, with all output rows in one partition. A plan that reads no series, or only local
+    /// ones, has no network boundary.
     pub(crate) async fn physical(
         &self,
         plan: &LogicalPlan,
@@ -69,7 +72,7 @@ impl Session {
         }
     }
 
-    /// What the plans of a query are executed in.
+    /// Returns the task context in which a query's plans are executed.
     pub(crate) fn task(&self, query: Arc<QueryContext>) -> Arc<TaskContext> {
         let config = self.stages.as_ref().map_or(self.state.config(), Stages::config);
         Arc::new(query_task(config, self.state.runtime_env(), query))

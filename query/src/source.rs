@@ -1,4 +1,4 @@
-//! Where a query gets its series: the port under every plan leaf.
+//! The interface through which every plan leaf reads series.
 
 mod gathered;
 mod in_memory;
@@ -21,67 +21,72 @@ pub use self::local::{Local, Readers};
 pub use self::remote_stores::{RemoteMemory, RemoteSelector, RemoteSeries, RemoteStores};
 pub use crate::functions::{HistogramSamples, Samples, SeriesSamples};
 
-/// Series that were selected together. Some may have no samples.
+/// A batch of selected series. Some may have no samples.
 pub trait SeriesBatch: fmt::Debug + Send + Sync {
     fn len(&self) -> usize;
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
-    /// Canonical label bytes of series `i`.
+    /// Returns the canonical label bytes of series `i`.
     fn label_bytes(&self, i: usize) -> &[u8];
-    /// Bytes held in memory, for the query's memory limit.
+    /// Returns the bytes held in memory, which count against the query's memory limit.
     fn memory_bytes(&self) -> usize;
-    /// The samples of series `i` within the request's range, staleness markers included: in place when they are decoded already,
-    /// else in `scratch`. CPU work, no IO. Start timestamps come with them where they are known.
+    /// Returns the samples of series `i` within the request's range, including staleness markers and any known start
+    /// timestamps. Samples that are not decoded yet are decoded into `scratch`. This uses CPU but does no I/O.
     fn samples<'a>(&'a self, i: usize, scratch: &'a mut SampleColumns) -> Result<SeriesSamples<'a>, ReadError>;
 }
 
 /// The matching series of one partition, each once, in no particular order.
 #[async_trait]
 pub trait Selection: fmt::Debug + Send {
-    /// Series that match, known from the index.
+    /// Returns the number of matching series, which is known from the index.
     fn series_count(&self) -> usize;
-    /// What reading all of it is reckoned to take, from indexes and a bounded number of chunks.
+    /// Estimates the cost of reading the whole selection, from the indexes and a bounded number of chunks.
     fn estimate(&self) -> Estimate;
-    /// Bytes held in memory now, for the query's memory limit; the batches handed out are not among them.
+    /// Returns the bytes currently held in memory, which count against the query's memory limit. Batches already
+    /// returned are excluded.
     fn memory_bytes(&self) -> usize;
-    /// Whether its samples are all there are.
+    /// Returns the resolution of the selected samples, which shows whether they are downsampled.
     fn resolution(&self) -> ResolutionRead {
         ResolutionRead::default()
     }
-    /// What is missing of the time that was asked for, because it cannot be read any more.
+    /// Returns the parts of the requested time range whose samples can no longer be read.
     fn lost(&self) -> &[LostSamples] {
         &[]
     }
-    /// Bytes that were read from the object store so far.
+    /// Returns the number of bytes read from the object store so far.
     fn fetched_bytes(&self) -> u64 {
         0
     }
-    /// The next series; `None` at the end. IO happens here.
+    /// Returns the next batch of series, or `None` at the end. This is where I/O happens.
     async fn next_batch(&mut self) -> Result<Option<Box<dyn SeriesBatch>>, ReadError>;
 }
 
-/// The series of a node. Two implementations: the node's partitions ([`Local`]), and [`crate::testing::MemorySource`] for
-/// scripts, whole or as workers see it. A series lives in exactly one partition.
+/// The series of a node. Each series belongs to exactly one partition.
+///
+/// The main implementations are [`Local`], for the node's partitions, and [`crate::testing::MemorySource`], which
+/// scripts use either whole or split across workers.
 #[async_trait]
 pub trait SeriesSource: fmt::Debug + Send + Sync {
-    /// Partitions that can be read in parallel.
+    /// Returns the number of partitions, which can be read in parallel.
     fn partitions(&self) -> usize;
-    /// Most bytes that one query may read from the object store here.
+    /// Returns the maximum number of bytes that one query may read from the object store on this node.
     fn fetched_bytes_max(&self) -> u64 {
         u64::MAX
     }
-    /// The only partition that can have what is asked for; `None` when any can.
+    /// Returns the only partition that can match the request, or `None` if any partition can.
     fn partition_of(&self, request: &SelectRequest) -> Option<usize>;
-    /// One selection for each of the first partitions, in their order: at least one, and no more than should be held at a time.
+    /// Returns one selection for each partition in a prefix of `partitions`, in order. It returns at least one
+    /// selection, and no more than should be held at a time.
     async fn select(&self, partitions: &[usize], request: &SelectRequest)
     -> Result<Vec<Box<dyn Selection>>, ReadError>;
-    /// Has changes to samples that are relied on noted from now on. What is selected after this has all changes that are not noted.
-    /// `since` is what an earlier call returned.
+    /// Starts tracking changes to the given samples, and returns the changes since `since`, the revision from an
+    /// earlier call. Any later change is either visible to selections made after this call or reported by the next
+    /// call.
     async fn track_changes(&self, tracked: &TrackedRange, since: Option<&Revision>) -> Result<ChangesSince, ReadError>;
 }
 
-/// Samples that somebody relies on: those of a tenant in some partitions, up to a time.
+/// The samples whose changes are tracked: those of a tenant in some partitions, up to a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrackedRange {
     pub tenant: TenantId,
@@ -89,17 +94,17 @@ pub struct TrackedRange {
     pub until_ms: TimestampMs,
 }
 
-/// A state of a source that is relied on. Means something to the process that said it alone.
+/// A revision of a source's tracked samples. It is meaningful only to the process that issued it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Revision {
-    /// By partition.
+    /// The version of each partition.
     Partitions(Arc<Vec<(usize, PartitionVersion)>>),
-    /// Of a source that keeps no partitions apart.
+    /// The revision of a source that does not track partitions separately.
     Whole(change_log::Revision),
 }
 
 impl Revision {
-    /// Bytes that it takes besides itself.
+    /// Returns the heap memory used, in bytes.
     pub fn memory_bytes(&self) -> usize {
         match self {
             Self::Partitions(relied) => size_of_val(relied.as_slice()),
@@ -108,15 +113,16 @@ impl Revision {
     }
 }
 
-/// What [`SeriesSource::rely`] answers.
+/// The result of [`SeriesSource::track_changes`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangesSince {
     pub revision: Revision,
-    /// Where samples have changed since the earlier revision; all of them if that is of another source, or of other partitions.
+    /// The time ranges in which samples have changed since the earlier revision. It covers all time if that revision
+    /// belongs to another source or to other partitions.
     pub changed: Vec<TimeRange>,
 }
 
-/// The partitions of a source that can have what is asked for.
+/// Returns the partitions of a source that can match the request.
 pub fn partitions_of(source: &dyn SeriesSource, request: &SelectRequest) -> std::ops::Range<usize> {
     match source.partition_of(request) {
         Some(only) => only..only + 1,
@@ -124,7 +130,7 @@ pub fn partitions_of(source: &dyn SeriesSource, request: &SelectRequest) -> std:
     }
 }
 
-/// What reading from some of a source's partitions is reckoned to take.
+/// Estimates the cost of reading from the given partitions of a source.
 pub async fn estimate(
     source: &dyn SeriesSource,
     partitions: &[usize],

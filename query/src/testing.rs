@@ -1,4 +1,4 @@
-//! A store in memory, and workers over it, for scripts and tests.
+//! An in-memory store and workers over it, for scripts and tests.
 
 #[cfg(test)]
 pub(crate) mod blocking_source;
@@ -12,7 +12,7 @@ pub use cluster::Cluster;
 pub use memory::{MemorySample, MemorySource};
 pub use split::SplitSource;
 
-/// The `at`th of the numbers that a seed stands for.
+/// Returns the `at`th pseudorandom number for a seed.
 fn random(seed: u64, at: u64) -> u64 {
     twox_hash::XxHash64::oneshot(seed, &at.to_le_bytes())
 }

@@ -1,4 +1,4 @@
-//! What a query returns.
+//! The result types of a query.
 
 use std::sync::Arc;
 
@@ -15,9 +15,9 @@ pub enum Value {
         ts: TimestampMs,
         text: String,
     },
-    /// One sample for each series, in the order the API shows.
+    /// One sample per series, in the order that the API returns.
     Vector(Vec<VectorElement>),
-    /// Sorted by labels.
+    /// Series sorted by labels.
     Matrix(Vec<Series>),
 }
 
@@ -30,7 +30,7 @@ pub struct VectorElement {
     pub point: Point,
 }
 
-/// A series of a range vector or of a range query's answer; both kinds of samples ascend by time.
+/// A series of a range vector or of a range query's result. Floats and histograms are each in ascending time order.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Series {
     pub labels: LabelSet,
@@ -38,41 +38,43 @@ pub struct Series {
     pub histograms: Vec<HistogramSample>,
 }
 
-/// A native histogram at a time.
+/// A native histogram with its timestamp.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HistogramSample {
     pub ts: TimestampMs,
     pub histogram: Arc<FloatHistogram>,
 }
 
-/// A finished query: its value, and what the user should know about it. Texts are those of the API, position included.
+/// The outcome of a successful query: its value, annotations and statistics. The annotations are formatted for the API,
+/// including their positions.
 #[derive(Clone, Debug)]
 pub struct QueryOutcome {
     pub value: Value,
     pub warnings: Vec<String>,
     pub infos: Vec<String>,
     pub stats: QueryStats,
-    /// Pays for the value, and so is kept as long as that is.
+    /// The memory reservation for `value`. Hold it for as long as the value.
     pub memory: AnswerMemory,
 }
 
-/// Counts for the API's `stats` parameter.
+/// The statistics for the API's `stats` parameter.
 #[derive(Clone, Debug, Default)]
 pub struct QueryStats {
-    /// Samples read by selectors, each step of a range query counted.
+    /// The samples read by selectors, summed over all steps of a range query.
     pub total_queryable_samples: u64,
-    /// Most samples held at one time.
+    /// The maximum number of samples held at one time.
     pub peak_samples: u64,
-    /// Samples for each step, when asked for.
+    /// The samples read at each step, if requested.
     pub samples_per_step: Option<Vec<(TimestampMs, u64)>>,
-    /// Resolution of the coarsest data file that was read; 0 where each had all samples.
+    /// The resolution of the coarsest data file read, or 0 if only raw samples were read.
     pub resolution_ms: i64,
-    /// Wall seconds: whole evaluation, preparation (parse, plan, select), inner evaluation, sort, queue.
+    /// Wall-clock seconds. This field and the next four cover the whole evaluation, preparation (parse, plan, select),
+    /// inner evaluation, sorting and queueing.
     pub eval_total_secs: f64,
     pub query_preparation_secs: f64,
     pub inner_eval_secs: f64,
     pub result_sort_secs: f64,
     pub exec_queue_secs: f64,
-    /// Queue and evaluation together.
+    /// The total of queue time and evaluation time, in seconds.
     pub exec_total_secs: f64,
 }

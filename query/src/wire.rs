@@ -1,13 +1,16 @@
-//! Plans and remarks as bytes, for a peer that runs a part of a query.
+//! The wire format for plans and annotations, used with peers that run query fragments.
 //!
-//! Compact and closed: every type says here how it is written, an enum by a tag of its own that never changes its meaning, so a
-//! variant that is added without one does not compile. Integers are variable-length, floats their bits. Nothing that is read is trusted: a
-//! length is checked against what is left, and what has invariants is made by its own constructor.
+//! The format is compact, and every type defines its encoding explicitly. Each enum variant has a tag whose meaning
+//! never changes, and a new variant without a tag does not compile. Integers have variable length, and floats are
+//! written as their bits.
+//!
+//! Decoded input is not trusted. Lengths are checked against the remaining bytes, and types with invariants are built
+//! through their constructors.
 
 mod message;
 mod plan;
 
-/// What was read is not what [`Wire::put`] writes.
+/// The error for bytes that are not a valid output of `WireFormat::encode`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum WireError {
     #[error("the bytes end within {0}")]
@@ -20,10 +23,10 @@ pub(crate) enum WireError {
     Rest(usize),
 }
 
-/// A value that travels.
+/// A value that can be sent between nodes.
 pub(crate) trait WireFormat: Sized {
     fn encode(&self, out: &mut Vec<u8>);
-    /// Takes the value from the front of `bytes`.
+    /// Decodes a value from the front of `bytes` and advances past it.
     fn decode(bytes: &mut &[u8]) -> Result<Self, WireError>;
 
     fn to_bytes(&self) -> Vec<u8> {
@@ -32,14 +35,14 @@ pub(crate) trait WireFormat: Sized {
         out
     }
 
-    /// The value that all of `bytes` are.
+    /// Decodes a value that must span all of `bytes`.
     fn from_bytes(mut bytes: &[u8]) -> Result<Self, WireError> {
         let value = Self::decode(&mut bytes)?;
         if bytes.is_empty() { Ok(value) } else { Err(WireError::Rest(bytes.len())) }
     }
 }
 
-/// A struct is its fields one after the other.
+/// Implements the wire format of a struct as its fields in order.
 macro_rules! wire_struct {
     ($type:ident { $($field:ident),* $(,)? }) => {
         impl $crate::wire::WireFormat for $type {
@@ -55,7 +58,7 @@ macro_rules! wire_struct {
     };
 }
 
-/// An enum is a tag and the fields of the variant.
+/// Implements the wire format of an enum as a tag followed by the variant's fields.
 macro_rules! wire_enum {
     ($type:ident { $($tag:literal = $variant:ident $(($($part:ident),*))? $({$($field:ident),*})?),* $(,)? }) => {
         impl $crate::wire::WireFormat for $type {
@@ -118,7 +121,7 @@ impl WireFormat for bool {
     }
 }
 
-/// Seven bits at a time, the lowest first; the last byte has its high bit clear.
+/// A varint with seven bits per byte, least significant first. The last byte has its high bit clear.
 impl WireFormat for u64 {
     fn encode(&self, out: &mut Vec<u8>) {
         let mut rest = *self;
@@ -145,7 +148,7 @@ impl WireFormat for u64 {
     }
 }
 
-/// The sign in the lowest bit, so that small numbers of both signs are short.
+/// Zigzag encoding, with the sign in the lowest bit, so that small numbers of either sign are short.
 impl WireFormat for i64 {
     fn encode(&self, out: &mut Vec<u8>) {
         ((self << 1) ^ (self >> 63)).cast_unsigned().encode(out);
@@ -219,7 +222,7 @@ impl<T: WireFormat> WireFormat for Vec<T> {
 
     fn decode(bytes: &mut &[u8]) -> Result<Self, WireError> {
         let length = usize::decode(bytes)?;
-        // A damaged length reserves no more memory than there are bytes.
+        // Cap the capacity, so that a corrupt length cannot allocate more memory than the size of the input.
         let mut list = Vec::with_capacity(length.min(bytes.len() / size_of::<T>().max(1)));
         for _ in 0..length {
             list.push(T::decode(bytes)?);

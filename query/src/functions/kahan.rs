@@ -1,6 +1,7 @@
-//! Sums that keep what rounding loses, by Neumaier's method, in the form upstream uses.
+//! Compensated summation by Neumaier's method, in the form that Prometheus uses.
 
-/// A running sum and what has been lost so far. Once the sum is infinite the loss is meaningless and is dropped.
+/// A running sum and its accumulated rounding error. Once the sum is infinite, the error is meaningless and is reset to
+/// zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct KahanSum {
     pub sum: f64,
@@ -15,8 +16,8 @@ impl KahanSum {
     #[inline]
     pub fn add(&mut self, value: f64) {
         let total = self.sum + value;
-        // Branches rather than selections: a sum usually outgrows its terms, and then the loss is off the path from one
-        // addition to the next.
+        // Use branches instead of selects. A sum usually outgrows its terms, so the branch is predictable and the
+        // compensation stays off the critical path between additions.
         self.lost = if total.is_infinite() {
             0.0
         } else if self.sum.abs() >= value.abs() {
@@ -27,18 +28,18 @@ impl KahanSum {
         self.sum = total;
     }
 
-    /// The corrected sum.
+    /// Returns the compensated sum.
     #[inline]
     pub fn value(&self) -> f64 {
         self.sum + self.lost
     }
 }
 
-/// A mean that is a sum over a count until the sum overflows, and from then on moves by increments.
+/// A running mean. It is computed as sum divided by count until the sum overflows, and incrementally from then on.
 #[derive(Clone, Copy, Debug)]
 pub struct Mean {
     count: f64,
-    /// The sum; the mean itself once `incremental`.
+    /// The sum, or the mean itself once `incremental` is set.
     state: KahanSum,
     incremental: bool,
 }
@@ -90,7 +91,7 @@ impl Variance {
         self.squares.add(delta * (value - self.mean.value()));
     }
 
-    /// Of the whole population.
+    /// Returns the population variance.
     pub fn value(&self) -> f64 {
         self.squares.value() / self.count
     }

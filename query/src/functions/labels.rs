@@ -1,11 +1,11 @@
-//! `label_replace` and `label_join`: one label of a set is made from others. An empty result removes the label.
+//! `label_replace` and `label_join`, which derive one label from others. An empty result removes the label.
 
 use pharos_model::LabelSet;
 use pharos_model::regex::LabelRegex;
 
 use crate::functions::error::FunctionError;
 
-/// A checked `label_replace` or `label_join`.
+/// A validated `label_replace` or `label_join` call.
 #[derive(Clone, Debug)]
 pub struct LabelKernel {
     destination: String,
@@ -14,23 +14,23 @@ pub struct LabelKernel {
 
 #[derive(Clone, Debug)]
 enum Source {
-    /// The template filled from what the pattern takes of a label's value.
+    /// A template that is expanded with the pattern's captures from a label's value.
     Replace { template: String, label: String, pattern: LabelRegex },
-    /// The values of labels with a separator between.
+    /// Label values joined with a separator.
     Join { separator: String, labels: Vec<String> },
 }
 
 impl LabelKernel {
-    /// `label_replace(v, destination, template, label, pattern)`.
+    /// Creates the kernel for `label_replace(v, destination, template, label, pattern)`.
     pub fn replace(destination: &str, template: &str, label: &str, pattern: &str) -> Result<Self, FunctionError> {
-        // In this order: a call that is wrong twice has one error text.
+        // The order of these checks decides which error is reported if both arguments are invalid.
         let pattern = LabelRegex::new(pattern).map_err(|_| FunctionError::Regex(pattern.to_owned()))?;
         check_destination("label_replace", destination)?;
         let source = Source::Replace { template: template.to_owned(), label: label.to_owned(), pattern };
         Ok(Self { destination: destination.to_owned(), source })
     }
 
-    /// `label_join(v, destination, separator, labels...)`.
+    /// Creates the kernel for `label_join(v, destination, separator, labels...)`.
     pub fn join(destination: &str, separator: &str, labels: &[String]) -> Result<Self, FunctionError> {
         if let Some(invalid) = labels.iter().find(|label| label.is_empty()) {
             return Err(FunctionError::SourceLabel(invalid.clone()));
@@ -40,12 +40,13 @@ impl LabelKernel {
         Ok(Self { destination: destination.to_owned(), source })
     }
 
-    /// The label that is written. When it is the metric name, the series keeps its name to the end.
+    /// Returns the name of the label that is written. If it is the metric name, the series keeps that name until the
+    /// query ends.
     pub fn destination(&self) -> &str {
         &self.destination
     }
 
-    /// The changed set; `None` when the pattern does not match and the set stays as it is.
+    /// Returns the changed labels, or `None` if the pattern does not match and the labels stay unchanged.
     pub fn apply(&self, labels: &LabelSet) -> Option<LabelSet> {
         let value = match &self.source {
             Source::Replace { template, label, pattern } => {
@@ -59,7 +60,7 @@ impl LabelKernel {
     }
 }
 
-/// Any UTF-8 is a label name, as long as there is some.
+/// Validates a destination label name. Any non-empty UTF-8 string is valid.
 fn check_destination(function: &'static str, label: &str) -> Result<(), FunctionError> {
     if label.is_empty() {
         return Err(FunctionError::DestinationLabel { function, label: label.to_owned() });

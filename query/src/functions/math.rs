@@ -1,4 +1,5 @@
-//! Math functions of one value: `abs`, `sin`, `clamp`, `round` and their like, with Go's results where Rust leaves a choice.
+//! Elementwise math functions such as `abs`, `sin`, `clamp` and `round`. They match Go's results where Rust's behavior
+//! is unspecified.
 
 use std::f64::consts::PI;
 
@@ -6,7 +7,7 @@ use pharos_promql::FunctionId;
 
 use crate::functions::grid::{ScalarArg, set_steps};
 
-/// One math function with its scalar parameters, to be applied to row after row.
+/// A math function with its scalar parameters, reused for every row.
 #[derive(Clone, Debug)]
 pub struct MathKernel {
     function: Function,
@@ -20,15 +21,16 @@ enum Function {
     Clamp,
     ClampMin,
     ClampMax,
-    /// Parameter, if there is one: what to round to a multiple of.
+    /// Optional parameter: the multiple to round to.
     Round,
 }
 
 impl MathKernel {
-    /// `None` when `id` is no math function. `parameters` are the scalar arguments in the order of the call.
+    /// Creates a kernel, or returns `None` if `id` is not a math function. `parameters` are the scalar arguments in
+    /// call order.
     ///
     /// # Panics
-    /// If `parameters` has fewer than the function needs; the parser checks that.
+    /// Panics if there are too few `parameters`, which the parser rules out.
     pub fn new(id: FunctionId, parameters: Vec<ScalarArg>) -> Option<Self> {
         let function = function(id)?;
         let needed = match function {
@@ -40,7 +42,7 @@ impl MathKernel {
         Some(Self { function, parameters })
     }
 
-    /// Replaces the values of one row. `clamp` empties steps where its minimum is above its maximum.
+    /// Applies the function to a row in place. `clamp` clears the steps at which its minimum exceeds its maximum.
     pub fn apply(&self, present: &mut [u64], values: &mut [f64]) {
         match self.function {
             Function::Plain(function) => set_steps(present).for_each(|step| values[step] = function(values[step])),
@@ -51,7 +53,7 @@ impl MathKernel {
 
     fn round(&self, present: &[u64], values: &mut [f64]) {
         for step in set_steps(present) {
-            // Upstream found the inverse to be more accurate.
+            // Multiply by the inverse, which Prometheus found to be more accurate.
             let inverse = 1.0 / self.parameters.first().map_or(1.0, |nearest| nearest.at(step));
             values[step] = (values[step] * inverse + 0.5).floor() / inverse;
         }
@@ -114,7 +116,7 @@ fn function(id: FunctionId) -> Option<Function> {
     }))
 }
 
-/// -1, 1, or the value itself when it is zero (of either sign) or NaN.
+/// Returns -1 or 1, or the value itself if it is zero (of either sign) or NaN.
 fn sign(value: f64) -> f64 {
     if value < 0.0 {
         -1.0
@@ -125,7 +127,7 @@ fn sign(value: f64) -> f64 {
     }
 }
 
-/// Go's `math.Max`: an infinite maximum wins over NaN, NaN over all else, 0 over -0.
+/// Computes Go's `math.Max`: `+Inf` wins over NaN, NaN over everything else, and 0 over -0.
 pub fn go_max(a: f64, b: f64) -> f64 {
     if a == f64::INFINITY || b == f64::INFINITY {
         f64::INFINITY
@@ -138,7 +140,7 @@ pub fn go_max(a: f64, b: f64) -> f64 {
     }
 }
 
-/// Go's `math.Min`: an infinite minimum wins over NaN, NaN over all else, -0 over 0.
+/// Computes Go's `math.Min`: `-Inf` wins over NaN, NaN over everything else, and -0 over 0.
 pub fn go_min(a: f64, b: f64) -> f64 {
     if a == f64::NEG_INFINITY || b == f64::NEG_INFINITY {
         f64::NEG_INFINITY
@@ -162,7 +164,7 @@ mod tests {
         (present == [1]).then_some(values[0])
     }
 
-    /// Equal as bits, but for the payload of NaN.
+    /// Returns whether two floats are bit-identical, ignoring NaN payloads.
     fn same(a: f64, b: f64) -> bool {
         a.to_bits() == b.to_bits() || a.is_nan() && b.is_nan()
     }

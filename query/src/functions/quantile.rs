@@ -2,13 +2,14 @@
 
 use std::cmp::Ordering;
 
-/// The order in which quantiles see values: NaN before all else.
+/// Compares values for quantiles. NaN sorts before everything else.
 fn nan_first(a: &f64, b: &f64) -> Ordering {
     a.partial_cmp(b).unwrap_or_else(|| b.is_nan().cmp(&a.is_nan()))
 }
 
-/// The `phi`-quantile, between the two nearest values in proportion. NaN without values or when `phi` is NaN, an infinity when
-/// `phi` is not between 0 and 1. Reorders the values.
+/// Returns the `phi`-quantile, interpolated linearly between the two nearest values. Reorders the values.
+///
+/// The result is NaN if there are no values or `phi` is NaN, and infinite if `phi` is not between 0 and 1.
 pub fn quantile(phi: f64, values: &mut [f64]) -> f64 {
     if values.is_empty() || phi.is_nan() {
         return f64::NAN;
@@ -24,16 +25,16 @@ pub fn quantile(phi: f64, values: &mut [f64]) -> f64 {
     let (_, lower, above) = values.select_nth_unstable_by(rank.floor() as usize, nan_first);
     let lower = *lower;
     if weight == 0.0 {
-        // The next value has no part in it, not even an infinite one, of which nothing would be NaN.
+        // Ignore the next value, because an infinite value multiplied by a zero weight would give NaN.
         return lower;
     }
     let upper = above.iter().copied().min_by(nan_first).unwrap_or(lower);
     lower * (1.0 - weight) + upper * weight
 }
 
-/// Median of the distances from the median, NaN if any value is. Reorders and replaces the values.
+/// Returns the median of the absolute deviations from the median, or NaN if any value is NaN. Overwrites the values.
 pub fn median_absolute_deviation(values: &mut [f64]) -> f64 {
-    // Quantiles sort NaN away to the front, where it would only shift the median.
+    // `quantile` sorts NaN first, where it would only shift the median instead of propagating.
     if values.iter().any(|value| value.is_nan()) {
         return f64::NAN;
     }

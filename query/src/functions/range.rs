@@ -1,7 +1,7 @@
-//! Functions of a range vector: one call for all steps of a series.
+//! Range vector functions. One call evaluates all steps of a series.
 //!
-//! [`windows`] slides over the samples; each of the other modules is one family of functions. [`RangeKernel`] picks the
-//! family once per series, so nothing is decided per step.
+//! `windows` slides a window over the samples, and each of the other submodules implements one family of functions.
+//! [`RangeKernel`] selects the family once per series, so there is no dispatch per step.
 
 mod begun;
 mod counts;
@@ -36,7 +36,7 @@ use crate::functions::grid::{Grid, Samples, ScalarArg, StepWriter};
 use crate::functions::kahan::{KahanSum, Mean, Variance};
 use crate::functions::quantile::{median_absolute_deviation, quantile};
 
-/// What a range selector's modifier does to the samples of a window.
+/// How a range selector's modifier changes the samples of a window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Selection {
     /// The samples in `(t - range, t]`.
@@ -44,62 +44,63 @@ pub enum Selection {
     Plain,
     /// `anchored`: also the last sample at or before the start, if it is within the lookback.
     Anchored,
-    /// `smoothed`: interpolated at both ends, from samples within the lookback around the window.
+    /// `smoothed`: values are interpolated at both ends, from samples within the lookback around the window.
     Smoothed,
 }
 
-/// The window of each step: with `t` the evaluation time, or the time of `@`, it is `(t - offset - range, t - offset]`.
+/// The window of each step, `(t - offset - range, t - offset]`, where `t` is the evaluation time or the time given with
+/// `@`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RangeWindow {
     pub range_ms: i64,
-    /// Negative looks ahead.
+    /// The offset. A negative offset looks into the future.
     pub offset_ms: i64,
-    /// `@`: the same window at each step.
+    /// The time of the `@` modifier, which gives every step the same window.
     pub at_ms: Option<TimestampMs>,
     pub selection: Selection,
-    /// How far outside the window `anchored` and `smoothed` look.
+    /// How far outside the window `anchored` and `smoothed` look for samples.
     pub lookback_ms: i64,
 }
 
 impl RangeWindow {
-    /// The samples that a selector must read so that every step of `grid` has what its window needs.
+    /// Returns the time range that a selector must read to cover the windows of all steps of `grid`.
     pub fn read_range(&self, grid: &Grid) -> TimeRange {
         let (before_ms, after_ms) = self.reach();
         let steps = grid.range();
-        // Windows are open on the left.
+        // Windows are left-open.
         let start_ms = self.end_of(steps.start_ms).saturating_sub(self.range_ms.saturating_add(before_ms) - 1);
         TimeRange::new(start_ms, self.end_of(steps.end_ms).saturating_add(after_ms))
     }
 
-    /// The end of the window of an evaluation time.
+    /// Returns the end of the window for an evaluation time.
     fn end_of(&self, time_ms: TimestampMs) -> TimestampMs {
         self.at_ms.unwrap_or(time_ms).saturating_sub(self.offset_ms)
     }
 
-    /// The range in seconds, with the rounding of Go's `Duration.Seconds`.
+    /// Returns the range in seconds, rounded as by Go's `Duration.Seconds`.
     fn range_secs(&self) -> f64 {
         (self.range_ms / 1000) as f64 + (self.range_ms % 1000 * 1_000_000) as f64 / 1e9
     }
 }
 
 impl RangeFunction {
-    /// Whether the result is still a sample of the metric, so that its name stays.
+    /// Returns whether the result is still a sample of the metric, and therefore keeps its name.
     pub fn keeps_name(self) -> bool {
         matches!(self, Self::LastOverTime | Self::FirstOverTime)
     }
 
-    /// Whether the function makes sense for counters only, so that a metric that does not look like one gets an info; see
-    /// [`annotations::counter_check`].
+    /// Returns whether the function is meant only for counters. A metric that does not look like a counter then gets an
+    /// info annotation (see [`annotations::counter_check`]).
     pub fn wants_counter(self) -> bool {
         matches!(self, Self::Rate | Self::Increase)
     }
 
-    /// Whether a start timestamp may be a reset for the function.
+    /// Returns whether the function detects counter resets from start timestamps.
     pub fn knows_start_timestamps(self) -> bool {
         matches!(self, Self::Rate | Self::Increase | Self::Irate | Self::Resets)
     }
 
-    /// How many scalar parameters the function has.
+    /// Returns the number of scalar parameters of the function.
     pub fn parameters(self) -> usize {
         match self {
             Self::PredictLinear | Self::QuantileOverTime | Self::Integral => 1,
@@ -108,12 +109,12 @@ impl RangeFunction {
         }
     }
 
-    /// What stands for the last parameter where a call leaves it out.
+    /// Returns the default value of the last parameter, if it is optional.
     pub fn default_parameter(self) -> Option<f64> {
         (self == Self::Integral).then_some(integral::DEFAULT_RULE)
     }
 
-    /// Whether the function knows what to do with such windows.
+    /// Returns whether the function supports the given selection modifier.
     pub fn allows(self, selection: Selection) -> bool {
         match selection {
             Selection::Plain => true,
@@ -125,7 +126,7 @@ impl RangeFunction {
     }
 }
 
-/// One range function on one grid, ready for series after series.
+/// A range function bound to a grid, reused for every series.
 #[derive(Debug)]
 pub struct RangeKernel {
     function: RangeFunction,
@@ -136,7 +137,7 @@ pub struct RangeKernel {
     samples_read: u64,
 }
 
-/// Memory that is used again for each series.
+/// Buffers that are reused for each series.
 #[derive(Debug, Default)]
 struct Scratch {
     rate: rate::Scratch,
@@ -147,11 +148,11 @@ struct Scratch {
 }
 
 impl RangeKernel {
-    /// `parameters` are the scalar arguments in the order of the call.
+    /// Creates a kernel. `parameters` are the scalar arguments in call order.
     ///
     /// # Panics
-    /// If the number of parameters is not [`RangeFunction::parameters`], or the function does not
-    /// [allow](RangeFunction::allows) the selection: lowering a query checks both.
+    /// Panics if the number of parameters is not [`RangeFunction::parameters`], or if the function does not
+    /// [allow](RangeFunction::allows) the selection. Lowering a query checks both.
     pub fn new(function: RangeFunction, grid: Grid, window: RangeWindow, parameters: Vec<ScalarArg>) -> Self {
         assert_eq!(parameters.len(), function.parameters(), "parameters of {function:?}");
         assert!(function.allows(window.selection), "{function:?} of {:?} windows", window.selection);
@@ -166,7 +167,8 @@ impl RangeKernel {
         &self.window
     }
 
-    /// How many floats the steps of the last series saw, each counted for every step that sees it.
+    /// Returns the number of floats in the windows of the last series. A float counts once for every window that
+    /// contains it.
     pub fn samples_read(&self) -> u64 {
         self.samples_read
     }
@@ -181,7 +183,7 @@ impl RangeKernel {
         self.eval_until(&|| false, samples, out, annotations)
     }
 
-    /// Leaves out the steps that are left when the query is over.
+    /// Evaluates the steps of one series, and skips the remaining steps once the query is canceled or times out.
     fn eval_until(
         &mut self,
         is_over: IsOver<'_>,
@@ -281,12 +283,12 @@ impl RangeKernel {
     }
 }
 
-/// Those of `double_exponential_smoothing` at a step.
+/// Returns the factors of `double_exponential_smoothing` at a step.
 fn factors(parameters: &[ScalarArg], step: usize) -> Result<Factors, FunctionError> {
     Factors::new(parameters[0].at(step), parameters[1].at(step))
 }
 
-/// Evaluates window by window those that hold samples.
+/// Calls `compute` for each non-empty window and writes its result.
 fn each(
     windows: Windows<'_>,
     samples: Samples<'_>,

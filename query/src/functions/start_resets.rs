@@ -1,15 +1,16 @@
-//! What start timestamps say about two samples of a counter, of floats or of histograms. Those of samples that have none are 0.
+//! Detection of counter resets from the start timestamps of two consecutive samples, either floats or histograms. An
+//! unknown start timestamp is 0.
 
 use pharos_model::TimestampMs;
 
-/// Start timestamp and time of a sample.
+/// The start timestamp and the timestamp of a sample.
 pub(super) type Started = (TimestampMs, TimestampMs);
 
-/// Whether the counter of `sample` began after `before`.
+/// Returns whether the counter of `sample` started after `before`.
 ///
-/// A start at the time of the sample before is either that of a delta, which is a reset, or OpenTelemetry's unknown start
-/// of a cumulative counter, which is none. They are told apart by the start of the sample before: if that is unknown,
-/// or no sensible time, so is this one's.
+/// A start timestamp equal to the previous sample's timestamp is ambiguous. It marks either a delta sample, which is a
+/// reset, or OpenTelemetry's unknown start of a cumulative counter, which is not. The previous sample decides: if its
+/// start timestamp is unknown or invalid, this one is treated as unknown too.
 pub(super) fn is_start_reset(before: Started, sample: Started) -> bool {
     let ((before_start, before_ts), (start, ts)) = (before, sample);
     if start == before_start || start == 0 || start >= ts || start < before_ts {
@@ -18,7 +19,8 @@ pub(super) fn is_start_reset(before: Started, sample: Started) -> bool {
     start > before_ts || (before_start != 0 && before_start < before_ts)
 }
 
-/// Whether the counter of a sample began before `before` and yet is not the counter of that.
+/// Returns whether a sample's counter started before the previous sample `before`, but at a different time than that
+/// sample's counter.
 pub(super) fn is_start_overlap(before: Started, start: TimestampMs) -> bool {
     let (before_start, before_ts) = before;
     start != 0 && start < before_ts && start != before_start
@@ -32,11 +34,11 @@ mod tests {
     fn a_start_at_the_sample_before_is_a_reset_of_deltas_only() {
         for (before, sample, expected) in [
             ((0, 60), (0, 120), false),
-            // Cumulative: the start stays.
+            // A cumulative counter keeps its start timestamp.
             ((1, 60), (1, 120), false),
             ((61, 60), (61, 120), false),
             ((1, 60), (61, 120), true),
-            // Delta.
+            // A delta sample starts at the previous sample.
             ((1, 60), (60, 120), true),
             // Unknown starts.
             ((0, 60), (60, 120), false),

@@ -1,4 +1,4 @@
-//! Aggregations.
+//! Lowering of aggregations.
 
 use pharos_promql::ast::{Aggregate, AggregateOp, ExprKind};
 use pharos_promql::{Expr, Span};
@@ -47,7 +47,7 @@ impl Lowering<'_> {
             grouping.labels.push(label.clone());
             grouping = Grouping::by(&grouping.labels);
         }
-        // The text of a native histogram has its buckets.
+        // The label value for a native histogram includes its buckets.
         let input = self.with_buckets(Buckets::Needed, |lowering| lowering.plan(&aggregate.expr))?;
         Ok(Plan::vector(Op::CountValues { grouping, label }, vec![input], span))
     }
@@ -63,7 +63,7 @@ fn label_name(param: &Expr) -> Result<String, QueryError> {
     }
 }
 
-/// A Go string in double quotes, bytes that are not UTF-8 as `\xff`.
+/// Quotes bytes as a Go string literal, escaping invalid UTF-8 in the form `\xff`.
 fn quote_bytes(bytes: &[u8]) -> String {
     let mut quoted = String::from("\"");
     for chunk in bytes.utf8_chunks() {

@@ -1,4 +1,4 @@
-//! Binary operators between scalars and vectors.
+//! Lowering of binary operators between scalars and vectors.
 
 use pharos_promql::Span;
 use pharos_promql::ast::{Binary, BinaryOp, Cardinality, VectorMatching};
@@ -10,7 +10,7 @@ use crate::plan::{FloatBits, Grouping, MapFunction, Matching, NameRule, Op, Plan
 
 impl Lowering<'_> {
     pub(super) fn binary(&mut self, binary: &Binary, span: Span) -> Result<Plan, QueryError> {
-        // Two native histograms are equal if their buckets are.
+        // Comparing two native histograms for equality needs their buckets.
         let compares = matches!(binary.op, BinaryOp::Eq | BinaryOp::NotEq) && binary.matching.is_some();
         let buckets = if is_trim(binary.op) || compares { Buckets::Needed } else { self.buckets };
         let (left, right) =
@@ -35,7 +35,7 @@ impl Lowering<'_> {
                 let op = match set_op(binary.op) {
                     Some(op) => Op::Set { op, grouping: grouping(matching) },
                     None => {
-                        // Arithmetic removes the name at once, whichever way is chosen for all else.
+                        // Arithmetic drops the metric name immediately, even with delayed name removal.
                         let names = if changes_meaning(binary.op) { NameRule::Drop } else { names };
                         Op::Match {
                             op: binary.op,

@@ -1,4 +1,4 @@
-//! Function calls: which operator each function becomes.
+//! Lowering of function calls to operators.
 
 use pharos_model::MatchOp;
 use pharos_model::labels::LabelSet;
@@ -43,7 +43,7 @@ impl Lowering<'_> {
             F::AbsentOverTime => {
                 let labels = absent_labels(&args[0]);
                 let present = self.range_call(RangeFunction::PresentOverTime, call, span)?;
-                // Rows need not be told apart: only whether there is one matters.
+                // Skip the merge, because only the existence of a row matters, not whether rows are distinct.
                 let present = if matches!(present.op, Op::Merge { .. }) { only_input(present) } else { present };
                 Plan::vector(Op::Absent { labels }, vec![present], span)
             }
@@ -100,7 +100,7 @@ impl Lowering<'_> {
                     lookback_ms: range.lookback_ms,
                     call,
                 };
-                // A native histogram has changed if its buckets have.
+                // `changes` compares the buckets of native histograms.
                 let buckets = if function == RangeFunction::Changes { Buckets::Needed } else { self.buckets };
                 let selected = self.selector(&selector.selector)?;
                 let scan = self.with_buckets(buckets, |lowering| lowering.scan(selected, read, names));
@@ -119,14 +119,15 @@ impl Lowering<'_> {
         Ok(if names == NameRule::Drop && !source_unique { merged(plan, true) } else { plan })
     }
 
-    /// The start timestamp of the sample for a bare selector; no other expression has one.
+    /// Lowers `start_timestamp`. Only a bare selector has start timestamps, so any other argument gives an empty
+    /// result.
     fn start_timestamp(&mut self, arg: &Expr, span: Span) -> Result<Plan, QueryError> {
         match &arg.without_parens().kind {
             ExprKind::Vector(selector) if !selector.smoothed && self.settings.use_start_timestamps => {
                 self.sample_time(selector, Read::StartTime { lookback_ms: self.settings.instant_lookback_ms() }, span)
             }
             _ => {
-                // What is wrong with the argument still counts.
+                // Lower the argument anyway, to report its errors.
                 self.plan(arg)?;
                 Ok(Plan::vector(Op::Empty, Vec::new(), span))
             }
@@ -140,7 +141,8 @@ impl Lowering<'_> {
         Ok(if dropped_from_many { merged(plan, false) } else { plan })
     }
 
-    /// The time of the sample for a bare selector, the evaluation time for all else.
+    /// Lowers `timestamp`, which returns the sample's timestamp for a bare selector and the evaluation time for any
+    /// other expression.
     fn timestamp(&mut self, arg: &Expr, span: Span) -> Result<Plan, QueryError> {
         match &arg.without_parens().kind {
             ExprKind::Vector(selector) => {
@@ -182,7 +184,8 @@ impl Lowering<'_> {
         Ok(Plan::vector(Op::Sort(by), vec![input], span))
     }
 
-    /// Leaves histograms out, which have no order, by a function that changes no float: all nodes know it.
+    /// Drops histograms, which cannot be sorted by value. It uses `clamp_min(v, -Inf)`, which changes no float and
+    /// which nodes of every version support.
     fn only_floats(&self, input: Plan) -> Plan {
         let span = input.span;
         let lowest = Plan::constant(f64::NEG_INFINITY, span);
@@ -208,7 +211,7 @@ impl Lowering<'_> {
                 Relabel::Join { destination: text(1), separator: text(2), sources }
             }
         };
-        // Fails here, before any series is read.
+        // Validate the arguments here, before any series is read.
         relabel.kernel()?;
         let input = self.plan(&call.args[0])?;
         Ok(merged(Plan::vector(Op::Relabel(relabel), vec![input], span), false))
@@ -240,7 +243,7 @@ fn only_input(mut plan: Plan) -> Plan {
     plan.inputs.swap_remove(0)
 }
 
-/// The text of a string argument.
+/// Returns the value of a string argument.
 pub(super) fn text_of(arg: &Expr) -> String {
     match &arg.without_parens().kind {
         ExprKind::String(literal) => literal.text().into_owned(),
@@ -248,7 +251,7 @@ pub(super) fn text_of(arg: &Expr) -> String {
     }
 }
 
-/// The text of a string argument that becomes the name of a label.
+/// Returns the value of a string argument, validated as a label name.
 fn label_name(call: &Call, arg: &Expr) -> Result<String, QueryError> {
     reject_invalid_text(call, arg, "destination label name")?;
     match text_of(arg) {
@@ -259,7 +262,7 @@ fn label_name(call: &Call, arg: &Expr) -> Result<String, QueryError> {
     }
 }
 
-/// Label names and values are UTF-8, string literals need not be.
+/// Rejects a string literal that is not valid UTF-8, because label names and values must be.
 fn reject_invalid_text(call: &Call, arg: &Expr, what: &str) -> Result<(), QueryError> {
     match &arg.without_parens().kind {
         ExprKind::String(literal) if std::str::from_utf8(&literal.value).is_err() => {
@@ -288,8 +291,8 @@ fn check_selection(call: &Call, selection: Selection) -> Result<(), QueryError> 
     Err(QueryError::Execution(FunctionError::Modifier { modifier, allowed, function: call.function.name }.to_string()))
 }
 
-/// The labels that an absent series would have for certain: those that an `=` matcher of a bare selector fixes, each
-/// label named once.
+/// Returns the labels of the result of `absent`. They are the labels that a bare selector fixes with an `=` matcher and
+/// names only once.
 fn absent_labels(arg: &Expr) -> LabelSet {
     let Some(selector) = arg.without_parens().selector() else { return LabelSet::empty() };
     let mut builder = pharos_model::LabelSetBuilder::default();

@@ -1,4 +1,4 @@
-//! Durations that are known only when the query's times are: `[step() * 5]`, `offset range() / 2`.
+//! Evaluation of duration expressions that depend on the query's times, such as `[step() * 5]` or `offset range() / 2`.
 
 use pharos_promql::Span;
 use pharos_promql::duration::{DurationExpr, DurationExprKind, DurationOp, DurationValue};
@@ -7,7 +7,7 @@ use super::Settings;
 use crate::error::QueryError;
 use crate::functions::math::{go_max, go_min};
 
-/// Milliseconds of a range or subquery step, which must be positive.
+/// Returns a range or subquery step in milliseconds. It must be positive.
 pub(super) fn positive_ms(value: &DurationValue, settings: &Settings) -> Result<i64, QueryError> {
     match value {
         DurationValue::Ms(ms) => Ok(*ms),
@@ -21,7 +21,7 @@ pub(super) fn positive_ms(value: &DurationValue, settings: &Settings) -> Result<
     }
 }
 
-/// Milliseconds of an offset, of any sign.
+/// Returns an offset in milliseconds. It may be negative.
 pub(super) fn offset_ms(value: &DurationValue, settings: &Settings) -> Result<i64, QueryError> {
     match value {
         DurationValue::Ms(ms) => Ok(*ms),
@@ -29,7 +29,7 @@ pub(super) fn offset_ms(value: &DurationValue, settings: &Settings) -> Result<i6
     }
 }
 
-/// Longest duration in seconds: 2^63 nanoseconds.
+/// Maximum duration in seconds, equal to 2^63 nanoseconds.
 const SECONDS_MAX: f64 = (1u64 << 63) as f64 / 1e9;
 
 fn to_ms(seconds: f64, span: Span) -> Result<i64, QueryError> {
@@ -47,7 +47,7 @@ fn finite_seconds(expr: &DurationExpr, settings: &Settings) -> Result<f64, Query
 fn seconds(expr: &DurationExpr, settings: &Settings) -> Result<f64, QueryError> {
     Ok(match &expr.kind {
         DurationExprKind::Number(literal) => literal.value,
-        // Even of a single step, where the function `step()` is zero.
+        // This is the step even for a single-step query, for which the function `step()` returns zero.
         DurationExprKind::Step => settings.step_ms.unwrap_or(0) as f64 / 1000.0,
         DurationExprKind::Range => settings.range_secs(),
         DurationExprKind::Plus(inner) => seconds(inner, settings)?,
@@ -75,7 +75,7 @@ fn rejected(span: Span, reason: &str) -> QueryError {
 }
 
 impl Settings {
-    /// What the function `step()` is: zero unless the query has more than one step.
+    /// Returns the value of the function `step()`, which is zero unless the query has more than one step.
     pub(super) fn step_secs(&self) -> f64 {
         match self.step_ms {
             Some(step_ms) if self.start_ms != self.end_ms => step_ms as f64 / 1000.0,
@@ -83,7 +83,7 @@ impl Settings {
         }
     }
 
-    /// What `range()` is.
+    /// Returns the value of the function `range()`.
     pub(super) fn range_secs(&self) -> f64 {
         self.end_ms.saturating_sub(self.start_ms) as f64 / 1000.0
     }

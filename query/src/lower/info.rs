@@ -1,4 +1,4 @@
-//! `info()`: the second selection, of info metrics, is read at the time that the first argument is read at.
+//! Lowering of `info()`. The info metrics are selected at the same time as the first argument is read.
 
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{MatchOp, Matcher};
@@ -9,7 +9,7 @@ use super::Lowering;
 use crate::error::QueryError;
 use crate::plan::{InfoCall, NameRule, Op, Plan, Read, Selector, TimeShift};
 
-/// The info metric that is meant when none is named.
+/// The default info metric.
 const TARGET_INFO: &str = "target_info";
 
 impl Lowering<'_> {
@@ -22,7 +22,7 @@ impl Lowering<'_> {
         if names.is_empty() {
             names.push(Matcher::equal(METRIC_NAME, TARGET_INFO));
         } else if names.iter().all(|name| matches!(name.op, MatchOp::NotEqual | MatchOp::NotRegex)) {
-            // Matchers that only exclude names choose among all info metrics.
+            // If all name matchers are negative, they apply to the set of all info metrics.
             let any_info = Matcher::new(MatchOp::Regex, METRIC_NAME, ".+_info").expect("a constant that compiles");
             names.push(any_info);
         }
@@ -34,7 +34,8 @@ impl Lowering<'_> {
         Ok(Plan::vector(Op::Info(InfoCall { names, labels }), vec![base, infos], span))
     }
 
-    /// The time that all vectors of an expression are read at. That of the evaluation, if they differ or one is not read but made.
+    /// Returns the time shift that all vectors of an expression are read with. Returns no shift if they differ or if a
+    /// vector does not come from a selector.
     fn common_shift(&self, expr: &Expr) -> Result<TimeShift, QueryError> {
         let mut found = Vec::new();
         self.collect_shifts(expr, TimeShift::default(), &mut found)?;
@@ -43,7 +44,8 @@ impl Lowering<'_> {
         Ok(if is_common { *first } else { TimeShift::default() })
     }
 
-    /// Adds the time that each vector is read at, `None` for one that is made of scalars. Returns whether there is a selector.
+    /// Appends the time shift of each vector, or `None` for a vector built from scalars. Returns whether the expression
+    /// contains a selector.
     fn collect_shifts(
         &self,
         expr: &Expr,
@@ -61,7 +63,7 @@ impl Lowering<'_> {
             ExprKind::Subquery(subquery) => {
                 (within(outer, self.shift(&subquery.offset, subquery.at)?), expr.children())
             }
-            // Its second argument is no vector.
+            // The second argument of `info` is a set of label matchers, not a vector.
             ExprKind::Call(call) if call.function.id == FunctionId::Info => (outer, vec![&call.args[0]]),
             _ => (outer, expr.children()),
         };
@@ -76,7 +78,8 @@ impl Lowering<'_> {
     }
 }
 
-/// Of an expression in a subquery: offsets add up, but an `@` inside overrules what is outside.
+/// Combines the time shifts of a subquery and an expression within it. Offsets add up, but an inner `@` overrides the
+/// outer shift.
 fn within(outer: TimeShift, inner: TimeShift) -> TimeShift {
     match inner.at {
         Some(_) => inner,

@@ -1,4 +1,4 @@
-//! Selectors and subqueries.
+//! Lowering of selectors and subqueries.
 
 use pharos_promql::Span;
 use pharos_promql::ast::{AtModifier, MatrixSelector, Subquery, VectorSelector};
@@ -55,7 +55,7 @@ impl Lowering<'_> {
     pub(super) fn subquery(&mut self, subquery: &Subquery) -> Result<(SubqueryWindow, Plan), QueryError> {
         let step_ms = match &subquery.step {
             None | Some(DurationValue::Ms(0)) => self.settings.subquery_step_ms,
-            // A duration expression may come out below a millisecond.
+            // A duration expression may evaluate to less than a millisecond.
             Some(step) => positive_ms(step, self.settings)?.max(1),
         };
         let window = SubqueryWindow {
@@ -63,7 +63,7 @@ impl Lowering<'_> {
             step_ms,
             shift: self.shift(&subquery.offset, subquery.at)?,
         };
-        // Counter resets between the steps of a subquery show in the buckets.
+        // Detecting counter resets between the steps of a subquery needs the buckets.
         Ok((window, self.with_buckets(Buckets::Needed, |lowering| lowering.plan(&subquery.expr))?))
     }
 }

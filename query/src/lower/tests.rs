@@ -44,7 +44,7 @@ fn start_timestamps_are_read_for_what_follows_from_them() {
     }
 }
 
-/// The operators of a plan, innermost last: `Aggregate(Scan)`.
+/// Returns the operator tree of a plan as text, such as `Aggregate(Scan)`.
 fn shape(plan: &Plan) -> String {
     let debug = format!("{:?}", plan.op);
     let name = debug.split([' ', '(', '{']).next().unwrap();
@@ -118,7 +118,7 @@ fn what_is_written_more_than_once_is_evaluated_once() {
         ("x - x offset 1m", "Match(Scan, Scan)"),
         ("rate(x[5m]) - rate(x[1m])", "Match(Scan, Scan)"),
         ("time() + time()", "ScalarBinary(Time, Time)"),
-        // Times of their own.
+        // The subquery has its own evaluation times, so its expression is not shared with the outer one.
         ("sum(x) - max_over_time(sum(x)[5m:1m])", "Match(Aggregate(Scan), RangeOverSubquery(Aggregate(Scan)))"),
         (
             "max_over_time(sum(x)[5m:1m]) - min_over_time(sum(x)[5m:1m])",
@@ -133,7 +133,7 @@ fn what_is_written_more_than_once_is_evaluated_once() {
 
 #[test]
 fn what_is_shared_says_what_its_last_place_says_and_how_often_it_is_written() {
-    // Twice `sum(x) + 1`, and once more what is in it.
+    // `sum(x) + 1` occurs twice, and `sum(x)` once more on its own.
     let text = "((sum(x) + 1) * (sum(x) + 1)) / sum(x)";
     let plan = plan(text, &RANGE);
     let mut shares = Vec::new();

@@ -1,7 +1,7 @@
-//! Whether the rows of a plan stay apart when their names go.
+//! Analysis of whether the rows of a plan remain distinct when their metric names are dropped.
 //!
-//! Dropping names at once may leave two rows with the same labels, which is an error that is found only where all rows
-//! meet. Most plans cannot get there, and those keep their partitions apart.
+//! Dropping names immediately can leave two rows with the same labels. Detecting that error requires gathering all rows
+//! in one place. Most plans cannot produce duplicates, so they can keep their partitions separate.
 
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{MatchOp, Matcher};
@@ -10,13 +10,15 @@ use super::Lowering;
 use crate::plan::{NameRule, Op, Plan, Selector, SetOp};
 
 impl Lowering<'_> {
-    /// Whether all series of a selector have the same name, and nothing else that goes with the name.
+    /// Returns whether all series of a selector have the same metric name, and no other labels that are dropped with
+    /// the name.
     pub(super) fn selects_one_name(&self, selector: &Selector) -> bool {
         let names_one = |m: &Matcher| m.name == METRIC_NAME && m.op == MatchOp::Equal && !m.value.is_empty();
         selector.matchers.iter().any(names_one) && !self.settings.type_and_unit_labels
     }
 
-    /// Whether no two rows of a plan, whose [`Op::Merge`]s are all in place, are equal without their names.
+    /// Returns whether the rows of a plan are distinct without their metric names. All of the plan's [`Op::Merge`]
+    /// nodes must already be in place.
     pub(super) fn is_unique_without_names(&self, plan: &Plan) -> bool {
         let input = |i: usize| self.is_unique_without_names(&plan.inputs[i]);
         match &plan.op {

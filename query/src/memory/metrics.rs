@@ -1,4 +1,4 @@
-//! What the memory for queries says about itself.
+//! Metrics of the query memory budget.
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -20,14 +20,14 @@ impl MemoryKind {
     }
 }
 
-/// A [`Collector`], to be put into the node's registry.
+/// The memory budget's metrics, as a [`Collector`] for the node's registry.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     used: IntGaugeVec,
     rejected: IntCounterVec,
     limit: IntGauge,
     waiting: IntGauge,
-    /// By kind, so that nobody looks for a label where memory is counted.
+    /// The child metrics for each kind, which avoid a label lookup on every charge.
     used_by: [IntGauge; MemoryKind::ALL.len()],
     rejected_by: [IntCounter; MemoryKind::ALL.len()],
 }

@@ -1,4 +1,4 @@
-//! DataFusion's memory pool of one query: its own limit, and the account that pays.
+//! The DataFusion memory pool of one query. It enforces the query's own limit and charges the query's account.
 
 use std::fmt;
 use std::sync::Arc;

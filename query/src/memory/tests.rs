@@ -36,13 +36,13 @@ fn who_waits_gets_what_others_give_back() {
     let mut huge = Box::pin(budget.reserve(MemoryKind::Query, ONE));
     let mut gone = Box::pin(budget.reserve(MemoryKind::Query, ONE));
     assert!(huge.as_mut().now_or_never().is_none() && gone.as_mut().now_or_never().is_none());
-    // Nobody waits behind a huge request.
+    // A huge waiting request does not block smaller ones.
     let little = budget.reserve(MemoryKind::Query, SMALL).now_or_never().flatten().unwrap();
     drop(gone);
     holder.shrink(ONE);
     let huge = huge.now_or_never().flatten().unwrap();
     assert_eq!(budget.used(), ONE + SMALL);
-    // What is reserved is there, and no more is paid for it.
+    // Growing into reserved memory succeeds and charges nothing more.
     huge.try_grow(ONE).unwrap();
     assert_eq!(budget.used(), ONE + SMALL);
     huge.clear();
@@ -59,14 +59,14 @@ fn a_wait_that_was_given_up_keeps_nothing() {
     holder.try_grow(ONE).unwrap();
     let mut waits = Box::pin(budget.reserve(MemoryKind::Part, ONE));
     assert!(waits.as_mut().now_or_never().is_none());
-    // It has its memory now, and does not know it yet.
+    // The waiting request is granted its memory but has not been polled yet.
     drop(holder);
     assert_eq!(budget.used(), ONE);
     drop(waits);
     assert_eq!(budget.used(), 0);
 }
 
-/// Holds memory until it is asked for it.
+/// A cache that holds memory until it is reclaimed.
 #[derive(Debug)]
 struct Cache(Account, AtomicBool);
 

@@ -1,4 +1,4 @@
-//! Those who wait for memory. Nobody among them holds any.
+//! The queue of requests that wait for memory. A waiting request holds no memory.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,14 +8,14 @@ use tokio::sync::oneshot;
 
 use super::{Account, MemoryBudget, MemoryKind};
 
-/// Most requests that wait for memory; further ones are refused at once.
+/// Maximum number of requests that wait for memory. Further requests are rejected immediately.
 const WAITING_MAX: usize = 1_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// The longest waiting in front.
+    /// The waiting requests, oldest first.
     requests: Mutex<VecDeque<Request>>,
-    /// Their number, so that memory is given back without the lock where nobody waits.
+    /// The length of the queue, so that releasing memory takes no lock if nothing is waiting.
     count: AtomicUsize,
 }
 
@@ -33,8 +33,8 @@ impl Queue {
 }
 
 impl MemoryBudget {
-    /// An account for which so many bytes are paid, at most what one may have, as soon as others have given them back. `None` when too
-    /// many wait already. Dropping the future gives up the wait.
+    /// Waits until `bytes` are free and returns an account with them reserved. `bytes` is capped at the account limit.
+    /// Returns `None` if too many requests are already waiting. Dropping the future cancels the wait.
     pub async fn reserve(&self, kind: MemoryKind, bytes: usize) -> Option<Account> {
         let bytes = bytes.min(self.account_limit());
         let (granted, account) = oneshot::channel();
@@ -51,7 +51,8 @@ impl MemoryBudget {
         account.await.ok()
     }
 
-    /// Gives memory that is free to those who wait: to the first that it is enough for, so that nobody waits behind a huge request.
+    /// Grants free memory to waiting requests. The first request that fits is served, so that a huge request does not
+    /// block the others.
     pub(super) fn serve_waiting(&self) {
         while !self.0.waiting.is_empty() {
             let next = {
@@ -64,7 +65,7 @@ impl MemoryBudget {
                 next
             };
             let Some(Request { kind, bytes, granted }) = next else { return };
-            // If nobody waits any more, dropping the account gives the memory to the next.
+            // If the request was canceled, dropping the account passes the memory on to the next one.
             drop(granted.send(self.account_with(kind, bytes)));
         }
     }

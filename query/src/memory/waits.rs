@@ -1,4 +1,5 @@
-//! What a request does that was refused memory because others have it: it gives up all that it has, waits, and begins again.
+//! Retries for a request that was rejected because the memory budget was exhausted. The request releases all of its
+//! memory, waits, and restarts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,34 +9,36 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::{Account, MemoryBudget, MemoryError, MemoryKind};
 use crate::error::QueryError;
 
-/// Longest wait of a request for memory, all its beginnings together. Half of what Grafana waits for an answer.
+/// Maximum time that a request waits for memory, over all attempts. It is half of Grafana's request timeout.
 pub const MEMORY_WAIT_MAX: Duration = Duration::from_secs(15);
-/// A request begins again with so many times what it had needed when it was refused, so that few beginnings are enough for any.
+/// A retry reserves this multiple of what the request needed when it was rejected, so that any request needs only a few
+/// attempts.
 const GROWTH: usize = 2;
-/// First pause where another node refused, which does not say when it has memory again. Each further one is twice as long.
+/// Initial backoff after another node rejected the request, since that node does not report when it has memory again.
+/// It doubles with each retry.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 
-/// The waits of one request.
+/// The retry state of one request.
 #[derive(Debug)]
 pub struct MemoryWaits<'a> {
     budget: &'a MemoryBudget,
     kind: MemoryKind,
     longest: Duration,
-    /// Of the request.
+    /// The deadline of the request.
     ends: Instant,
-    /// Of all waits together, from the first on.
+    /// The deadline for all waits together, set when the first wait starts.
     until: Option<Instant>,
     pause: Duration,
 }
 
 impl<'a> MemoryWaits<'a> {
-    /// Of a request that ends at a time, and waits no longer than `longest`.
+    /// Creates the state for a request with the deadline `ends` that waits for at most `longest`.
     pub fn new(budget: &'a MemoryBudget, kind: MemoryKind, longest: Duration, ends: Instant) -> Self {
         Self { budget, kind, longest, ends, until: None, pause: PAUSE_MIN }
     }
 
-    /// Has something done that an account pays for, and begins it anew, with another account, when others had the memory. It is not under
-    /// way while the request waits.
+    /// Runs `work` with a new account, and restarts it with another account whenever the memory budget was exhausted.
+    /// The work is not in progress while the request waits.
     pub async fn attempts<T, W: Future<Output = Result<T, QueryError>>>(
         mut self,
         work: impl Fn(Arc<Account>) -> W,
@@ -43,7 +46,7 @@ impl<'a> MemoryWaits<'a> {
         let mut memory = self.budget.account(self.kind);
         loop {
             let account = Arc::new(memory);
-            // In a box, because whoever waits for the answer would hold all that a query needs.
+            // Box the future, because the caller's future would otherwise contain the whole state of a query.
             match Box::pin(work(Arc::clone(&account))).await {
                 Err(QueryError::Memory(error)) => memory = self.after(error, account).await?,
                 done => {
@@ -54,7 +57,8 @@ impl<'a> MemoryWaits<'a> {
         }
     }
 
-    /// The account that the request may begin again with; the error where waiting does not help, or not in time.
+    /// Waits and returns the account for the next attempt. Returns the original error if waiting cannot help or takes
+    /// too long.
     async fn after(&mut self, rejected: MemoryError, account: Arc<Account>) -> Result<Account, MemoryError> {
         if matches!(rejected, MemoryError::TooMuch { .. }) {
             return Err(rejected);

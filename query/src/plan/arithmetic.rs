@@ -1,18 +1,18 @@
-//! Binary operators on floats, with Go's results where Rust leaves a choice.
+//! Binary operators on floats. They match Go's results where Rust's behavior is unspecified.
 
 use pharos_promql::ast::BinaryOp;
 
-/// The value of `left op right` between scalars; a comparison is 1 or 0.
+/// Returns `left op right` for scalars. A comparison returns 1 or 0.
 ///
 /// # Panics
-/// For set and histogram operators, which the parser refuses between scalars.
+/// Panics for set and histogram operators, which the parser rejects between scalars.
 pub fn scalar_op(op: BinaryOp, left: f64, right: f64) -> f64 {
     match op {
         BinaryOp::Add => left + right,
         BinaryOp::Sub => left - right,
         BinaryOp::Mul => left * right,
         BinaryOp::Div => left / right,
-        // The sign is that of the dividend, as in C.
+        // The result has the sign of the dividend, as in C.
         BinaryOp::Mod => left % right,
         BinaryOp::Pow => left.powf(right),
         BinaryOp::Atan2 => left.atan2(right),
@@ -20,10 +20,10 @@ pub fn scalar_op(op: BinaryOp, left: f64, right: f64) -> f64 {
     }
 }
 
-/// Whether a comparison holds; no comparison with a NaN does, but for `!=`.
+/// Returns whether a comparison holds. With a NaN operand, only `!=` holds.
 ///
 /// # Panics
-/// When `op` is no comparison.
+/// Panics if `op` is not a comparison.
 pub fn compare(op: BinaryOp, left: f64, right: f64) -> bool {
     match op {
         BinaryOp::Eq => left == right,
@@ -36,13 +36,13 @@ pub fn compare(op: BinaryOp, left: f64, right: f64) -> bool {
     }
 }
 
-/// Whether the result is another quantity than the operands, so that their name no longer fits.
+/// Returns whether the result is a different quantity than the operands, so that their metric name no longer applies.
 pub fn changes_meaning(op: BinaryOp) -> bool {
     use BinaryOp::{Add, Atan2, Div, Mod, Mul, Pow, Sub};
     matches!(op, Add | Sub | Mul | Div | Mod | Pow | Atan2)
 }
 
-/// Whether the operator works on native histograms only, so that two floats have no answer.
+/// Returns whether the operator applies only to native histograms, so that two floats have no result.
 pub fn is_trim(op: BinaryOp) -> bool {
     matches!(op, BinaryOp::TrimLower | BinaryOp::TrimUpper)
 }

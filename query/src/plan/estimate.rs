@@ -1,26 +1,26 @@
-//! How much an operator may give, reckoned from how much its inputs may give. No data is looked at.
+//! Estimates of an operator's output size, derived from the estimates of its inputs without reading any data.
 //!
-//! Series and samples are upper bounds, so they add up wrong where filters and labels that are grouped by thin them out;
-//! measured figures beside them show where.
+//! Series and sample counts are upper bounds, so they are too high wherever filters or grouping reduce the rows. The
+//! measured values that are shown next to them reveal where.
 
 use super::op::{Grouping, Matching, Op, Param, SetOp, TopKKind};
 use pharos_promql::ast::Cardinality;
 
-/// An amount of series.
+/// The size of a set of series.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PlanEstimate {
     pub series: u64,
-    /// A native histogram counts as many as take its place.
+    /// The number of samples. A native histogram counts in proportion to its size.
     pub samples: u64,
-    /// Of an operator: of its rows in memory. Of a read: as they are stored.
+    /// For an operator, the size of its rows in memory. For a read, the size in storage.
     pub bytes: u64,
 }
 
-/// What the labels of a row are reckoned to take.
+/// The assumed size of a row's labels, in bytes.
 const LABEL_BYTES: u64 = 128;
 
 impl PlanEstimate {
-    /// Of both together.
+    /// Returns the sum of both estimates.
     pub fn plus(self, more: Self) -> Self {
         Self {
             series: self.series.saturating_add(more.series),
@@ -29,7 +29,7 @@ impl PlanEstimate {
         }
     }
 
-    /// Rows that have a value at each step.
+    /// Returns the estimate for rows that have a value at every step.
     pub fn full(series: u64, steps: usize) -> Self {
         let steps = steps as u64;
         let row_bytes = LABEL_BYTES + steps * 8 + steps.div_ceil(64) * 8;
@@ -38,8 +38,8 @@ impl PlanEstimate {
 }
 
 impl Op {
-    /// What the operator gives at most on a grid of `steps` steps when it runs in so many partitions. `inputs` are those of its
-    /// inputs in their order; a scan's first input is what it reads.
+    /// Returns an upper bound on the operator's output on a grid of `steps` steps when it runs in `partitions`
+    /// partitions. `inputs` are the estimates of its inputs, in order. The first input of a scan is its storage read.
     pub fn estimate(&self, inputs: &[PlanEstimate], steps: usize, partitions: usize) -> PlanEstimate {
         let series = |input: usize| inputs.get(input).map_or(0, |figures| figures.series);
         match self {
@@ -64,7 +64,7 @@ impl Op {
                     TopKKind::Limitk | TopKKind::Topk | TopKKind::Bottomk => all,
                 }
             }
-            // A row for each value that a step may have.
+            // In the worst case, every input sample has a distinct value and gets its own row.
             Self::CountValues { .. } => PlanEstimate::full(inputs.first().map_or(0, |figures| figures.samples), steps),
             Self::Match { matching, .. } => PlanEstimate::full(matched(matching, series(0), series(1)), steps),
             Self::Set { op: SetOp::Or, .. } => PlanEstimate::full(series(0).saturating_add(series(1)), steps),
@@ -101,7 +101,7 @@ mod tests {
     const STEPS: usize = 10;
     const SETTINGS: Settings = Settings { end_ms: 90_000, step_ms: Some(10_000), ..Settings::INSTANT };
 
-    /// Each selector reads seven series.
+    /// Returns the estimate of a plan in which each selector reads seven series.
     fn estimated(plan: &Plan) -> PlanEstimate {
         let read = PlanEstimate { series: 7, samples: 700, bytes: 900 };
         let below = plan.inputs.iter().map(estimated);

@@ -1,4 +1,4 @@
-//! What an operator is called and what it does, as `explain` shows it.
+//! The name and description of each operator, as `explain` shows them.
 
 use std::fmt;
 
@@ -41,7 +41,7 @@ impl Op {
         }
     }
 
-    /// What the name leaves open; empty where that is nothing.
+    /// Returns the operator's parameters as text, or an empty string if the name says everything.
     pub fn detail(&self) -> String {
         match self {
             Self::Time | Self::Empty | Self::ScalarOf | Self::VectorOf | Self::Info(_) | Self::Repeat => String::new(),
@@ -80,7 +80,7 @@ impl Op {
     }
 }
 
-/// Name and detail in one line.
+/// Formats the name and the detail on one line.
 impl fmt::Display for Op {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let detail = self.detail();
@@ -89,7 +89,7 @@ impl fmt::Display for Op {
     }
 }
 
-/// A selector with what is made of its samples: `rate {__name__="x"}[5m] offset 1m`.
+/// Formats the selector with the function applied to it, such as `rate {__name__="x"}[5m] offset 1m`.
 impl fmt::Display for Scan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.read {
@@ -111,7 +111,7 @@ impl fmt::Display for Scan {
     }
 }
 
-/// As PromQL writes it behind a selector, space before.
+/// Formats the modifiers as they follow a selector in PromQL, with a leading space.
 impl fmt::Display for TimeShift {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.offset_ms != 0 {
@@ -167,7 +167,7 @@ fn down(descending: bool) -> &'static str {
     if descending { ", descending" } else { "" }
 }
 
-/// `AvgOverTime` as PromQL has it: `avg_over_time`.
+/// Converts a variant name to its PromQL spelling, such as `AvgOverTime` to `avg_over_time`.
 fn snake(name: impl fmt::Debug) -> String {
     let mut out = String::new();
     for letter in format!("{name:?}").chars() {

@@ -1,38 +1,42 @@
-//! What becomes of the metric name. Prometheus has two ways, and both change what queries answer: dropping it at once, and
-//! (`promql-delayed-name-removal`) marking the row so that the name goes when the query ends.
+//! Rules for dropping the metric name.
+//!
+//! Prometheus has two modes, which can give different query results. It either drops the name immediately or, with
+//! `promql-delayed-name-removal`, marks the row so that the name is dropped when the query ends.
 
 use pharos_model::LabelSet;
 use pharos_model::labels::{EncodedLabel, METRIC_NAME, TYPE_LABEL, UNIT_LABEL, iter_encoded};
 
-/// What an operator does to the name of its rows. With it go `__type__` and `__unit__`, mostly.
+/// How an operator treats the metric name of its rows. `__type__` and `__unit__` are usually dropped with the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum NameRule {
     Keep,
-    /// Remove it now.
+    /// Drop the name immediately.
     Drop,
-    /// Remove it now and leave type and unit, as Prometheus does where count, sum or spread of histograms is asked for.
+    /// Drop the name immediately but keep the type and unit, as Prometheus does for the count, sum and deviation of
+    /// histograms.
     DropNameAlone,
-    /// Mark the row.
+    /// Mark the row so that its name is dropped when the query ends.
     Mark,
 }
 
 impl NameRule {
-    /// The rule of an operator that changes what a series means.
+    /// Returns the rule for an operator that changes the meaning of a series.
     pub fn of_change(delayed: bool) -> Self {
         if delayed { Self::Mark } else { Self::Drop }
     }
 
-    /// As [`Self::of_change`], where type and unit stay.
+    /// Returns the rule for a histogram statistic, which is like [`Self::of_change`] but keeps the type and unit.
     pub fn of_histogram_stat(delayed: bool) -> Self {
         if delayed { Self::Mark } else { Self::DropNameAlone }
     }
 
-    /// Whether rows that differ in their names alone become equal.
+    /// Returns whether rows that differ only in their names become equal.
     pub fn drops(self) -> bool {
         matches!(self, Self::Drop | Self::DropNameAlone)
     }
 
-    /// Applies the rule: the labels to send (in `buffer` when they change) and the row's mark.
+    /// Applies the rule and returns the output labels and the row's `drop_name` flag. Changed labels may be stored in
+    /// `buffer`.
     pub fn apply<'a>(self, labels: &'a [u8], marked: bool, buffer: &'a mut Vec<u8>) -> (&'a [u8], bool) {
         match self {
             Self::Keep => (labels, marked),
@@ -43,32 +47,32 @@ impl NameRule {
     }
 }
 
-/// Labels that describe the metric rather than the series, in order.
+/// The labels that describe the metric rather than the series, in sorted order.
 pub const METADATA_LABELS: [&str; 3] = [METRIC_NAME, TYPE_LABEL, LAST_METADATA];
 const LAST_METADATA: &str = UNIT_LABEL;
 
-/// Whether a label describes the metric rather than the series.
+/// Returns whether a label describes the metric rather than the series.
 pub fn is_metadata_label(name: &str) -> bool {
     METADATA_LABELS.contains(&name)
 }
 
-/// Canonical bytes without the labels that describe the metric.
+/// Returns canonical label bytes without the metadata labels.
 pub fn without_metadata<'a>(labels: &'a [u8], buffer: &'a mut Vec<u8>) -> &'a [u8] {
     without(labels, buffer, is_metadata_label_bytes)
 }
 
-/// [`is_metadata_label`] of a name's bytes.
+/// Returns [`is_metadata_label`] for a name given as bytes.
 pub fn is_metadata_label_bytes(name: &[u8]) -> bool {
     name.starts_with(b"__") && METADATA_LABELS.iter().any(|metadata| metadata.as_bytes() == name)
 }
 
-/// Canonical bytes without some of the labels that describe the metric.
+/// Returns canonical label bytes without the metadata labels that `goes` selects.
 fn without<'a>(labels: &'a [u8], buffer: &'a mut Vec<u8>, goes: impl Fn(&[u8]) -> bool) -> &'a [u8] {
     let goes = |label: &EncodedLabel<'_>| goes(label.name);
-    // The name mostly comes first, and what follows is the answer as it lies there.
+    // The name usually comes first, so the remaining bytes can often be returned without copying.
     let leading = iter_encoded(labels).take_while(goes).map(|label| label.encoded.len()).sum();
     let rest = &labels[leading..];
-    // Labels are in the order of their names: after the last that may go, none does.
+    // Labels are sorted by name, so the search can stop after the last metadata label.
     if !iter_encoded(rest).take_while(|label| label.name <= LAST_METADATA.as_bytes()).any(|label| goes(&label)) {
         return rest;
     }

@@ -1,4 +1,4 @@
-//! The operators of a plan, as data: no behaviour, comparable and hashable, so that equal subtrees can be found.
+//! The operators of a plan as plain data. They are comparable and hashable, so that equal subtrees can be found.
 
 use std::hash::{Hash, Hasher};
 
@@ -15,44 +15,46 @@ use crate::functions::{FunctionError, HistogramStat, LabelKernel, RangeFunction,
 #[derive(Clone, Copy, Debug)]
 pub struct FloatBits(pub f64);
 
-/// What a node does. The comment names its inputs.
+/// The operation of a plan node. The comment on each variant lists its inputs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Op {
     /// No input. A scalar that is the same at each step.
     Constant(FloatBits),
     /// No input. A scalar: the evaluation time in seconds.
     Time,
-    /// No input. A scalar whose values were evaluated before, one for each step: never lowered to, put in the place of a
-    /// scalar that a part of the plan elsewhere needs.
+    /// No input. A scalar with precomputed values, one per step. Lowering never produces it. It replaces a scalar that
+    /// a fragment on a worker needs.
     Values(Vec<FloatBits>),
-    /// No input. Nothing at all.
+    /// No input. An empty vector.
     Empty,
-    /// Inputs: the scalars that the range function's parameters name. Reads series.
+    /// Inputs: the scalars that the range function's parameters refer to. Reads series from storage.
     Scan(Scan),
-    /// No input. The samples of each series in a window, packed into one row each.
+    /// No input. Returns the raw samples in a window, packed into one row per series.
     Raw { selector: Selector, range: RawRange },
-    /// Inputs: the inner plan, then the scalars that parameters name. A range function over a subquery's rows.
+    /// Inputs: the inner plan, then the scalars that the parameters refer to. Applies a range function to the rows of a
+    /// subquery.
     RangeOverSubquery { window: SubqueryWindow, call: RangeCall, names: NameRule },
-    /// Inputs: a vector, then scalars. Each row by itself.
+    /// Inputs: a vector, then scalars. Applies a function to each row independently.
     Map { function: MapFunction, params: Vec<Param>, names: NameRule },
-    /// Input: a vector. Labels change, values do not.
+    /// Input: a vector. Changes the labels but not the values.
     Relabel(Relabel),
-    /// Input: a vector. Rows of one label set become one row; two values at one step are an error, and when `strict`
-    /// two rows are.
+    /// Input: a vector. Merges rows with the same label set. Two values at the same step are an error. If `strict` is
+    /// set, any two rows with the same label set are.
     Merge { strict: bool },
     /// Inputs: two scalars.
     ScalarBinary(ScalarFunction),
-    /// Input: a vector. The value where there is exactly one, NaN elsewhere.
+    /// Input: a vector. Returns the value at steps that have exactly one, and NaN at all others.
     ScalarOf,
     /// Input: a scalar.
     VectorOf,
     /// Input: a vector.
     Aggregate { kind: AggregateKind, grouping: Grouping },
-    /// Inputs: a vector, and the scalar that `k` may name. Picks rows. `whole` is where the aggregation is in the query.
+    /// Inputs: a vector, and the scalar that `k` may refer to. Selects rows. `whole` is the span of the aggregation in
+    /// the query.
     AggregateK { kind: TopKKind, grouping: Grouping, k: Param, whole: pharos_promql::Span },
-    /// Inputs: a vector, and the scalar that `phi` may name. `vector` is where that is in the query.
+    /// Inputs: a vector, and the scalar that `phi` may refer to. `vector` is the span of the vector in the query.
     Quantile { grouping: Grouping, phi: Param, vector: pharos_promql::Span },
-    /// Input: a vector. One row for each value of a group.
+    /// Input: a vector. Returns one row for each distinct value in a group.
     CountValues { grouping: Grouping, label: String },
     /// Inputs: left, right.
     Match { op: BinaryOp, matching: Matching, return_bool: bool, names: NameRule },
@@ -60,31 +62,31 @@ pub enum Op {
     Set { op: SetOp, grouping: Grouping },
     /// Inputs: a vector of buckets, then scalars.
     Histogram { call: HistogramCall, params: Vec<Param>, names: NameRule, arg_spans: Vec<pharos_promql::Span> },
-    /// Input: a vector. One row, present where no row is.
+    /// Input: a vector. Returns one row that is present at the steps where no input row is.
     Absent { labels: LabelSet },
-    /// Inputs: a vector, and the times of the info metrics' samples.
+    /// Inputs: a vector, and the sample timestamps of the info metrics.
     Info(InfoCall),
     /// Input: a vector. Orders the rows of an instant query.
     Sort(SortBy),
-    /// Input: a node evaluated at the first step only. The same at each step.
+    /// Input: a node that is evaluated at the first step only. Repeats its result at every step.
     Repeat,
-    /// Input: a node that is at other places of the plan too, and evaluated once for all of them.
+    /// Input: a node that also occurs elsewhere in the plan and is evaluated once for all occurrences.
     Share(SharedPlan),
 }
 
-/// A consumer: one of the places that use what is evaluated once.
+/// One consumer of a shared subplan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SharedPlan {
-    /// The same for all consumers.
+    /// The ID of the shared subplan, which is the same for all of its consumers.
     pub id: u32,
-    /// Which of `consumers` this is, from zero on.
+    /// The zero-based index of this consumer among `consumers`.
     pub consumer: u32,
     pub consumers: u32,
-    /// Times that the node is in the query as it was written, which statistics count.
+    /// The number of times that the subplan occurs in the query text. Statistics count every occurrence.
     pub written: u32,
 }
 
-/// Which series are read, and at what time.
+/// The series to read, and the time shift at which to read them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Selector {
     pub matchers: Vec<Matcher>,
@@ -96,29 +98,29 @@ pub struct Scan {
     pub selector: Selector,
     pub read: Read,
     pub names: NameRule,
-    /// Whether only count and sum of native histograms are looked at, so that their buckets need not be kept.
+    /// Whether only the count and sum of native histograms are used, so that their buckets can be dropped.
     pub totals_only: bool,
 }
 
-/// What a scan makes of a series' samples.
+/// The value that a scan computes from a series' samples at each step.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Read {
-    /// The newest sample that is less than the lookback old.
+    /// The newest sample within the lookback window.
     Instant { lookback_ms: i64 },
-    /// Its time in seconds.
+    /// The timestamp of the newest sample, in seconds.
     SampleTime { lookback_ms: i64 },
-    /// As `SampleTime`, but a native histogram stays one, for `info` to refuse it.
+    /// Like `SampleTime`, but a native histogram is passed through, so that `info` can reject it.
     FloatTime { lookback_ms: i64 },
-    /// When its counter began, in seconds.
+    /// The start timestamp of the newest sample, in seconds.
     StartTime { lookback_ms: i64 },
-    /// Interpolated between the samples around the time.
+    /// The value interpolated between the samples around the step.
     Smoothed { lookback_ms: i64 },
     /// A range function fused into the scan.
     Range { range_ms: i64, selection: Selection, lookback_ms: i64, call: RangeCall },
 }
 
 impl Read {
-    /// Whether anything follows from start timestamps.
+    /// Returns whether the result depends on start timestamps.
     pub fn looks_at_start_timestamps(&self) -> bool {
         match self {
             Self::StartTime { .. } => true,
@@ -133,7 +135,7 @@ impl Read {
 pub struct RangeCall {
     pub function: RangeFunction,
     pub params: Vec<Param>,
-    /// Position of each argument of the call, for what the function has to say.
+    /// The span of each argument of the call, for use in annotations.
     pub arg_spans: Vec<pharos_promql::Span>,
 }
 
@@ -141,7 +143,7 @@ pub struct RangeCall {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Param {
     Constant(FloatBits),
-    /// The node's input of this index.
+    /// The node's input with this index.
     Input(usize),
 }
 
@@ -152,9 +154,9 @@ pub enum MapFunction {
     /// A math function of the value, with its scalar arguments.
     Math(FunctionId),
     Date(DatePart),
-    /// `timestamp()` of anything but a selector: the evaluation time.
+    /// `timestamp()` of anything other than a selector, which returns the evaluation time.
     EvaluationTime,
-    /// A number that native histograms have; floats have none.
+    /// A statistic of native histograms. Floats have no result.
     HistogramStat(HistogramStat),
     /// A binary operator with a scalar on one side.
     WithScalar {
@@ -164,7 +166,7 @@ pub enum MapFunction {
     },
 }
 
-/// A part of a date; the value is seconds since the epoch, in UTC.
+/// A field of a date. The input value is interpreted as Unix seconds in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum DatePart {
     DayOfMonth,
@@ -193,7 +195,7 @@ pub enum ScalarFunction {
     MaxOf,
 }
 
-/// Aggregations whose state is of fixed size, and that therefore run in parallel.
+/// Aggregations with a fixed-size state, which can therefore run in parallel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AggregateKind {
     Sum,
@@ -215,15 +217,15 @@ pub enum TopKKind {
     LimitRatio,
 }
 
-/// `by (labels)` or `without (labels)`; `on (labels)` or `ignoring (labels)`. Labels are sorted and unique.
-/// `without` also leaves out the metric name.
+/// A `by (labels)`, `without (labels)`, `on (labels)` or `ignoring (labels)` clause. The labels are sorted and unique.
+/// `without` also excludes the metric name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Grouping {
     pub without: bool,
     pub labels: Vec<String>,
 }
 
-/// How the two sides of an arithmetic or comparison operator meet.
+/// The vector matching of an arithmetic or comparison operator.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Matching {
     pub card: Cardinality,
@@ -246,18 +248,18 @@ pub enum SetOp {
 pub enum HistogramCall {
     /// Parameter: the quantile.
     Quantile,
-    /// Parameters: the quantiles; each goes to a row of its own, told apart by `label`.
+    /// Parameters: the quantiles. Each quantile gets its own row, distinguished by `label`.
     Quantiles { label: String },
     /// Parameters: lower and upper bound.
     Fraction,
 }
 
-/// `info(v, {selector})`.
+/// The arguments of `info(v, {selector})`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct InfoCall {
-    /// Matchers on the name of info metrics: series that match are left as they are.
+    /// Matchers on the names of info metrics. Input series that match them are left unchanged.
     pub names: Vec<Matcher>,
-    /// Matchers on other labels: when there are any, only these labels are copied.
+    /// Matchers on other labels. If there are any, only the labels that they name are copied.
     pub labels: Vec<Matcher>,
 }
 
@@ -268,7 +270,7 @@ pub enum SortBy {
 }
 
 impl Op {
-    /// The operator as it would be if all text were at one place.
+    /// Returns the operator with all text positions cleared, so that it can be compared with others.
     pub fn without_positions(&self) -> Self {
         let nowhere = pharos_promql::Span::default();
         let mut op = self.clone();
@@ -304,7 +306,7 @@ impl Hash for FloatBits {
 }
 
 impl Relabel {
-    /// Checks the arguments and makes what applies them.
+    /// Validates the arguments and returns the kernel that applies them.
     pub fn kernel(&self) -> Result<LabelKernel, FunctionError> {
         match self {
             Self::Replace { destination, replacement, source, pattern } => {
@@ -327,7 +329,7 @@ impl Grouping {
         Self { without, labels }
     }
 
-    /// Whether a label is part of the key.
+    /// Returns whether a label is part of the group key.
     pub fn keeps(&self, name: &str) -> bool {
         self.keeps_bytes(name.as_bytes())
     }
@@ -337,7 +339,7 @@ impl Grouping {
         if self.without { !listed && !is_metadata_label_bytes(name) } else { listed }
     }
 
-    /// Replaces `key` by the canonical bytes of the labels that are kept.
+    /// Sets `key` to the canonical bytes of the labels in the group key.
     pub fn key_of(&self, labels: &[u8], key: &mut Vec<u8>) {
         key.clear();
         if !self.without && self.labels.is_empty() {

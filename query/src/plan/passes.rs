@@ -1,4 +1,4 @@
-//! Rewrites of a plan that do not change its answer, each in a file of its own, in the order they run.
+//! Plan rewrites that preserve the result. Each pass has its own module, listed in the order in which they run.
 
 mod constant_folding;
 mod push_down_matchers;
@@ -15,7 +15,7 @@ pub fn rewrite(plan: Plan) -> Plan {
     share(push_down_matchers::push_down(constant_folding::fold(plan)))
 }
 
-/// As [`rewrite`], and series are selected as it is written.
+/// Runs the passes of [`rewrite`] except matcher pushdown, so that selectors keep the matchers as written.
 pub fn rewrite_keeping_matchers(plan: Plan) -> Plan {
     share(constant_folding::fold(plan))
 }

@@ -4,10 +4,11 @@ use pharos_model::TimestampMs;
 
 use crate::functions::Grid;
 
-/// Most steps of a grid: what a fixed-size list can hold. A sane query has at most 11,000, a subquery some millions.
+/// Maximum number of steps in a grid, which is the capacity of a fixed-size list. A typical query has at most 11,000
+/// steps, and a subquery a few million.
 pub const STEPS_MAX: usize = i32::MAX as usize;
 
-/// The time a selector or subquery looks at, for an evaluation time: `(at or evaluation time) - offset`.
+/// The `offset` and `@` modifiers of a selector or subquery. Its reference time is `(at or evaluation time) - offset`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct TimeShift {
     pub offset_ms: i64,
@@ -15,18 +16,18 @@ pub struct TimeShift {
 }
 
 impl TimeShift {
-    /// The time looked at when evaluating at `ts`.
+    /// Returns the reference time for the evaluation time `ts`.
     pub fn reference(&self, ts: TimestampMs) -> TimestampMs {
         self.at.unwrap_or(ts).saturating_sub(self.offset_ms)
     }
 
-    /// Whether the time looked at is the same for all evaluation times.
+    /// Returns whether the reference time is the same for all evaluation times.
     pub fn is_pinned(&self) -> bool {
         self.at.is_some()
     }
 }
 
-/// `[range:step]` with its offset and `@`.
+/// The `[range:step]` of a subquery, with its offset and `@`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SubqueryWindow {
     pub range_ms: i64,
@@ -35,13 +36,13 @@ pub struct SubqueryWindow {
 }
 
 impl SubqueryWindow {
-    /// The evaluation times of the inner expression that windows of `outer` can see: multiples of the step, the first one
-    /// strictly after the first window's start. `None` when there are more than [`STEPS_MAX`].
+    /// Returns the inner evaluation times that the windows of `outer` cover. They are multiples of the step, starting
+    /// strictly after the first window's start. Returns `None` if there are more than [`STEPS_MAX`].
     pub fn grid(&self, outer: &Grid) -> Option<Grid> {
         let last = outer.at(outer.n.saturating_sub(1));
         let start = self.shift.reference(outer.start_ms).saturating_sub(self.range_ms);
         let end = self.shift.reference(last);
-        // Division truncates towards zero, so before the epoch it may already lie behind the start.
+        // Division truncates toward zero, so before the epoch the result may already be after the start.
         let mut first = self.step_ms * (start / self.step_ms);
         if first <= start {
             first = first.saturating_add(self.step_ms);

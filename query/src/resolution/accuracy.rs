@@ -1,5 +1,5 @@
-//! How the answer of each function from downsampled samples compares with that of all samples. The page `docs/manual/downsampling.md` has
-//! the same table, and tests compare both with what functions do.
+//! The accuracy of each function on downsampled data, compared with raw samples. `docs/manual/downsampling.md` has the
+//! same table, and tests check both against the functions' behavior.
 
 use pharos_promql::Function;
 use pharos_storage::select::Aggregate;
@@ -8,7 +8,8 @@ pub use crate::functions::Accuracy;
 use crate::functions::{RangeFunction, Selection};
 use crate::plan::Read;
 
-/// What a selector or range function has of downsampled samples; `None` where it needs all of them.
+/// Returns the accuracy of a selector or range function on downsampled data and the aggregate that it reads, or `None`
+/// if it needs raw samples.
 pub(crate) fn accuracy_of(read: &Read) -> Option<(Accuracy, Aggregate)> {
     match read {
         Read::Instant { .. } | Read::SampleTime { .. } | Read::FloatTime { .. } | Read::StartTime { .. } => {
@@ -19,7 +20,7 @@ pub(crate) fn accuracy_of(read: &Read) -> Option<(Accuracy, Aggregate)> {
     }
 }
 
-/// The rows of the manual's table: the functions of range vectors, by accuracy and name.
+/// Returns the rows of the manual's table: the range functions, grouped by accuracy and sorted by name.
 pub fn table() -> Vec<(Option<Accuracy>, Vec<&'static str>)> {
     let kinds = [Accuracy::Exact, Accuracy::ExactForWholeWindows, Accuracy::ExactByEnds, Accuracy::Near];
     let of_kind = |kind: Option<Accuracy>| {

@@ -1,4 +1,4 @@
-//! Queries over data files with copies, against the same over all samples.
+//! Tests that compare queries over downsampled data files with the same queries over raw samples.
 
 use std::sync::Arc;
 
@@ -49,19 +49,19 @@ impl HeadLog for DirectLog {
     }
 }
 
-/// A day of samples in one data file with copies, and the hours after it.
+/// A store with a day of samples in one data file that has downsampled files, plus the following hours.
 struct Store {
     engine: Engine,
     catalog: Arc<Catalog>,
     _dir: TempDir,
 }
 
-/// What the buckets up to 1, 2, 4 and 8 gain in a minute at least, and how much more they may.
+/// The minimum gain per minute of the buckets with bounds 1, 2, 4 and 8, and the maximum additional gain.
 const GAINS_MIN: [u32; 4] = [20, 20, 10, 10];
 const GAIN_SPREAD: u32 = 4;
 
-/// Series that change by bounded amounts, so that it is known what a window can have: the same observations as a classic and as a native
-/// histogram, which are reset, a gauge, and a counter that is scraped each 10 s.
+/// Adds series that change by bounded amounts, so that the error of one window is bounded too. They are a classic and a
+/// native histogram with the same observations and with resets, a gauge, and a counter that is scraped every 10 s.
 fn push_bounded(record: &mut AppendRecordBuilder) {
     let labels = |name: &str| LabelSet::from_pairs([("__name__", name), ("job", "y")]);
     let mut random = fastrand::Rng::with_seed(8);
@@ -98,8 +98,8 @@ fn classic_bucket(le: &str) -> LabelSet {
     LabelSet::from_pairs([("__name__", "classic_seconds_bucket"), ("job", "y"), ("le", le)])
 }
 
-/// A minute apart: a counter that is reset and has gaps, a gauge with NaN and staleness markers, a native histogram that is reset, and
-/// floats that become one after the day that has copies.
+/// Fills a partition with samples a minute apart: a counter with resets and gaps, a gauge with NaNs and staleness
+/// markers, a native histogram with resets, and a float series that becomes a histogram after the downsampled day.
 fn fill(partition: &Partition) {
     let limits = AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
     let mut record = AppendRecordBuilder::new(TenantId::anonymous(), limits);
@@ -187,7 +187,7 @@ impl Store {
         self.try_ask(query, steps, resolution).await.unwrap_or_else(|error| panic!("{query}: {error}"))
     }
 
-    /// From the third hour on; `off_ms` later than whole steps.
+    /// Runs a range query that starts `off_ms` after the third hour.
     async fn try_ask(
         &self,
         query: &str,
@@ -204,8 +204,8 @@ impl Store {
         self.engine.range(&TenantId::anonymous(), query, range, options).await
     }
 
-    /// Copies of each resolution answer as all samples do, but for one window at each end of the range. `per_minute` says for a time of
-    /// evaluation by how much a minute there can move each of the [`numbers`].
+    /// Asserts that every resolution gives the raw result, within the error of one window at each end of the range. For
+    /// an evaluation time, `per_minute` returns how much one minute can change each of the [`numbers`].
     async fn assert_near(&self, query: &str, per_minute: impl Fn(TimestampMs) -> Vec<f64>) {
         for steps in [(HOUR_MS, 0), (HOUR_MS, 17 * 60_000)] {
             let all = numbers(&self.ask(query, steps, Resolution::Raw).await.value);
@@ -226,7 +226,7 @@ impl Store {
     }
 }
 
-/// The bits of all floats, and the histograms.
+/// Returns the exact representation of a result: the bits of its floats, and its histograms.
 fn bits(value: &Value) -> Vec<String> {
     let Value::Matrix(series) = value else { panic!("{value:?}") };
     let of_series = |series: &Series| {
@@ -237,7 +237,7 @@ fn bits(value: &Value) -> Vec<String> {
     series.iter().map(of_series).collect()
 }
 
-/// Of the only series at each time: its value, or the count, the sum and the buckets of its histogram.
+/// Returns the numbers of the only series at each time: its value, or the count, sum and buckets of its histogram.
 fn numbers(value: &Value) -> Vec<(TimestampMs, Vec<f64>)> {
     let Value::Matrix(series) = value else { panic!("{value:?}") };
     let [Series { samples, histograms, .. }] = &series[..] else { panic!("{series:?}") };
@@ -280,7 +280,7 @@ async fn what_is_exact_is_so_to_the_last_bit_and_reads_copies() {
             assert_eq!(bits(&found.value), bits(&all.value), "{query} at {steps:?}");
             assert_eq!((&found.warnings, &found.infos), (&all.warnings, &all.infos), "{query} at {steps:?}");
             assert_eq!(all.stats.resolution_ms, 0);
-            // Counts of histograms are those of all samples.
+            // Histograms are counted from raw samples.
             if !query.starts_with("count_over_time({job") {
                 assert_eq!(
                     found.stats.resolution_ms,
@@ -304,10 +304,10 @@ async fn the_rate_of_a_counter_is_exact_from_copies_where_its_range_is_a_scrape_
         ("max_over_time(rate(requests_total[5m])[2h:5m])", 300_000),
         ("rate(requests_total[1h61s])", 0),
         ("rate(requests_total[1m])", 0),
-        // Copies lack what these need.
+        // The downsampled files lack the data that these queries need.
         ("rate(temperature[1h])", 0),
         ("rate(latency[1h])", 0),
-        // A window has two samples in its last 15 s.
+        // Each window has two samples in its last 15 s.
         ("rate(frequent_total[1h])", HOUR_MS),
         ("rate(frequent_total[1h13s])", HOUR_MS),
         ("rate(frequent_total[1h13s1ms])", 0),
@@ -362,8 +362,9 @@ async fn what_is_near_reads_copies_on_request_and_differs_by_the_windows_at_its_
 
 #[tokio::test]
 async fn quantiles_of_classic_and_native_histograms_differ_by_the_windows_at_the_ends() {
-    // By the bounds of the gains, the quantile of any minute is between 4.8 and 6.2. A minute moves that of a range by its share of
-    // the observations, which is less than 1.4 times its share of the time that has samples.
+    // Given the bounds on the gains, the quantile of any minute is between 4.8 and 6.2. A minute shifts the quantile of
+    // a range in proportion to its share of the observations, which is less than 1.4 times its share of the sampled
+    // time.
     let per_minute = |ts: TimestampMs| vec![(6.2 - 4.8) * 1.4 / ((ts - BEGAN_MS).min(10 * HOUR_MS) / 60_000) as f64];
     let store = Store::new().await;
     store.assert_near("histogram_quantile(0.9, rate(classic_seconds_bucket[10h]))", per_minute).await;
@@ -400,7 +401,7 @@ async fn by_step_an_explanation_of_short_steps_reads_all_samples_as_the_query_do
     let store = Store::new().await;
     let start_ms = BEGAN_MS + 20 * HOUR_MS;
     let range = QueryRange { start_ms, end_ms: start_ms + HOUR_MS, step: std::time::Duration::from_secs(60) };
-    // The steps of the subquery alone would be long enough for copies.
+    // The subquery's own steps would be long enough for downsampled data.
     let text = "max_over_time(rate(requests_total[5h2m])[6h:2h])";
     let request = ExplainRequest { text, times: ExplainTimes::Range(range), analyze: true };
     let explain = async |resolution| {
@@ -425,7 +426,7 @@ async fn by_step_a_step_has_two_samples_and_a_range_five_and_the_rest_is_exact()
     ] {
         assert_eq!(store.ask(query, steps, Resolution::Step).await.stats.resolution_ms, resolution_ms, "{query}");
     }
-    // The counter has a gap of hours, in which a longer lookback would find it.
+    // The counter has a gap of several hours, in which a longer lookback would still find it.
     for query in ["requests_total", "max_over_time(requests_total[5h])"] {
         let query = format!("{query} unless on (job) rate(requests_total[5h]) < 0");
         let ask = async |resolution| store.ask(&query, (2 * HOUR_MS, 600_000), resolution).await;
@@ -476,7 +477,7 @@ fn a_resolution_is_named_as_in_thanos_too() {
     assert_eq!("fine".parse::<Resolution>(), Err(UnknownResolution));
 }
 
-/// The page has a row for each accuracy, which names all functions of it.
+/// Checks that the manual has a row for each accuracy that lists all of its functions.
 #[test]
 fn the_manual_has_the_table() {
     let page = include_str!("../../../docs/manual/downsampling.md");

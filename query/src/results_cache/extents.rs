@@ -1,4 +1,5 @@
-//! Stretches of steps with their answers: which are missing, what is left after a change, how they become one answer.
+//! Extents, which are runs of consecutive steps with their results. This module finds missing steps, removes
+//! invalidated ones, and joins extents into one result.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use pharos_model::{TimeRange, TimestampMs};
 use crate::functions::Grid;
 use crate::value::Series;
 
-/// Steps of one step width and phase, one after the other: from the first to the last, both in.
+/// Consecutive steps with the same width and phase, from the first to the last inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Steps {
     pub first_ms: TimestampMs,
@@ -15,7 +16,7 @@ pub struct Steps {
     pub step_ms: i64,
 }
 
-/// The answer at some steps: series in the order of their labels, each with at least one sample. Cheap to clone.
+/// The result at some steps. The series are sorted by labels, and each has at least one sample. Cheap to clone.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Extent {
     pub steps: Steps,
@@ -23,7 +24,7 @@ pub struct Extent {
 }
 
 impl Steps {
-    /// The steps of a grid; `None` when it has none.
+    /// Returns the steps of a grid, or `None` if it has none.
     pub fn of(grid: &Grid) -> Option<Self> {
         let last = grid.n.checked_sub(1)?;
         Some(Self { first_ms: grid.start_ms, last_ms: grid.at(last), step_ms: grid.step_ms })
@@ -34,7 +35,7 @@ impl Steps {
         Grid { start_ms: self.first_ms, step_ms: self.step_ms, n: gaps as usize + 1 }
     }
 
-    /// Those at or before a time.
+    /// Returns the steps at or before `until_ms`.
     pub fn until(self, until_ms: TimestampMs) -> Option<Self> {
         if until_ms < self.first_ms {
             return None;
@@ -44,7 +45,7 @@ impl Steps {
         Some(Self { last_ms, ..self })
     }
 
-    /// Those at or after a time.
+    /// Returns the steps at or after `from_ms`.
     pub fn from(self, from_ms: TimestampMs) -> Option<Self> {
         if from_ms > self.last_ms {
             return None;
@@ -59,13 +60,13 @@ impl Steps {
         self.from(other.first_ms)?.until(other.last_ms)
     }
 
-    /// Whether `next` goes on where these end.
+    /// Returns whether `next` starts right after these steps.
     fn is_before(self, next: Self) -> bool {
         self.last_ms + self.step_ms == next.first_ms
     }
 }
 
-/// The steps asked for that no extent has. Extents are apart and ascending.
+/// Returns the requested steps that no extent covers. The extents must be disjoint and ascending.
 pub fn missing(extents: &[Extent], asked: Steps) -> Vec<Steps> {
     let mut missing = Vec::new();
     let mut rest = Some(asked);
@@ -81,7 +82,7 @@ pub fn missing(extents: &[Extent], asked: Steps) -> Vec<Steps> {
     missing
 }
 
-/// The extents without the steps in a range of time.
+/// Returns the extents with the steps in a time range removed.
 pub fn without(extents: Vec<Extent>, gone: TimeRange) -> Vec<Extent> {
     let mut kept = Vec::with_capacity(extents.len());
     for extent in extents {
@@ -96,26 +97,26 @@ pub fn without(extents: Vec<Extent>, gone: TimeRange) -> Vec<Extent> {
     kept
 }
 
-/// The part of each extent that is among the steps.
+/// Returns the part of each extent that lies within `steps`.
 pub fn within(extents: &[Extent], steps: Steps) -> Vec<Extent> {
     extents.iter().filter_map(|extent| Some(cut(extent, extent.steps.within(steps)?))).collect()
 }
 
-/// The extents without the steps outside of a range of time.
+/// Returns the extents with the steps outside a time range removed.
 pub fn within_range(extents: Vec<Extent>, range: TimeRange) -> Vec<Extent> {
     let before = range.start_ms.checked_sub(1).map(|end_ms| TimeRange::new(TimestampMs::MIN, end_ms));
     let after = range.end_ms.checked_add(1).map(|start_ms| TimeRange::new(start_ms, TimestampMs::MAX));
     before.into_iter().chain(after).fold(extents, without)
 }
 
-/// The answer that extents are together, which go on from each other or are none.
+/// Joins extents into one result. The extents must be contiguous, and there may be none.
 pub fn answer(extents: Vec<Extent>) -> Vec<Series> {
     let mut joined = joined(extents, Vec::new());
     debug_assert!(joined.len() <= 1, "an answer has no holes");
     joined.pop().map_or_else(Vec::new, |extent| Arc::unwrap_or_clone(extent.series))
 }
 
-/// A part of an extent.
+/// Returns the part of an extent at the given steps.
 pub fn cut(extent: &Extent, steps: Steps) -> Extent {
     if steps == extent.steps {
         return extent.clone();
@@ -134,7 +135,8 @@ pub fn cut(extent: &Extent, steps: Steps) -> Extent {
     Extent { steps, series: Arc::new(extent.series.iter().filter_map(cut_one).collect()) }
 }
 
-/// One list of extents, apart and ascending, of two that have no step in common: those that go on from each other become one.
+/// Merges two lists of extents that have no step in common into one disjoint, ascending list. Adjacent extents are
+/// joined.
 pub fn joined(mut extents: Vec<Extent>, more: Vec<Extent>) -> Vec<Extent> {
     extents.extend(more);
     extents.sort_by_key(|extent| extent.steps.first_ms);
@@ -152,7 +154,7 @@ pub fn joined(mut extents: Vec<Extent>, more: Vec<Extent>) -> Vec<Extent> {
     joined
 }
 
-/// The series of two answers, the second later than the first.
+/// Concatenates the series of two results, where the second is later than the first.
 fn chained(first: Vec<Series>, second: Vec<Series>) -> Vec<Series> {
     let mut out = Vec::with_capacity(first.len().max(second.len()));
     let mut second = second.into_iter().peekable();
@@ -161,7 +163,7 @@ fn chained(first: Vec<Series>, second: Vec<Series>) -> Vec<Series> {
             out.push(other);
         }
         if let Some(later) = second.next_if(|other| other.labels == series.labels) {
-            // What is kept takes no more room than it needs.
+            // Reserve the exact size, so that cached series have no spare capacity.
             series.samples.reserve_exact(later.samples.len());
             series.samples.extend(later.samples);
             series.histograms.reserve_exact(later.histograms.len());
@@ -183,7 +185,7 @@ mod tests {
         Steps { first_ms, last_ms, step_ms: 10 }
     }
 
-    /// A series for each letter, which is present at the times given.
+    /// Returns an extent with one series per name, each present at the given times.
     fn extent(first_ms: i64, last_ms: i64, series: &[(&str, &[i64])]) -> Extent {
         let series = series.iter().map(|(name, times)| Series {
             labels: LabelSet::from_pairs([("s", name)]),
@@ -193,7 +195,7 @@ mod tests {
         Extent { steps: steps(first_ms, last_ms), series: Arc::new(series.collect()) }
     }
 
-    /// All steps of the extents, with a series that is present at each.
+    /// Returns extents with one series that is present at every step.
     fn full(stretches: &[(i64, i64)]) -> Vec<Extent> {
         let times = |first: i64, last: i64| (first..=last).step_by(10).collect::<Vec<_>>();
         stretches.iter().map(|(first, last)| extent(*first, *last, &[("a", &times(*first, *last))])).collect()
@@ -247,7 +249,7 @@ mod tests {
             ((i64::MIN, i64::MAX), &[]),
         ] {
             let left = without(full(&[(100, 200), (220, 250)]), TimeRange::new(gone.0, gone.1));
-            // Between two steps there is nothing to lose, but the stretch may fall in two.
+            // A range between two steps removes nothing, but it may split the extent in two.
             let left = joined(left, Vec::new());
             let want: Vec<(i64, i64)> = want.to_vec();
             let got = stretches(&left);
@@ -270,7 +272,7 @@ mod tests {
                 extent(60, 60, &[("a", &[60])]),
             ]
         );
-        // A series that has no sample in a part is not in it.
+        // A series without samples in a part is omitted from that part.
         assert_eq!(cut(&joined[0], steps(20, 30)), extent(20, 30, &[("a", &[30]), ("c", &[20]), ("d", &[30])]));
         assert_eq!(
             within(&joined, steps(40, 70)),

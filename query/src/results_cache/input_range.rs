@@ -1,4 +1,4 @@
-//! Whether the answer at a step follows from the step alone, and from which samples.
+//! Analysis of whether the result at a step depends only on that step, and on which samples.
 
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 use pharos_promql::ast::{AtModifier, ExprKind};
@@ -9,17 +9,18 @@ use crate::exec::request_of;
 use crate::functions::Grid;
 use crate::plan::{Op, Param, Plan};
 
-/// The samples that the answer at a step depends on.
+/// The time ranges of the samples that the result at a step depends on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InputRange {
-    /// Around each step: times less that of the step.
+    /// The range relative to the step's time.
     pub around: Option<TimeRange>,
-    /// The same for all steps.
+    /// The absolute range that is the same for all steps.
     pub pinned: Option<TimeRange>,
 }
 
 impl InputRange {
-    /// The last time at which a step only depends on samples at or before `until_ms`. `None` when no step does.
+    /// Returns the latest time at which a step depends only on samples at or before `until_ms`, or `None` if no step
+    /// does.
     pub fn stable_until(&self, until_ms: TimestampMs) -> Option<TimestampMs> {
         if self.pinned.is_some_and(|pinned| pinned.end_ms > until_ms) {
             return None;
@@ -27,7 +28,7 @@ impl InputRange {
         Some(self.around.map_or(TimestampMs::MAX, |around| until_ms.saturating_sub(around.end_ms)))
     }
 
-    /// The steps that depend on samples in a range.
+    /// Returns the time range of the steps that depend on samples in the given range.
     pub fn steps_of(&self, samples: TimeRange) -> Option<TimeRange> {
         if self.pinned.is_some_and(|pinned| pinned.overlaps(samples)) {
             return Some(TimeRange::ALL);
@@ -46,8 +47,8 @@ impl InputRange {
     }
 }
 
-/// Whether an expression names nothing but its own step: neither the beginning nor the end of the query, nor how long it is. (The
-/// width of a step is the same for all that are kept together.)
+/// Returns whether an expression is independent of the query's start, end and length. It may depend on the step width,
+/// which is part of the cache key.
 pub fn is_of_each_step(expr: &Expr) -> bool {
     let mut of_each_step = true;
     expr.walk(&mut |expr| {
@@ -89,13 +90,13 @@ fn names_range(duration: &DurationValue) -> bool {
     }
 }
 
-/// The samples that a step of a plan depends on; `None` when it depends on more than samples around it, on the other steps that are
+/// Returns the samples that a step of a plan depends on, or `None` if the step also depends on the other steps that are
 /// evaluated with it.
 pub fn reach_of(plan: &Plan) -> Option<InputRange> {
     let inputs = || plan.inputs.iter().try_fold(InputRange::default(), |all, input| Some(all.and(reach_of(input)?)));
     match &plan.op {
         Op::Scan(scan) => {
-            // Evaluated at zero, a selector asks for times that are counted from the step.
+            // Evaluating the selector at time zero gives its range relative to the step.
             let asked = request_of(scan, &Grid::instant(0), &TenantId::anonymous()).range;
             let own = match scan.selector.shift.is_pinned() {
                 true => InputRange { pinned: Some(asked), around: None },
@@ -119,11 +120,11 @@ pub fn reach_of(plan: &Plan) -> Option<InputRange> {
             let own = own.and(InputRange { pinned: inner.pinned, around: None });
             scalars.iter().try_fold(own, |all, scalar| Some(all.and(reach_of(scalar)?)))
         }
-        // Looks at all rows whatever their steps.
+        // These operators compare all rows, regardless of their steps.
         Op::Merge { strict: true } | Op::Info(_) => None,
-        // Not made of steps, or of steps that are not known any more.
+        // These operators have no steps, or have values for steps that are no longer known.
         Op::Raw { .. } | Op::Values(_) => None,
-        // Whether any row is picked, and whether that is an error, is decided from the values at all steps.
+        // Whether any row is selected, and whether `k` is an error, depends on its values at all steps.
         Op::AggregateK { k: Param::Input(_), .. } => None,
         Op::Constant(_)
         | Op::Time
@@ -187,7 +188,7 @@ mod tests {
 
     #[test]
     fn the_reach_of_a_step_is_all_that_its_selectors_read() {
-        // The oldest sample of a window, and of a lookback, is a millisecond inside.
+        // Windows and lookbacks are left-open, so they start a millisecond later.
         let inside = |start: i64, end: i64| Some(TimeRange::new(start * 1000 + 1, end * 1000));
         for (text, want, pinned) in [
             ("x", inside(-300, 0), None),

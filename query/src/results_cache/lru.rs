@@ -1,4 +1,4 @@
-//! The extents that are kept, with a limit of their bytes. What was used longest ago goes first.
+//! The store for cached extents, with a size limit in bytes and least-recently-used eviction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,38 +10,39 @@ use super::extents::{Extent, Steps};
 use crate::distributed::DataVersion;
 use crate::value::{HistogramSample, Series};
 
-/// One entry takes at most this part of all room.
+/// One entry may use at most the cache size divided by this number.
 const ENTRY_SHARE: usize = 2;
 
-/// All that an answer depends on besides data and time. What else an engine can be told stays the same as long as it lives.
+/// The cache key, which holds everything that a result depends on besides data and time. All other engine settings are
+/// fixed for the engine's lifetime.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Key {
     pub tenant: TenantId,
-    /// In the one form in which it is printed.
+    /// The expression in its canonical printed form.
     pub expr: String,
     pub step_ms: i64,
-    /// Where steps lie: a time of one, modulo their width.
+    /// The alignment of the steps: the time of any step modulo the step width.
     pub phase_ms: i64,
     pub lookback_ms: i64,
     pub subquery_step_ms: i64,
 }
 
-/// The stretches of one query.
+/// The cached extents of one query.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// The state of the samples that they are right for.
+    /// The data version that the extents are valid for.
     pub basis: DataVersion,
-    /// Apart and ascending.
+    /// The extents, disjoint and ascending.
     pub extents: Vec<Extent>,
 }
 
-/// Entries by their keys.
+/// An LRU map of cache entries.
 #[derive(Debug)]
 pub struct ExtentLru {
     bytes_max: usize,
     bytes: usize,
     entries: HashMap<Key, Slot>,
-    /// Keys by when they were used last.
+    /// The keys, ordered by last use.
     by_use: BTreeMap<u64, Key>,
     uses: u64,
 }
@@ -71,7 +72,7 @@ impl ExtentLru {
         Some(Arc::clone(&slot.entry))
     }
 
-    /// Replaces an entry. Returns how many others had to go.
+    /// Inserts or replaces an entry. Returns the number of other entries that were evicted.
     pub fn insert(&mut self, key: Key, entry: Entry) -> usize {
         self.remove(&key);
         let bytes = entry_bytes(&key, &entry);
@@ -86,7 +87,8 @@ impl ExtentLru {
         evicted
     }
 
-    /// Lets go what was used longest ago until so many bytes are free, or nothing is left. Returns how many entries went.
+    /// Evicts the least recently used entries until `bytes` are freed or the cache is empty. Returns the number of
+    /// evicted entries.
     pub fn evict(&mut self, bytes: usize) -> usize {
         let (until, mut evicted) = (self.bytes.saturating_sub(bytes), 0);
         while self.bytes > until
@@ -108,12 +110,12 @@ impl ExtentLru {
 }
 
 fn entry_bytes(key: &Key, entry: &Entry) -> usize {
-    // The key is there twice, by itself and by its use.
+    // The key is stored twice, in `entries` and in `by_use`.
     let of_key = 2 * (size_of::<Key>() + key.expr.len() + key.tenant.as_str().len()) + size_of::<Slot>();
     of_key + entry.basis.memory_bytes() + entry.extents.iter().map(extent_bytes).sum::<usize>()
 }
 
-/// Bytes of an extent with its series.
+/// Returns the size in bytes of an extent, including its series.
 pub fn extent_bytes(extent: &Extent) -> usize {
     size_of::<Extent>()
         + extent.series.capacity() * size_of::<Series>()
@@ -128,8 +130,8 @@ fn series_bytes(series: &Series) -> usize {
         + histograms
 }
 
-/// The steps that are kept beside those that a query asked for: as much again before and after them, so that a window that moves
-/// finds what it left, and no entry grows for ever.
+/// Returns the time range of the steps that stay cached after a query: the query's own range, extended by its length on
+/// both sides. A moving window thus finds the steps that it left, and no entry grows without bound.
 pub fn bookkeeping_bytes(asked: Steps) -> TimeRange {
     let width_ms = asked.last_ms.saturating_sub(asked.first_ms);
     TimeRange::new(asked.first_ms.saturating_sub(width_ms), asked.last_ms.saturating_add(width_ms))
@@ -167,7 +169,7 @@ mod tests {
         assert_eq!(kept.insert(key("d"), entry(100)), 1);
         assert_eq!(["a", "b", "c", "d"].map(|expr| kept.get(&key(expr)).is_some()), [true, false, true, true]);
         assert_eq!(kept.bytes(), 3 * one);
-        // In its own place it needs no other's.
+        // Replacing an entry with one of the same size evicts nothing.
         assert_eq!(kept.insert(key("c"), entry(100)), 0);
         assert_eq!((kept.bytes(), kept.by_use.len()), (3 * one, 3));
     }

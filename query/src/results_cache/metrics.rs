@@ -1,17 +1,17 @@
-//! What the results cache says about itself.
+//! Metrics of the results cache.
 
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts};
 
-/// What the cache did for a range query.
+/// The cache outcome of a range query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Nothing had to be computed.
+    /// All steps were cached.
     Hit,
     Partial,
     Miss,
-    /// Not asked: the caller wanted it so, or the query is not one that can be kept.
+    /// The cache was not used, because the caller disabled it or the query is not cacheable.
     Bypass,
 }
 
@@ -26,7 +26,7 @@ impl Outcome {
     }
 }
 
-/// The cache's metrics; a [`Collector`].
+/// The cache's metrics, as a [`Collector`].
 #[derive(Clone, Debug)]
 pub struct Metrics {
     requests: IntCounterVec,

@@ -1,4 +1,4 @@
-//! Whether a result is the expected one.
+//! Comparison of query results with a script's expectations.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use pharos_promql::series::SequenceValue;
 
 use crate::value::{Point, Series, Value, VectorElement};
 
-/// Relative difference of floats that count as equal.
+/// Relative difference below which floats count as equal.
 const EPSILON: f64 = 1e-6;
 
-/// What was expected and what came instead.
+/// The expected and the actual result.
 #[derive(Debug)]
 pub(super) struct Difference {
     pub expected: String,
@@ -82,7 +82,7 @@ pub(super) fn vector(expected: &[ExpectedSeries], elements: &[VectorElement], or
                 format!("it at place {index}"),
             ));
         }
-        // Without a value it is 0, as upstream's runner has it.
+        // A missing value means 0, as in Prometheus' runner.
         let value = series.values.first().unwrap_or(&SequenceValue::Float(0.0));
         if !is_expected(value, &element.point) {
             return Err(Difference::new(format!("{} {}", series.labels, show_expected(value)), got()));
@@ -120,7 +120,7 @@ fn matrix(expected: &[ExpectedSeries], got: &[Series], start_ms: TimestampMs, st
     all_found(expected, |labels| got.iter().any(|series| series.labels == *labels))
 }
 
-/// The samples of both kinds by time.
+/// Returns the floats and histograms of a series in time order.
 fn points_of(series: &Series) -> Vec<(TimestampMs, Point)> {
     let floats = series.samples.iter().map(|sample| (sample.ts, Point::Float(sample.value)));
     let histograms =
@@ -130,7 +130,8 @@ fn points_of(series: &Series) -> Vec<(TimestampMs, Point)> {
     points
 }
 
-/// Floats within [`EPSILON`]; histograms too, and with the same hint if one was written down.
+/// Returns whether a point equals the expected value within [`EPSILON`]. A histogram must also have the expected reset
+/// hint, if the script gives one.
 fn is_expected(expected: &SequenceValue, got: &Point) -> bool {
     match (expected, got) {
         (SequenceValue::Float(expected), Point::Float(got)) => almost_equal(*expected, *got),
@@ -192,7 +193,8 @@ pub(super) fn annotations(kind: &str, expected: &Annotations, got: &[String]) ->
     }
 }
 
-/// Equal within [`EPSILON`]; NaNs are equal, but the staleness marker only to itself.
+/// Returns whether two floats are equal within [`EPSILON`]. NaNs are equal to each other, but the staleness marker
+/// equals only itself.
 fn almost_equal(a: f64, b: f64) -> bool {
     if is_stale(a) || is_stale(b) {
         return is_stale(a) && is_stale(b);

@@ -1,4 +1,4 @@
-//! Samples of a script into memory.
+//! Loading of a script's samples into memory.
 
 use hashbrown::HashMap;
 use pharos_model::histogram::classic::{ClassicError, ClassicHistogram, ClassicPart};
@@ -11,8 +11,8 @@ use pharos_promql::series::SequenceValue;
 use crate::testing::{MemorySample, MemorySource};
 use crate::value::Point;
 
-/// Adds the samples of a load; the first value is at the epoch. Fails when classic series that are to be loaded as native
-/// histograms make none.
+/// Adds the samples of a `load` command, with the first value at the epoch. Fails if classic series that are to be
+/// loaded as native histograms do not form a valid histogram.
 pub(super) fn load(load: &Load, source: &MemorySource) -> Result<(), ClassicError> {
     for series in &load.series {
         source.append_points(&series.labels, samples(load, series));
@@ -36,10 +36,10 @@ fn samples<'a>(load: &'a Load, series: &'a LoadedSeries) -> impl Iterator<Item =
     })
 }
 
-/// Series of native histograms with custom buckets, under way.
+/// The classic histograms being collected for conversion to native histograms with custom buckets.
 type Native = HashMap<LabelSet, std::collections::BTreeMap<TimestampMs, ClassicHistogram>>;
 
-/// Adds the native histograms that the classic series of a load stand for.
+/// Adds the native histograms that correspond to the classic series of a `load` command.
 fn load_native(load: &Load, source: &MemorySource) -> Result<(), ClassicError> {
     let mut native = Native::new();
     for series in &load.series {
@@ -67,7 +67,7 @@ fn collect(load: &Load, series: &LoadedSeries, native: &mut Native) {
     for sample in samples(load, series) {
         let Point::Float(value) = sample.point else { continue };
         let classic = by_time.entry(sample.ts).or_default();
-        // The first error stays in the histogram, and is returned with it.
+        // The histogram remembers the first error and returns it on conversion.
         let _ = match (part, bound) {
             (ClassicPart::Bucket, bound) => classic.set_bucket(bound.expect("looked at above"), value),
             (ClassicPart::Sum, _) => classic.set_sum(value),

@@ -1,4 +1,4 @@
-//! Runs one evaluation in all the ways it has.
+//! Execution of one evaluation in all of its variants.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,9 +20,9 @@ use crate::testing::Cluster;
 use crate::testing::MemorySource;
 use crate::value::{Point, QueryOutcome, Series, Value, VectorElement};
 
-/// Partitions that the series of a script are spread over.
+/// Number of partitions that the series of a script are spread over.
 const PARTITIONS: usize = 3;
-/// Half the range around an instant, and its step.
+/// The step, and half the length, of the range query that is run around an instant.
 const AROUND_MS: i64 = 60_000;
 
 /// An engine over the samples that the script has loaded so far.
@@ -38,7 +38,7 @@ impl Runner {
         Ok(Self { source, engine })
     }
 
-    /// A runner whose series are read through another source over its own.
+    /// Creates a runner that reads its series through a wrapper around its in-memory source.
     #[cfg(test)]
     pub(super) fn over(
         options: EngineOptions,
@@ -49,7 +49,7 @@ impl Runner {
         Ok(Self { source: memory, engine })
     }
 
-    /// A runner whose series are with workers.
+    /// Creates a runner whose series are read by workers.
     #[cfg(test)]
     pub(super) fn over_workers(
         options: EngineOptions,
@@ -61,7 +61,7 @@ impl Runner {
         Ok((Self { source, engine: cluster.engine(options, clock)? }, cluster))
     }
 
-    /// Clears or loads samples, or hands out the evaluation that a command is.
+    /// Executes a `clear` or `load` command, or returns the evaluation of an `eval` command.
     pub(super) fn prepare<'a>(&self, command: &'a Command) -> Result<Option<&'a Eval>, RunError> {
         match &command.kind {
             CommandKind::Clear => self.source.clear(),
@@ -107,7 +107,7 @@ impl Runner {
         self.engine.query(&TenantId::anonymous(), expression, times, QueryOptions::default()).await
     }
 
-    /// Runs at an instant, and as the middle of a range where that means the same.
+    /// Runs an instant query and, where that is equivalent, a range query with the instant as its middle step.
     async fn instant(&self, eval: &Eval, expression: Expression<'_>, at: TimestampMs) -> Result<(), Difference> {
         let outcome = self.query(expression, Times::instant(at)).await;
         let Some(value) = check(eval, outcome)? else { return Ok(()) };
@@ -135,7 +135,7 @@ fn times(start_ms: TimestampMs, end_ms: TimestampMs, step_ms: i64) -> Times {
     Times::range(QueryRange { start_ms, end_ms, step: Duration::from_millis(step_ms.max(1) as u64) })
 }
 
-/// Checks errors, annotations and value. Returns the value, if there is to be one.
+/// Checks the error, annotations and value of an evaluation. Returns the value unless an error was expected.
 fn check(eval: &Eval, outcome: Result<QueryOutcome, QueryError>) -> Result<Option<Value>, Difference> {
     match (outcome, &eval.fail) {
         (Err(error), Some(expected)) if expected.matches(&error.to_string()) => Ok(None),
@@ -151,7 +151,7 @@ fn check(eval: &Eval, outcome: Result<QueryOutcome, QueryError>) -> Result<Optio
     }
 }
 
-/// The elements of a matrix at one time.
+/// Returns the elements of a matrix at one time.
 fn middle(value: &Value, at: TimestampMs) -> Vec<VectorElement> {
     let Value::Matrix(series) = value else { return Vec::new() };
     let float =

@@ -22,7 +22,7 @@ fn run_file_on(runner: &Runner, path: &Path) -> Report {
     report
 }
 
-/// Evaluations in the scripts of Prometheus 3.14 that 3.16 answers otherwise, by their lines.
+/// The evaluations in the scripts of Prometheus 3.14 whose results differ in 3.16, by file and line.
 const OUTDATED: &[(&str, usize)] = &[
     ("fill-modifier.test", 185),
     ("fill-modifier.test", 191),
@@ -40,12 +40,13 @@ fn wait_for<T>(future: impl Future<Output = T>) -> T {
     runtime.unwrap().block_on(future)
 }
 
-/// Names the folder of the scripts of Prometheus 3.14.
+/// Environment variable that names the directory with the scripts of Prometheus 3.14.
 const UPSTREAM: &str = "PHAROS_PROMQLTEST";
-/// Names that of 3.16, whose answers are the ones to give.
+/// Environment variable that names the directory with the scripts of Prometheus 3.16, whose results take precedence.
 const NEWER_UPSTREAM: &str = "PHAROS_PROMQLTEST_3_16";
 
-/// A folder of upstream's scripts; without one a test that needs them says so and does nothing.
+/// Returns the directory of upstream scripts that a variable names. If it is unset, the test prints a notice and is
+/// skipped.
 fn folder_of(variable: &str) -> Option<PathBuf> {
     let folder = std::env::var_os(variable);
     if folder.is_none() {
@@ -58,7 +59,7 @@ fn upstream_folder() -> Option<PathBuf> {
     folder_of(UPSTREAM)
 }
 
-/// The scripts of a folder, by name.
+/// Returns the scripts in a directory, sorted by name.
 fn scripts(folder: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let mut scripts: Vec<_> = entries.filter(|path| path.extension().is_some_and(|end| end == "test")).collect();
@@ -111,8 +112,9 @@ fn own_scripts_pass_over_workers_that_die_and_that_do_not() {
     }
 }
 
-/// Of real heads and data files, with borders in the middle of most series. What was sealed says nothing of the sample before, as a chunk of
-/// Prometheus does not: so a hint may be missing there, and nothing else.
+/// Runs the scripts on real heads and data files, with the boundary between them in the middle of most series. Like a
+/// Prometheus chunk, a sealed block has no information about the preceding sample, so a reset hint may be missing
+/// there. Nothing else may differ.
 #[test]
 fn scripts_pass_on_a_store_too() {
     let own = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
@@ -127,7 +129,7 @@ fn scripts_pass_on_a_store_too() {
     println!("{total} evaluations");
 }
 
-/// Whether all that differs is a hint, or the warning that two hints contradict each other.
+/// Returns whether the only difference is a reset hint, or the warning about conflicting hints.
 fn lacks_a_hint(failure: &Failure) -> bool {
     let without = |text: &str| text.replace("/NotCounterReset", "").replace("/Unknown", "");
     let warned = failure.expected.contains("conflicting counter resets during histogram aggregation");
@@ -155,7 +157,7 @@ fn print(name: &str, report: &Report) {
     }
 }
 
-/// Runs upstream's scripts, and says how many evaluations there were.
+/// Runs the upstream scripts and returns the number of evaluations.
 fn upstream_scripts_pass_on(mut run: impl FnMut(&Path) -> Report) -> usize {
     let Some(folder) = upstream_folder() else { return 0 };
     let (mut passed, mut total) = (0, 0);
@@ -168,7 +170,7 @@ fn upstream_scripts_pass_on(mut run: impl FnMut(&Path) -> Report) -> usize {
     total
 }
 
-/// A script that is written for a feature flag that has no effect here.
+/// A script for a feature flag that has no effect in Pharos.
 const OF_UNQUOTED_NAMES: &str = "unquoted_utf8_names.test";
 
 #[test]
@@ -188,8 +190,8 @@ fn upstream_scripts_pass() {
     upstream_scripts_pass_on(|path| run_file(path, engine_options()));
 }
 
-/// Of the places of boundaries in time and of deaths: another in each run, printed when a script fails. `PHAROS_SCRIPT_SEED`
-/// takes one again.
+/// Returns the seed for the time boundaries and worker failures. It differs in each run and is printed if a script
+/// fails. Set `PHAROS_SCRIPT_SEED` to reproduce a run.
 fn new_seed() -> u64 {
     let again = std::env::var("PHAROS_SCRIPT_SEED").ok().map(|seed| seed.parse().expect("a number"));
     let seed = again.unwrap_or_else(|| fastrand::u64(..1 << 32));

@@ -1,12 +1,12 @@
-//! Other ways to run an instant evaluation that must give the same answer: with `@` on every selector at other
-//! evaluation times, and as the middle step of a range.
+//! Variants of an instant evaluation that must give the same result: with `@` on every selector at other evaluation
+//! times, and as the middle step of a range query.
 
 use pharos_model::TimestampMs;
 use pharos_promql::ast::AtModifier;
 use pharos_promql::{Expr, ExprKind, FunctionId};
 
-/// The expression with `@ at` on each selector and subquery that has none, selectors inside of subqueries left alone, and
-/// the times to evaluate it at. `None` when a function in it depends on the evaluation time itself.
+/// Returns the expression with `@ at` added to each selector and subquery that has no `@`, and the times to evaluate it
+/// at. Selectors inside subqueries are unchanged. Returns `None` if a function depends on the evaluation time itself.
 pub(super) fn pinned(expr: &Expr, at: TimestampMs) -> Option<(Expr, Vec<TimestampMs>)> {
     let mut pinned = expr.clone();
     if !pin(&mut pinned, at) {
@@ -16,15 +16,15 @@ pub(super) fn pinned(expr: &Expr, at: TimestampMs) -> Option<(Expr, Vec<Timestam
     Some((pinned, times))
 }
 
-/// Whether the expression means the same when evaluated over a range around its time.
+/// Returns whether the expression has the same meaning when evaluated over a range around its time.
 pub(super) fn means_the_same_over_a_range(text: &str) -> bool {
     !["start()", "end()", "range()", "step()"].iter().any(|call| text.contains(call))
 }
 
-/// Pins the selectors below a node; false when a function depends on the evaluation time.
+/// Pins the selectors below a node. Returns false if a function depends on the evaluation time.
 fn pin(expr: &mut Expr, at: TimestampMs) -> bool {
     if let ExprKind::Subquery(subquery) = &mut expr.kind {
-        // What is inside is evaluated at the subquery's own times.
+        // The inner expression is evaluated at the subquery's own times, so it needs no pinning.
         subquery.at.get_or_insert(AtModifier::Timestamp(at));
         return true;
     }
@@ -36,7 +36,7 @@ fn pin(expr: &mut Expr, at: TimestampMs) -> bool {
     !depends && expr.children_mut().into_iter().all(|child| pin(child, at))
 }
 
-/// Functions whose result may differ with the evaluation time though their arguments do not.
+/// Returns whether a function's result can change with the evaluation time even if its arguments do not.
 fn depends_on_time(id: FunctionId) -> bool {
     use FunctionId as F;
     matches!(

@@ -1,4 +1,4 @@
-//! From logical to physical: which operators run in each partition, and where partitions meet.
+//! Physical planning, which decides which operators run per partition and where partitions are combined.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::exec::operator_exec::{Operator, OperatorExec, Stage};
 use crate::placement::WorkerPartitions;
 use crate::plan::Op;
 
-/// Plans bound plans.
+/// The planner that turns bound logical plans into physical plans.
 pub(super) struct RowsPlanner {
     planner: DefaultPhysicalPlanner,
 }
@@ -31,21 +31,21 @@ impl std::fmt::Debug for RowsPlanner {
 }
 
 impl RowsPlanner {
-    /// `scan_partitions` is the parallelism of each selector.
+    /// Creates a planner. `scan_partitions` is the parallelism of each selector.
     pub(super) fn new(scan_partitions: usize) -> Self {
         let nodes = QueryNodePlanner { scan_partitions };
         Self { planner: DefaultPhysicalPlanner::with_extension_planners(vec![Arc::new(nodes)]) }
     }
 
-    /// The physical plan, with all rows in one partition. Its leaves are on workers when the session has a query with a
-    /// snapshot of them.
+    /// Returns the physical plan, with all output rows in one partition. Its leaves run on workers if the session's
+    /// query has a placement snapshot.
     pub(super) async fn plan(&self, plan: &LogicalPlan, session: &dyn Session) -> Result<Arc<dyn ExecutionPlan>> {
         let plan = self.planner.create_physical_plan(plan, session).await?;
         collect_at_coordinator(&plan, over_workers(session).as_deref())
     }
 }
 
-/// Whether rows are in several partitions.
+/// Returns whether a plan's rows are in several partitions.
 fn runs_per_partition(plan: &Input) -> bool {
     plan.output_partitioning().partition_count() > 1
 }
@@ -91,19 +91,19 @@ impl QueryNodePlanner {
             return Ok(Arc::new(OperatorExec::new(Operator::over(node, Stage::Whole, &[]), Vec::new())));
         };
         let scalars = gathered(scalars)?;
-        // Whatever becomes of the node, its scalars are evaluated once.
+        // All stages of the node share its scalars, so that they are evaluated once.
         let shared = Arc::new(SharedScalars::new(inputs.len()));
         let over = |stage, rows: Input| -> Input {
             let inputs: Vec<_> = std::iter::once(rows).chain(scalars.iter().cloned()).collect();
             let operator = Operator::over(node, stage, &inputs);
             Arc::new(OperatorExec::new(operator, inputs).sharing(Arc::clone(&shared)).at_position(node.shared.clone()))
         };
-        // What is too large to be sent is cut in two: the upper part runs here.
+        // A plan that is too deep to send is split, and its upper part runs on the coordinator.
         let rows =
             &if is_spread(rows) && !has_space(rows) { collect_at_coordinator(rows, query)? } else { Arc::clone(rows) };
         let (is_apart, is_spread) = (runs_per_partition(rows), is_spread(rows));
         match reach {
-            // Partitions stay apart, scalar arguments are shared by them.
+            // Partitions stay separate and share the scalar arguments.
             InputScope::Each => Ok(over(Stage::Whole, Arc::clone(rows))),
             InputScope::EachHere if !is_spread => Ok(over(Stage::Whole, Arc::clone(rows))),
             InputScope::Parts if is_apart || is_spread => {
@@ -119,7 +119,7 @@ impl QueryNodePlanner {
         }
     }
 
-    /// A leaf of this node, or one that reads another share on each worker.
+    /// Returns a local leaf, or a distributed leaf that reads a different share on each worker.
     fn leaf(&self, node: &QueryNode, scalars: Vec<Input>, query: Option<&QueryContext>) -> Result<Input> {
         let leaf = |partitions, share| -> Input {
             Arc::new(OperatorExec::new(Operator::leaf(node, partitions, share), scalars.clone()))
@@ -128,7 +128,7 @@ impl QueryNodePlanner {
         let shares = shares_of(query, &node.op);
         let longest = shares.iter().map(|share| share.partitions.len()).max().unwrap_or_default();
         let partitions = self.scan_partitions.min(longest).max(1);
-        // Never run, because a boundary has several tasks; an error if it is.
+        // This placeholder never runs, because a boundary always has several tasks. If it did, it would fail.
         let nowhere = leaf(partitions, Some(WorkerPartitions::nowhere()));
         let variants = shares.into_iter().map(|share| leaf(partitions, Some(share)));
         Ok(Arc::new(DistributedLeafExec::try_new(nowhere, variants)?))

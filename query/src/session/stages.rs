@@ -1,5 +1,5 @@
-//! The session that plans and runs queries over workers: hands the boundaries of a plan to `datafusion-distributed`, and
-//! tells it which worker runs which task.
+//! The session that plans and runs distributed queries. It passes the boundaries of a plan to `datafusion-distributed`
+//! and routes each task to its worker.
 
 use std::sync::Arc;
 
@@ -19,13 +19,13 @@ use crate::distributed::boundary::shares_below;
 use crate::distributed::{Channels, PlanCodec, WithWorkerName};
 use crate::exec::context::QueryContext;
 
-/// Plans over workers.
+/// The planner for distributed queries.
 #[derive(Clone, Debug)]
 pub(super) struct Stages {
     state: SessionState,
 }
 
-/// Our planner as one that another can wrap.
+/// An adapter that lets the distributed planner wrap this crate's planner.
 #[derive(Debug)]
 struct Inner(Arc<RowsPlanner>);
 
@@ -44,13 +44,13 @@ impl Stages {
             .with_distributed_user_codec(PlanCodec)
             .with_distributed_channel_resolver(WithWorkerName(channels))
             .with_distributed_route_tasks_handler(route)
-            // Figures of operators would be waited for at the end of each query.
+            // With metrics collection, every query would wait for the operator metrics at its end.
             .with_distributed_metrics_collection(false)?
             .build();
         Ok(Self { state })
     }
 
-    /// The physical plan of a query that reads series, with its boundaries.
+    /// Returns the physical plan of a query that reads series, including its network boundaries.
     pub(super) async fn physical(
         &self,
         plan: &LogicalPlan,
@@ -66,7 +66,7 @@ impl Stages {
     }
 }
 
-/// Each task goes to the worker whose share its leaf reads.
+/// Routes each task to the worker whose share its leaf reads.
 fn route(event: RouteTasksEvent<'_>) -> Option<Result<RouteTasksEventResponse>> {
     let urls = shares_below(event.plan).map(|shares| shares.iter().map(|share| share.worker.url()).collect());
     Some(urls.map(RouteTasksEventResponse::new))

@@ -1,4 +1,5 @@
-//! Series that came from several stores before the query runs: those of one selector together, each once.
+//! A source of series that were gathered from several stores before the query runs. They are merged and deduplicated
+//! per selector.
 
 use std::sync::{Arc, OnceLock};
 
@@ -12,12 +13,12 @@ use super::{
 };
 use crate::value::{Point, Series};
 
-/// All that a query reads, known once it is planned.
+/// A source that holds everything that a query reads. It is filled once the query has been planned.
 #[derive(Debug, Default)]
 pub(crate) struct GatheredSource(OnceLock<Vec<(RemoteSelector, InMemorySeries)>>);
 
 impl GatheredSource {
-    /// Has these series read from now on.
+    /// Sets the series that the source returns.
     pub(crate) fn fill(&self, series: Vec<(RemoteSelector, InMemorySeries)>) {
         self.0.set(series).expect("a query is gathered once");
     }
@@ -52,7 +53,8 @@ impl SeriesSource for GatheredSource {
     }
 }
 
-/// Each series once. Of samples at the same time that of the first store counts.
+/// Merges the series of several stores by labels. If samples have the same timestamp, the earlier store in the list
+/// wins.
 pub(crate) fn merged(stores: impl IntoIterator<Item = Vec<Series>>) -> InMemorySeries {
     let mut by_labels: HashMap<LabelSet, Vec<Series>> = HashMap::new();
     for series in stores.into_iter().flatten() {
@@ -60,7 +62,7 @@ pub(crate) fn merged(stores: impl IntoIterator<Item = Vec<Series>>) -> InMemoryS
     }
     let mut all: InMemorySeries =
         by_labels.into_iter().map(|(labels, parts)| (labels, Arc::new(columns(parts)))).collect();
-    // Where values are equal, `topk` picks by order.
+    // Sort, because `topk` breaks ties by order.
     all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     all
 }
@@ -84,7 +86,7 @@ fn columns(mut parts: Vec<Series>) -> SampleColumns {
     }
 }
 
-/// A sample, and the store that it is from.
+/// A sample and the index of the store that it came from.
 type StoreSample = (TimestampMs, usize, Point);
 
 fn merged_columns(parts: Vec<Series>) -> SampleColumns {
@@ -103,7 +105,7 @@ fn merged_columns(parts: Vec<Series>) -> SampleColumns {
                 columns.values.push(value);
             }
             Point::Histogram(mut histogram) => {
-                // What is known of a reset holds for the sample before in the same store.
+                // A reset hint is valid only relative to the previous sample from the same store.
                 if before != Some(store) && histogram.counter_reset_hint != CounterResetHint::Gauge {
                     let unknown = CounterResetHint::Unknown;
                     histogram = Arc::new(FloatHistogram { counter_reset_hint: unknown, ..(*histogram).clone() });

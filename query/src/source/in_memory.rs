@@ -1,4 +1,4 @@
-//! Selections of series that are in memory already.
+//! Selections over series that are already in memory.
 
 use std::sync::Arc;
 
@@ -7,17 +7,17 @@ use pharos_model::{LabelSet, Sample};
 
 use super::{Estimate, ReadError, SampleColumns, SelectRequest, Selection, SeriesBatch, SeriesSamples};
 
-/// Series that [`Selection::next_batch`] returns at a time.
+/// Number of series that [`Selection::next_batch`] returns at a time.
 const SERIES_PER_BATCH: usize = 64;
 
 pub(crate) type InMemorySeries = Vec<(LabelSet, Arc<SampleColumns>)>;
 
-/// Labels and samples are the source's; only the list is a query's own.
+/// Returns the size of the list alone. The labels and samples belong to the source and are not charged to the query.
 fn shared_bytes(series: &InMemorySeries) -> usize {
     size_of_val(series.as_slice())
 }
 
-/// Matching series, with more samples than were asked for.
+/// A selection of matching series, which may hold samples outside the requested range.
 #[derive(Debug)]
 pub(crate) struct InMemorySelection {
     series: InMemorySeries,

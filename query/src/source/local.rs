@@ -1,4 +1,4 @@
-//! The partitions of this node, head and data files as one.
+//! The source over this node's partitions, which combines each partition's head and data files.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,13 +13,14 @@ use super::{
     SelectRequest, Selection, SeriesBatch, SeriesSamples, SeriesSource, TrackedRange,
 };
 
-/// Where readers of partitions come from: a node whose replicas come and go, or a list of all partitions in the order of their ids.
+/// A provider of partition readers: either a node whose replicas change over time, or a list of all partitions in ID
+/// order.
 #[async_trait]
 pub trait Readers: fmt::Debug + Send + Sync {
-    /// How many partitions the cluster has.
+    /// Returns the number of partitions in the cluster.
     fn partitions(&self) -> usize;
-    /// A reader of each, which has everything that was answered before this was called. [`ReadError::Elsewhere`] where this node
-    /// cannot say so of one.
+    /// Returns a reader for each partition that sees all writes acknowledged before this call. Fails with
+    /// [`ReadError::Elsewhere`] if this node cannot guarantee that for a partition.
     async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError>;
 }
 
@@ -34,7 +35,7 @@ impl Readers for Vec<PartitionReader> {
     }
 }
 
-/// Reads the partitions that this node has.
+/// A source that reads the partitions that this node holds.
 #[derive(Clone, Debug)]
 pub struct Local {
     readers: Arc<dyn Readers>,
@@ -46,7 +47,7 @@ impl Local {
         Self { readers, fetched_bytes_max: u64::MAX }
     }
 
-    /// Lets one query read so much from the object store.
+    /// Limits the number of bytes that one query may read from the object store.
     pub fn with_fetched_bytes_max(self, fetched_bytes_max: u64) -> Self {
         Self { fetched_bytes_max, ..self }
     }

@@ -1,4 +1,4 @@
-//! Other stores whose series queries see besides those of the source (`remote_read`): the port to them.
+//! The interface to remote stores (`remote_read`), whose series queries see in addition to those of the source.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,29 +10,30 @@ use pharos_model::{Matcher, TenantId, TimeRange};
 use crate::error::QueryError;
 use crate::value::Series;
 
-/// What a query reads for a selector.
+/// The matchers and time range that a query reads for a selector.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RemoteSelector {
-    /// As they are written.
+    /// The matchers as written in the query.
     pub matchers: Vec<Matcher>,
     pub range: TimeRange,
 }
 
-/// What other stores have.
+/// The series returned by the remote stores.
 #[derive(Clone, Debug, Default)]
 pub struct RemoteSeries {
-    /// For each selector what each store has, in an order of preference. Samples may lack order, and a series may be there twice.
+    /// For each selector, the series of each store, in order of store preference. Samples may be unsorted, and a series
+    /// may appear more than once.
     pub series: Vec<Vec<Vec<Series>>>,
-    /// Of stores that did not answer. Nothing of theirs is in `series`.
+    /// Warnings about stores that failed to respond. None of their data is in `series`.
     pub warnings: Vec<String>,
 }
 
-/// Reads other stores. Each is asked once for a selector, by the node that was asked the query.
+/// A client for the remote stores. The node that received the query asks each store once per selector.
 #[async_trait]
 pub trait RemoteStores: fmt::Debug + Send + Sync {
-    /// Whether there are none, and so nothing to prepare for.
+    /// Returns whether no stores are configured, so that the query can skip preparing remote reads.
     fn is_empty(&self) -> bool;
-    /// `read_path` is that of [`crate::QueryOptions`].
+    /// Reads the selectors from all stores. `read_path` comes from [`crate::QueryOptions`].
     async fn read(
         &self,
         tenant: &TenantId,
@@ -42,7 +43,7 @@ pub trait RemoteStores: fmt::Debug + Send + Sync {
     ) -> Result<RemoteSeries, QueryError>;
 }
 
-/// Pays for what other stores send, from the memory of the query.
+/// A reservation that charges the data from remote stores to the query's memory.
 #[derive(Clone, Debug)]
 pub struct RemoteMemory {
     reservation: Arc<MemoryReservation>,

@@ -1,4 +1,4 @@
-//! A source that works without waiting for as long as a test likes.
+//! A source that blocks its thread, without awaiting, for as long as a test wants.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
@@ -11,16 +11,16 @@ use crate::source::{
     SeriesSource, TrackedRange,
 };
 
-/// Series of the only batch of the only partition.
+/// Number of series in the only batch of the only partition.
 pub(crate) const SERIES: usize = 100;
 
-/// The reading of its first series blocks its thread until the gate is opened.
+/// A source in which reading the first series blocks the thread until the gate is opened.
 #[derive(Debug)]
 pub(crate) struct GatedSource {
     batch: Mutex<Option<GatedBatch>>,
 }
 
-/// What the test holds of a [`GatedSource`].
+/// The test's handle on a [`GatedSource`].
 #[derive(Debug)]
 pub(crate) struct Gate {
     begun: mpsc::Receiver<()>,
@@ -34,7 +34,7 @@ impl Gate {
         self.begun.recv().expect("the source is read");
     }
 
-    /// Opens the gate, and waits until the batch is given up. Returns how many of its series were read.
+    /// Opens the gate and waits until the batch is dropped. Returns the number of its series that were read.
     pub(crate) fn open(self) -> usize {
         self.open.send(()).expect("the source waits");
         self.ended.recv().expect("the batch says so when it is dropped")
@@ -120,7 +120,7 @@ impl SeriesBatch for GatedBatch {
 
     fn samples<'a>(&'a self, _i: usize, scratch: &'a mut SampleColumns) -> Result<SeriesSamples<'a>, ReadError> {
         if self.read.fetch_add(1, Ordering::SeqCst) == 0 {
-            // A test that has failed holds neither end.
+            // Ignore errors, because a failed test has dropped its ends of both channels.
             let _ = self.begins.lock().send(());
             let _ = self.opened.lock().recv();
         }

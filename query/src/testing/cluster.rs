@@ -1,5 +1,5 @@
-//! Workers over series in memory, one of which may die in the middle of each query. One is reached as a node's own worker is, the
-//! others through bytes.
+//! A test cluster of workers over in-memory series, in which one worker may fail in the middle of each query. One
+//! worker is reached in-process like a node's own worker, and the others through a byte transport.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,13 +31,13 @@ use crate::error::QueryError;
 use crate::source::SeriesSource;
 
 const WORKERS: usize = 3;
-/// A worker dies before so many batches, or one fewer and so on.
+/// A failing worker sends fewer than this many batches before it dies.
 const BATCHES_MAX: u64 = 3;
-/// Most bytes of a piece on its way to a worker that is reached through bytes.
+/// Maximum size of a chunk on the byte transport.
 const WIRE_BYTES: usize = 1000;
 
-/// Three workers over the partitions of a [`MemorySource`], each of which two hold. Takes one query at a time when workers die.
-/// Cheap to clone.
+/// Three workers over the partitions of a [`MemorySource`], with two replicas per partition. If worker failures are
+/// enabled, it supports only one query at a time. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     memory: MemorySource,
@@ -50,7 +50,7 @@ struct State {
     own: InProcess,
     others: Remote,
     seed: u64,
-    /// `None` when nobody dies.
+    /// `None` if workers never fail.
     victims: Option<Victims>,
 }
 
@@ -61,22 +61,23 @@ struct Victims {
     current: Mutex<Option<Victim>>,
 }
 
-/// Who dies in this query, and when.
+/// The worker that dies in the current query, and when.
 #[derive(Clone, Debug)]
 struct Victim {
     worker: WorkerId,
-    /// Batches that it still sends.
+    /// The number of batches that the worker sends before it dies.
     batches: u64,
     is_dead: bool,
 }
 
 impl Cluster {
-    /// `seed` says where the boundaries between head and data files are.
+    /// Creates a cluster. `seed` determines the boundaries between head and data files.
     pub fn new(memory: MemorySource, clock: &Arc<dyn Clock>, seed: u64) -> Self {
         Self::with_victims(memory, clock, seed, None)
     }
 
-    /// As [`Cluster::new`]; in every query one worker dies after some batches, until the next query.
+    /// Creates a cluster like [`Cluster::new`], but in every query one worker dies after a few batches and stays down
+    /// until the next query.
     pub fn with_deaths(memory: MemorySource, clock: &Arc<dyn Clock>, seed: u64) -> Self {
         Self::with_victims(memory, clock, seed, Some(Victims::default()))
     }
@@ -98,13 +99,13 @@ impl Cluster {
         Self { memory, state: Arc::new(state) }
     }
 
-    /// An engine that has no series of its own.
+    /// Returns an engine over this cluster that has no series of its own.
     pub fn engine(&self, options: EngineOptions, clock: Arc<dyn Clock>) -> Result<Engine, QueryError> {
         let nothing = Arc::new(MemorySource::new(self.memory.partitions()));
         Engine::new(nothing, options, clock)?.with_workers(Arc::new(self.clone()), Arc::new(self.clone()))
     }
 
-    /// How often a worker has died.
+    /// Returns the number of worker failures so far.
     pub fn deaths(&self) -> u64 {
         self.state.victims.as_ref().map_or(0, |victims| victims.deaths.load(Ordering::Relaxed))
     }
@@ -115,7 +116,7 @@ fn worker_id(at: usize) -> WorkerId {
 }
 
 impl Placement for Cluster {
-    /// A query that has lost nobody has just begun.
+    /// Returns the placement. A call without lost workers marks the start of a new query.
     fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
         if let (Some(victims), []) = (&self.state.victims, lost) {
             let drawn = random(self.state.seed, victims.queries.fetch_add(1, Ordering::Relaxed));
@@ -145,7 +146,7 @@ impl Channels for Cluster {
     }
 }
 
-/// A network without a way to go.
+/// An in-process stand-in for the network.
 #[derive(Debug)]
 struct Wires(BTreeMap<WorkerId, Worker>);
 
@@ -157,7 +158,7 @@ impl Transport for Wires {
 
     async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
         let pieces = self.0[worker].serve(&request).await?;
-        // As a network may: cut, and without what is empty.
+        // Split the chunks and drop empty ones, as a real transport may.
         let cut = |piece: Result<Bytes, String>| match piece {
             Ok(piece) => piece.chunks(WIRE_BYTES).map(|part| Ok(Bytes::copy_from_slice(part))).collect(),
             Err(reason) => vec![Err(reason)],
@@ -171,7 +172,7 @@ impl Cluster {
         if *worker == worker_id(0) { &self.state.own } else { &self.state.others }
     }
 
-    /// An error from a worker that is dead.
+    /// Fails if the worker is dead.
     fn check(&self, worker: &WorkerId) -> Result<()> {
         let current = self.state.victims.as_ref().map(|victims| victims.current.lock());
         match current.as_deref() {
@@ -180,7 +181,7 @@ impl Cluster {
         }
     }
 
-    /// A batch that a worker is about to send; an error when it dies of it.
+    /// Passes on a batch that a worker is about to send, or returns an error if the worker dies at this point.
     fn sent(&self, worker: &WorkerId, batch: Result<RecordBatch>) -> Result<RecordBatch> {
         let Some(victims) = &self.state.victims else { return batch };
         let mut current = victims.current.lock();

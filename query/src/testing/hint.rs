@@ -1,10 +1,11 @@
-//! The counter reset hints that Prometheus' storage gives histograms back with. Scripts are written for those, and they say
-//! less than what was stored: only that a histogram goes on in the chunk of the one before.
+//! Emulation of the counter reset hints that Prometheus' storage returns, which the scripts assume. These hints carry
+//! less information than the appended ones: they show only whether a histogram continues the chunk of the previous one.
 
 use pharos_model::sample::is_stale;
 use pharos_model::{CounterResetHint, FloatHistogram};
 
-/// The hint of a histogram that is stored after `previous`, the sample before it if that is a histogram too.
+/// Returns the hint of a histogram as storage would return it. `previous` is the preceding sample, if that is a
+/// histogram too.
 pub(super) fn as_stored(histogram: &FloatHistogram, previous: Option<&FloatHistogram>) -> CounterResetHint {
     match (histogram.counter_reset_hint, previous) {
         (CounterResetHint::Gauge, _) => CounterResetHint::Gauge,
@@ -14,7 +15,8 @@ pub(super) fn as_stored(histogram: &FloatHistogram, previous: Option<&FloatHisto
     }
 }
 
-/// Whether both fit in one chunk: the same layout but for buckets that are added, and no count that went down.
+/// Returns whether both histograms fit in one chunk. They must have the same layout except for added buckets, and no
+/// count may decrease.
 fn goes_on(histogram: &FloatHistogram, previous: &FloatHistogram) -> bool {
     if previous.counter_reset_hint == CounterResetHint::Gauge {
         return false;

@@ -19,7 +19,8 @@ use crate::value::Point;
 
 type Partition = HashMap<LabelSet, Arc<SampleColumns>>;
 
-/// A [`SeriesSource`] over vectors. Knows one tenant: that of a request is not looked at. Cheap to clone; clones share their series.
+/// A [`SeriesSource`] over in-memory vectors. It has a single tenant and ignores the tenant of a request. Cheap to
+/// clone, and clones share their series.
 #[derive(Clone)]
 pub struct MemorySource {
     partitions: Arc<Vec<RwLock<Partition>>>,
@@ -30,29 +31,31 @@ pub struct MemorySource {
 #[derive(Clone, Debug)]
 pub struct MemorySample {
     pub ts: TimestampMs,
-    /// When its counter began, 0 if that is not known.
+    /// The start timestamp, or 0 if it is unknown.
     pub start_ts: TimestampMs,
-    /// A histogram gets the counter reset hint that it would come back with from storage.
+    /// The value. A histogram gets the counter reset hint that storage would return.
     pub point: Point,
 }
 
 impl MemorySource {
+    /// Creates an empty source with the given number of partitions.
+    ///
     /// # Panics
-    /// Without a partition.
+    /// Panics if `partitions` is 0.
     pub fn new(partitions: usize) -> Self {
         assert!(partitions > 0, "a source has at least one partition");
         let partitions = (0..partitions).map(|_| RwLock::default()).collect();
         Self { partitions: Arc::new(partitions), change_log: Arc::default() }
     }
 
-    /// Adds floats to a series. A sample replaces one of the same time.
+    /// Adds floats to a series. A sample replaces an existing one with the same timestamp.
     pub fn append(&self, labels: &LabelSet, samples: impl IntoIterator<Item = Sample>) {
         let points =
             samples.into_iter().map(|Sample { ts, value }| MemorySample { ts, start_ts: 0, point: value.into() });
         self.append_points(labels, points);
     }
 
-    /// Adds samples of both kinds to a series. A sample replaces one of its time and kind.
+    /// Adds floats and histograms to a series. A sample replaces an existing one with the same timestamp and kind.
     pub fn append_points(&self, labels: &LabelSet, samples: impl IntoIterator<Item = MemorySample>) {
         let count = u16::try_from(self.partitions.len()).unwrap_or(u16::MAX);
         let at = partition::of_series(&TenantId::anonymous(), labels, count);
@@ -64,7 +67,7 @@ impl MemorySource {
         }
     }
 
-    /// Removes the samples of all series that satisfy the matchers in a range.
+    /// Deletes the samples in a time range from all series that satisfy the matchers.
     pub fn delete(&self, matchers: &[Matcher], range: TimeRange) {
         for partition in self.partitions.iter() {
             let mut series = partition.write();
@@ -120,7 +123,7 @@ fn remove(columns: &mut SampleColumns, range: TimeRange) {
     }
 }
 
-/// Inserts at, or replaces what is at, the place that a search has found.
+/// Inserts or replaces a value at the position that a binary search returned.
 fn insert_at<T>(column: &mut Vec<T>, index: Result<usize, usize>, value: T) {
     match index {
         Ok(at) => column[at] = value,
@@ -128,7 +131,7 @@ fn insert_at<T>(column: &mut Vec<T>, index: Result<usize, usize>, value: T) {
     }
 }
 
-/// The column stays empty until a start timestamp is known.
+/// Inserts a start timestamp. The column stays empty until the first known start timestamp.
 fn insert_start(column: &mut Vec<i64>, samples: usize, index: Result<usize, usize>, start_ts: i64) {
     if column.is_empty() && start_ts == 0 {
         return;

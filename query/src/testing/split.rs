@@ -1,4 +1,5 @@
-//! A worker's view of series in memory: only the partitions that it holds, and each series in two halves.
+//! A worker's view of in-memory series. It has only the partitions that the worker holds, and each series is split in
+//! two at a time boundary.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -12,11 +13,11 @@ use crate::source::{
     SeriesSource, TrackedRange,
 };
 
-/// The boundary is at most so far from the epoch, in steps of half a minute.
+/// Maximum distance of the boundary from the epoch, in half minutes.
 const BOUNDARY_HALF_MINUTES: u64 = 240;
 
-/// Some partitions of a [`MemorySource`], as storage has them: what is older than a boundary in data files, the rest in the
-/// head. The boundary is another for each selection, as when a block is sealed in between.
+/// Some partitions of a [`MemorySource`], split as in storage: samples before a boundary are in data files, and the
+/// rest in the head. The boundary differs for each selection, as if a block had been sealed in between.
 #[derive(Debug)]
 pub struct SplitSource {
     memory: MemorySource,

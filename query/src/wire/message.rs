@@ -1,4 +1,4 @@
-//! What is said about a query besides its rows: remarks, and samples as they are.
+//! The wire format of annotations and raw samples.
 
 use pharos_model::histogram;
 use pharos_model::{CounterResetHint, FloatHistogram, Sample};

@@ -1,4 +1,4 @@
-//! The operators of a plan.
+//! The wire format of plan operators.
 
 use pharos_model::matcher::MatchOp;
 use pharos_model::{LabelSet, Matcher};
@@ -162,7 +162,7 @@ impl WireFormat for LabelSet {
     }
 }
 
-/// By name: there are many, and their names do not change.
+/// Functions are encoded by name, because there are many and their names do not change.
 impl WireFormat for FunctionId {
     fn encode(&self, out: &mut Vec<u8>) {
         let function = Function::all().iter().find(|function| function.id == *self);

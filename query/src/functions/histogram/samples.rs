@@ -8,22 +8,22 @@ use pharos_model::{FloatHistogram, TimestampMs};
 
 use crate::functions::grid::Samples;
 
-/// Histograms of one series: ascending by time, one for each timestamp.
+/// The histograms of one series in ascending time order, with unique timestamps.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HistogramSamples<'a> {
     pub ts: &'a [TimestampMs],
     pub list: &'a [Arc<FloatHistogram>],
-    /// When the counter of each began, 0 where that is not known; empty when it is known of none.
+    /// The start timestamp of each histogram, or 0 if it is unknown. Empty if none is known.
     pub start_ts: &'a [TimestampMs],
 }
 
-/// All samples of one series. No timestamp is in both kinds.
+/// All samples of one series. A float and a histogram never have the same timestamp.
 #[derive(Clone, Copy, Debug)]
 pub struct SeriesSamples<'a> {
     pub floats: Samples<'a>,
-    /// As [`HistogramSamples::start_ts`], of the floats.
+    /// The start timestamps of the floats, in the same form as [`HistogramSamples::start_ts`].
     pub float_start_ts: &'a [TimestampMs],
-    /// How many other samples each float stands for; empty when it is none.
+    /// For downsampled data, the number of additional raw samples that each float represents. Otherwise empty.
     pub left_out: &'a [i64],
     pub histograms: HistogramSamples<'a>,
 }
@@ -38,12 +38,12 @@ impl HistogramSamples<'_> {
         Self { ts: &self.ts[range.clone()], list: &self.list[range], start_ts }
     }
 
-    /// Whether a histogram says that its series ended.
+    /// Returns whether a histogram is a staleness marker.
     pub fn is_stale(&self, at: usize) -> bool {
         is_stale(self.list[at].sum)
     }
 
-    /// Samples that they weigh as.
+    /// Returns the number of samples that the histograms count as, in proportion to their size.
     pub fn weight(&self) -> u64 {
         self.list.iter().map(|histogram| histogram.size_in_samples() as u64).sum()
     }
@@ -54,7 +54,7 @@ impl<'a> SeriesSamples<'a> {
         Self { floats, float_start_ts: &[], left_out: &[], histograms: HistogramSamples::default() }
     }
 
-    /// Some of the floats, and some of the histograms.
+    /// Returns the given index ranges of the floats and of the histograms.
     pub fn slice(&self, floats: Range<usize>, histograms: Range<usize>) -> Self {
         let float_start_ts = if self.float_start_ts.is_empty() { &[] } else { &self.float_start_ts[floats.clone()] };
         let left_out = if self.left_out.is_empty() { &[] } else { &self.left_out[floats.clone()] };
@@ -63,7 +63,7 @@ impl<'a> SeriesSamples<'a> {
         Self { floats, float_start_ts, left_out, histograms: self.histograms.slice(histograms) }
     }
 
-    /// Without start timestamps, for functions that do not know them.
+    /// Removes the start timestamps, for evaluation that does not use them.
     pub fn without_start_timestamps(self) -> Self {
         let histograms = HistogramSamples { start_ts: &[], ..self.histograms };
         Self { float_start_ts: &[], histograms, ..self }
@@ -73,13 +73,13 @@ impl<'a> SeriesSamples<'a> {
         self.floats.ts.is_empty() && self.histograms.is_empty()
     }
 
-    /// Samples that they weigh as.
+    /// Returns the number of samples, counting each histogram in proportion to its size.
     pub fn weight(&self) -> u64 {
         self.floats.ts.len() as u64 + self.histograms.weight()
     }
 }
 
-/// The start timestamp of a sample, 0 if none is known.
+/// Returns the start timestamp of a sample, or 0 if it is unknown.
 pub(in crate::functions) fn start_of(start_ts: &[TimestampMs], at: usize) -> TimestampMs {
     start_ts.get(at).copied().unwrap_or(0)
 }

@@ -8,8 +8,8 @@ use super::samples::HistogramSamples;
 use super::{Report, extended};
 use crate::functions::function_annotation::FunctionAnnotations;
 
-/// The histogram at a time, from those around it: `seen` are all of them and at least one. Without a later one the last
-/// is carried on, without an earlier one there is none.
+/// Returns the histogram at `time_ms`, interpolated from the surrounding histograms in `seen`, which must not be empty.
+/// Without a later histogram, the last one is carried forward. Without an earlier one, there is no result.
 pub fn at(
     seen: HistogramSamples<'_>,
     time_ms: TimestampMs,
@@ -22,7 +22,7 @@ pub fn at(
     }
     let before = next.checked_sub(1)?;
     if next == seen.ts.len() {
-        // The hint is about two samples, not about the value.
+        // Clear the reset hint, because it describes a pair of samples and not the carried value.
         let carried = FloatHistogram { counter_reset_hint: CounterResetHint::Unknown, ..(*seen.list[before]).clone() };
         return Some(Arc::new(carried));
     }

@@ -1,4 +1,4 @@
-//! What a native histogram says as a single number, and histograms that keep no more than their totals.
+//! Single-number statistics of native histograms, and the reduction of histograms to their count and sum.
 
 use std::sync::Arc;
 
@@ -26,15 +26,16 @@ impl HistogramStat {
         }
     }
 
-    /// Whether the buckets do not matter. Of other functions no bucket can be left out: a deviation is summed over all of them,
-    /// and for a quantile or a fraction each one moves the rank. A reset shows in any.
+    /// Returns whether the statistic is independent of the buckets. All other functions need every bucket: a deviation
+    /// sums over all of them, each bucket shifts the rank of a quantile or fraction, and a reset can show in any
+    /// bucket.
     pub fn needs_totals_only(self) -> bool {
         matches!(self, Self::Count | Self::Sum | Self::Avg)
     }
 }
 
-/// Replaces `totals` by histograms of the same count, sum and schema without buckets. Resets that only the buckets show
-/// are found before these are gone: from the second histogram on, the hint says whether there was one.
+/// Fills `totals` with histograms that have the same count, sum and schema but no buckets. Resets that show only in the
+/// buckets are detected first, and recorded in the reset hint of every histogram after the first.
 pub fn reduce_to_totals(list: &[Arc<FloatHistogram>], totals: &mut Vec<Arc<FloatHistogram>>) {
     totals.clear();
     let mut before: Option<&FloatHistogram> = None;
@@ -62,7 +63,7 @@ pub fn reduce_to_totals(list: &[Arc<FloatHistogram>], totals: &mut Vec<Arc<Float
     }
 }
 
-/// Whether a source has left out the rest.
+/// Returns whether the source has already removed everything but the totals.
 fn has_totals_only(histogram: &FloatHistogram) -> bool {
     let spans = histogram.positive_spans.len() + histogram.negative_spans.len() + histogram.custom_values.len();
     spans == 0 && histogram.zero_count == 0.0 && histogram.zero_threshold == 0.0

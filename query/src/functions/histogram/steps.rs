@@ -1,4 +1,4 @@
-//! The native histograms of a row: few or none, so they lie beside the floats rather than among them.
+//! The native histograms of a row. Most rows have few or none, so they are stored separately from the floats.
 
 use std::sync::Arc;
 
@@ -7,21 +7,21 @@ use pharos_model::FloatHistogram;
 use crate::functions::grid::{StepWriter, is_set, set_steps};
 use crate::point::Point;
 
-/// A histogram for some of the steps of a row. What a row's bitmap leaves out counts for nothing, so filtering a row does
-/// not touch this.
+/// The histograms at some of a row's steps. Entries whose presence bit is clear in the row are ignored, so filtering a
+/// row does not need to modify them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HistogramSteps {
-    /// As `present`; words at the end may be missing.
+    /// A bitmap with the same layout as `present`. Trailing words may be missing.
     bits: Vec<u64>,
-    /// By ascending step.
+    /// The histograms in ascending step order.
     list: Vec<Arc<FloatHistogram>>,
 }
 
 impl HistogramSteps {
-    /// Of histograms in the order of the steps in `bits`.
+    /// Creates the set from a bitmap of steps and the histograms in step order.
     ///
     /// # Panics
-    /// If there are not as many histograms as bits.
+    /// Panics if the number of histograms differs from the number of set bits.
     pub fn new(bits: Vec<u64>, list: Vec<Arc<FloatHistogram>>) -> Self {
         assert_eq!(count(&bits), list.len(), "one histogram for each bit");
         Self { bits, list }
@@ -36,7 +36,7 @@ impl HistogramSteps {
         self.list.is_empty()
     }
 
-    /// Replaces what is at the step.
+    /// Sets the histogram at a step, replacing any previous one.
     pub fn set(&mut self, step: usize, histogram: Arc<FloatHistogram>) {
         if self.bits.len() <= step / 64 {
             self.bits.resize(step / 64 + 1, 0);
@@ -58,27 +58,27 @@ impl HistogramSteps {
         step / 64 < self.bits.len() && is_set(&self.bits, step)
     }
 
-    /// The bits of 64 steps.
+    /// Returns word `at` (64 steps) of the bitmap.
     pub fn word(&self, at: usize) -> u64 {
         self.bits.get(at).copied().unwrap_or(0)
     }
 
-    /// All histograms with their steps, ascending.
+    /// Returns all histograms with their steps, in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = (usize, &Arc<FloatHistogram>)> {
         set_steps(&self.bits).zip(&self.list)
     }
 
-    /// Those at steps that a bitmap has.
+    /// Returns the histograms at the steps set in `present`.
     pub fn among<'a>(&'a self, present: &'a [u64]) -> impl Iterator<Item = (usize, &'a Arc<FloatHistogram>)> {
         self.iter().filter(|(step, _)| is_set(present, *step))
     }
 
-    /// Whether a bitmap has a step with a histogram.
+    /// Returns whether any step set in `present` has a histogram.
     pub fn is_among(&self, present: &[u64]) -> bool {
         self.bits.iter().zip(present).any(|(bits, present)| bits & present != 0)
     }
 
-    /// How many histograms there are before a step.
+    /// Returns the number of histograms before a step.
     fn rank(&self, step: usize) -> usize {
         let word = step / 64;
         let below = self.word(word) & ((1 << (step % 64)) - 1);
@@ -90,7 +90,7 @@ fn count(bits: &[u64]) -> usize {
     bits.iter().map(|word| word.count_ones() as usize).sum()
 }
 
-/// A row of floats and histograms that is being written. Its bitmap has the steps of both.
+/// A writer for a row of floats and histograms. Its bitmap covers the steps of both.
 #[derive(Debug)]
 pub struct PointsOut<'a> {
     pub present: &'a mut [u64],
@@ -99,7 +99,7 @@ pub struct PointsOut<'a> {
 }
 
 impl PointsOut<'_> {
-    /// The row without its histograms, for kernels that know floats only.
+    /// Returns a writer for the floats only, for kernels that do not handle histograms.
     pub fn floats(&mut self) -> StepWriter<'_> {
         StepWriter { present: self.present, values: self.values }
     }
@@ -112,7 +112,7 @@ impl PointsOut<'_> {
         }
     }
 
-    /// Takes back the float at a step.
+    /// Removes the float at a step.
     pub fn unset(&mut self, step: usize) {
         self.present[step / 64] &= !(1 << (step % 64));
     }

@@ -1,5 +1,5 @@
-//! `rate` and `increase` of anchored and smoothed windows, where samples say when their counter began: that is as good as a sample of 0 at
-//! that time.
+//! `rate` and `increase` over anchored and smoothed windows of samples with start timestamps. The start of a counter is
+//! treated as a sample of 0 at that time.
 
 use pharos_model::TimestampMs;
 
@@ -17,17 +17,18 @@ pub(super) fn between_ends(
     out: &mut StepWriter<'_>,
 ) {
     let begun = ZeroedSamples::new(series);
-    // What is read is the samples alone.
+    // Discard this count, because the synthetic zeros do not count as samples read.
     let mut ignored = 0;
     let windows = Windows::new(&begun.ts, grid, window, &mut ignored).until(is_over).map(|mut window| {
-        // A beginning is known from the sample behind it, and this window does not see that.
+        // A synthetic zero is known only from the sample that follows it, so drop it if that sample is outside the
+        // window.
         window.end -= usize::from(!window.is_empty() && begun.is_beginning[window.end - 1]);
         window
     });
     extended::between_ends(windows, Samples { ts: &begun.ts, values: &begun.values }, ends, out);
 }
 
-/// Samples with a 0 where a counter began.
+/// Samples with a synthetic 0 inserted at each counter start.
 #[derive(Default)]
 struct ZeroedSamples {
     ts: Vec<TimestampMs>,
@@ -75,9 +76,9 @@ mod tests {
     #[test]
     fn a_counter_begins_once() {
         assert_eq!(begun(&[(30, 60), (30, 120), (130, 180)]), [30, 130]);
-        // Deltas begin with the sample before.
+        // Each delta sample starts at the timestamp of the previous sample.
         assert_eq!(begun(&[(1, 60), (60, 120), (120, 180)]), [1, 60, 120]);
-        // Not known.
+        // Unknown start timestamps add no zeros.
         assert!(begun(&[(0, 60), (60, 120), (190, 180)]).is_empty());
     }
 }

@@ -1,20 +1,20 @@
-//! `resets` and `changes`, by prefix counts: how many there are up to each sample, so that a window is one subtraction.
+//! `resets` and `changes`, computed from prefix counts so that each window takes one subtraction.
 
 use super::Selection;
 use super::windows::{Window, Windows};
 use crate::functions::grid::{Samples, StepWriter};
 
-/// Whether any value is below the one before. Looks at all of them, which the compiler turns into vector instructions.
+/// Returns whether any value is below the previous one. It does not short-circuit, so the compiler can vectorize it.
 pub(super) fn has_reset(values: &[f64]) -> bool {
     values.windows(2).fold(false, |seen, pair| seen | (pair[1] < pair[0]))
 }
 
-/// Replaces `counts` by the number of resets up to each sample.
+/// Fills `counts` with the number of resets up to each sample.
 pub(super) fn count_resets(values: &[f64], counts: &mut Vec<u32>) {
     count(values, counts, |before, value| value < before);
 }
 
-/// Replaces `counts` by the number of changes up to each sample. From NaN to NaN is no change.
+/// Fills `counts` with the number of changes up to each sample. NaN followed by NaN is not a change.
 pub(super) fn count_changes(values: &[f64], counts: &mut Vec<u32>) {
     count(values, counts, |before, value| value != before && !(value.is_nan() && before.is_nan()));
 }
@@ -30,7 +30,8 @@ fn count(values: &[f64], counts: &mut Vec<u32>, is_event: impl Fn(f64, f64) -> b
     }));
 }
 
-/// The events in each window. An anchored window begins with the last sample at or before its start, if there is one.
+/// Writes the number of events in each window. An anchored window begins with the last sample at or before its start,
+/// if there is one.
 pub(super) fn in_windows(
     windows: Windows<'_>,
     samples: Samples<'_>,
@@ -50,8 +51,8 @@ pub(super) fn in_windows(
     }
 }
 
-/// The last sample of a wide window that is not after the start of the window proper, else its first; `None` when nothing
-/// is in the window proper.
+/// Returns the index of the last sample of an extended window that is at or before the window's start, or else of its
+/// first sample. Returns `None` if there is no sample after the start.
 fn anchor(window: &Window, ts: &[i64]) -> Option<usize> {
     let last = window.end - 1;
     if ts[last] <= window.start_ms {

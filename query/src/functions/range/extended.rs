@@ -1,18 +1,18 @@
-//! `rate`, `increase` and `delta` of anchored and smoothed windows: no extrapolation, but a value at each end of the
-//! window.
+//! `rate`, `increase` and `delta` over anchored and smoothed windows. They use the value at each end of the window
+//! instead of extrapolating.
 //!
-//! Anchored takes the last sample at or before the start as the value there, and the last sample as the value at the
-//! end. Smoothed interpolates between the samples around each end.
+//! An anchored window uses the last sample at or before the start as its start value, and its last sample as its end
+//! value. A smoothed window interpolates between the samples around each end.
 
 use super::windows::Window;
 use crate::functions::grid::{Samples, StepWriter};
 
-/// What is asked for, beside the windows.
+/// The parameters that select the function and the modifier.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ends {
     pub(super) smoothed: bool,
     pub(super) counter: bool,
-    /// What the difference is divided by.
+    /// The number of seconds by which the difference is divided, if any.
     pub(super) per_secs: Option<f64>,
 }
 
@@ -31,7 +31,8 @@ pub(super) fn between_ends(
     }
 }
 
-/// The value at the end less the value at the start; `None` when all samples are before the window, or all behind it.
+/// Returns the value at the end minus the value at the start, or `None` if all samples are before the window or all are
+/// after it.
 fn difference(window: &Window, seen: Samples<'_>, ends: Ends) -> Option<f64> {
     let last = seen.ts.len() - 1;
     let mut first = seen.ts[..last].partition_point(|&at| at <= window.start_ms).saturating_sub(1);
@@ -51,8 +52,8 @@ fn difference(window: &Window, seen: Samples<'_>, ends: Ends) -> Option<f64> {
     };
     let mut difference = right - left;
     if ends.counter {
-        // Samples at the ends themselves are already in `left` and `right`. The last one is after the start, so `first` stays
-        // at or before `end`.
+        // Samples exactly on the boundaries are already included in `left` and `right`. The last sample is after the
+        // start, so `first` never exceeds `end`.
         first += usize::from(seen.ts[first] <= window.start_ms);
         end += usize::from(seen.ts[end] < window.end_ms);
         difference += lost_by_resets(left, right, &seen.values[first..end]);
@@ -60,7 +61,8 @@ fn difference(window: &Window, seen: Samples<'_>, ends: Ends) -> Option<f64> {
     Some(difference)
 }
 
-/// On the line from sample `at` to the next. A counter that was reset between them started again from zero.
+/// Interpolates linearly between sample `at` and the next one. A counter that was reset in between is assumed to have
+/// restarted from zero.
 fn interpolate(seen: Samples<'_>, at: usize, time_ms: i64, counter: bool) -> f64 {
     let (mut from, to) = (seen.values[at], seen.values[at + 1]);
     if counter && to < from {

@@ -1,14 +1,14 @@
-//! `min_over_time`, `max_over_time` and the times of these samples, in constant time for each sample.
+//! `min_over_time`, `max_over_time` and their timestamp variants, in amortized constant time per sample.
 //!
-//! A queue holds the samples that can still become the extreme of a later window: each is further from the extreme than
-//! those before it. NaNs count only in windows that have nothing else.
+//! A monotonic queue holds the samples that can still become the extreme of a later window, with the most extreme
+//! first. NaN is returned only for windows that contain nothing else.
 
 use std::collections::VecDeque;
 
 use super::windows::Windows;
 use crate::functions::grid::{Samples, StepWriter};
 
-/// Which extreme, and which sample among equal ones.
+/// The extreme to find, and which sample wins among equal values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Extreme {
     FirstMin,
@@ -18,7 +18,7 @@ pub(super) enum Extreme {
 }
 
 impl Extreme {
-    /// Whether a later value makes an earlier one of no further use.
+    /// Returns whether a later value rules out an earlier one as a future extreme.
     fn supersedes(self, later: f64, earlier: f64) -> bool {
         match self {
             Self::FirstMin => later < earlier,
@@ -29,7 +29,7 @@ impl Extreme {
     }
 }
 
-/// Writes `pick` of the index of each window's extreme sample.
+/// Calls `pick` with the step and the index of the extreme sample of each window.
 fn extreme(
     windows: Windows<'_>,
     samples: Samples<'_>,
@@ -58,7 +58,7 @@ fn extreme(
     }
 }
 
-/// The extreme value of each window.
+/// Writes the extreme value of each window.
 pub(super) fn value(
     windows: Windows<'_>,
     samples: Samples<'_>,
@@ -69,7 +69,7 @@ pub(super) fn value(
     extreme(windows, samples, which, queue, |step, at| out.set(step, samples.values[at]));
 }
 
-/// The time of the extreme value in seconds.
+/// Writes the timestamp of each window's extreme value, in seconds.
 pub(super) fn time(
     windows: Windows<'_>,
     samples: Samples<'_>,

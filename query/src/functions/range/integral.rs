@@ -1,12 +1,12 @@
-//! `integral`: the area below the samples of a window, in the metric's unit times seconds. NaN counts as zero.
+//! `integral`, the area under the samples of a window, in the metric's unit times seconds. NaN counts as zero.
 
 use crate::functions::grid::Samples;
 use crate::functions::kahan::KahanSum;
 
-/// The parameter where none is given: [`Rule::Trapezoidal`].
+/// The default parameter, which selects [`Rule::Trapezoidal`].
 pub(super) const DEFAULT_RULE: f64 = 2.0;
 
-/// How high the area between two samples is: the function's second parameter.
+/// The integration rule, which determines the height between two samples. It is the function's second parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rule {
     LeftPoint,
@@ -15,7 +15,7 @@ pub(super) enum Rule {
 }
 
 impl Rule {
-    /// `None` for numbers that stand for no rule.
+    /// Returns the rule with the given number, or `None` if there is none.
     pub(super) fn of(parameter: f64) -> Option<Self> {
         [Self::LeftPoint, Self::RightPoint, Self::Trapezoidal]
             .into_iter()

@@ -1,9 +1,9 @@
-//! `irate` and `idelta`: the last two samples of each window.
+//! `irate` and `idelta`, which use the last two samples of each window.
 
 use super::windows::Windows;
 use crate::functions::grid::{Samples, StepWriter};
 
-/// The increase by second; after a reset the counter started from zero.
+/// Writes the per-second increase. After a reset, the counter is assumed to have restarted from zero.
 pub(super) fn irate(windows: Windows<'_>, samples: Samples<'_>, out: &mut StepWriter<'_>) {
     each_pair(windows, samples, out, |before, value, ms| {
         let increase = if value < before { value } else { value - before };

@@ -1,17 +1,17 @@
-//! Functions that count samples, of some that stand for others.
+//! Count-dependent range functions over downsampled data, where one sample represents several raw samples.
 
 use super::windows::{IsOver, Windows};
 use super::{RangeFunction, RangeKernel, Scratch, rate, sum};
 use crate::functions::grid::{Samples, StepWriter};
 
-/// Whether the function looks at how many there were.
+/// Returns whether the function depends on the number of raw samples.
 pub(super) fn counts(function: RangeFunction) -> bool {
     use RangeFunction as F;
     matches!(function, F::CountOverTime | F::AvgOverTime | F::Rate | F::Increase | F::Delta)
 }
 
 impl RangeKernel {
-    /// Of a function that [`counts`]. The values of `avg_over_time` are sums.
+    /// Evaluates a function for which [`counts`] is true. For `avg_over_time`, the sample values are sums.
     pub(super) fn eval_left_out(
         &mut self,
         is_over: IsOver<'_>,
@@ -24,7 +24,7 @@ impl RangeKernel {
         let Scratch { rate, totals, .. } = &mut self.scratch;
         count_up(left_out, totals);
         let count = |first: usize, end: usize| (totals[end] - totals[first]) as f64;
-        // What the first one stands for was before it.
+        // Skip the raw samples that the first sample represents, because they precede it.
         let counter = (samples, |first, last| count(first + 1, last + 1));
         let range_secs = self.window.range_secs();
         match self.function {
@@ -42,7 +42,7 @@ impl RangeKernel {
     }
 }
 
-/// Replaces `totals` by how many samples there were before each, and behind the last.
+/// Fills `totals` with the number of raw samples before each sample, followed by the overall total.
 fn count_up(left_out: &[i64], totals: &mut Vec<i64>) {
     totals.clear();
     totals.push(0);

@@ -1,7 +1,8 @@
-//! Range functions of series with native histograms or start timestamps.
+//! Range functions over series with native histograms or start timestamps.
 //!
-//! Floats go the way of all floats first, as if there were no histograms. Then each step that sees histograms is decided
-//! by what the function makes of both kinds: a warning and no result, a result over both, or the floats with an info.
+//! The floats are evaluated first, as if there were no histograms. Each step whose window has histograms is then
+//! revised. Depending on the function, a window with both kinds gives a warning and no result, a result over both
+//! kinds, or the float result with an info annotation.
 
 use std::cell::Cell;
 use std::fmt;
@@ -17,11 +18,12 @@ use crate::functions::histogram::rate::{Bounds, Rate};
 use crate::functions::histogram::{self, HistogramSamples, PointsOut, Report, SeriesSamples};
 use crate::point::Point;
 
-/// What surrounds the evaluation of one series.
+/// The context for evaluating one series.
 pub struct SeriesContext<'a, E> {
-    /// For what there is to say.
+    /// The metric name, for use in annotations.
     pub metric_name: &'a str,
-    /// Asked before each window of histograms, which take their time, and now and then between those of floats. An error ends the evaluation.
+    /// A cancellation check. It is called before each window of histograms, which are slow to evaluate, and
+    /// periodically between windows of floats. An error stops the evaluation.
     pub go_on: &'a dyn Fn() -> Result<(), E>,
 }
 
@@ -32,7 +34,7 @@ impl<E> fmt::Debug for SeriesContext<'_, E> {
 }
 
 impl RangeKernel {
-    /// Evaluates all steps of one series of either kind.
+    /// Evaluates all steps of a series of floats, histograms or both.
     pub fn eval_series<E: From<FunctionError>>(
         &mut self,
         series: SeriesSamples<'_>,
@@ -77,7 +79,7 @@ impl RangeKernel {
             (function @ (RangeFunction::Rate | RangeFunction::Increase), selection) => {
                 let per_secs = (function == RangeFunction::Rate).then_some(range_secs);
                 let ends = Ends { smoothed: selection == Selection::Smoothed, counter: true, per_secs };
-                // Counts what is read.
+                // Drain the iterator to count the samples read.
                 windows.for_each(drop);
                 begun::between_ends((&self.grid, &self.window), is_over, started, ends, &mut floats);
             }
@@ -91,7 +93,7 @@ impl RangeKernel {
         Ok(())
     }
 
-    /// Decides the steps that see a histogram.
+    /// Evaluates the steps whose window contains a histogram.
     fn eval_histograms<E: From<FunctionError>>(
         &self,
         series: SeriesSamples<'_>,
@@ -109,7 +111,7 @@ impl RangeKernel {
         for (floats, histograms) in floats.zip(histograms).filter(|(_, histograms)| !histograms.is_empty()) {
             go_on()?;
             if self.function == RangeFunction::DoubleExponentialSmoothing {
-                // Wrong factors are an error even where there are histograms only.
+                // Invalid factors are an error even if the window has only histograms.
                 factors(&self.parameters, histograms.step)?;
             }
             let seen = series.slice(floats.samples(), histograms.samples());
@@ -223,9 +225,9 @@ impl RangeKernel {
     }
 }
 
-/// What becomes of a step that sees histograms.
+/// The outcome of a step whose window contains histograms.
 enum StepOutcome {
-    /// What its floats gave.
+    /// The result computed from the floats stands.
     Floats,
     Nothing,
     Point(Point),
@@ -275,7 +277,7 @@ mod tests {
     fn an_evaluation_of_long_windows_of_floats_ends_with_the_query() {
         const SAMPLES: i64 = 400_000;
         let ts: Vec<i64> = (1..=SAMPLES).collect();
-        // With resets, which a counter's window adds up one by one.
+        // Include resets, so that each counter window has to add them up one by one.
         let floats: Vec<f64> = ts.iter().map(|ts| (ts % 7) as f64).collect();
         let starts = vec![0; ts.len()];
         for (function, selection, float_start_ts) in [

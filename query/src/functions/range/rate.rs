@@ -1,17 +1,17 @@
-//! `rate`, `increase` and `delta`: what happened between the first and the last sample, extrapolated to the window.
+//! `rate`, `increase` and `delta`: the change between the first and the last sample, extrapolated to the window.
 //!
-//! Two loops over blocks of steps: the first looks at samples, the second only computes and has no branches, so that it
-//! runs on vectors of steps. A window takes one subtraction, and an addition for each counter reset, in their order:
-//! the result is the same to the bit as that of a plain loop over the window.
+//! Steps are processed in blocks, with two loops. The first loop reads the samples. The second only computes and has no
+//! branches, so it is vectorized across steps. A window takes one subtraction, plus one addition for each counter reset
+//! in order. The result is bit-identical to that of a plain loop over the window.
 
 use super::counts;
 use super::windows::{Window, Windows};
 use crate::functions::grid::{Samples, StepWriter};
 
-/// Steps that are computed together. Their intermediate values stay in the first-level cache.
+/// Number of steps that are computed together. Their intermediate values fit in the L1 cache.
 const BLOCK: usize = 256;
 
-/// What the second loop needs of each step of a block.
+/// The per-step inputs of the second loop for one block.
 #[derive(Debug)]
 pub(super) struct Block {
     increase: [f64; BLOCK],
@@ -19,7 +19,7 @@ pub(super) struct Block {
     /// Seconds from the start of the window to the first sample, and from the last sample to its end.
     to_start: [f64; BLOCK],
     to_end: [f64; BLOCK],
-    /// Seconds from the first sample to the last, and the number of gaps between.
+    /// Seconds from the first sample to the last, and the number of intervals between them.
     sampled: [f64; BLOCK],
     gaps: [f64; BLOCK],
 }
@@ -37,19 +37,20 @@ pub(super) struct Scratch {
     block: Box<Block>,
 }
 
-/// Those of one series.
+/// The counter resets of one series.
 #[derive(Debug, Default)]
 struct Resets {
-    /// How many there are up to each sample.
+    /// The number of resets up to each sample.
     counts: Vec<u32>,
-    /// The value before each.
+    /// The value before each reset.
     lost: Vec<f64>,
 }
 
 impl Resets {
     fn find(&mut self, values: &[f64]) {
         counts::count_resets(values, &mut self.counts);
-        // Without a branch: each value stays in its slot if a reset follows, else the next one takes it.
+        // This loop is branch-free. Each value overwrites its predecessor's slot, so a value survives only if a reset
+        // follows it.
         self.lost.resize(self.counts.last().map_or(0, |count| *count as usize) + 1, 0.0);
         self.counts.iter().zip(values).for_each(|(count, value)| self.lost[*count as usize] = *value);
     }
@@ -59,7 +60,8 @@ impl Resets {
     }
 }
 
-/// `COUNTER`: the value only falls by a reset and never was below zero. `RATE`: by second of the range.
+/// Evaluates all windows of a series. `COUNTER` means that the value is never negative and decreases only at a reset.
+/// `RATE` divides the result by the range in seconds.
 pub(super) fn extrapolated<const COUNTER: bool, const RATE: bool>(
     windows: Windows<'_>,
     samples: Samples<'_>,
@@ -70,7 +72,8 @@ pub(super) fn extrapolated<const COUNTER: bool, const RATE: bool>(
     with_gaps::<COUNTER, RATE>(windows, (samples, |first, last| (last - first) as f64), range_secs, scratch, out);
 }
 
-/// The same of samples of which some were left out. `gaps` counts those between two samples.
+/// Evaluates all windows of a series that may be downsampled. `gaps` returns the number of raw sample intervals between
+/// two samples.
 pub(super) fn with_gaps<const COUNTER: bool, const RATE: bool>(
     mut windows: Windows<'_>,
     (samples, gaps): (Samples<'_>, impl Fn(usize, usize) -> f64),
@@ -83,7 +86,7 @@ pub(super) fn with_gaps<const COUNTER: bool, const RATE: bool>(
         resets.find(samples.values);
         in_blocks::<COUNTER, RATE>(windows, (samples, Some(resets), gaps), range_secs, block, out);
     } else {
-        // A window takes one subtraction, and a look at whether the query is over would add 6 % to it.
+        // Skip the cancellation check. A window takes only one subtraction, and the check would add 6% to that.
         let unchecked = std::iter::from_fn(move || windows.next_unchecked());
         in_blocks::<COUNTER, RATE>(unchecked, (samples, None, gaps), range_secs, block, out);
     }
@@ -126,7 +129,7 @@ impl Block {
         for (at, value) in values.iter_mut().enumerate().take(BLOCK) {
             let (increase, sampled) = (self.increase[at], self.sampled[at]);
             let gap = sampled / self.gaps[at];
-            // A series whose end is further away than that is taken to end halfway through a gap.
+            // If a boundary is further away than this, the series is assumed to end after half an interval.
             let threshold = gap * 1.1;
             let mut to_start = if self.to_start[at] >= threshold { gap / 2.0 } else { self.to_start[at] };
             if COUNTER {

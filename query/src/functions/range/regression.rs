@@ -1,25 +1,25 @@
-//! `deriv` and `predict_linear`: the line that fits the samples of a window best.
+//! `deriv` and `predict_linear`, which fit a line to the samples of a window.
 
 use pharos_model::TimestampMs;
 
 use crate::functions::grid::Samples;
 use crate::functions::kahan::KahanSum;
 
-/// Value by second, and value at `origin_ms`.
+/// A line, given by its slope per second and its value at `origin_ms`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Line {
     pub(super) slope: f64,
     pub(super) intercept: f64,
 }
 
-/// Least squares over at least two samples. Samples that are all equal give a flat line without any rounding.
+/// Fits a line to at least two samples by least squares. Equal samples give an exactly flat line.
 pub(super) fn fit(samples: Samples<'_>, origin_ms: TimestampMs) -> Line {
     let mut sum_x = KahanSum::default();
     let mut sum_y = KahanSum::default();
     let mut sum_xy = KahanSum::default();
     let mut sum_xx = KahanSum::default();
     let flat = samples.values[0];
-    // The first value is not compared: a single NaN would not equal itself.
+    // Skip the first value, because a lone NaN would not equal itself.
     if samples.values[1..].iter().all(|&y| y == flat) {
         return if flat.is_infinite() {
             Line { slope: f64::NAN, intercept: f64::NAN }

@@ -1,8 +1,8 @@
-//! `double_exponential_smoothing`: a weighted average that forgets, of the values and of their trend.
+//! `double_exponential_smoothing`, an exponentially weighted average of the values and of their trend.
 
 use crate::functions::error::FunctionError;
 
-/// Both factors, known to be between 0 and 1.
+/// The smoothing and trend factors, validated to be between 0 and 1.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Factors {
     smoothing: f64,
@@ -11,7 +11,7 @@ pub(super) struct Factors {
 
 impl Factors {
     pub(super) fn new(smoothing: f64, trend: f64) -> Result<Self, FunctionError> {
-        // Written so that a NaN passes, as it does upstream.
+        // These comparisons let NaN pass, as in Prometheus.
         if smoothing <= 0.0 || smoothing >= 1.0 {
             return Err(FunctionError::SmoothingFactor(smoothing));
         }
@@ -21,7 +21,7 @@ impl Factors {
         Ok(Self { smoothing, trend })
     }
 
-    /// The smoothed last value of at least two.
+    /// Returns the smoothed last value. Requires at least two values.
     pub(super) fn smooth(self, values: &[f64]) -> f64 {
         let (mut before, mut smoothed) = (0.0, values[0]);
         let mut trend = values[1] - values[0];

@@ -1,6 +1,7 @@
-//! Counters whose samples say when they began: a start timestamp after the sample before is a reset, whatever the values.
+//! Counter functions over samples with start timestamps. A start timestamp after the previous sample is a reset,
+//! regardless of the values.
 //!
-//! Window by window, as few series have start timestamps. Those of samples that have none are 0.
+//! Windows are evaluated one at a time, because few series have start timestamps. An unknown start timestamp is 0.
 
 use pharos_model::TimestampMs;
 
@@ -11,7 +12,7 @@ use crate::functions::grid::{Samples, StepWriter};
 use crate::functions::histogram::Report;
 use crate::functions::start_resets::{Started, is_start_overlap, is_start_reset};
 
-/// A series of floats with start timestamps, one for each.
+/// A series of floats with one start timestamp per sample.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SamplesWithStart<'a> {
     pub(super) samples: Samples<'a>,
@@ -23,7 +24,8 @@ impl SamplesWithStart<'_> {
         (self.start_ts[i], self.samples.ts[i])
     }
 
-    /// When the counter of sample `at` began, unless it is that of the sample before.
+    /// Returns the start timestamp of sample `at` if it begins a new counter, or `None` if it continues the previous
+    /// one.
     pub(super) fn beginning(&self, at: usize) -> Option<TimestampMs> {
         let (start, ts) = self.at(at);
         let is_own = if at == 0 { start != 0 && start < ts } else { is_start_reset(self.at(at - 1), (start, ts)) };
@@ -35,7 +37,7 @@ impl SamplesWithStart<'_> {
     }
 }
 
-/// `rate` (by second of the range) or `increase`.
+/// Evaluates `rate` if `per_secs` is set, and otherwise `increase`.
 pub(super) fn extrapolated(
     windows: Windows<'_>,
     series: SamplesWithStart<'_>,
@@ -85,7 +87,7 @@ pub(super) fn irate(windows: Windows<'_>, series: SamplesWithStart<'_>, out: &mu
     }
 }
 
-/// Replaces `counts` by the number of resets up to each sample.
+/// Fills `counts` with the number of resets up to each sample.
 pub(super) fn count_resets(series: SamplesWithStart<'_>, counts: &mut Vec<u32>) {
     counts.clear();
     let mut seen = 0;

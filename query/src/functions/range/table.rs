@@ -1,31 +1,35 @@
-//! The table of all functions of one range vector. A new one is a line here, and its arms in the kernels of this folder.
+//! The table of all range vector functions. A new function needs a line here and match arms in the kernels of this
+//! directory.
 
 use pharos_promql::FunctionId;
 use pharos_storage::select::Aggregate;
 
-/// Of an answer from downsampled samples.
+/// The accuracy of a result that is computed from downsampled samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Accuracy {
-    /// The same, where evaluation times are multiples of the resolution.
+    /// Equal to the raw result if the evaluation times are multiples of the resolution.
     Exact,
-    /// The same, where the range is a multiple of it, too.
+    /// Equal to the raw result if the range is also a multiple of the resolution.
     ExactForWholeWindows,
-    /// The same, where the range is a multiple of it or a little more, and [`Aggregate::Ends`] are read. Else as [`Self::Near`].
+    /// Equal to the raw result if the range is a multiple of the resolution or slightly longer, and [`Aggregate::Ends`]
+    /// is read. Otherwise the same as [`Self::Near`].
     ExactByEnds,
-    /// Differs by what the windows at both ends of the range have, or in the last digits of a sum.
+    /// Approximate. The error is limited to the downsampled windows at both ends of the range, or to the last digits of
+    /// a sum.
     Near,
 }
 
 macro_rules! range_functions {
     ($( $(#[$doc:meta])* $number:literal = $name:ident $(($accuracy:ident, $aggregate:ident))?, )*) => {
-        /// `absent_over_time` is left out: it is the complement of [`RangeFunction::PresentOverTime`] over all series.
+        /// A range vector function. `absent_over_time` is not listed, because it is the complement of
+        /// [`RangeFunction::PresentOverTime`] over all series.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         pub enum RangeFunction {
             $( $(#[$doc])* $name = $number, )*
         }
 
         impl RangeFunction {
-            /// The one of the same name as a function of the language, if that takes a range vector.
+            /// Returns the range function for a PromQL function, or `None` if it does not take a range vector.
             pub(crate) fn of(id: FunctionId) -> Option<Self> {
                 match id {
                     $( FunctionId::$name => Some(Self::$name), )*
@@ -33,7 +37,7 @@ macro_rules! range_functions {
                 }
             }
 
-            /// The one that another node names.
+            /// Returns the function with the given wire number.
             pub(crate) fn numbered(number: u8) -> Option<Self> {
                 match number {
                     $( $number => Some(Self::$name), )*
@@ -41,7 +45,8 @@ macro_rules! range_functions {
                 }
             }
 
-            /// How right its answer from downsampled samples is, and what it reads of them; `None` where it needs all samples.
+            /// Returns the function's accuracy on downsampled data and the aggregate that it reads, or `None` if it
+            /// needs raw samples.
             pub(crate) fn downsampled(self) -> Option<(Accuracy, Aggregate)> {
                 match self {
                     $( Self::$name => None$(.or(Some((Accuracy::$accuracy, Aggregate::$aggregate))))?, )*
@@ -51,7 +56,8 @@ macro_rules! range_functions {
     };
 }
 
-// The number between nodes, which never changes; the name; what it makes of downsampled samples, if anything.
+// Each line has the wire number, which must never change, the name and, if the function supports downsampled data, its
+// accuracy and aggregate.
 range_functions! {
     0 = Rate(ExactByEnds, Last),
     1 = Increase(ExactByEnds, Last),

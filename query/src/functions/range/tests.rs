@@ -1,4 +1,4 @@
-//! Tables of facts, and each kernel against a plain evaluation of every window for itself.
+//! Table-driven tests, and comparisons of each kernel with a naive evaluation of every window.
 
 use proptest::prelude::*;
 
@@ -60,7 +60,7 @@ fn run(
     let (mut present, mut row) = (vec![0; grid.words()], vec![0.0; grid.n]);
     let mut annotations = FunctionAnnotations::default();
     let mut kernel = RangeKernel::new(function, grid, window, parameters);
-    // A second series must not see what the first left behind.
+    // Evaluate twice to check that no state leaks from one series to the next.
     for _ in 0..2 {
         present.fill(0);
         let out = StepWriter { present: &mut present, values: &mut row };
@@ -69,7 +69,7 @@ fn run(
     Ok(((0..grid.n).map(|i| is_set(&present, i).then_some(row[i])).collect(), annotations))
 }
 
-/// The value at one evaluation time.
+/// Returns the function's value at one evaluation time.
 fn at(
     function: RangeFunction,
     time_ms: i64,
@@ -80,12 +80,12 @@ fn at(
     run(function, Grid::instant(time_ms), window, constants(parameters), samples).unwrap().0[0]
 }
 
-/// Values a minute apart, the first at time zero, as the scripts' `load 1m` makes them.
+/// Returns samples a minute apart, starting at time zero, like `load 1m` in test scripts.
 fn minutes(values: &[f64]) -> Vec<(i64, f64)> {
     values.iter().enumerate().map(|(i, &value)| (i as i64 * 60_000, value)).collect()
 }
 
-/// Equal within rounding, NaN equal to NaN.
+/// Asserts equality within rounding error. NaN equals NaN.
 fn assert_near(got: Option<f64>, want: Option<f64>, what: &str) {
     let near = match (got, want) {
         (Some(a), Some(b)) => a == b || a.is_nan() && b.is_nan() || (a - b).abs() <= 1e-9 * b.abs(),
@@ -147,15 +147,15 @@ fn what_must_be_read_is_what_windows_reach() {
 
 #[test]
 fn rates_are_extrapolated_to_the_window() {
-    // Window, samples, rate over it.
+    // Each case has the range, the evaluation time, the samples and the expected increase.
     for (range_ms, time_ms, samples, increase) in [
-        // The window is covered: both ends are within 1.1 gaps.
+        // The samples cover the window, because both ends are within 1.1 intervals.
         (300_000, 300_000, minutes(&[0.0, 10.0, 20.0, 30.0, 40.0, 50.0]), Some(50.0)),
-        // A reset in the middle: 20 was lost.
+        // A reset in the middle adds 20.
         (240_000, 240_000, minutes(&[0.0, 10.0, 20.0, 5.0, 15.0]), Some(100.0 / 3.0)),
         // The counter cannot have been below zero, so it is not extrapolated past its start.
         (600_000, 300_000, vec![(240_000, 0.0), (270_000, 5.0), (300_000, 10.0)], Some(10.0)),
-        // Far from both ends: half a gap on each side.
+        // The samples are far from both ends, so each side is extrapolated by half an interval.
         (3_600_000, 3_600_000, vec![(1_800_000, 100.0), (1_860_000, 110.0), (1_920_000, 120.0)], Some(30.0)),
         (300_000, 300_000, minutes(&[0.0]), None),
         (60_000, 300_000, minutes(&[0.0, 10.0]), None),
@@ -209,17 +209,17 @@ fn anchored_windows_begin_at_the_last_sample_before_them() {
     let anchored = RangeWindow { selection: Selection::Anchored, ..plain(60_000) };
     let samples = [(0, 1.0), (15_000, 2.0), (30_000, 1.0), (45_000, 3.0), (90_000, 5.0)];
     for (function, time_ms, value) in [
-        // From the sample at 15 s, before the start at 30 s is 30 s itself.
+        // The anchor is the last sample at or before the start, including a sample exactly on the start.
         (F::Increase, 90_000, Some(4.0)),
         (F::Delta, 75_000, Some(1.0)),
         (F::Increase, 75_000, Some(3.0)),
         (F::Changes, 75_000, Some(2.0)),
         (F::Resets, 75_000, Some(1.0)),
-        // Nothing inside the window.
+        // There is no sample inside the window.
         (F::Increase, 150_000, None),
         (F::Changes, 150_000, None),
         (F::Changes, 400_000, None),
-        // Nothing before it: the first sample stands for the start.
+        // There is no sample before the window, so the first sample provides the start value.
         (F::Increase, 15_000, Some(1.0)),
         (F::Changes, 0, Some(0.0)),
         (F::Increase, 0, Some(0.0)),
@@ -236,13 +236,14 @@ fn smoothed_windows_are_interpolated_at_both_ends() {
     for (function, time_ms, value) in [
         (F::Delta, 60_000, Some(90.0)),
         (F::Delta, 75_000, Some(45.0)),
-        // The counter restarted at zero between 60 s and 90 s: half of 30 by 75 s, and 90 less 15 before.
+        // The counter restarted from zero between 60 s and 90 s. It gained half of 30 by 75 s, and 90 minus 15 before
+        // the reset.
         (F::Increase, 75_000, Some(90.0)),
         (F::Increase, 90_000, Some(90.0)),
         (F::Rate, 90_000, Some(1.5)),
-        // All samples are behind the window.
+        // All samples are after the window.
         (F::Delta, -10_000, None),
-        // The first sample stands for the start.
+        // The first sample provides the start value.
         (F::Delta, 15_000, Some(15.0)),
         (F::Delta, 0, Some(0.0)),
         (F::Delta, 200_000, None),
@@ -316,7 +317,7 @@ fn extremes_see_nan_only_where_there_is_nothing_else() {
         assert_near(at(F::MinOverTime, 300_000, plain(600_000), &[], &minutes(values)), Some(min), "min");
         assert_near(at(F::MaxOverTime, 300_000, plain(600_000), &[], &minutes(values)), Some(max), "max");
     }
-    // Among equals, the time of the last.
+    // Among equal values, the last one provides the timestamp.
     let samples = minutes(&[1.0, 5.0, 1.0, 5.0, 3.0]);
     assert_eq!(at(F::TsOfMinOverTime, 300_000, plain(600_000), &[], &samples), Some(120.0));
     assert_eq!(at(F::TsOfMaxOverTime, 300_000, plain(600_000), &[], &samples), Some(180.0));
@@ -390,7 +391,7 @@ fn more_steps_than_a_block_and_more_than_a_word() {
     }
 }
 
-/// Each window for itself, as the functions are defined.
+/// A reference implementation that evaluates each window separately, following the functions' definitions.
 mod reference {
     use super::*;
 
@@ -459,7 +460,7 @@ mod reference {
         values[rank as usize] * (1.0 - weight) + values[upper] * weight
     }
 
-    /// By the trapezoidal rule.
+    /// Integrates by the trapezoidal rule.
     fn area(seen: &[(i64, f64)]) -> f64 {
         let height = |value: f64| if value.is_nan() { 0.0 } else { value };
         let (mut sum, mut lost) = (0.0, 0.0);
@@ -627,7 +628,7 @@ mod reference {
     }
 }
 
-/// A value as series have them: counters, gauges, and now and then something odd.
+/// Generates realistic sample values: counters, gauges, and occasional special values.
 fn value() -> impl Strategy<Value = f64> {
     prop_oneof![
         6 => (0i32..50).prop_map(f64::from),
@@ -677,7 +678,7 @@ proptest! {
             for (step, got) in row.into_iter().enumerate() {
                 let want = reference::eval(function, grid.at(step), window, parameters, &samples);
                 let same = match (got, want) {
-                    // A quantile does not say which of two equal zeros it takes.
+                    // A quantile may return either of two zeros with different signs.
                     (Some(a), Some(b)) => a.to_bits() == b.to_bits() || a.is_nan() && b.is_nan() || a == 0.0 && b == 0.0,
                     (a, b) => a.is_none() && b.is_none(),
                 };

@@ -1,4 +1,4 @@
-//! Which samples each step sees: two indices that only move forward.
+//! Sliding windows over the samples of a series, tracked by two indexes that only move forward.
 
 use std::fmt;
 use std::ops::Range;
@@ -8,17 +8,17 @@ use pharos_model::TimestampMs;
 use super::{RangeWindow, Selection};
 use crate::functions::grid::Grid;
 
-/// Samples in windows between two looks at whether the query is over: some milliseconds for the slowest function.
+/// Number of samples processed between cancellation checks. The slowest function takes a few milliseconds for them.
 const SAMPLES_PER_CHECK: u64 = 1 << 20;
 
-/// Whether the query is canceled or out of time.
+/// A callback that returns whether the query was canceled or has timed out.
 pub(super) type IsOver<'a> = &'a dyn Fn() -> bool;
 
-/// The samples of one step: `first..end`, with `first <= end`.
+/// The samples of one step, at the indexes `first..end`, with `first <= end`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Window {
     pub(super) step: usize,
-    /// The window proper is `(start_ms, end_ms]`, whatever more a selection reads.
+    /// The window itself is `(start_ms, end_ms]`, even if the selection reads samples beyond it.
     pub(super) start_ms: TimestampMs,
     pub(super) end_ms: TimestampMs,
     pub(super) first: usize,
@@ -39,17 +39,17 @@ impl Window {
     }
 }
 
-/// The windows of a series, step by step.
+/// An iterator over the windows of a series, one per step.
 pub(super) struct Windows<'a> {
     ts: &'a [TimestampMs],
-    /// Counts the samples of all windows that were handed out.
+    /// The total number of samples in all windows returned so far.
     samples_read: &'a mut u64,
     is_over: IsOver<'a>,
     check_at: u64,
     steps: usize,
     step_ms: i64,
     range_ms: i64,
-    /// How far the samples of a step reach beyond its window.
+    /// How far before and after its window a step reads samples.
     before_ms: i64,
     after_ms: i64,
     next_step: usize,
@@ -78,12 +78,14 @@ impl<'a> Windows<'a> {
         }
     }
 
-    /// Ends early once the query is over: many steps that each see millions of samples take hours.
+    /// Makes the iteration stop once the query is canceled or times out. Many steps with millions of samples each could
+    /// otherwise take hours.
     pub(super) fn until(self, is_over: IsOver<'a>) -> Self {
         Self { is_over, ..self }
     }
 
-    /// For functions that do not read a window sample by sample, and so never take long.
+    /// Returns the next window without checking for cancellation. It is meant for functions that do not visit every
+    /// sample and so never take long.
     #[inline]
     pub(super) fn next_unchecked(&mut self) -> Option<Window> {
         if self.next_step == self.steps {
@@ -131,7 +133,7 @@ impl Iterator for Windows<'_> {
     }
 }
 
-/// The first index from `at` on whose time is after `until`.
+/// Returns the first index at or after `at` whose timestamp is after `until`.
 #[inline]
 fn advance(ts: &[TimestampMs], mut at: usize, until: TimestampMs) -> usize {
     while at < ts.len() && ts[at] <= until {
@@ -141,7 +143,7 @@ fn advance(ts: &[TimestampMs], mut at: usize, until: TimestampMs) -> usize {
 }
 
 impl RangeWindow {
-    /// How far before and after its windows a selection reads.
+    /// Returns how far before and after its windows a selection reads.
     pub(super) fn reach(&self) -> (i64, i64) {
         match self.selection {
             Selection::Plain => (0, 0),

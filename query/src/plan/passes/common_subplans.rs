@@ -1,18 +1,19 @@
-//! Finds parts of a plan that are there more than once, and has each evaluated once.
+//! Common subexpression elimination, which evaluates each repeated subplan once.
 //!
-//! Parts are equal when they compute the same at the same times, wherever in the text they stand. A part's evaluation
-//! speaks for its last consumer: annotations name that one, as they do when each consumer makes its own.
+//! Subplans are equal if they compute the same thing at the same times, regardless of their position in the query text.
+//! Annotations of a shared subplan point to its last occurrence, as they would if each occurrence were evaluated
+//! separately.
 //!
-//! Any part that reads series is shared, the largest equal ones first. Whether its rows can be kept until the last consumer
-//! has had them is only known once they are there, and decided then ([`crate::exec`]). What reads nothing is as cheap as its
-//! copy, and an [`Op::Repeat`] larger than what it repeats, which is shared instead.
+//! Any subplan that reads series is shared, starting with the largest. Whether its rows fit in memory until the last
+//! consumer has read them is decided at run time ([`crate::exec`]). A subplan that reads nothing is not shared, because
+//! evaluating it is as cheap as copying it. An [`Op::Repeat`] is larger than its input, so the input is shared instead.
 
 use hashbrown::{HashMap, HashSet};
 
 use crate::annotation::last_evaluated;
 use crate::plan::{Op, Plan, SharedPlan, SubqueryWindow};
 
-/// Puts an [`Op::Share`] above each part that is evaluated for more than one consumer.
+/// Adds an [`Op::Share`] above each subplan that has more than one consumer.
 pub(super) fn merge_common_subplans(plan: &Plan) -> Plan {
     let mut known = SubplanTable::default();
     let root = known.tag(plan, QUERY);
@@ -22,21 +23,21 @@ pub(super) fn merge_common_subplans(plan: &Plan) -> Plan {
     rewrite.part(&root)
 }
 
-/// The times that a node is evaluated at, as far as they differ from those of the query.
+/// Identifies the evaluation times of a node, which may differ from those of the query.
 type ScopeId = usize;
 const QUERY: ScopeId = 0;
 
-/// What changes the times for the node below.
+/// An operator that changes the evaluation times of its input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Scope {
     Subquery(SubqueryWindow),
     Once,
 }
 
-/// Equal parts have equal ids.
+/// Identifies a subplan. Equal subplans have equal IDs.
 type PartId = usize;
 
-/// A node of the plan and the part that it is the top of.
+/// A plan node and the ID of the subplan that it is the root of.
 struct Tagged<'a> {
     plan: &'a Plan,
     part: PartId,
@@ -51,9 +52,9 @@ struct SubplanTable<'a> {
 }
 
 struct Part<'a> {
-    /// Where it stands last.
+    /// The last occurrence of the subplan.
     last: &'a Plan,
-    /// Times that it stands in the query.
+    /// The number of times that the subplan occurs in the query.
     written: u32,
     reads_series: bool,
 }
@@ -98,7 +99,7 @@ impl<'a> SubplanTable<'a> {
     }
 }
 
-/// How many consumers use each part, when a part that is shared uses what is below it once.
+/// The number of consumers of each subplan. The inputs of a shared subplan are counted once.
 struct UseCounts {
     of: Vec<u32>,
     seen: HashSet<PartId>,
@@ -116,13 +117,13 @@ impl UseCounts {
 struct Rewrite<'a> {
     known: &'a SubplanTable<'a>,
     consumers: &'a [u32],
-    /// What is shared so far.
+    /// The subplans shared so far.
     shares: HashMap<PartId, Shared>,
 }
 
 struct Shared {
     plan: Plan,
-    /// For its next consumer.
+    /// The share descriptor for the next consumer.
     next: SharedPlan,
 }
 
@@ -150,7 +151,7 @@ impl Rewrite<'_> {
         Some(consumer)
     }
 
-    /// The node, with the text of where its part stands last.
+    /// Rebuilds a node with the text positions of its subplan's last occurrence.
     fn node(&mut self, tagged: &Tagged<'_>) -> Plan {
         let inputs = tagged.inputs.iter().map(|input| self.part(input)).collect();
         let spoken = self.known.parts[tagged.part].last;

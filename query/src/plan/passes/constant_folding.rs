@@ -1,10 +1,10 @@
-//! Computes what depends on constants alone, and puts constant arguments into the node that uses them.
+//! Constant folding. It evaluates constant expressions and inlines constant arguments into the nodes that use them.
 
 use crate::functions::math::{go_max, go_min};
 use crate::plan::arithmetic::scalar_op;
 use crate::plan::{FloatBits, MapFunction, Op, Param, Plan, ScalarFunction};
 
-/// Folds bottom up.
+/// Folds constants bottom-up.
 pub(super) fn fold(mut plan: Plan) -> Plan {
     plan.inputs = plan.inputs.into_iter().map(fold).collect();
     match &plan.op {
@@ -20,7 +20,7 @@ pub(super) fn fold(mut plan: Plan) -> Plan {
     }
 }
 
-/// The value of a function of two scalars.
+/// Returns the value of a function of two scalars.
 pub fn apply(function: ScalarFunction, left: f64, right: f64) -> f64 {
     match function {
         ScalarFunction::Operator(op) => scalar_op(op, left, right),
@@ -29,7 +29,7 @@ pub fn apply(function: ScalarFunction, left: f64, right: f64) -> f64 {
     }
 }
 
-/// Turns parameters that name a constant input into constants, and drops those inputs.
+/// Turns parameters that refer to a constant input into constants, and removes those inputs.
 fn inline_params(mut plan: Plan) -> Plan {
     let constants: Vec<Option<f64>> = plan.inputs.iter().map(Plan::as_constant).collect();
     let mut params = params_of(&mut plan.op);
@@ -55,7 +55,7 @@ fn inline_params(mut plan: Plan) -> Plan {
     plan
 }
 
-/// The parameters of a node.
+/// Returns the parameters of a node.
 fn params_of(op: &mut Op) -> Vec<&mut Param> {
     match op {
         Op::Scan(scan) => match &mut scan.read {

@@ -1,17 +1,17 @@
-//! Has one side of a binary operator read only what the other side can match.
+//! Matcher pushdown, which makes one side of a binary operator read only the series that the other side can match.
 //!
-//! `a{x="1"} and on (x) b` asks for no `b` with another `x`. Two rows that meet have the same values of the labels they are
-//! matched on, so what a matcher says of such a label on one side holds for the other side too.
+//! For example, `a{x="1"} and on (x) b` needs no series of `b` with another `x`. Matching rows have equal values for
+//! the labels that they are matched on, so a matcher on such a label applies to both sides.
 //!
-//! The answer stays the same, and so does what is said besides. A matcher is therefore handed over only
-//! - where series that are left out cannot have made the query fail. Prometheus refuses two rows of one match group on the "one"
-//!   side even when nothing belongs to that group on the other, unless the other is empty: so the "one" side must be one
-//!   where no group has two, and otherwise neither side is touched;
-//! - to what has nothing to say of a series, whatever its samples: `rate` may have to warn of native histograms, and a
-//!   warning about a series that matches nothing is shown nevertheless;
-//! - not where a fill value stands in for a side, which is for rows that match nothing.
+//! The result and the annotations must not change, which restricts the pushdown in three ways:
+//! - The skipped series must not be able to fail the query. Prometheus rejects two rows of one match group on the "one"
+//!   side even if the other side has no row in that group, unless the other side is empty. The "one" side must
+//!   therefore be known to have at most one row per group. Otherwise neither side is changed.
+//! - The receiving side must not be able to produce annotations, whatever its samples. For example, `rate` may warn
+//!   about native histograms, and such a warning is shown even for a series that matches nothing.
+//! - The operator must not have a fill value, because fill values apply to rows that match nothing.
 //!
-//! Fewer samples are read, which statistics show.
+//! The statistics show that fewer samples are read.
 
 mod properties;
 
@@ -22,7 +22,7 @@ use self::properties::{holds, is_unique_on, takes};
 use crate::plan::names::is_metadata_label;
 use crate::plan::{Grouping, Matching, Op, Plan, SetOp};
 
-/// Hands matchers over, bottom up.
+/// Pushes matchers down, processing the plan bottom-up.
 pub(super) fn push_down(mut plan: Plan) -> Plan {
     plan.inputs = plan.inputs.into_iter().map(push_down).collect();
     match &plan.op {
@@ -44,18 +44,18 @@ pub(super) fn push_down(mut plan: Plan) -> Plan {
     plan
 }
 
-/// Whether rows may be left out whose match group is on one side only.
+/// Returns whether rows can be skipped if their match group exists on only one side.
 fn may_meet_fewer(matching: &Matching, inputs: &[Plan]) -> bool {
     let one = if matching.card == Cardinality::OneToMany { &inputs[0] } else { &inputs[1] };
     matching.fill_left.is_none() && matching.fill_right.is_none() && is_unique_on(one, &matching.on)
 }
 
-/// Restricts each side that is in `to` by what holds for the other.
+/// Restricts each side that is enabled in `to` with the matchers that hold for the other side.
 fn copy_matchers(inputs: &mut [Plan], on: &Grouping, to: [bool; 2]) {
     let of_side = [holds(&inputs[0]), holds(&inputs[1])];
     for (side, input) in inputs.iter_mut().enumerate().filter(|(side, _)| to[*side]) {
         let others = of_side[1 - side].iter().filter(|matcher| on.keeps(&matcher.name));
-        // A type or unit goes with the name, at any operator on the way.
+        // Skip metadata labels, because any operator in between may drop them with the metric name.
         for matcher in others.filter(|matcher| !is_metadata_label(&matcher.name)) {
             if takes(input, &matcher.name) {
                 restrict(input, matcher);
@@ -64,7 +64,7 @@ fn copy_matchers(inputs: &mut [Plan], on: &Grouping, to: [bool; 2]) {
     }
 }
 
-/// Leaves out rows that do not match, of a plan that [`takes`] the matcher's label.
+/// Adds a matcher to the scan of a plan for which [`takes`] is true for the matcher's label.
 fn restrict(plan: &mut Plan, matcher: &Matcher) {
     match &mut plan.op {
         Op::Scan(scan) => {
@@ -72,7 +72,7 @@ fn restrict(plan: &mut Plan, matcher: &Matcher) {
                 scan.selector.matchers.push(matcher.clone());
             }
         }
-        // The right side of a set operator decides about rows of the left, so it may stay as it is.
+        // The right side of a set operator only filters the left side's rows, so it can stay unchanged.
         _ => restrict(&mut plan.inputs[0], matcher),
     }
 }

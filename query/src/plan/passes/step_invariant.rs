@@ -1,9 +1,9 @@
-//! Finds the parts of a plan that are the same at each step, such as `sum(x @ 10)`, and has them evaluated once.
+//! Detection of step-invariant subplans, such as `sum(x @ 10)`, so that they are evaluated only once.
 
 use crate::functions::RangeFunction;
 use crate::plan::{MapFunction, Op, Plan, Read};
 
-/// Puts an [`Op::Repeat`] above each largest subtree that does not depend on the evaluation time.
+/// Adds an [`Op::Repeat`] above each maximal subtree that does not depend on the evaluation time.
 pub(super) fn mark(plan: Plan) -> Plan {
     if is_invariant(&plan) {
         return repeat(plan);
@@ -17,12 +17,12 @@ fn descend(mut plan: Plan) -> Plan {
 }
 
 fn repeat(plan: Plan) -> Plan {
-    // A constant is cheaper than its copy.
+    // Evaluating a constant is cheaper than repeating it.
     if matches!(plan.op, Op::Constant(_) | Op::Empty) {
         return plan;
     }
     let (shape, span) = (plan.shape, plan.span);
-    // Below, a subquery has more steps again.
+    // A subquery below has several steps again, so it may have its own invariant subtrees.
     let inner = descend_into_subqueries(plan);
     Plan { op: Op::Repeat, inputs: vec![inner], shape, span }
 }
@@ -37,7 +37,7 @@ fn descend_into_subqueries(mut plan: Plan) -> Plan {
     plan
 }
 
-/// Whether a node and all below it give the same at each step of their grid.
+/// Returns whether a subtree gives the same result at every step of its grid.
 fn is_invariant(plan: &Plan) -> bool {
     match &plan.op {
         Op::Time => false,
@@ -47,7 +47,7 @@ fn is_invariant(plan: &Plan) -> bool {
                 matches!(&scan.read, Read::Range { call, .. } if call.function == RangeFunction::PredictLinear);
             scan.selector.shift.is_pinned() && !at_time && plan.inputs.iter().all(is_invariant)
         }
-        // The inner plan has a grid of its own, which depends on the window alone.
+        // The inner plan has its own grid, which depends only on the window.
         Op::RangeOverSubquery { window, call, .. } => {
             window.shift.is_pinned()
                 && call.function != RangeFunction::PredictLinear

@@ -1,8 +1,7 @@
-//! Upstream's scripts with names removed at once.
+//! Runs the upstream scripts with immediate name removal.
 //!
-//! They are written for names that are removed when the query ends. Where that makes another answer, `upstream.adjusted` has
-//! the one that is right: every evaluation must give upstream's answer or, if it is listed there, the listed one and not
-//! upstream's.
+//! The scripts assume delayed name removal. Where that changes the result, `upstream.adjusted` lists the correct one.
+//! Every evaluation must give the upstream result or, if it is listed, the listed result and not the upstream one.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +11,11 @@ use super::*;
 
 const LIST: &str = include_str!("../../../testdata/immediate/upstream.adjusted");
 
-/// What is expected instead, by the script's file name and the line of the evaluation.
+/// The adjusted expectations, keyed by the script's file name and the line of the evaluation.
 type Adjusted = BTreeMap<(String, usize), Eval>;
 
-/// Reads the list: for each evaluation a line with place and reason, and below it the command with its other answer, as in a
-/// script, up to an empty line. `#` starts a comment.
+/// Parses the list of adjustments. Each entry is a line with the location and reason, followed by the command with its
+/// adjusted result in script syntax, and ends at an empty line. `#` starts a comment.
 fn adjusted(list: &str) -> Adjusted {
     let lines: Vec<&str> = list.lines().filter(|line| !line.starts_with('#')).collect();
     let mut adjusted = Adjusted::new();
@@ -34,7 +33,7 @@ fn adjusted(list: &str) -> Adjusted {
     adjusted
 }
 
-/// What is wrong with an evaluation. Takes it from the list.
+/// Returns the problem with an evaluation, if any, and removes the evaluation from the list of adjustments.
 async fn problem(runner: &Runner, file: &str, eval: &Eval, adjusted: &mut Adjusted) -> Option<String> {
     let upstream = runner.eval(eval).await;
     let Some(other) = adjusted.remove(&(file.to_owned(), eval.line)) else {
@@ -49,7 +48,7 @@ async fn problem(runner: &Runner, file: &str, eval: &Eval, adjusted: &mut Adjust
     }
 }
 
-/// What is wrong with the evaluations of a script, by their lines; and how many there are.
+/// Returns the problems with a script's evaluations, with their lines, and the total number of evaluations.
 fn problems(file: &str, text: &str, adjusted: &mut Adjusted) -> (Vec<String>, usize) {
     let script = Script::parse(text).unwrap();
     let runner = Runner::new(EngineOptions { delayed_name_removal: false, ..engine_options() }).unwrap();

@@ -1,4 +1,5 @@
-//! What a script has loaded, in real partitions: what is older in data files, the rest in the head.
+//! A source that stores a script's samples in real partitions, with older samples in data files and the rest in the
+//! head.
 
 use std::io;
 use std::path::Path;
@@ -29,7 +30,7 @@ use crate::source::{
 };
 use crate::testing::MemorySource;
 
-/// Most scripts have a sample each minute or half a minute: a block has a few of them, the head the newest.
+/// Most scripts have a sample every 30 or 60 s, so each block holds a few samples and the head holds the newest.
 const RULE: SealRule = SealRule {
     block_ms: 240_000,
     out_of_order_window_ms: 0,
@@ -40,7 +41,7 @@ const RULE: SealRule = SealRule {
     settled_ms: TimestampMs::MAX,
 };
 
-/// A store with the samples of a [`MemorySource`]. It is made anew whenever those have changed.
+/// A store with the samples of a [`MemorySource`]. It is rebuilt whenever they change.
 #[derive(Debug)]
 pub(super) struct Stored {
     memory: MemorySource,
@@ -154,13 +155,13 @@ impl Stored {
     }
 }
 
-/// A folder that goes with its owner, in memory where the machine has such: nothing here asks what a disk keeps.
+/// Returns a temporary directory, in memory if possible, because these tests do not depend on durability.
 fn folder() -> io::Result<TempDir> {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { TempDir::new_in(memory) } else { TempDir::new() }
 }
 
-/// Adds samples of both kinds in the order of their times.
+/// Adds the floats and histograms of a series in time order.
 fn push(record: &mut AppendRecordBuilder, labels: &LabelSet, samples: SeriesSamples<'_>) {
     let SeriesSamples { floats, float_start_ts, histograms, .. } = samples;
     let floats = floats.ts.iter().enumerate().map(|(at, ts)| (*ts, false, at));

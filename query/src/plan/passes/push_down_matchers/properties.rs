@@ -1,4 +1,4 @@
-//! What is known of the rows of a plan, whatever the data.
+//! Properties of a plan's rows that hold regardless of the data.
 
 use pharos_model::labels::{BUCKET_LABEL, METRIC_NAME};
 use pharos_model::{MatchOp, Matcher};
@@ -11,7 +11,8 @@ use crate::plan::{
     AggregateKind, Grouping, HistogramCall, MapFunction, NameRule, Op, Plan, Read, Relabel, Scan, SetOp,
 };
 
-/// Matchers that all rows satisfy and that an index answers well: `=` and `=~` that ask for a label.
+/// Returns the matchers that all rows satisfy and that the index can evaluate efficiently. These are `=` and `=~`
+/// matchers that require the label to be present.
 pub(super) fn holds(plan: &Plan) -> Vec<Matcher> {
     let input = |i: usize| holds(&plan.inputs[i]);
     let keeping = |keeps: &dyn Fn(&str) -> bool, mut matchers: Vec<Matcher>| {
@@ -83,8 +84,8 @@ fn both(mut matchers: Vec<Matcher>, more: Vec<Matcher>) -> Vec<Matcher> {
     matchers
 }
 
-/// Whether all rows with some value of a label can be left out by leaving out series with that value, and nothing else is
-/// changed by that: neither other rows nor what there is to say.
+/// Returns whether a matcher on `label` can be pushed down to the plan's scan. Skipping series by that label must
+/// remove exactly the rows with those values, and must change neither other rows nor annotations.
 pub(super) fn takes(plan: &Plan, label: &str) -> bool {
     let input = || takes(&plan.inputs[0], label);
     match &plan.op {
@@ -100,12 +101,12 @@ pub(super) fn takes(plan: &Plan, label: &str) -> bool {
     }
 }
 
-/// Whether a way of reading never has something to say.
+/// Returns whether a read never produces annotations or errors.
 fn is_silent(read: &Read) -> bool {
     use RangeFunction as F;
     match read {
         Read::Instant { .. } | Read::SampleTime { .. } | Read::StartTime { .. } => true,
-        // Of floats and histograms in one place there is a warning; `info` refuses histograms.
+        // A smoothed read warns about mixed floats and histograms, and `info` rejects histograms.
         Read::Smoothed { .. } | Read::FloatTime { .. } => false,
         Read::Range { call, .. } => matches!(
             call.function,
@@ -132,7 +133,7 @@ fn says_nothing(function: &MapFunction, input: &Plan) -> bool {
     }
 }
 
-/// Whether no value is a native histogram. `false` where that hangs on the data.
+/// Returns whether the plan never produces a native histogram. Returns `false` if that depends on the data.
 fn has_floats_only(plan: &Plan) -> bool {
     use RangeFunction as F;
     let input = || has_floats_only(&plan.inputs[0]);
@@ -162,14 +163,14 @@ fn has_floats_only(plan: &Plan) -> bool {
     }
 }
 
-/// Whether no two rows have the same values of the labels that `on` keeps.
+/// Returns whether no two rows have the same values for the labels that `on` keeps.
 pub(super) fn is_unique_on(plan: &Plan, on: &Grouping) -> bool {
     let input = || is_unique_on(&plan.inputs[0], on);
     match &plan.op {
         Op::Aggregate { grouping, .. } | Op::Quantile { grouping, .. } => keeps_all_of(on, grouping),
-        // Where names are dropped and rows could become equal, there is a merge above, and this is not asked.
+        // If dropping names could make rows equal, there is a merge above the scan, and this arm is not reached.
         Op::Scan(Scan { names: NameRule::Drop, .. }) => keeps_all_but_name(on),
-        // A name that all series share does not tell them apart.
+        // A name that all series share does not distinguish them.
         Op::Scan(scan) => {
             let one_name = |m: &Matcher| m.name == METRIC_NAME && m.op == MatchOp::Equal && !m.value.is_empty();
             scan.selector.matchers.iter().any(one_name) && keeps_all_but_name(on)
@@ -186,7 +187,7 @@ fn keeps_all_but_name(on: &Grouping) -> bool {
     on.without && on.labels.is_empty()
 }
 
-/// Without labels that go with the name.
+/// Returns the grouping without the metadata labels, which are dropped with the name.
 fn lasting(on: &Grouping) -> Grouping {
     let metadata = METADATA_LABELS.map(str::to_owned);
     let labels = match on.without {
@@ -196,7 +197,7 @@ fn lasting(on: &Grouping) -> Grouping {
     Grouping::new(on.without, &labels)
 }
 
-/// Whether `on` keeps each label that rows of a grouping may have.
+/// Returns whether `on` keeps every label that the output rows of `grouping` may have.
 fn keeps_all_of(on: &Grouping, grouping: &Grouping) -> bool {
     match (on.without, grouping.without) {
         (_, false) => grouping.labels.iter().all(|label| on.keeps(label)),

@@ -5,7 +5,7 @@ use super::push_down;
 use crate::lower::{Settings, lower};
 use crate::plan::{Op, Plan, Query};
 
-/// The selectors of a query after the pass, and with names kept to the end.
+/// Checks the selectors of a query after the pass, both with and without delayed name removal.
 fn check(text: &str, want: &str) {
     for delayed_names in [false, true] {
         let settings = Settings { delayed_names, ..Settings::INSTANT };
@@ -35,7 +35,7 @@ fn labels_that_are_matched_on_are_those_of_both_sides() {
     check("a{x=\"1\", y=\"2\"} * on (x) count by (x) (b)", "a{x=1,y=2} b{x=1}");
     check("a{x=\"1\"} * on (x) group_left (z) count by (x) (b{z=\"3\"})", "a{x=1} b{z=3,x=1}");
     check("count by (x) (b) * on (x) group_right () a{x=\"1\"}", "b{x=1} a{x=1}");
-    // Through what changes values only, and from there on.
+    // Matchers pass through operators that change only values, and propagate further from there.
     check("a{x=\"1\"} / abs(b * count(c))", "a{x=1} b{} c{}");
     check("a{x=\"1\"} / abs(b)", "a{x=1} b{x=1}");
     check("a{x=\"1\"} / b / c", "a{x=1} b{x=1} c{x=1}");
@@ -59,18 +59,18 @@ fn matchers_of_other_labels_stay_where_they_are() {
     check("sum by (y) (a{x=\"1\", y=\"2\"}) and b", "a{x=1,y=2} b{y=2}");
     check("histogram_quantile(0.5, a{le=\"1\", x=\"1\"}) and b", "a{le=1,x=1} b{x=1}");
     check("count_values(\"x\", a{x=\"1\"}) and b", "a{x=1} b{}");
-    // An index has no list of series without a label.
+    // The index has no postings for series that lack a label.
     check("a{x=\"\", y=~\".*\", z!=\"3\"} and b", "a{x=,y=~.*,z!=3} b{}");
 }
 
 #[test]
 fn what_could_fail_fails_nevertheless() {
-    // The right side may have two rows of one group.
+    // The right side may have two rows in one match group.
     check("a{x=\"1\"} * on (x) b", "a{x=1} b{}");
     check("a{x=\"1\"} * on (x) group_left () b", "a{x=1} b{}");
     check("a{x=\"1\"} * ignoring (y) b", "a{x=1} b{}");
     check("a{x=\"1\"} * on (x) count by (x, y) (b)", "a{x=1} b{}");
-    // Neither side: one that becomes empty would hide two rows of the other.
+    // Neither side is restricted, because a side that became empty would hide duplicates on the other side.
     check("a * on (x) group_left () b{x=\"1\"}", "a{} b{x=1}");
     check("a{x=\"1\"} and label_join(b, \"y\", \"-\", \"z\")", "a{x=1} b{}");
 }

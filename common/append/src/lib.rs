@@ -1,4 +1,4 @@
-//! The port for samples: whoever has some, from outside or computed, hands them to a [`Sink`].
+//! The interface for writing samples. Producers of ingested or computed samples pass them to a [`Sink`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -8,12 +8,12 @@ use async_trait::async_trait;
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::{Exemplar, LabelSet, Sample, TenantId, TimestampMs};
 
-/// A series as the store knows it. Opaque here: handed out by the [`Sink`] for a fresh series, and given back with
-/// later samples instead of the labels. It may go stale at any time, the outcome then says so.
+/// An opaque reference to a stored series. The [`Sink`] returns it for a fresh series, and the caller sends it with
+/// later samples instead of the labels. A handle may become stale at any time, which the outcome of the append reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SeriesHandle(pub u64);
 
-/// A sample of a series that the store knows.
+/// A sample whose series is identified by a handle.
 #[derive(Clone, Copy, Debug)]
 pub struct KnownSample {
     pub series: SeriesHandle,
@@ -21,7 +21,7 @@ pub struct KnownSample {
     pub value: f64,
 }
 
-/// A sample of a series that comes with its labels.
+/// A sample whose series is identified by its labels.
 #[derive(Clone, Debug)]
 pub struct FreshSample {
     pub labels: LabelSet,
@@ -35,23 +35,23 @@ pub struct SeriesExemplar {
     pub exemplar: Exemplar,
 }
 
-/// The samples of a batch that are histograms, by their places among the known and the fresh ones, ascending. The floats at
-/// these places mean nothing.
+/// The histogram samples of a batch, keyed by ascending index into the known and the fresh samples. The float values at
+/// these indexes are meaningless.
 #[derive(Clone, Debug, Default)]
 pub struct BatchHistograms {
     pub known: Vec<(usize, PackedHistogram)>,
     pub fresh: Vec<(usize, PackedHistogram)>,
 }
 
-/// When the counters of a batch's samples began, of those that say so, by their places among the known and the fresh ones,
-/// ascending. None is 0.
+/// The counter start timestamps of those samples in a batch that have one, keyed by ascending index into the known and
+/// the fresh samples. No timestamp is 0.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BatchStartTimestamps {
     pub known: Vec<(usize, TimestampMs)>,
     pub fresh: Vec<(usize, TimestampMs)>,
 }
 
-/// What one scrape or one request brings, for one tenant. Samples of one series are in time order.
+/// The samples of one scrape or one request, for one tenant. The samples of each series are in time order.
 #[derive(Clone, Debug, Default)]
 pub struct SampleBatch {
     pub tenant: TenantId,
@@ -60,39 +60,41 @@ pub struct SampleBatch {
     pub exemplars: Vec<SeriesExemplar>,
     pub histograms: BatchHistograms,
     pub start_timestamps: BatchStartTimestamps,
-    /// Refuses every sample that is not newer than its series' newest one, whatever window of late samples the store keeps open.
-    /// For staleness markers: where the series went on meanwhile, a marker between its samples would be a hole.
+    /// Rejects every sample that is not newer than the newest sample of its series, regardless of the out-of-order
+    /// window. This is for staleness markers: if the series has continued in the meantime, a marker between its samples
+    /// would create a gap.
     pub in_order_only: bool,
-    /// The samples say what was counted since the one before: the store adds each to the newest one of its series. One whose time
-    /// the series has already came again, and counts as a duplicate.
+    /// Whether the values are deltas, which the store adds to the newest value of their series. A sample whose
+    /// timestamp the series already has was sent twice, and counts as a duplicate.
     pub is_delta: bool,
-    /// How long the store may hold the batch back to commit it together with others. Zero where somebody waits for the answer.
+    /// How long the store may delay the batch to commit it together with others. Zero if a client is waiting for the
+    /// response.
     pub linger: Duration,
 }
 
-/// A sample of a [`SampleBatch`], or of a record that is made from one, by its place.
+/// The index of a sample in a [`SampleBatch`], or in a record built from one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum SamplePosition {
     Known(usize),
     Fresh(usize),
 }
 
-/// Why the store refused one sample for good. Texts are Prometheus'.
+/// The reason why the store permanently rejected a sample. The messages match those of Prometheus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum RejectReason {
-    /// Older than the newest sample of its series, and late samples are not taken.
+    /// The sample is older than the newest sample of its series, and out-of-order samples are not accepted.
     #[error("out of order sample")]
     OutOfOrder,
-    /// Older than the out-of-order window, or its block is sealed.
+    /// The sample is older than the out-of-order window, or its block is sealed.
     #[error("too old sample")]
     TooOld,
-    /// Too far in the future, or too old where late samples are not taken.
+    /// The sample is too far in the future, or it is too old while out-of-order samples are not accepted.
     #[error("out of bounds")]
     OutOfBounds,
-    /// Refused before it came to the store.
+    /// The sample is too far in the future and was rejected before it reached the store.
     #[error("out of bounds: timestamp is too far in the future")]
     TooFarAhead,
-    /// The series has another value at this time.
+    /// The series already has a different value at this timestamp.
     #[error("duplicate sample for timestamp")]
     DuplicateTimestamp,
     #[error("per-tenant limit of active series reached")]
@@ -100,7 +102,7 @@ pub enum RejectReason {
 }
 
 impl RejectReason {
-    /// The value of the label `reason` in metrics.
+    /// Returns the value of the `reason` label in metrics.
     pub fn reason(self) -> &'static str {
         match self {
             Self::OutOfOrder => "out_of_order",
@@ -113,19 +115,20 @@ impl RejectReason {
     }
 }
 
-/// What became of an acknowledged batch. Every sample that is not named here is durable.
+/// The result of an acknowledged batch. Every sample that is not listed here is durable.
 #[derive(Clone, Debug, Default)]
 pub struct AppendOutcome {
-    /// For each fresh sample the handle to use from now on (`None` where it was refused).
+    /// For each fresh sample, the handle to use for later samples, or `None` if the sample was rejected.
     pub handles: Vec<Option<SeriesHandle>>,
-    /// Places in `known` whose handle is stale: not stored, send them again with labels.
+    /// The indexes in `known` whose handle is stale. These samples were not stored and must be resent with their
+    /// labels.
     pub unknown_handles: Vec<usize>,
     pub rejected: Vec<(SamplePosition, RejectReason)>,
-    /// Samples that were there already with the same value; they count as stored.
+    /// The number of samples that already existed with the same value. They count as stored.
     pub duplicates: usize,
 }
 
-/// Why a whole batch was not stored, or may not have been. Sending it again is always safe.
+/// The reason why a whole batch was not stored, or may not have been. Retrying is always safe.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum AppendError {
     #[error("too many samples are waiting to be stored ({limit}): retry later")]
@@ -134,18 +137,18 @@ pub enum AppendError {
     DiskFull { retry_after: Duration },
     #[error("cannot store samples now: {reason}")]
     Unavailable { reason: String, retry_after: Duration },
-    #[error("no majority stored the samples within {0:?}: retry later")]
+    #[error("the samples were not stored on a quorum within {0:?}: retry later")]
     Timeout(Duration),
-    #[error("the node has samples of {max} tenants, which is the limit")]
+    #[error("the node has reached its limit of {max} tenants")]
     TooManyTenants { max: usize },
-    /// It never will be.
+    /// A sample is too large to be stored, so a retry will also fail.
     #[error("a sample with its labels is too large: {reason}")]
     TooLarge { reason: String },
 }
 
-/// Where samples go: the node's router (`src/node/src/write_router`), or a test's recorder.
+/// The destination of samples: the node's write router (`src/node/src/write_router`), or a recorder in tests.
 #[async_trait]
 pub trait Sink: fmt::Debug + Send + Sync {
-    /// Stores a batch. Returns when every sample that is not refused is on disk on a majority of its partition's replicas.
+    /// Stores a batch. Returns once every accepted sample is on disk on a quorum of its partition's replicas.
     async fn append(&self, batch: Arc<SampleBatch>) -> Result<AppendOutcome, AppendError>;
 }

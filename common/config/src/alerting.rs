@@ -1,4 +1,5 @@
-//! `alerting`: how alerts are relabelled and which Alertmanagers get them. Read, checked and kept.
+//! The `alerting` section, which sets how alerts are relabelled and which Alertmanagers receive them. This module only
+//! parses and validates it.
 
 use std::path::Path;
 
@@ -12,7 +13,7 @@ use super::scalar::{PromDuration, names};
 use crate::relabel::RelabelConfig;
 
 block! {
-    /// The whole section.
+    /// The `alerting` section.
     pub struct AlertingConfig {
         keys {
             alert_relabel_configs: Vec<RelabelConfig>,
@@ -33,7 +34,7 @@ block! {
             path_prefix: String,
             /// Default 10 s.
             timeout: PromDuration = PromDuration::from_secs(10),
-            /// Default v2, and nothing else exists.
+            /// Default v2, which is the only supported version.
             api_version [always]: AlertmanagerApi = AlertmanagerApi::V2,
             relabel_configs: Vec<RelabelConfig>,
             alert_relabel_configs: Vec<RelabelConfig>,
@@ -65,14 +66,14 @@ impl Validate for AlertmanagerConfig {
 }
 
 impl AlertmanagerConfig {
-    /// The HTTP clients that alerts are sent and Alertmanagers found with.
+    /// Returns the configurations of the HTTP clients that send alerts and discover Alertmanagers.
     pub fn http_clients(&self) -> impl Iterator<Item = &HttpClientConfig> {
         std::iter::once(&self.http).chain(self.discovery.http_sd_configs.iter().map(|sd| &sd.http))
     }
 }
 
 impl AlertingConfig {
-    /// Checks what depends on the names that are valid.
+    /// Runs the checks that depend on the name validation scheme.
     pub fn validate(&self, validation: NameValidation) -> Result<(), Invalid> {
         let of_managers =
             self.alertmanagers.iter().flat_map(|am| am.relabel_configs.iter().chain(&am.alert_relabel_configs));

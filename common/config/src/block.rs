@@ -1,11 +1,12 @@
-//! One definition for each section of the configuration file: its keys, their types, and how it is read and printed.
+//! The macro that defines a section of the configuration file: its keys, their types, and how it is parsed and printed.
 //!
-//! Serde's own `flatten` buffers values and loses where they stood in the file, yet Prometheus' sections share keys
-//! (`basic_auth`, `tls_config`, ... stand beside a job's own keys). So [`block!`] reads a section key by key, hands keys
-//! it does not know to the sections laid inside it, and refuses the rest at their line and column.
+//! Prometheus' sections share keys: `basic_auth`, `tls_config` and others appear next to a job's own keys. Serde's
+//! `flatten` is unsuitable for this, because it buffers values and loses their position in the file. [`block!`]
+//! therefore reads a section key by key, passes unknown keys to its inline sections, and rejects the remaining keys
+//! with their line and column.
 //!
-//! As in Prometheus, a key that is absent has its default (`= value`, else that of its type), one without a value the zero value of
-//! its type, and one with the zero value is not printed unless it is marked `always`.
+//! As in Prometheus, an absent key has its default (`= value`, or else the default of its type), and a key without a
+//! value has the zero value of its type. A key with the zero value is not printed unless it is marked `always`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,45 +18,46 @@ use serde::ser::SerializeMap;
 
 use super::error::Invalid;
 
-/// A type's zero value, as Go has it: what a key without a value means.
+/// A type with a Go-style zero value, which is the value of a key that is present but null.
 pub trait IsZero: Sized {
     fn is_zero(&self) -> bool;
-    /// Fails where Prometheus refuses it.
+    /// Returns the zero value, or an error if Prometheus rejects it for this type.
     fn zero() -> Result<Self, Invalid>;
 }
 
 /// A section that [`block!`] defines.
 pub trait ConfigSection: Default {
-    /// Takes the value of `key` when the section has that key; otherwise leaves it and answers `false`.
+    /// Reads the value of `key` if the section has that key. Otherwise leaves the value unread and returns `false`.
     fn set<'de, M: MapAccess<'de>>(&mut self, key: &str, map: &mut M) -> Result<bool, M::Error>;
     /// Prints the section's keys in their order.
     fn write<M: SerializeMap>(&self, map: &mut M) -> Result<(), M::Error>;
 }
 
-/// What has to hold between the keys of a section, and defaults that depend on other keys.
+/// Validation across the keys of a section, and defaults that depend on other keys.
 pub trait Validate: Sized {
-    /// What is wrong with an item of a list or mapping that has no value; empty where that is the zero value.
+    /// The error message for a list or mapping item without a value. If the message is empty, such an item has the zero
+    /// value.
     const EMPTY: &'static str = "empty or null section";
 
     fn check(&mut self) -> Result<(), Invalid> {
         Ok(())
     }
 
-    /// Makes the paths in the section relative to `dir`, the folder of the file.
+    /// Resolves the relative paths in the section against `dir`, the directory of the configuration file.
     fn set_directory(&mut self, _dir: &Path) {}
 }
 
-/// By this name a deserializer knows that it reads a section.
+/// The struct name by which a deserializer recognizes that it is reading a section.
 pub const SECTION: &str = "section";
 
-/// Reads a section and checks it.
+/// Deserializes and validates a section.
 pub fn read<'de, B: ConfigSection + Validate + IsZero, D: Deserializer<'de>>(deserializer: D) -> Result<B, D::Error> {
     deserializer.deserialize_struct(SECTION, &[], BlockVisitor(PhantomData))
 }
 
 struct BlockVisitor<B>(PhantomData<B>);
 
-/// Reads a name of a closed set, or an empty text as none.
+/// A seed that deserializes an enum value by name, and an empty string as `None`.
 #[derive(Debug)]
 pub struct UnlessBlank<T>(PhantomData<T>);
 
@@ -99,7 +101,7 @@ impl<'de, B: ConfigSection + Validate + IsZero> Visitor<'de> for BlockVisitor<B>
     }
 }
 
-/// Types whose default is their zero value.
+/// Implements `IsZero` for types whose default is their zero value.
 macro_rules! zero_is_default {
     ($( $type:ty $([$($generic:ident),*])? ),* $(,)?) => {
         $(
@@ -122,9 +124,10 @@ zero_is_default! {
     bool, u64, i64, f64, String, Vec<T> [T], Option<T> [T], BTreeMap<K, V> [K, V],
 }
 
-/// Defines a section: the struct, and its `Default`, [`ConfigSection`], [`IsZero`], `Deserialize` and `Serialize`. [`Validate`] is written
-/// beside it. Groups of `keys` are printed in order, with the `inline` section between them. Of a key marked `blank` an empty text
-/// is no value; the list of one marked `filled` must not be empty.
+/// Defines a section: the struct and its implementations of `Default`, [`ConfigSection`], [`IsZero`], `Deserialize` and
+/// `Serialize`. [`Validate`] must be implemented separately. The `keys` groups are printed in order, with the `inline`
+/// sections between them. For a key marked `blank`, an empty string means that the key is unset. The list of a key
+/// marked `filled` must not be empty.
 macro_rules! block {
     (
         $(#[$meta:meta])*

@@ -1,5 +1,5 @@
-//! Where targets come from: the `*_sd_configs` keys of a job.
-//! Only describes discovery; `pharos-discovery` runs it.
+//! The service discovery keys of a job (`*_sd_configs`). This module only describes discovery; `pharos-discovery` runs
+//! it.
 
 mod aws;
 mod containers;
@@ -41,7 +41,8 @@ pub use registries::{
 /// The label that holds a target's host and port.
 pub const ADDRESS_LABEL: &str = "__address__";
 
-/// The discovery keys of a job, laid inside its section: one list each, printed last and in the order of the keys, as in Prometheus.
+/// Defines the discovery keys of a job, which are inlined in its section. Each key holds a list. As in Prometheus, they
+/// are printed last and in key order.
 macro_rules! mechanisms {
     ($( $key:ident: $config:ty, )*) => {
         #[derive(Clone, Debug, Default, PartialEq)]
@@ -50,7 +51,7 @@ macro_rules! mechanisms {
         }
 
         impl DiscoveryConfigs {
-            /// Their names.
+            /// The names of the discovery keys.
             pub const KEYS: &[&str] = &[$( stringify!($key), )*];
 
             pub fn set_directory(&mut self, dir: &Path) {
@@ -123,7 +124,8 @@ mechanisms! {
 
 zero_is_default! { DiscoveryConfigs }
 
-/// [`Validate`] of sections with an HTTP client inside: first their own rules, then the client's. Keys in brackets name files.
+/// Implements [`Validate`] for sections that contain an HTTP client. The section's own rules are checked first, then
+/// the client's. The keys in brackets hold file paths.
 macro_rules! checks_with_http {
     ($( $config:ident $([$($file:ident),+])? |$this:ident| $rules:block )*) => {
         $(
@@ -146,13 +148,14 @@ macro_rules! checks_with_http {
 use checks_with_http;
 
 impl DiscoveryConfigs {
-    /// Addresses of static targets must not be URLs. Only asked where no relabelling could still change them.
+    /// Checks that no static target address is a URL. Only called if there are no relabelling rules that could change
+    /// the addresses.
     pub fn check_static_addresses(&self) -> Result<(), Invalid> {
         self.static_configs.iter().flat_map(|group| &group.targets).try_for_each(|address| check_address(address))
     }
 }
 
-/// Whether an address could be a host and port; a path in it is a URL put there by mistake.
+/// Checks that an address could be a host and port. An address that contains a path is a URL entered by mistake.
 pub fn check_address(address: &str) -> Result<(), Invalid> {
     if address.contains('/') {
         return Err(Invalid::new(format!("{} is not a valid hostname", pharos_model::labels::quote(address))));
@@ -167,16 +170,16 @@ block! {
             names [always]: Vec<String>,
             /// Default 30 s.
             refresh_interval: PromDuration = PromDuration::from_secs(30),
-            /// Default SRV; read in any case.
+            /// Default SRV. Case-insensitive.
             record_type [always key "type"]: DnsRecordType = DnsRecordType::Srv,
-            /// Port of the targets; needed for every type but SRV.
+            /// The port of the targets. Required for every record type except SRV.
             port [always]: i64,
         }
     }
 }
 
 names! {
-    /// Records that are asked for.
+    /// The DNS record types that can be queried.
     pub enum DnsRecordType { Srv = "SRV", A = "A", Aaaa = "AAAA", Mx = "MX", Ns = "NS", }
     bad = |text: &str| format!("invalid DNS-SD records type {text}");
     fold = str::to_ascii_uppercase;
@@ -197,7 +200,7 @@ block! {
     pub struct FileSdConfig {
         keys {
             files [always]: Vec<String>,
-            /// How often files are read even though no change was noticed. Default 5 min.
+            /// How often the files are reread even if no change was detected. Default 5 min.
             refresh_interval: PromDuration = PromDuration::from_secs(300),
         }
     }
@@ -221,7 +224,8 @@ impl Validate for FileSdConfig {
     }
 }
 
-/// Whether a pattern has at most one `*`, in its last part. Holds for all file lists of the configuration.
+/// Returns whether every `*` in a pattern is in its last path component. This rule applies to all file lists in the
+/// configuration.
 pub fn is_path_pattern(pattern: &str) -> bool {
     match pattern.split_once('*') {
         None => true,
@@ -229,13 +233,13 @@ pub fn is_path_pattern(pattern: &str) -> bool {
     }
 }
 
-/// Prometheus loads such a file, and then ends with a crash.
+/// Rejects a refresh interval that is not positive. Prometheus loads such a configuration and then crashes.
 fn check_interval(interval: PromDuration) -> Result<(), Invalid> {
     refuse(interval.0 <= 0, "refresh_interval must be greater than 0")
 }
 
 block! {
-    /// Targets from an HTTP server that answers JSON.
+    /// Targets from an HTTP server that returns JSON.
     pub struct HttpSdConfig {
         keys {}
         inline { http: HttpClientConfig, }
@@ -256,24 +260,27 @@ checks_with_http! {
     }
 }
 
-/// Addresses that share labels: what every mechanism finds, and the form of `static_configs` and target files.
+/// A set of addresses with shared labels. Every discovery mechanism produces these, and `static_configs` and target
+/// files are written in this form.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TargetGroup {
     pub targets: Vec<String>,
-    /// What users say of all targets.
+    /// The user-defined labels of all targets.
     pub labels: BTreeMap<String, String>,
-    /// What the mechanism knows of all targets. Packed, for there may be many groups.
+    /// The discovered labels that all targets share. They are packed because there may be many groups.
     pub common: LabelSet,
-    /// What the mechanism knows of each target beyond its address, in the order of `targets`; empty or as long.
+    /// The discovered labels of each target other than its address, in the order of `targets`. Either empty or as long
+    /// as `targets`.
     pub target_labels: Vec<LabelSet>,
     /// Identifies the group within its mechanism, so that a newer version replaces it.
     pub source: String,
-    /// Whether only this node can know them, so that it scrapes them whoever else would.
+    /// Whether only this node can discover the targets. If so, this node scrapes them regardless of which node would
+    /// otherwise own them.
     pub is_local: bool,
 }
 
 impl TargetGroup {
-    /// The labels of each target: its own, then those of the group that it does not have.
+    /// Returns the labels of each target. A target's own labels take precedence over those of the group.
     pub fn label_sets(&self) -> impl Iterator<Item = LabelSet> {
         self.targets.iter().enumerate().map(|(i, address)| {
             let group = self.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
@@ -286,7 +293,7 @@ impl TargetGroup {
 
 impl Validate for TargetGroup {}
 
-/// The keys of a group as users write it.
+/// A target group as written in a file.
 #[derive(Default, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 struct GroupText {

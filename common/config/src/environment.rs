@@ -1,10 +1,10 @@
-//! `$NAME` and `${NAME}` in external labels, the one place where Prometheus expands the environment.
+//! Expands `$NAME` and `${NAME}` in external labels, the only place where Prometheus expands environment variables.
 
-/// Looks a variable up; a hole that `src/` fills from the process' environment.
+/// A function that looks up an environment variable. `src/` supplies one that reads the process environment.
 pub type Lookup<'a> = dyn Fn(&str) -> Option<String> + 'a;
 
-/// Expands as Go's `os.Expand`: `$$` is a dollar, an unset variable is empty and is reported to `unset`,
-/// a dollar before anything that is no name stays, and broken braces are dropped.
+/// Expands variables like Go's `os.Expand`. `$$` becomes a dollar sign. An unset variable expands to nothing and is
+/// reported to `unset`. A dollar sign that is not followed by a name is kept, and malformed braces are dropped.
 pub fn expand(text: &str, lookup: &Lookup<'_>, mut unset: impl FnMut(&str)) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -32,7 +32,7 @@ enum Name<'a> {
     Is(&'a str),
 }
 
-/// Names of one character that a shell knows.
+/// Returns whether the character is one of the shell's special single-character variable names.
 fn is_special(c: char) -> bool {
     matches!(c, '*' | '#' | '$' | '@' | '!' | '?' | '-' | '0'..='9')
 }

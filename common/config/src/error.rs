@@ -1,4 +1,5 @@
-//! What is wrong with a configuration, and where. Texts are Prometheus' where it has one; secrets are never in them.
+//! Configuration errors and their positions. The messages match those of Prometheus where it has an equivalent, and
+//! never contain secrets.
 
 use std::fmt;
 use std::io;
@@ -6,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use pharos_yaml::unseen;
 
-/// A rule of the configuration that does not hold. Its text is meant for the person who wrote the file.
+/// A validation error. The message is addressed to the author of the configuration file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Invalid(String);
@@ -17,12 +18,12 @@ impl Invalid {
     }
 }
 
-/// Fails with the text when something is so that must not be.
+/// Returns an error with the message `text` if `when` is true.
 pub fn refuse(when: bool, text: impl Into<String>) -> Result<(), Invalid> {
     if when { Err(Invalid::new(text)) } else { Ok(()) }
 }
 
-/// Why no configuration could be loaded.
+/// The reason why a configuration could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     #[error("open {}: {source}", path.display())]
@@ -35,18 +36,19 @@ pub enum ConfigError {
     Glob { what: &'static str, pattern: String, source: io::Error },
 }
 
-/// A place in a YAML text and what is wrong there. Prints the line below the message, with secrets masked.
+/// An error at a position in a YAML document. The offending line is printed below the message, with secrets masked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParseError {
-    /// Line and column from 1; `None` where the parser does not know.
+    /// The 1-based line and column, or `None` if the parser reported no position.
     pub position: Option<(usize, usize)>,
     pub message: String,
-    /// The line as it stands in the file; empty when there is no place.
+    /// The offending line of the file, with secrets masked. Empty if there is no position.
     pub excerpt: String,
 }
 
 impl ParseError {
-    /// Cuts the excerpt from the text, and says what may be overlooked there.
+    /// Creates an error with an excerpt from `text`, and adds a hint if the line has a problem that is easy to
+    /// overlook.
     pub fn new(position: Option<(usize, usize)>, mut message: String, text: &str) -> Self {
         if let Some(hint) = position.and_then(|(line, _)| unseen::hint(text, line)) {
             message = format!("{message} ({hint})");
@@ -67,7 +69,7 @@ impl fmt::Display for ParseError {
 
 impl std::error::Error for ParseError {}
 
-/// Keys whose value is, or holds, a secret.
+/// The keys whose value is or contains a secret.
 const SECRET_KEYS: [&str; 19] = [
     "access_key",
     "application_credential_secret",
@@ -89,17 +91,17 @@ const SECRET_KEYS: [&str; 19] = [
     "service_account_key",
     "token",
 ];
-/// Sections that hold a secret. A plain value in place of one is most likely the secret itself.
+/// The sections that contain a secret. A scalar in place of such a section is most likely the secret itself.
 const SECRET_SECTIONS: [&str; 3] = ["authorization", "basic_auth", "oauth2"];
-/// What a secret is shown as.
+/// The placeholder that is shown instead of a secret.
 pub const MASK: &str = "<secret>";
 
-/// Whether the value of this key is masked wherever it is shown.
+/// Returns whether the value of this key is masked wherever it is shown.
 pub fn is_secret_key(key: &str) -> bool {
     SECRET_KEYS.contains(&key)
 }
 
-/// One line of the text; what follows a secret's key is masked, and so are passwords of URLs and lines that continue a secret.
+/// Returns one line of `text`. Masks the values of secret keys, passwords in URLs, and lines that continue a secret.
 fn masked_line(text: &str, line: usize) -> String {
     let lines: Vec<&str> = text.lines().take(line).collect();
     let Some(shown) = line.checked_sub(1).and_then(|i| lines.get(i)) else { return String::new() };
@@ -116,7 +118,7 @@ fn indent_of(line: &str) -> usize {
     line.len() - line.trim_start().len()
 }
 
-/// Whether one of the keys that the line lies under is a secret's. An item of a list may stand at the column of its key.
+/// Returns whether the line is nested under a secret key. A list item may have the same indentation as its key.
 fn is_within_secret(above: &[&str], shown: &str) -> bool {
     let reach = |line: &str| indent_of(line) + usize::from(line.trim_start().starts_with("- "));
     let mut inside = reach(shown);
@@ -130,7 +132,7 @@ fn is_within_secret(above: &[&str], shown: &str) -> bool {
     })
 }
 
-/// Whether the line looks like a key of a section, and so not like a value that stands on a line of its own.
+/// Returns whether the line looks like a mapping key rather than a value on a line of its own.
 fn is_mapping_line(line: &str) -> bool {
     line.trim().split_once(':').is_some_and(|(key, rest)| {
         let is_key = |c: char| c.is_ascii_alphanumeric() || "_-\"' {".contains(c);
@@ -138,7 +140,7 @@ fn is_mapping_line(line: &str) -> bool {
     })
 }
 
-/// `scheme://user:password@host` with the password masked, wherever it stands in the line.
+/// Returns the line with the password masked in every `scheme://user:password@host`.
 fn without_url_password(line: &str) -> String {
     let Some((before, rest)) = line.split_once("://") else { return line.to_owned() };
     let end = rest.find(['/', ' ', '"', '\'', ',']).unwrap_or(rest.len());
@@ -150,13 +152,13 @@ fn without_url_password(line: &str) -> String {
     format!("{before}://{shown}{}", without_url_password(tail))
 }
 
-/// Where in the line the value of a secret's key begins, or a plain value in place of a section with a secret.
+/// Returns the offset in the line of a secret key's value, or of a scalar in place of a section that contains a secret.
 fn secret_from(line: &str) -> Option<usize> {
     let is_plain = |at: &usize| !matches!(line[*at..].trim_start().chars().next(), None | Some('{' | '#' | '&' | '*'));
     value_of(line, is_secret_key).or_else(|| section_from(line).filter(is_plain))
 }
 
-/// Where in the line the value of a section with a secret begins.
+/// Returns the offset in the line of the value of a section that contains a secret.
 fn section_from(line: &str) -> Option<usize> {
     value_of(line, |key| SECRET_SECTIONS.contains(&key.to_ascii_lowercase().as_str()))
 }
@@ -168,7 +170,7 @@ fn value_of(line: &str, is_wanted: impl Fn(&str) -> bool) -> Option<usize> {
     })
 }
 
-/// `path: error` as Prometheus prefixes errors of included files.
+/// Formats an error as `path: error`, as Prometheus does for errors in included files.
 pub fn in_file(path: &Path, error: impl fmt::Display) -> Invalid {
     Invalid::new(format!("{:?}: {error}", path.display().to_string()))
 }

@@ -1,5 +1,5 @@
-//! The HTTP client block: the same keys wherever Prometheus talks HTTP.
-//! Only describes a client; `pharos-http-client` builds it.
+//! The HTTP client settings, which have the same keys wherever Prometheus uses HTTP. This module only describes a
+//! client; `pharos-http-client` builds it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,15 +12,15 @@ use super::error::{Invalid, refuse};
 use super::scalar::{RedactedUrl, Secret, join_dir, names};
 
 block! {
-    /// `basic_auth`, `authorization`, `tls_config`, proxies and headers, laid inside the section that uses them.
+    /// The `basic_auth`, `authorization`, `tls_config`, proxy and header keys, inlined in the section that uses them.
     pub struct HttpClientConfig {
         keys {
             basic_auth: Option<BasicAuth>,
             authorization: Option<Authorization>,
             oauth2: Option<OAuth2>,
-            /// Older form of `authorization.credentials`; empty after the check.
+            /// The legacy form of `authorization.credentials`. Empty after validation.
             bearer_token: Secret,
-            /// Older form of `authorization.credentials_file`; empty after the check.
+            /// The legacy form of `authorization.credentials_file`. Empty after validation.
             bearer_token_file: String,
             tls_config: TlsConfig,
             /// Default true.
@@ -41,10 +41,11 @@ block! {
         keys {
             username: String,
             username_file: String,
-            /// The name of the secret in a secret manager, which there is none of; so are all keys that end in `_ref`.
+            /// The name of a secret in a secret manager, like all keys that end in `_ref`. Secret managers are not
+            /// supported.
             username_ref: String,
             password: Secret,
-            /// Read again for each request.
+            /// A file with the password, which is reread for each request.
             password_file: String,
             password_ref: String,
         }
@@ -58,7 +59,7 @@ block! {
             /// Default `Bearer`.
             auth_type [key "type"]: String,
             credentials: Secret,
-            /// Read again for each request.
+            /// A file with the credentials, which is reread for each request.
             credentials_file: String,
             credentials_ref: String,
         }
@@ -66,7 +67,7 @@ block! {
 }
 
 block! {
-    /// How a token is got from an OAuth 2.0 server.
+    /// The settings for obtaining a token from an OAuth 2.0 server.
     pub struct OAuth2 {
         keys {
             client_id: String,
@@ -79,13 +80,13 @@ block! {
             client_certificate_key: Secret,
             client_certificate_key_file: String,
             client_certificate_key_ref: String,
-            /// [`JWT_BEARER`], else client credentials.
+            /// Either [`JWT_BEARER`] or, for any other value, the client credentials grant.
             grant_type: String,
-            /// With [`JWT_BEARER`]: `RS256` (where it is empty), `RS384` or `RS512`.
+            /// With [`JWT_BEARER`]: `RS256` (the default if empty), `RS384` or `RS512`.
             signature_algorithm: String,
-            /// With [`JWT_BEARER`]: who issues the token; empty is the client's id.
+            /// With [`JWT_BEARER`]: the issuer of the token. Defaults to the client ID if empty.
             iss: String,
-            /// With [`JWT_BEARER`]: whom the token is for; empty is the token URL.
+            /// With [`JWT_BEARER`]: the audience of the token. Defaults to the token URL if empty.
             audience: String,
             /// With [`JWT_BEARER`]: further claims of the token.
             claims: BTreeMap<String, serde_json::Value>,
@@ -102,7 +103,7 @@ block! {
 pub const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
 
 block! {
-    /// How a TLS server is verified and what the client shows it.
+    /// The settings for verifying a TLS server and for the client certificate.
     pub struct TlsConfig {
         keys {
             ca: String,
@@ -114,7 +115,7 @@ block! {
             ca_ref: String,
             cert_ref: String,
             key_ref: String,
-            /// The name the server's certificate has to carry, instead of the host of the URL.
+            /// The name that the server's certificate is verified against, instead of the host of the URL.
             server_name: String,
             insecure_skip_verify [always]: bool,
             min_version: Option<TlsVersion>,
@@ -124,19 +125,20 @@ block! {
 }
 
 names! {
-    /// TLS versions as Prometheus names them. Versions before 1.2 are known but never spoken.
+    /// TLS versions as Prometheus names them. Versions before 1.2 are accepted in the configuration but never
+    /// negotiated.
     pub enum TlsVersion { Tls10 = "TLS10", Tls11 = "TLS11", Tls12 = "TLS12", Tls13 = "TLS13", }
     bad = |text: &str| format!("unknown TLS version: {text}");
 }
 
 block! {
-    /// Which proxy a request takes.
+    /// The proxy settings for requests.
     pub struct ProxyConfig {
         keys {
             proxy_url: Option<ProxyUrl>,
-            /// Hosts, domains and networks that are reached without the proxy, with commas between.
+            /// A comma-separated list of hosts, domains and networks that bypass the proxy.
             no_proxy: String,
-            /// Take proxies from `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
+            /// Whether to read the proxy settings from `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
             proxy_from_environment: bool,
             /// Headers of the `CONNECT` request.
             proxy_connect_header: BTreeMap<String, Vec<Secret>>,
@@ -144,7 +146,7 @@ block! {
     }
 }
 
-/// The value of `proxy_url`. An empty one is no proxy, but counts as given where other keys ask for it.
+/// The value of `proxy_url`. An empty URL means no proxy, but counts as set where `no_proxy` requires the key.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ProxyUrl {
     Empty,
@@ -170,7 +172,7 @@ impl Serialize for ProxyUrl {
 }
 
 block! {
-    /// Values of one request header, shown, secret, or each read from a file.
+    /// The values of one request header: plain values, secrets, and files that each hold a value.
     pub struct HeaderValues {
         keys {
             values: Vec<String>,
@@ -209,12 +211,13 @@ const RESERVED_HEADERS: [&str; 18] = [
     "x-amz-content-sha256",
 ];
 
-/// Whether users may not set this header (in lower case).
+/// Returns whether users are forbidden to set this header. `name` must be in lower case.
 pub fn is_reserved_header(name: &str) -> bool {
     RESERVED_HEADERS.contains(&name)
 }
 
-/// A secret or certificate may be given in one way only, and not as `_ref`: that asks for a secret manager.
+/// Checks that a secret or certificate has at most one source. A `_ref` source is rejected, because it requires a
+/// secret manager.
 fn check_one_source(text: bool, file: &str, reference: &str, problem: &str) -> Result<(), Invalid> {
     let ways = [text, !file.is_empty(), !reference.is_empty()].into_iter().filter(|given| *given).count();
     refuse(ways > 1, problem)?;
@@ -271,7 +274,7 @@ impl HttpClientConfig {
         refuse(self.authorization.is_some() && (token || file), text)
     }
 
-    /// Checks `authorization` and turns the older keys into it.
+    /// Validates `authorization`, and converts the legacy bearer token keys into it.
     fn check_authorization(&mut self) -> Result<(), Invalid> {
         if let Some(authorization) = &mut self.authorization {
             let text = "at most one of authorization credentials & credentials_file must be configured";
@@ -354,7 +357,7 @@ impl Validate for TlsConfig {
 }
 
 impl ProxyConfig {
-    /// The proxy that is asked for, if it is by `proxy_url`.
+    /// Returns the proxy URL if `proxy_url` is set and not empty.
     pub fn url(&self) -> Option<&RedactedUrl> {
         match &self.proxy_url {
             Some(ProxyUrl::Url(url)) => Some(url),
@@ -362,7 +365,7 @@ impl ProxyConfig {
         }
     }
 
-    /// The rules between the proxy keys; called by the sections that hold them.
+    /// Checks that the proxy keys are consistent. Called by the sections that contain them.
     fn check_keys(&self) -> Result<(), Invalid> {
         let (url, from_environment) = (self.url().is_some(), self.proxy_from_environment);
         let text = "if proxy_connect_header is configured, proxy_url or proxy_from_environment must also be configured";
@@ -387,7 +390,7 @@ impl HeaderValues {
     }
 }
 
-/// A header name as Go writes it: `X-Amz-Date`.
+/// Returns a header name in Go's canonical form, such as `X-Amz-Date`.
 fn canonical_header(name: &str) -> String {
     let words = name.split('-').map(|word| {
         let mut letters = word.chars();

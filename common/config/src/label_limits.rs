@@ -1,19 +1,20 @@
-//! Ceilings on what one series may carry, whichever way it comes in.
+//! Limits on the labels of one series, for all ingestion paths.
 
 use pharos_model::labels::{LABEL_BYTES_MAX, METRIC_NAME, quote};
 
-/// Limits of one label set; a limit of 0 is none.
+/// The limits for one label set. A limit of 0 means unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LabelLimits {
-    /// Labels of a series, the metric name counted.
+    /// The maximum number of labels in a series, including the metric name.
     pub labels_max: usize,
     pub name_bytes_max: usize,
     pub value_bytes_max: usize,
-    /// Names and values of a series together.
+    /// The maximum total length in bytes of the label names and values of a series.
     pub set_bytes_max: usize,
 }
 
-/// A label set beyond a limit. Texts and names of limits are Prometheus' where it has them; it has none for a whole set.
+/// The error for a label set that exceeds a limit. The messages and limit names match those of Prometheus, except for
+/// the limit on the whole set, which Prometheus does not have.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LabelLimitError {
     #[error("label_limit exceeded (metric: {metric}, number of labels: {labels}, limit: {limit})")]
@@ -30,7 +31,8 @@ pub enum LabelLimitError {
 }
 
 impl LabelLimitError {
-    /// What limits say of a label set with too many labels for others that allow more; the error itself where they say nothing.
+    /// Rechecks a label count error from more permissive limits against `limits`. Returns `Ok` with the error for
+    /// `limits` if the count also exceeds them, and `Err(self)` otherwise.
     pub fn under(self, limits: &LabelLimits) -> Result<Self, Self> {
         match self {
             Self::Labels { metric, labels, .. } if !limits.allows_labels(labels) => {
@@ -42,38 +44,39 @@ impl LabelLimitError {
 }
 
 impl LabelLimits {
-    /// What the store takes of one series, whatever is configured: as many labels as the index of a data file has room for, and
-    /// as many bytes as fit into a log entry that is nearly full.
+    /// The hard limits of the store for one series, regardless of the configuration. The label count is bounded by the
+    /// index of a data file, and the size by the space left in a nearly full Raft log entry.
     pub const CEILING: Self =
         Self { labels_max: 4_096, name_bytes_max: 0, value_bytes_max: 192 << 10, set_bytes_max: 192 << 10 };
-    /// What is read of an exposed series, of which relabelling may leave less: all that a label set can hold.
+    /// The limits for parsing an exposed series. They allow as much as a label set can hold, because relabelling may
+    /// shrink the series afterwards.
     pub const EXPOSED: Self = Self {
         labels_max: Self::CEILING.labels_max,
         name_bytes_max: LABEL_BYTES_MAX,
         value_bytes_max: LABEL_BYTES_MAX,
         set_bytes_max: 0,
     };
-    /// More than the 128 characters that the store keeps of an exemplar.
+    /// The limits for parsing exemplar labels. They exceed the 128 characters that the store keeps for an exemplar.
     pub const EXEMPLAR: Self = Self { labels_max: 128, name_bytes_max: 0, value_bytes_max: 0, set_bytes_max: 1 << 10 };
 
-    /// Each limit or the ceiling's, whichever is lower.
+    /// Returns these limits, each capped at the corresponding limit of `CEILING`.
     pub fn within_ceiling(self) -> Self {
         let lower = |limit: usize, ceiling: usize| if limit == 0 { ceiling } else { limit.min(ceiling) };
         Self {
             labels_max: lower(self.labels_max, Self::CEILING.labels_max),
             value_bytes_max: lower(self.value_bytes_max, Self::CEILING.value_bytes_max),
             set_bytes_max: lower(self.set_bytes_max, Self::CEILING.set_bytes_max),
-            // The ceiling has none of its own: the set's is enough.
+            // The ceiling has no limit for names, because its limit on the whole set is sufficient.
             name_bytes_max: self.name_bytes_max,
         }
     }
 
-    /// Whether a series may have this many labels. A reader need not collect more.
+    /// Returns whether a series may have this many labels. A parser can stop collecting labels beyond that number.
     pub fn allows_labels(&self, labels: usize) -> bool {
         self.labels_max == 0 || labels <= self.labels_max
     }
 
-    /// Checks the number of labels alone.
+    /// Checks only the number of labels.
     pub fn check_count<'a>(&self, labels: usize, metric: impl FnOnce() -> &'a str) -> Result<(), LabelLimitError> {
         if self.allows_labels(labels) {
             return Ok(());
@@ -81,7 +84,7 @@ impl LabelLimits {
         Err(LabelLimitError::Labels { metric: shorten(metric()), labels, limit: self.labels_max })
     }
 
-    /// Checks the labels of one series, the metric name among them.
+    /// Checks the labels of one series, including the metric name.
     pub fn check<'a>(&self, labels: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Result<(), LabelLimitError> {
         let exceeds = |bytes: usize, limit: usize| limit > 0 && bytes > limit;
         let full_metric = || labels.clone().find(|(name, _)| *name == METRIC_NAME).map_or("", |(_, value)| value);
@@ -111,7 +114,7 @@ impl LabelLimits {
     }
 }
 
-/// The first 50 characters, as Prometheus prints them in these errors.
+/// Returns the first 50 characters, which is what Prometheus prints in these errors.
 fn shorten(text: &str) -> String {
     text.chars().take(50).collect()
 }

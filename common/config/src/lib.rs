@@ -1,9 +1,9 @@
-//! Prometheus' configuration file: its sections as types, read strictly, checked with Prometheus' own texts, and printed
-//! back with defaults filled in and secrets masked.
+//! Types for the sections of the Prometheus configuration file. The file is parsed strictly, validated with Prometheus'
+//! error messages, and printed with defaults filled in and secrets masked.
 //!
-//! Reads and describes only: scraping, discovery and HTTP clients are built from these types elsewhere. Sections that
-//! nothing uses yet are checked and kept all the same, and [`Loaded::warnings`] names them. What a section means whoever
-//! uses it is here too: [`relabel`] applies its rules.
+//! This crate only parses and describes: other crates build scraping, discovery and HTTP clients from these types.
+//! Sections that have no effect yet are still validated and retained, and [`Loaded::warnings`] lists them. Behavior
+//! that all users of a section share is also here: [`relabel`] applies relabelling rules.
 
 pub mod load;
 
@@ -52,7 +52,7 @@ pub use scalar::{ByteSize, PromDuration, RedactedUrl, Secret};
 pub use scrape::{GlobalConfig, ScrapeConfig};
 
 block! {
-    /// The whole file.
+    /// The whole configuration file.
     pub struct Config {
         keys {
             global [always]: GlobalConfig = default_global(),
@@ -70,7 +70,8 @@ block! {
     }
 }
 
-/// A file without `global` has one more default filled in than a file with one, as in Prometheus.
+/// Returns the `global` section for a file that has none. As in Prometheus, it has one more default filled in (the
+/// escaping scheme) than an explicit section.
 fn default_global() -> GlobalConfig {
     let escaping = Some(EscapingScheme::AllowUtf8);
     let mut global = GlobalConfig { metric_name_escaping_scheme: escaping, ..GlobalConfig::default() };
@@ -78,10 +79,10 @@ fn default_global() -> GlobalConfig {
     global
 }
 
-/// Rules across sections are checked by [`Config::complete`]: their violations belong to no single place.
+/// Rules that span sections are checked by [`Config::complete`], because their violations have no single position.
 impl Validate for Config {
     fn check(&mut self) -> Result<(), Invalid> {
-        // These two are as if they were absent where they have no value.
+        // These two sections are treated as absent if they have no value.
         if self.global.is_zero() {
             self.global = default_global();
         }
@@ -93,7 +94,7 @@ impl Validate for Config {
 }
 
 impl Config {
-    /// Fills jobs from `global` and checks the rules between sections.
+    /// Fills in each job's defaults from `global` and checks the rules that span sections.
     fn complete(&mut self) -> Result<(), Invalid> {
         for (what, patterns) in [("rule", &self.rule_files), ("scrape config", &self.scrape_config_files)] {
             if let Some(bad) = patterns.iter().find(|pattern| !discovery::is_path_pattern(pattern)) {

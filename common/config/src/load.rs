@@ -1,4 +1,5 @@
-//! Loading: reads the file and those it names, expands, checks, and makes every path absolute to its file's folder.
+//! Loads a configuration: reads the file and the files it references, expands variables, validates the result, and
+//! resolves every relative path against the directory of its file.
 
 use std::hash::Hasher as _;
 use std::path::{Path, PathBuf};
@@ -19,42 +20,45 @@ use pharos_fs::{ConfigFiles, read_text};
 
 pub use super::yaml::parse;
 
-/// A configuration that holds, and what the node shows of it.
+/// A validated configuration, with the forms of it that the node displays.
 #[derive(Clone, Debug)]
 pub struct Loaded {
     pub config: Config,
-    /// All jobs: those of the file, then those of `scrape_config_files`, complete and checked.
+    /// All jobs, validated and with defaults filled in: first those of the main file, then those of
+    /// `scrape_config_files`.
     pub scrape_configs: Vec<Arc<ScrapeConfig>>,
-    /// The files that `rule_files` matches now, sorted within each pattern.
+    /// The files that `rule_files` matched at load time, sorted within each pattern.
     pub rule_files: Vec<PathBuf>,
     /// The file as written.
     pub text: String,
-    /// Of the text and those of `scrape_config_files`: alike where the same jobs are scraped in the same way.
+    /// The hash of the main file and of the `scrape_config_files`. Equal hashes mean that the same jobs are scraped in
+    /// the same way.
     pub hash: u64,
     /// The file as Prometheus prints it at `/api/v1/status/config`: defaults filled in, secrets masked.
     pub yaml: String,
-    /// What is accepted but does nothing here, and variables that are not set. One sentence each.
+    /// Warnings about settings that are accepted but have no effect, and about unset variables. Each is one sentence.
     pub warnings: Vec<String>,
 }
 
-/// Defaults that flags change.
+/// The defaults that command-line flags can change.
 #[derive(Clone, Debug, Default)]
 pub struct Defaults {
     pub extra_scrape_metrics: bool,
-    /// Targets are asked for protobuf first, where the file does not say otherwise.
+    /// Whether scrapes prefer the protobuf format, unless the file specifies otherwise.
     pub protobuf_first: bool,
-    /// The log's level, where the file does not say another.
+    /// The level of the process log, unless the file specifies one.
     pub log_level: String,
-    /// Only shown.
+    /// The retention settings from the flags, used only in the printed configuration.
     pub retention: RetentionConfig,
 }
 
-/// Loads `path`. A failure names the file and, where it lies in its text, the line; nothing has been changed then.
+/// Loads the configuration at `path`. An error names the file and, if it has a position, the line. A failed load has no
+/// side effects.
 pub fn load(path: &Path, fs: &dyn ConfigFiles, environment: &Lookup<'_>) -> Result<Loaded, ConfigError> {
     load_with(path, fs, environment, Defaults::default())
 }
 
-/// As [`load`], where feature flags changed defaults.
+/// Like [`load`], but with defaults that feature flags have changed.
 pub fn load_with(
     path: &Path,
     fs: &dyn ConfigFiles,
@@ -66,17 +70,17 @@ pub fn load_with(
     load_text(ConfigText { name: path, dir, text }, fs, environment, defaults)
 }
 
-/// A configuration that was read already.
+/// The text of a configuration that has already been read.
 #[derive(Clone, Debug)]
 pub struct ConfigText<'a> {
-    /// What errors call it.
+    /// The name to use in error messages.
     pub name: &'a Path,
-    /// The folder of the relative paths in it.
+    /// The directory that relative paths are resolved against.
     pub dir: &'a Path,
     pub text: String,
 }
 
-/// As [`load_with`], for a text that is in no file.
+/// Like [`load_with`], but for a configuration that is not in a file.
 pub fn load_text(
     ConfigText { name, dir, text }: ConfigText<'_>,
     fs: &dyn ConfigFiles,
@@ -111,14 +115,14 @@ pub fn load_text(
     Ok(Loaded { config, scrape_configs, rule_files, text, hash: texts.finish(), yaml, warnings })
 }
 
-/// The configuration with what the flags say where it says nothing, as Prometheus shows it.
+/// Returns the configuration as Prometheus displays it, with the retention from the flags if the file sets none.
 fn shown(config: &Config, retention: RetentionConfig) -> Config {
     let mut shown = config.clone();
     shown.storage.tsdb.get_or_insert_default().retention.get_or_insert(retention);
     shown
 }
 
-/// Prints a configuration, or a section of one, as Prometheus does: lists at the column of their key.
+/// Prints a configuration or one of its sections as Prometheus does, with lists at the same indentation as their key.
 pub fn print(config: &impl serde::Serialize) -> Result<String, Invalid> {
     let options = serde_saphyr::ser_options! { compact_list_indent: true, folded_wrap_chars: usize::MAX };
     serde_saphyr::to_string_with_options(config, options).map_err(|e| Invalid::new(format!("print configuration: {e}")))
@@ -134,7 +138,7 @@ fn expand_external_labels(config: &mut Config, environment: &Lookup<'_>, warning
 }
 
 block! {
-    /// A file of `scrape_config_files`.
+    /// A file listed in `scrape_config_files`.
     pub struct ScrapeConfigFile {
         keys { scrape_configs: Vec<ScrapeConfig>, }
     }
@@ -151,7 +155,7 @@ fn all_scrape_configs(
     let mut origins = vec!["main config file".to_owned(); jobs.len()];
     for path in all_matches("scrape config files", &config.scrape_config_files, fs)? {
         let text = read_text(fs, &path).map_err(|source| ConfigError::Read { path: path.clone(), source })?;
-        // With its length, so that the same lines in other files are another configuration.
+        // Hash the length too, so that the same lines split differently across files give a different hash.
         texts.write(&(text.len() as u64).to_le_bytes());
         texts.write(text.as_bytes());
         let file: Option<ScrapeConfigFile> =

@@ -1,11 +1,11 @@
-//! Which names metrics and labels may have, `metric_name_validation_scheme`.
+//! The rules for valid metric and label names (`metric_name_validation_scheme`).
 
 use pharos_model::labels::{is_legacy_label_name, is_legacy_metric_name, quote};
 
 use crate::scalar::names;
 
 names! {
-    /// Which metric and label names are valid.
+    /// The scheme that determines which metric and label names are valid.
     pub enum NameValidation { Utf8 = "utf8", Legacy = "legacy", }
     bad = |text: &str| format!("unrecognized ValidationScheme: {}", quote(text));
 }

@@ -1,6 +1,7 @@
-//! Prometheus' own test files, read in place: what it loads loads here, what it refuses is refused. None is an exception.
+//! Tests against Prometheus' own test files, which are read in place. Pharos must load every file that Prometheus loads
+//! and reject every file that Prometheus rejects, without exception.
 //!
-//! They are in the folder that `PHAROS_PROMETHEUS` names, or in Go's module cache, where
+//! The files are in the directory that `PHAROS_PROMETHEUS` names, or in Go's module cache, where
 //! `go mod download github.com/prometheus/prometheus@v0.316.0` puts them.
 
 use std::io::Write as _;
@@ -11,15 +12,15 @@ use pharos_fs::{ConfigFiles as _, Disk};
 
 const MODULE: &str = "github.com/prometheus/prometheus@v0.316.0";
 
-/// Files without `bad` in their name that Prometheus refuses.
+/// The files without `bad` in their name that Prometheus rejects.
 const REFUSED: [&str; 3] = [
     "config_with_deprecated_am_api_config.yml",
     "otlp_allow_utf8.incompatible.yml",
     "otlp_no_translation.incompatible.yml",
 ];
 
-/// Files whose printed form means something else, in Prometheus too: `$` is expanded again, and a key that is `false` is left out
-/// although it is `true` without a value.
+/// The files whose printed form has a different meaning, in Prometheus too. `$` is expanded a second time, and a key
+/// that is `false` is omitted although it defaults to `true`.
 const PRINTED_OTHERWISE: [&str; 3] = [
     "external_labels.good.yml",
     "otlp_label_underscore_sanitization_disabled.good.yml",
@@ -35,7 +36,8 @@ fn folder() -> Option<PathBuf> {
     set("PHAROS_PROMETHEUS").or_else(cache).filter(|folder| folder.join("config/testdata").is_dir())
 }
 
-/// What is wrong with the printed form of a configuration: it has to be one, and the same. Masked secrets are no secrets.
+/// Checks that the printed configuration loads and prints identically, and returns the problem if not. Skips
+/// configurations with secrets, because masking loses their values.
 fn printed_problem(path: &Path, loaded: &Loaded) -> Option<String> {
     if loaded.yaml.contains("<secret>") {
         return None;

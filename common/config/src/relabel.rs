@@ -1,6 +1,7 @@
-//! Relabelling: rules that rewrite, keep or drop a label set, as Prometheus applies them to targets and to samples.
+//! Relabelling rules, which rewrite, keep or drop a label set, as Prometheus applies them to targets and samples.
 //!
-//! Knows nothing of where the labels come from. A dropped set is `false`, never an empty set.
+//! This module does not depend on where the labels come from. A dropped set is reported as `false`, never as an empty
+//! set.
 
 #[cfg(test)]
 mod tests;
@@ -21,7 +22,7 @@ use crate::name_validation::NameValidation;
 use crate::scalar::names;
 
 names! {
-    /// What a rule does. Names are read in any case.
+    /// The action of a rule. Names are case-insensitive.
     pub enum Action {
         Replace = "replace",
         Keep = "keep",
@@ -43,13 +44,13 @@ names! {
 }
 
 block! {
-    /// One rule.
+    /// One relabelling rule.
     pub struct RelabelConfig {
         keys {
             source_labels: SourceLabels,
-            /// Between the values of the source labels. Default `;`.
+            /// The separator between the values of the source labels. Default `;`.
             separator [always]: String = DEFAULT_SEPARATOR.into(),
-            /// Default `(.*)`; without a value the empty pattern, which only an empty value matches.
+            /// Default `(.*)`. A key without a value is the empty pattern, which matches only the empty string.
             regex: Pattern = DEFAULT_REGEX.clone(),
             modulus: u64,
             target_label: String,
@@ -86,11 +87,13 @@ impl Serialize for SourceLabels {
 
 zero_is_default! { SourceLabels }
 
-/// A compiled pattern that matches whole values. Cheap to clone; two are equal when their texts are.
+/// A compiled regular expression that must match the whole value. It is cheap to clone. Two patterns are equal if their
+/// source strings are.
 #[derive(Clone)]
 pub struct Pattern {
     regex: LabelRegex,
-    /// Not given by the file. Actions that take no pattern refuse even one that says the same.
+    /// Whether the file did not set the pattern. Actions that take no pattern reject an explicit one even if it equals
+    /// the default.
     is_default: bool,
 }
 
@@ -140,7 +143,7 @@ impl Serialize for Pattern {
 }
 
 impl RelabelConfig {
-    /// Whether the rule's keys fit its action, with names as `validation` has them.
+    /// Checks that the rule's keys are valid for its action, using `validation` for label names.
     pub fn validate(&self, validation: NameValidation) -> Result<(), Invalid> {
         use Action as A;
         let action = self.action;
@@ -180,7 +183,7 @@ impl RelabelConfig {
         Ok(())
     }
 
-    /// Applies the rule; `false` when the set is dropped.
+    /// Applies the rule. Returns `false` if the set is dropped.
     fn apply(&self, labels: &mut LabelSetBuilder, validation: NameValidation) -> bool {
         match self.action {
             Action::Keep => return self.regex.regex.is_match(&self.source_value(labels)),
@@ -211,7 +214,7 @@ impl RelabelConfig {
         true
     }
 
-    /// The values of the source labels with the separator between; an absent label is empty.
+    /// Returns the values of the source labels, joined by the separator. An absent label has an empty value.
     fn source_value<'a>(&self, labels: &'a LabelSetBuilder) -> Cow<'a, str> {
         let value = |name: &String| labels.get(name).unwrap_or_default();
         match self.source_labels.0.as_slice() {
@@ -246,19 +249,20 @@ impl RelabelConfig {
     }
 }
 
-/// Applies rules in order; `false` when one of them drops the set, which is then in no defined state.
+/// Applies the rules in order. Returns `false` if a rule drops the set, in which case the contents of `labels` are
+/// unspecified.
 pub fn process(labels: &mut LabelSetBuilder, rules: &[RelabelConfig], validation: NameValidation) -> bool {
     rules.iter().all(|rule| rule.apply(labels, validation))
 }
 
-/// The last eight bytes of the MD5 sum modulo `modulus`, which must not be zero.
+/// Returns the last eight bytes of the MD5 sum modulo `modulus`, which must not be zero.
 fn hash_modulus(value: &str, modulus: u64) -> u64 {
     let sum: [u8; 16] = Md5::digest(value.as_bytes()).into();
     let [.., a, b, c, d, e, f, g, h] = sum;
     u64::from_be_bytes([a, b, c, d, e, f, g, h]) % modulus
 }
 
-/// Whether a text with `$1`, `${1}` or `${name}` in it can become a label name.
+/// Returns whether a template that may contain `$1`, `${1}` or `${name}` can expand to a valid label name.
 fn is_label_template(text: &str, validation: NameValidation) -> bool {
     match validation {
         NameValidation::Utf8 => !text.is_empty(),
@@ -266,7 +270,7 @@ fn is_label_template(text: &str, validation: NameValidation) -> bool {
     }
 }
 
-/// Whether the text is a legacy label name once each reference stands for part of one.
+/// Returns whether the template is a valid legacy label name, assuming that each reference expands to valid characters.
 fn is_legacy_template(text: &str) -> bool {
     let mut rest = text;
     let mut started = false;

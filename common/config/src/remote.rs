@@ -1,4 +1,4 @@
-//! `remote_write` and `remote_read`: other stores. Read, checked and kept.
+//! The `remote_write` and `remote_read` sections. This module only parses and validates them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,7 +12,7 @@ use super::scalar::{AnyUrl, PromDuration, names};
 use crate::relabel::RelabelConfig;
 
 block! {
-    /// A store that gets every sample.
+    /// A remote-write endpoint, which receives every sample.
     pub struct RemoteWriteConfig {
         keys {
             url [always]: Option<AnyUrl>,
@@ -48,7 +48,7 @@ names! {
 }
 
 block! {
-    /// The queue in front of a store.
+    /// The settings of the send queue of a remote-write endpoint.
     pub struct QueueConfig {
         keys {
             capacity: i64 = 10_000,
@@ -76,12 +76,12 @@ block! {
 }
 
 block! {
-    /// A store that queries may read.
+    /// A remote-read endpoint, which queries may read from.
     pub struct RemoteReadConfig {
         keys {
             url [always]: Option<AnyUrl>,
             remote_timeout: PromDuration = PromDuration::from_secs(60),
-            /// Longest frame that is taken, in bytes.
+            /// The maximum size of a response frame, in bytes.
             chunked_read_limit: u64 = 50_000_000,
             headers: BTreeMap<String, String>,
             read_recent: bool,
@@ -97,7 +97,7 @@ block! {
 
 impl Validate for MetadataConfig {}
 
-/// Checked by the section around it: a queue without a value is wrong too.
+/// The enclosing section validates the queue, so that a `queue_config` without a value is rejected too.
 impl Validate for QueueConfig {}
 
 impl QueueConfig {
@@ -176,7 +176,7 @@ fn check_headers(headers: &BTreeMap<String, String>) -> Result<(), Invalid> {
 }
 
 impl RemoteWriteConfig {
-    /// Checks what depends on the names that are valid.
+    /// Runs the checks that depend on the name validation scheme.
     pub fn validate(&self, validation: NameValidation) -> Result<(), Invalid> {
         self.write_relabel_configs.iter().try_for_each(|rule| rule.validate(validation))
     }

@@ -1,4 +1,5 @@
-//! How requests to clouds are signed: `sigv4`, `azuread`, `google_iam`. Read, checked and kept.
+//! The `sigv4`, `azuread` and `google_iam` sections, which configure authentication to cloud providers. This module
+//! only parses and validates them.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +10,11 @@ use super::error::{Invalid, refuse};
 use super::scalar::Secret;
 
 block! {
-    /// Signatures of AWS.
+    /// The settings for AWS Signature Version 4.
     pub struct SigV4Config {
         keys {
             region: String,
-            /// Printed by Prometheus, masked here.
+            /// The access key ID. Prometheus prints it, but Pharos masks it.
             access_key: Secret,
             secret_key: Secret,
             profile: String,
@@ -28,7 +29,7 @@ block! {
 }
 
 block! {
-    /// Tokens of Microsoft Entra ID, got in one of five ways.
+    /// The settings for obtaining Microsoft Entra ID tokens, by one of five methods.
     pub struct AzureAdConfig {
         keys {
             managed_identity: Option<ManagedIdentity>,
@@ -43,14 +44,14 @@ block! {
 }
 
 block! {
-    /// The identity of the machine.
+    /// Authentication with the managed identity of the machine.
     pub struct ManagedIdentity {
         keys { client_id: String, }
     }
 }
 
 block! {
-    /// The identity of a Kubernetes service account.
+    /// Authentication with the identity of a Kubernetes service account.
     pub struct WorkloadIdentity {
         keys {
             client_id: String,
@@ -61,7 +62,7 @@ block! {
 }
 
 block! {
-    /// An application and its secret.
+    /// Authentication with an application's client secret.
     pub struct AzureOAuth {
         keys {
             client_id: String,
@@ -72,14 +73,14 @@ block! {
 }
 
 block! {
-    /// Whatever Azure's SDK finds.
+    /// Authentication with the credentials that the Azure SDK would find.
     pub struct AzureSdk {
         keys { tenant_id: String, }
     }
 }
 
 block! {
-    /// An application and its certificate.
+    /// Authentication with an application's certificate.
     pub struct AzureCertificate {
         keys {
             client_id: String,
@@ -93,7 +94,7 @@ block! {
 }
 
 block! {
-    /// Tokens of a Google service account.
+    /// The settings for obtaining tokens for a Google service account.
     pub struct GoogleIamConfig {
         keys { credentials_file: String, }
     }
@@ -192,7 +193,8 @@ impl AzureAdConfig {
     }
 }
 
-/// `8-4-4-4-12` hexadecimal digits, as braces, `urn:uuid:` or no hyphens may also write them.
+/// Returns whether a string is a UUID: `8-4-4-4-12` hexadecimal digits, optionally in braces, with a `urn:uuid:`
+/// prefix, or without hyphens.
 pub fn is_uuid(text: &str) -> bool {
     let bare = text.strip_prefix("urn:uuid:").unwrap_or(text);
     let bare = bare.strip_prefix('{').and_then(|bare| bare.strip_suffix('}')).unwrap_or(bare);

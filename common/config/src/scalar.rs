@@ -1,4 +1,4 @@
-//! Values of single keys: durations, sizes, secrets, URLs, names of a closed set.
+//! Scalar configuration values: durations, sizes, secrets, URLs and enums.
 
 use std::fmt;
 use std::path::Path;
@@ -14,7 +14,7 @@ use super::error::{Invalid, MASK};
 
 zero_is_default! { PromDuration, ByteSize, Secret, AnyUrl }
 
-/// A duration as Prometheus writes it (`1m30s`), in milliseconds. Zero where a key is absent.
+/// A duration in Prometheus' syntax (`1m30s`), stored in milliseconds. Zero if the key is absent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PromDuration(pub i64);
 
@@ -79,7 +79,7 @@ impl Secret {
         Self(text.into())
     }
 
-    /// The secret itself, for the one place that uses it.
+    /// Returns the unmasked secret. Call this only where the secret is actually used.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -103,7 +103,7 @@ impl fmt::Display for Secret {
 
 impl<'de> Deserialize<'de> for Secret {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // The library's own message may quote what it found.
+        // The deserializer's error is discarded because it may quote the secret.
         String::deserialize(deserializer).map(Self).map_err(|_| D::Error::custom("a secret has to be a string"))
     }
 }
@@ -114,7 +114,7 @@ impl Serialize for Secret {
     }
 }
 
-/// A URL that is checked when it is read. Printed as it was written, but without its password.
+/// A URL that is validated when it is parsed. It is printed as it was written, but with the password masked.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RedactedUrl {
     url: Url,
@@ -123,12 +123,12 @@ pub struct RedactedUrl {
 
 impl RedactedUrl {
     pub fn parse(text: &str) -> Result<Self, Invalid> {
-        // The text is not repeated: it may hold a password.
+        // The error does not quote the URL, because it may contain a password.
         let url = Url::parse(text).map_err(|e| Invalid::new(format!("parse URL: {e}")))?;
         Ok(Self { url, shown: without_password(text) })
     }
 
-    /// The URL itself, password included.
+    /// Returns the URL, including the password.
     pub fn expose(&self) -> &Url {
         &self.url
     }
@@ -153,7 +153,7 @@ impl fmt::Debug for RedactedUrl {
     }
 }
 
-/// The URL with `xxxxx` for its password, as Go shows it.
+/// Returns the URL with its password replaced by `xxxxx`, as Go prints it.
 pub fn without_password(url: &str) -> String {
     let Some(start) = url.find("://").map(|at| at + 3) else { return url.to_owned() };
     let end = url[start..].find(['/', '?', '#']).map_or(url.len(), |at| start + at);
@@ -163,12 +163,13 @@ pub fn without_password(url: &str) -> String {
     format!("{}xxxxx{}", &url[..at], &url[at + password.len()..])
 }
 
-/// Any text that Go takes for a URL, an empty one and one without a scheme too: Prometheus loads them, and fails when it uses them.
+/// Any string that Go accepts as a URL, including an empty one or one without a scheme. Prometheus loads such URLs and
+/// fails only when it uses them.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct AnyUrl(String);
 
 impl AnyUrl {
-    /// The text, password included.
+    /// Returns the URL string, including the password.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -200,7 +201,7 @@ impl Serialize for AnyUrl {
     }
 }
 
-/// Refuses a text that Go does not take for a URL, and says why.
+/// Checks that Go would accept the string as a URL, and returns the reason if not.
 pub fn check_url(text: &str) -> Result<(), &'static str> {
     if text.contains(|c: char| c.is_ascii_control()) {
         return Err("invalid control character in URL");
@@ -234,8 +235,8 @@ impl Serialize for RedactedUrl {
     }
 }
 
-/// Makes a closed set of names: the enum, its text form, reading and printing. `$bad` makes the error text from the name read, `$fold`
-/// the form in which it is looked for.
+/// Defines an enum of names, with its string form, deserialization and serialization. `$bad` builds the error message
+/// for an unknown name, and `$fold` normalizes a name before the lookup.
 macro_rules! names {
     (
         $(#[$meta:meta])*
@@ -267,7 +268,7 @@ macro_rules! names {
             }
         }
 
-        /// A name that is set is never the zero value, and no name is none of the set.
+        /// No variant is the zero value, and an empty name is invalid.
         impl $crate::block::IsZero for $name {
             fn is_zero(&self) -> bool {
                 false
@@ -295,7 +296,8 @@ macro_rules! names {
 
 pub(crate) use names;
 
-/// A path of the file made relative to the file's folder; empty and absolute paths stay.
+/// Resolves a relative path against `dir`, the directory of the configuration file. Empty and absolute paths are
+/// unchanged.
 pub fn join_dir(dir: &Path, path: &mut String) {
     if !path.is_empty() && !Path::new(path.as_str()).is_absolute() {
         *path = dir.join(&*path).to_string_lossy().into_owned();

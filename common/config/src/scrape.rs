@@ -1,4 +1,4 @@
-//! Defaults for all jobs (`global`) and one job (`scrape_configs`).
+//! The defaults for all jobs (`global`) and the settings of one job (`scrape_configs`).
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,8 +16,8 @@ use crate::name_validation::NameValidation;
 use crate::relabel::RelabelConfig;
 use crate::scrape_protocol::{DEFAULT_PROTOCOLS, EscapingScheme, ScrapeProtocol};
 
-/// As [`DEFAULT_PROTOCOLS`] where native histograms are wanted, which only the protobuf format carries, or start timestamps, which
-/// it carries best.
+/// Replaces [`DEFAULT_PROTOCOLS`] when native histograms or start timestamps are enabled. Only the protobuf format
+/// carries native histograms, and it has the best support for start timestamps.
 pub const PROTOBUF_FIRST_PROTOCOLS: [ScrapeProtocol; 5] = [
     ScrapeProtocol::PrometheusProto,
     ScrapeProtocol::OpenMetricsText1_0_0,
@@ -59,7 +59,7 @@ impl Serialize for EscapingScheme {
 }
 
 block! {
-    /// `global`: defaults of all jobs, and labels for what leaves this cluster.
+    /// The `global` section: defaults for all jobs, and the external labels for data that leaves this cluster.
     pub struct GlobalConfig {
         keys {
             /// Default 1 min.
@@ -71,13 +71,15 @@ block! {
             evaluation_interval: PromDuration,
             rule_query_offset: PromDuration,
             query_log_file: String,
-            /// Series that a query may touch, samples that it may read, and its longest time; 0 is no limit.
+            /// This key and the next two limit the series that a query touches, the samples that it reads, and its
+            /// duration. 0 means unlimited.
             query_max_series: u64,
             query_max_samples_read: u64,
             query_max_duration: PromDuration,
             scrape_failure_log_file: String,
             external_labels: BTreeMap<String, String>,
-            /// Uncompressed bytes of a body; 0 is no limit, here and below.
+            /// The maximum uncompressed size of a response body. For this limit and the following ones, 0 means
+            /// unlimited.
             body_size_limit: ByteSize,
             sample_limit: u64,
             target_limit: u64,
@@ -90,7 +92,7 @@ block! {
             scrape_native_histograms: Option<bool>,
             convert_classic_histograms_to_nhcb: bool,
             always_scrape_classic_histograms: bool,
-            /// Default false, or what the feature flag of this name says.
+            /// Default false, or the value of the feature flag with the same name.
             extra_scrape_metrics: Option<bool>,
         }
     }
@@ -149,7 +151,8 @@ fn check_protocols(protocols: &[ScrapeProtocol], whose: &str) -> Result<(), Inva
 }
 
 block! {
-    /// One job. After [`ScrapeConfig::complete`] every `Option` is set and the limits are those in force.
+    /// One scrape job. After [`ScrapeConfig::complete`], the defaults are filled in and the limits are the effective
+    /// ones.
     pub struct ScrapeConfig {
         keys {
             job_name [always]: String,
@@ -210,7 +213,7 @@ impl Validate for ScrapeConfig {
 }
 
 impl ScrapeConfig {
-    /// Fills what is unset from `global`, and checks what depends on it.
+    /// Fills in unset keys from `global`, and runs the checks that depend on them.
     pub fn complete(&mut self, global: &GlobalConfig) -> Result<(), Invalid> {
         self.complete_times(global)?;
         self.complete_limits(global);
@@ -286,17 +289,17 @@ impl ScrapeConfig {
         Ok(())
     }
 
-    /// The HTTP clients that the job's targets and its discovery are asked with.
+    /// Returns the configurations of the HTTP clients for the job's scrapes and its HTTP discovery.
     pub fn http_clients(&self) -> impl Iterator<Item = &HttpClientConfig> {
         std::iter::once(&self.http).chain(self.discovery.http_sd_configs.iter().map(|sd| &sd.http))
     }
 
-    /// Which names are valid in this job.
+    /// Returns the job's name validation scheme.
     pub fn validation(&self) -> NameValidation {
         self.metric_name_validation_scheme.unwrap_or(NameValidation::Utf8)
     }
 
-    /// How targets of this job are asked to escape names.
+    /// Returns the name escaping scheme that scrapes of this job request from targets.
     pub fn escaping(&self) -> EscapingScheme {
         self.metric_name_escaping_scheme.unwrap_or(EscapingScheme::AllowUtf8)
     }

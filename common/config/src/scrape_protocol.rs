@@ -1,4 +1,5 @@
-//! The words of `scrape_protocols` and `metric_name_escaping_scheme`: what a target may be asked for.
+//! The values of `scrape_protocols` and `metric_name_escaping_scheme`, which determine what a scrape requests from a
+//! target.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,11 +12,12 @@ pub enum ScrapeProtocol {
     PrometheusText1_0_0,
     OpenMetricsText0_0_1,
     OpenMetricsText1_0_0,
-    /// Can be asked for. An answer in it is not read: it is no released version, and Prometheus reads it with a feature flag alone.
+    /// This format can be requested, but responses in it are not parsed. It is not a released version, and Prometheus
+    /// parses it only behind a feature flag.
     OpenMetricsText2_0_0,
 }
 
-/// The word is no scrape protocol.
+/// The error for a string that is not the name of a scrape protocol.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "unknown scrape protocol {0}, supported: [OpenMetricsText0.0.1 OpenMetricsText1.0.0 OpenMetricsText2.0.0 \
@@ -23,7 +25,7 @@ pub enum ScrapeProtocol {
 )]
 pub struct UnknownProtocol(pub String);
 
-/// What Prometheus asks for unless told otherwise.
+/// The protocols that Prometheus requests by default.
 pub const DEFAULT_PROTOCOLS: [ScrapeProtocol; 4] = [
     ScrapeProtocol::OpenMetricsText1_0_0,
     ScrapeProtocol::OpenMetricsText0_0_1,
@@ -32,7 +34,7 @@ pub const DEFAULT_PROTOCOLS: [ScrapeProtocol; 4] = [
 ];
 
 impl ScrapeProtocol {
-    /// The word of the configuration file.
+    /// Returns the name used in the configuration file.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::PrometheusProto => "PrometheusProto",
@@ -67,7 +69,7 @@ impl FromStr for ScrapeProtocol {
     }
 }
 
-/// How names outside the legacy character set are to be written, `metric_name_escaping_scheme`.
+/// The scheme for escaping names outside the legacy character set (`metric_name_escaping_scheme`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum EscapingScheme {
     #[default]
@@ -78,7 +80,7 @@ pub enum EscapingScheme {
 }
 
 impl EscapingScheme {
-    /// The word of the configuration file and of the Accept header.
+    /// Returns the name used in the configuration file and in the `Accept` header.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::AllowUtf8 => "allow-utf-8",

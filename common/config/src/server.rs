@@ -1,4 +1,5 @@
-//! Sections about the server itself: `runtime`, `storage`, `tracing`, `otlp`. Read, checked and kept.
+//! The sections that configure the server itself: `runtime`, `storage`, `tracing` and `otlp`. This module only parses
+//! and validates them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,18 +11,18 @@ use super::scalar::{ByteSize, PromDuration, names};
 use pharos_model::labels::quote;
 
 block! {
-    /// Tuning of Go's runtime, which is not here, and the log's level.
+    /// The `runtime` section: Go runtime tuning, which does not apply to Pharos, and the level of the process log.
     pub struct RuntimeConfig {
         keys {
             gogc: i64 = 75,
-            /// `debug`, `info`, `warn` or `error`; empty is the flag's.
+            /// `debug`, `info`, `warn` or `error`. If empty, the command-line flag applies.
             log_level: String,
         }
     }
 }
 
 block! {
-    /// What is kept and for how long.
+    /// The `storage` section, which sets what is stored and for how long.
     pub struct StorageConfig {
         keys {
             tsdb: Option<TsdbConfig>,
@@ -31,30 +32,31 @@ block! {
 }
 
 block! {
-    /// Samples.
+    /// The settings for storing samples.
     pub struct TsdbConfig {
         keys {
-            /// The key below in milliseconds, which Prometheus prints beside it and so takes too.
+            /// `out_of_order_time_window` in milliseconds. Prometheus prints this key next to that one, and therefore
+            /// also accepts it.
             outofordertimewindow [always]: i64,
-            /// Absent is not zero: the node then takes its own default.
+            /// The out-of-order window. An absent key differs from zero: the node then uses its own default.
             out_of_order_time_window: Option<PromDuration>,
             stale_series_compaction_threshold: f64,
             chunk_encoding: ChunkEncoding,
-            /// Absent is not zero: flags then say what is kept.
+            /// The retention limits. An absent key differs from zero: the command-line flags then apply.
             retention: Option<RetentionConfig>,
         }
     }
 }
 
 block! {
-    /// Encodings that Prometheus' own store may be told to use.
+    /// The chunk encodings that Prometheus' own TSDB can be configured to use.
     pub struct ChunkEncoding {
         keys { floats: String, }
     }
 }
 
 block! {
-    /// When samples are deleted. Zero is no limit, here and in each key.
+    /// The limits beyond which samples are deleted. In each key, zero means unlimited.
     pub struct RetentionConfig {
         keys {
             time: PromDuration,
@@ -65,14 +67,14 @@ block! {
 }
 
 block! {
-    /// Exemplars.
+    /// The settings for storing exemplars.
     pub struct ExemplarsConfig {
         keys { max_exemplars: i64, }
     }
 }
 
 block! {
-    /// Where the server's own traces go.
+    /// The destination of the server's own traces.
     pub struct TracingConfig {
         keys {
             client_type: Option<TracingClient> = Some(TracingClient::Grpc),
@@ -88,13 +90,13 @@ block! {
 }
 
 names! {
-    /// Transports of traces.
+    /// The transport for traces.
     pub enum TracingClient { Http = "http", Grpc = "grpc", }
     bad = |text: &str| format!("expected tracing client type to be to be http or grpc, but got {text}");
 }
 
 block! {
-    /// How OTLP metrics become series.
+    /// The settings for translating OTLP metrics into series.
     pub struct OtlpConfig {
         keys {
             promote_all_resource_attributes: bool,
@@ -114,7 +116,7 @@ block! {
 }
 
 names! {
-    /// How OTLP names become metric names.
+    /// The strategy for translating OTLP names into metric names.
     pub enum TranslationStrategy {
         UnderscoreEscapingWithSuffixes = "UnderscoreEscapingWithSuffixes",
         UnderscoreEscapingWithoutSuffixes = "UnderscoreEscapingWithoutSuffixes",

@@ -1,4 +1,4 @@
-//! Files that load, files that do not, and what is printed of them.
+//! Tests of valid and invalid configuration files and of their printed form.
 
 mod written;
 
@@ -17,7 +17,7 @@ fn load_text(text: &str) -> Result<Loaded, ConfigError> {
     load_with(Path::new("/etc/p/prometheus.yml"), &fs, &environment, defaults)
 }
 
-/// What an empty file gives.
+/// Returns the configuration that an empty file produces.
 fn default_config() -> Config {
     let mut config = Config::default();
     config.global.extra_scrape_metrics = Some(false);
@@ -25,7 +25,7 @@ fn default_config() -> Config {
     config
 }
 
-/// Loads and gives the error without the file's name.
+/// Loads an invalid configuration and returns the error without the file name.
 fn error_of(text: &str) -> String {
     let error = load_text(text).expect_err(text).to_string();
     error.strip_prefix("parsing YAML file /etc/p/prometheus.yml: ").expect(&error).to_owned()
@@ -43,7 +43,7 @@ fn errors_name_line_and_column_and_show_the_line() {
     );
 }
 
-/// The first line of each error: place and text.
+/// Compares the first line of each error, which has the position and the message.
 #[test]
 fn bad_values_are_refused_where_they_stand() {
     for (text, expected) in [
@@ -135,7 +135,7 @@ fn rules_between_sections_are_checked() {
     }
 }
 
-/// What follows `- job_name: a` in a job, and the text of the error without its place.
+/// Each case is the text after `- job_name: a` in a job, and the expected error without its position.
 #[test]
 fn a_job_refuses_what_cannot_work_together() {
     for (keys, expected) in [
@@ -224,7 +224,7 @@ fn keys_without_a_value_are_the_zero_value() {
     let job = &loaded.scrape_configs[0];
     assert_eq!((job.scrape_timeout, job.metrics_path.as_str()), (PromDuration::from_secs(10), ""));
     assert_eq!((job.honor_timestamps, job.http.follow_redirects, &job.http.basic_auth), (false, false, &None));
-    // Only an empty value is dropped; with the default pattern it would be all.
+    // Only an empty value is dropped. The default pattern would drop every value.
     let kept = |x: &str| {
         let mut labels = pharos_model::LabelSet::from_pairs([("x", x), ("y", "1")]).to_builder();
         relabel::process(&mut labels, &job.relabel_configs, job.validation())
@@ -403,7 +403,7 @@ fn what_has_no_effect_on_alertmanagers_is_said() {
         [
             "alerting.alertmanagers[1].sigv4 is accepted but has no effect yet: alerts are sent without a signature",
             "TLS10 and TLS11 have no effect: alerting.alertmanagers[1] uses TLS 1.2 or 1.3",
-            "server_name \"x.test\" of alerting.alertmanagers[1] is what certificates are checked for; the name sent to the server (SNI) stays that of the URL",
+            "server_name \"x.test\" of alerting.alertmanagers[1] is used to verify certificates; the name sent to the server (SNI) is still that of the URL",
         ]
     );
 }
@@ -413,7 +413,7 @@ const EVERYTHING: &str = include_str!("testdata/everything.yml");
 #[test]
 fn a_file_that_uses_every_section_loads_and_its_printed_form_loads_again() {
     let loaded = load_text(EVERYTHING).unwrap();
-    // Secrets are masked in the printed form, so both sides are compared in it.
+    // The printed form masks secrets, so both configurations are compared in that form.
     let again = load_text(&loaded.yaml).unwrap_or_else(|e| panic!("{e}\n{}", loaded.yaml));
     assert_eq!(again.yaml, loaded.yaml);
     assert_eq!(loaded.scrape_configs.len(), 4);
@@ -433,7 +433,7 @@ fn secrets_appear_in_nothing_that_is_shown() {
     assert!(EVERYTHING.matches("hunter2").count() > 10);
 }
 
-/// Breaks the file at each line in turn, so that every secret stands near an error once.
+/// Corrupts each line of the file in turn, so that every secret is next to an error at least once.
 #[test]
 fn secrets_appear_in_no_error() {
     let lines: Vec<&str> = EVERYTHING.lines().collect();
@@ -487,7 +487,7 @@ fn long_and_repetitive_files_load() {
 
 #[test]
 fn aliases_that_unfold_without_end_are_refused() {
-    /// Each value has ten aliases of the one before it.
+    /// Returns YAML in which each value contains ten aliases of the previous value.
     fn unfolding(first: &str, levels: usize, (begin, end): (&str, &str)) -> String {
         let mut text = format!("&a0 {first}");
         for i in 1..=levels {
@@ -504,7 +504,7 @@ fn aliases_that_unfold_without_end_are_refused() {
     check(yaml::parse::<serde_json::Value>(&format!("[{lists}]")).unwrap_err());
     let merges = unfolding("{}", 6, merge);
     check(yaml::parse::<serde_json::Value>(&format!("[{merges}]")).unwrap_err());
-    // Few merges, but of many keys, which replace each other.
+    // This case has few merges, but they merge many keys that override each other.
     let keys: String = (0..1000).map(|i| format!("k{i}: 1, ")).collect();
     let (targets, merges) = ("x, ".repeat(2000), unfolding(&format!("{{{keys}}}"), 3, merge));
     check(yaml::parse::<Vec<TargetGroup>>(&format!("[{{targets: [{targets}]}}, {{<<: [{merges}]}}]")).unwrap_err());
@@ -524,8 +524,8 @@ fn keys_of_remote_write_without_an_effect_are_named() {
     assert_eq!(
         load_text(&format!("remote_write: [{{url: 'http://h'}}, {entry}]")).unwrap().warnings,
         [
-            "remote_write[1].failed_request_logging is accepted but has no effect yet: the log has why a request failed, not the request",
-            "remote_write[1].round_robin_dns is accepted but has no effect yet: connections go where the resolver says",
+            "remote_write[1].failed_request_logging is accepted but has no effect yet: the reason for a failure is logged, but not the request",
+            "remote_write[1].round_robin_dns is accepted but has no effect yet: connections use the address that the resolver returns",
             "TLS10 and TLS11 have no effect: remote_write[1] uses TLS 1.2 or 1.3",
         ]
     );
@@ -537,7 +537,7 @@ fn a_server_name_is_said_to_leave_the_name_that_is_sent() {
     assert_eq!(
         load_text(jobs).unwrap().warnings,
         [
-            "server_name \"x.test\" of job \"a\" is what certificates are checked for; the name sent to the server (SNI) stays that of the URL"
+            "server_name \"x.test\" of job \"a\" is used to verify certificates; the name sent to the server (SNI) is still that of the URL"
         ]
     );
 }

@@ -1,4 +1,5 @@
-//! What a configuration may say without an effect here: one sentence a key, with what that means. None of it refuses a file.
+//! Warnings for settings that are accepted but have no effect in Pharos. Each warning is one sentence that names the
+//! key and the consequence. None of these settings causes a file to be rejected.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use super::scrape::ScrapeConfig;
 use super::server::RuntimeConfig;
 use super::{Config, IsZero};
 
-/// Jobs that a sentence names; of more it only says how many.
+/// The maximum number of jobs named in a warning. Further jobs are only counted.
 const JOBS_NAMED_MAX: usize = 5;
 
 pub(super) fn warnings(config: &Config, jobs: &[Arc<ScrapeConfig>]) -> Vec<String> {
@@ -34,12 +35,12 @@ fn keys(config: &Config) -> Vec<(&'static str, bool, &'static str)> {
         (
             "storage.tsdb.stale_series_compaction_threshold",
             tsdb.stale_series_compaction_threshold != 0.0,
-            "series that ended leave memory with their time slice",
+            "stale series leave memory when their block is sealed",
         ),
         (
             "storage.tsdb.chunk_encoding.floats",
             !tsdb.chunk_encoding.floats.is_empty(),
-            "samples are stored in a format of their own",
+            "samples are stored in Pharos' own format",
         ),
     ]
 }
@@ -77,9 +78,9 @@ fn of_remote_write(entries: &[RemoteWriteConfig]) -> Vec<String> {
             (
                 "failed_request_logging",
                 entry.failed_request_logging,
-                "the log has why a request failed, not the request",
+                "the reason for a failure is logged, but not the request",
             ),
-            ("round_robin_dns", entry.round_robin_dns, "connections go where the resolver says"),
+            ("round_robin_dns", entry.round_robin_dns, "connections use the address that the resolver returns"),
         ];
         let of_keys = keys.into_iter().filter(|(_, is_used, _)| *is_used);
         let of_keys =
@@ -91,13 +92,14 @@ fn of_remote_write(entries: &[RemoteWriteConfig]) -> Vec<String> {
     entries.iter().enumerate().flat_map(of_entry).collect()
 }
 
-/// A server that chooses its certificate by the name it is asked for will see another name than in Prometheus.
+/// Returns a warning if `server_name` is set. A server that selects its certificate by SNI sees a different name than
+/// it would from Prometheus.
 fn server_name(client: &HttpClientConfig, owner: &str) -> Option<String> {
     let name = &client.tls_config.server_name;
     (!name.is_empty()).then(|| {
         let name = quote(name);
         format!(
-            "server_name {name} of {owner} is what certificates are checked for; the name sent to the server (SNI) stays that of the URL"
+            "server_name {name} of {owner} is used to verify certificates; the name sent to the server (SNI) is still that of the URL"
         )
     })
 }
@@ -107,7 +109,7 @@ fn wants_old_tls(client: &HttpClientConfig) -> bool {
     versions.into_iter().flatten().any(|version| version < TlsVersion::Tls12)
 }
 
-/// `job "a", "b"`, of those that it holds for; `None` if there is none.
+/// Lists the jobs that match the predicate, as in `job "a", "b"`. Returns `None` if no job matches.
 fn named(jobs: &[Arc<ScrapeConfig>], holds: impl Fn(&ScrapeConfig) -> bool) -> Option<String> {
     let names: Vec<String> = jobs.iter().filter(|job| holds(job)).map(|job| quote(&job.job_name)).collect();
     let more = names.len().saturating_sub(JOBS_NAMED_MAX);

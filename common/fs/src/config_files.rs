@@ -1,4 +1,5 @@
-//! The operator's files: the configuration and what it names. They are read whole, found by patterns, and promise nothing after a crash.
+//! Access to the operator's files: the configuration and the files it references. They are read whole and can be found
+//! by glob patterns. There are no durability guarantees after a crash.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,30 +11,33 @@ use pharos_model::{TimestampMs, text};
 
 use crate::Disk;
 
-/// Longest file that is read into memory: configuration, target lists, secrets and certificates are all far smaller.
+/// The maximum size of a file that is read into memory. Configurations, target lists, secrets and certificates are all
+/// far smaller.
 pub const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// Where configuration, target lists, secrets and certificates come from: the disk ([`Disk`]) or a map ([`InMemory`]).
+/// The source of configurations, target lists, secrets and certificates: the disk ([`Disk`]) or a map ([`InMemory`]).
 pub trait ConfigFiles: fmt::Debug + Send + Sync {
-    /// The whole file. Refused when it is longer than [`FILE_BYTES_MAX`].
+    /// Reads the whole file. Fails if it is longer than [`FILE_BYTES_MAX`].
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 
-    /// When the file was last written.
+    /// Returns the modification time of the file.
     fn modified(&self, path: &Path) -> io::Result<TimestampMs>;
 
-    /// Files that match a shell pattern, sorted. No match is an empty list; a bad pattern is an error.
+    /// Returns the files that match a glob pattern, sorted. The list is empty if nothing matches. An invalid pattern is
+    /// an error.
     fn glob(&self, pattern: &str) -> io::Result<Vec<PathBuf>>;
 
     /// Appends to a file and creates it when it is missing.
     fn append(&self, path: &Path, bytes: &[u8]) -> io::Result<()>;
 }
 
-/// Reads text in any encoding that marks itself, see [`text::decode`]. What is no text is [`io::ErrorKind::InvalidData`].
+/// Reads a text file in any self-identifying encoding; see [`text::decode`]. Fails with [`io::ErrorKind::InvalidData`]
+/// if the file is not text.
 pub fn read_text(fs: &dyn ConfigFiles, path: &Path) -> io::Result<String> {
     text::decode(fs.read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
-/// What the system says, as Go writes it: `no such file or directory`.
+/// Formats an OS error as Go does, for example `no such file or directory`.
 pub fn problem(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();
@@ -69,7 +73,7 @@ impl ConfigFiles for Disk {
     }
 }
 
-/// Files in memory. The time of a file counts its writes.
+/// Files in memory. The modification time of a file is the number of writes to it.
 #[derive(Debug, Default)]
 pub struct InMemory {
     files: Mutex<BTreeMap<PathBuf, (TimestampMs, Vec<u8>)>>,

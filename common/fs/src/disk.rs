@@ -1,4 +1,4 @@
-//! The machine's own files.
+//! The real file system.
 
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
@@ -92,7 +92,7 @@ fn names_in(dir: &Path, is_wanted: impl Fn(&fs::DirEntry) -> io::Result<bool>) -
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         if is_wanted(&entry)? {
-            // A name that is not UTF-8 is not ours.
+            // Pharos never creates a name that is not UTF-8, so such names are skipped.
             names.extend(entry.file_name().into_string());
         }
     }
@@ -100,7 +100,8 @@ fn names_in(dir: &Path, is_wanted: impl Fn(&fs::DirEntry) -> io::Result<bool>) -
     Ok(names)
 }
 
-/// The kernel drops the lock with the file, also when the process is killed; so a lock file left behind locks nothing.
+/// A file lock. The kernel releases it when the file is closed, even if the process is killed, so a leftover lock file
+/// is harmless.
 #[derive(Debug)]
 struct Flock {
     #[expect(dead_code, reason = "the open file is the lock")]

@@ -1,4 +1,4 @@
-//! A file system that fails when told, for tests: a full disk that tears the write it fails, syncs that fail.
+//! A file system with fault injection for tests, such as a full disk that tears the failing write, or failing syncs.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,16 +9,16 @@ use parking_lot::Mutex;
 
 use super::{Disk, File, FileSystem, LockGuard, Map};
 
-/// What fails, shared by a file system and its files.
+/// The injected faults, shared by a file system and its files.
 #[derive(Debug)]
 struct Faults {
-    /// Bytes that can still be written.
+    /// The number of bytes that can still be written.
     space_left: AtomicI64,
     sync_fails: AtomicBool,
-    /// Files that can still be opened before one cannot.
+    /// The number of files that can be opened before one open fails.
     descriptors: AtomicI64,
     reads_differ: AtomicBool,
-    /// Sectors that cannot be read: files whose name has a part, from an offset on.
+    /// The unreadable sectors: a substring of the affected paths, and the offset from which reads fail.
     unreadable: Mutex<Option<(&'static str, u64)>>,
 }
 
@@ -37,7 +37,7 @@ impl Faults {
     }
 }
 
-/// The machine's file system, with faults.
+/// The real file system with injected faults.
 #[derive(Clone, Debug)]
 pub struct FaultyFileSystem {
     faults: Arc<Faults>,
@@ -58,22 +58,24 @@ impl Default for FaultyFileSystem {
 }
 
 impl FaultyFileSystem {
-    /// From now on `bytes` more can be written; the write that would exceed them is torn there.
+    /// Allows `bytes` more bytes to be written. The write that exceeds this amount is torn at that point.
     pub fn set_space_left(&self, bytes: i64) {
         self.faults.space_left.store(bytes, Ordering::SeqCst);
     }
 
-    /// From now on `files` more can be opened, and the one after them cannot, as while others are at the process's limit.
+    /// Allows `files` more files to be opened and fails the next open, as if the process had briefly reached its file
+    /// descriptor limit.
     pub fn set_descriptors(&self, files: i64) {
         self.faults.descriptors.store(files, Ordering::SeqCst);
     }
 
-    /// From now on whole files read back with a bit flipped.
+    /// Sets whether whole-file reads return the data with one bit flipped.
     pub fn set_reads_differ(&self, differ: bool) {
         self.faults.reads_differ.store(differ, Ordering::SeqCst);
     }
 
-    /// From now on files whose path has a part cannot be read beyond an offset, but for what is mapped.
+    /// Makes reads beyond an offset fail for files whose path contains a substring. Reads through a memory map are not
+    /// affected.
     pub fn set_unreadable(&self, unreadable: Option<(&'static str, u64)>) {
         *self.faults.unreadable.lock() = unreadable;
     }

@@ -1,8 +1,11 @@
-//! All access to files: [`FileSystem`] for a node's storage folder (log, head, checkpoints, caches), [`ConfigFiles`] for the operator's.
+//! All file access: [`FileSystem`] for a node's storage directory (WAL, head, checkpoints, caches), and [`ConfigFiles`]
+//! for the operator's files.
 //!
-//! [`Disk`] is the machine's. For tests, `sim` is a disk in memory that loses power, and `faults` the machine's with a full disk or bad
-//! sectors in its way. What is promised is what POSIX does: written bytes survive power loss after [`File::sync_data`], names (created,
-//! renamed, removed) after [`FileSystem::sync_dir`] of their directory.
+//! [`Disk`] is the real file system. For tests, `sim` is an in-memory disk that can lose power, and `faults` wraps the
+//! real file system to inject a full disk or bad sectors.
+//!
+//! The durability guarantees are those of POSIX. Written bytes survive power loss after [`File::sync_data`]. Directory
+//! entries (created, renamed or removed) survive it after [`FileSystem::sync_dir`] of their directory.
 
 mod config_files;
 mod disk;
@@ -25,32 +28,33 @@ pub use map::Map;
 
 /// A directory tree.
 pub trait FileSystem: Debug + Send + Sync + 'static {
-    /// A new empty file, open for reading and writing. An existing one is emptied.
+    /// Creates an empty file and opens it for reading and writing. An existing file is truncated.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
-    /// A file that is there, open for reading and writing.
+    /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
-    /// A file with what it has, or a new empty one.
+    /// Opens a file without truncating it, or creates an empty one.
     fn open_or_create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
-    /// The whole of a file, which need not be writable.
+    /// Reads a whole file, which need not be writable.
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
-    /// When a file was last written to, in milliseconds since 1970.
+    /// Returns the modification time of a file, in milliseconds since the Unix epoch.
     fn modified_ms(&self, path: &Path) -> io::Result<i64>;
-    /// Replaces `to` in one step if it exists.
+    /// Renames a file, atomically replacing `to` if it exists.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// Names of all that is directly in `dir`, sorted.
+    /// Returns the sorted names of the entries directly in `dir`.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Of these, the plain files.
+    /// Returns the sorted names of the regular files directly in `dir`.
     fn list_files(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Makes a directory and those above it; the names of new ones survive power loss when it returns.
+    /// Creates a directory and its missing parents. The new directories are durable when this returns.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Bytes that files in `dir` may still grow by; `None` where the file system does not tell.
+    /// Returns the free space for files in `dir`, in bytes, or `None` if the file system does not report it.
     fn free_bytes(&self, dir: &Path) -> io::Result<Option<u64>>;
-    /// Takes the exclusive lock `path` until the guard is dropped; `WouldBlock` when another process or guard has it.
+    /// Takes an exclusive lock on `path` until the guard is dropped. Fails with `WouldBlock` if another process or
+    /// guard holds the lock.
     fn lock(&self, path: &Path) -> io::Result<LockGuard>;
-    /// How long the next write and its sync take in a simulation.
+    /// Returns the simulated latency of the next write and its sync.
     #[cfg(any(test, feature = "simulation"))]
     fn latency(&self) -> std::time::Duration {
         std::time::Duration::ZERO
@@ -59,20 +63,21 @@ pub trait FileSystem: Debug + Send + Sync + 'static {
 
 /// An open file. Positions are byte offsets from its start.
 pub trait File: Debug + Send + Sync + 'static {
-    /// Size in bytes.
+    /// Returns the size in bytes.
     fn size(&self) -> io::Result<u64>;
-    /// Fills `buffer`; `UnexpectedEof` when the file ends before.
+    /// Fills `buffer`. Fails with `UnexpectedEof` if the file is too short.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
-    /// Writes all of `bytes`, growing the file where needed. After an error any part of them may be written.
+    /// Writes all of `bytes`, extending the file if needed. After an error, any part of the data may have been written.
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
-    /// Makes what was written durable. After an error nothing unsynced may be trusted, and a later success proves nothing.
+    /// Makes all written data durable. After an error, no unsynced data can be trusted, even if a later sync succeeds.
     fn sync_data(&self) -> io::Result<()>;
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// The first `len` bytes, as later writes through this file change them; it may be shorter as yet. Only what was written may be read.
+    /// Maps the first `len` bytes into memory. The map reflects later writes through this file, and the file may still
+    /// be shorter than `len`. Only bytes that have been written may be read.
     fn map(&self, len: usize) -> io::Result<Map>;
 }
 
-/// Holds a lock file while it lives.
+/// A guard that holds a file lock until it is dropped.
 #[derive(Debug)]
 pub struct LockGuard {
     #[expect(dead_code, reason = "held for its drop")]
@@ -81,7 +86,7 @@ pub struct LockGuard {
 
 trait Lock: Debug + Send + Sync {}
 
-/// The whole of a file.
+/// Reads a whole file.
 pub fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
     let len = usize::try_from(file.size()?).map_err(io::Error::other)?;
     let mut bytes = vec![0; len];
@@ -89,19 +94,19 @@ pub fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Bytes that are given up together where the medium has lost some: systems read whole pages, and a page that cannot be read costs a
-/// disk seconds.
+/// The unit in which unreadable data is skipped, in bytes. The OS reads whole pages, and each unreadable page can stall
+/// a disk for seconds.
 const UNREADABLE_BYTES: usize = 4096;
 
-/// Whether the medium has lost what was to be read. Anything else may be there again later.
+/// Returns whether the error means that the medium has lost the data. Any other error may be transient.
 pub fn is_lost(error: &io::Error) -> bool {
     error.raw_os_error() == Some(libc::EIO)
 }
 
-/// What the medium has left of a file.
+/// The contents of a file that may be partly unreadable.
 #[derive(Debug)]
 pub struct Left {
-    /// All of the file, with zeros where it is lost.
+    /// The whole file, with zeros in place of the unreadable ranges.
     pub bytes: Vec<u8>,
     pub lost: Vec<Range<usize>>,
 }
@@ -123,11 +128,12 @@ pub fn read_what_is_left(file: &dyn File) -> io::Result<Left> {
             read => read?,
         }
     }
-    tracing::error!(?file, %error, ?lost, "a part of a file cannot be read. Check the disk");
+    tracing::error!(?file, %error, ?lost, "part of a file is unreadable, check the disk");
     Ok(Left { bytes, lost })
 }
 
-/// Makes `bytes` the content of `path`: after a crash at any moment the file has either the old content or the new.
+/// Atomically replaces the contents of `path` with `bytes`. After a crash at any point, the file has either the old or
+/// the new contents.
 pub fn replace(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let Some(dir) = path.parent() else {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "a file needs a directory"));
@@ -138,7 +144,7 @@ pub fn replace(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()>
     fs.sync_dir(dir)
 }
 
-/// Makes `bytes` the durable content of a file; its name is durable when the directory is synced.
+/// Writes `bytes` to a file and syncs it. The file's name is durable only once its directory is synced.
 pub fn write_synced(fs: &dyn FileSystem, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let file = fs.create(path)?;
     file.write_all_at(bytes, 0)?;

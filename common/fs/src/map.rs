@@ -1,4 +1,4 @@
-//! Reading files through the page cache. With [`unreadable`], the only code of this crate that is `unsafe`.
+//! Memory-mapped reading of files. This module and [`unreadable`] contain the only `unsafe` code in this crate.
 #![expect(unsafe_code, reason = "memory maps cannot be made safe by the compiler: another process may change the file")]
 
 use std::fs::File;
@@ -10,10 +10,11 @@ use memmap2::{MmapOptions, MmapRaw};
 
 use super::unreadable::{self, Watched};
 
-/// The bytes of a file, read through the page cache: they cost no anonymous memory.
+/// A read-only memory map of a file. Its bytes are in the page cache and use no anonymous memory.
 #[derive(Debug)]
 pub struct Map {
-    /// Before the map: the range is forgotten while it is still this map's.
+    /// Declared before `map` so that it is dropped first: the address range must be unregistered while it still belongs
+    /// to this map.
     watched: Watched,
     map: MmapRaw,
 }
@@ -24,8 +25,9 @@ impl Map {
         Ok(Self { watched: unreadable::watch(map.as_ptr() as usize, map.len()), map })
     }
 
-    /// Appends a range of the map to `out`. Only what was written to the file may be asked for. What the disk cannot read, or the file
-    /// does not have any more, comes as zeros: whoever reads checks what they get, after this and not before.
+    /// Appends a range of the map to `out`. The range must have been written to the file. Bytes that the disk cannot
+    /// read, or that were truncated from the file, are returned as zeros. The caller must therefore verify the data
+    /// after copying it, not before.
     pub fn copy_to(&self, range: Range<usize>, out: &mut Vec<u8>) {
         assert!(
             range.start <= range.end && range.end <= self.map.len(),
@@ -34,8 +36,9 @@ impl Map {
         );
         let len = range.len();
         out.reserve(len);
-        // SAFETY: the source lies within the map, the target within what was just reserved, and the vector is made longer by what was
-        // written. No reference to mapped bytes exists, so that they may change while they are copied.
+        // SAFETY: the source is within the map, the destination is within the capacity just reserved, and the vector
+        // grows by exactly the bytes written. No reference to the mapped bytes exists, so they may change during the
+        // copy.
         unsafe {
             let target = out.as_mut_ptr().add(out.len());
             ptr::copy_nonoverlapping(self.map.as_ptr().add(range.start), target, len);
@@ -43,7 +46,7 @@ impl Map {
         }
     }
 
-    /// Whether some page of the map could not be read so far.
+    /// Returns whether reading any page of the map has failed so far.
     pub fn has_unreadable_pages(&self) -> bool {
         self.watched.faults() > 0
     }

@@ -1,7 +1,8 @@
-//! A file system in memory that misbehaves on demand: loses power in the middle of an operation, runs full, fails syncs.
+//! An in-memory file system with fault injection. It can lose power during an operation, run out of space, and fail
+//! syncs.
 //!
-//! Data is durable sector by sector after `sync_data`, names after `sync_dir`. Power loss keeps any subset of the unsynced
-//! sectors and any prefix of the unsynced changes of names.
+//! Data is durable sector by sector after `sync_data`, and directory entries after `sync_dir`. A power loss keeps an
+//! arbitrary subset of the unsynced sectors and an arbitrary prefix of the unsynced directory changes.
 
 mod operations;
 mod state;
@@ -18,7 +19,7 @@ use self::state::{Node, State};
 
 pub const SECTOR_BYTES: usize = 512;
 
-/// Handles of one simulated machine. Clones share it.
+/// A handle to the file system of one simulated machine. Clones share the same state.
 #[derive(Clone)]
 pub struct Sim {
     state: Arc<Mutex<State>>,
@@ -37,7 +38,7 @@ impl fmt::Debug for Sim {
     }
 }
 
-/// A small generator: the simulation is a function of its seed.
+/// A small seeded random number generator, which makes the simulation deterministic.
 #[derive(Clone, Copy, Debug)]
 pub struct Random(pub u64);
 
@@ -56,23 +57,23 @@ impl Sim {
         Self::default()
     }
 
-    /// The power goes during the `operations`-th operation from now; `seed` decides what survives.
+    /// Schedules a power loss during the `operations`-th next operation. `seed` determines which data survives.
     pub fn lose_power_after(&self, operations: u64, seed: u64) {
         self.state.lock().faults.power = Some((operations, Random(seed)));
     }
 
-    /// The power does not go after all, if it has not gone yet.
+    /// Cancels a scheduled power loss that has not happened yet.
     pub fn spare_power(&self) {
         self.state.lock().faults.power = None;
     }
 
-    /// Whether the power is gone.
+    /// Returns whether the machine has lost power.
     pub fn is_dark(&self) -> bool {
         self.state.lock().image.is_some()
     }
 
-    /// The machine after the power came back. If it has not gone yet, `seed` decides what a loss now would leave; this
-    /// machine goes on.
+    /// Returns the machine's state after a reboot. If the power has not been lost, `seed` determines what a loss at
+    /// this moment would leave, and `self` keeps running.
     pub fn reboot(&self, seed: u64) -> Self {
         let state = self.state.lock();
         match &state.image {
@@ -81,7 +82,7 @@ impl Sim {
         }
     }
 
-    /// The machine after the process was killed: nothing is lost, nothing more is synced.
+    /// Returns the machine's state after the process is killed. No data is lost, and unsynced data stays unsynced.
     pub fn kill(&self) -> Self {
         let state = self.state.lock();
         Self::with(State {
@@ -102,7 +103,7 @@ impl Sim {
         self.state.lock().faults.space_left = bytes;
     }
 
-    /// From now on the disk writes what a file has to another place.
+    /// Makes the disk copy-on-write, so that overwriting existing data also needs free space.
     pub fn copy_on_write(&self) {
         self.state.lock().faults.copies_on_write = true;
     }
@@ -132,17 +133,18 @@ impl Sim {
         self.released.notify_all();
     }
 
-    /// What a write with its sync takes in a simulation; `seed` draws between the two.
+    /// Sets the simulated latency of a write and its sync to a random duration between `least` and `most`, drawn with
+    /// `seed`.
     pub fn set_latency(&self, least: Duration, most: Duration, seed: u64) {
         self.state.lock().faults.latency = Some((least, most, Random(seed)));
     }
 
-    /// From now on what is synced in files of this directory is lost with the power all the same.
+    /// Makes syncs of files in this directory ineffective, so that a power loss can also lose synced data.
     pub fn lie_about_syncs_in(&self, dir: &Path) {
         self.state.lock().faults.lies = Some(dir.to_owned());
     }
 
-    /// Syncs of file data so far.
+    /// Returns the number of file data syncs so far.
     pub fn syncs(&self) -> u64 {
         self.state.lock().syncs
     }
@@ -153,7 +155,7 @@ impl Sim {
         Some(state.nodes[node].data.clone())
     }
 
-    /// Makes a file with durable content.
+    /// Creates a file with durable contents.
     pub fn put(&self, path: &Path, content: Vec<u8>) {
         let mut state = self.state.lock();
         let id = state.next_node;
@@ -163,7 +165,7 @@ impl Sim {
         state.durable_names.insert(path.to_owned(), id);
     }
 
-    /// The sector at this offset of a file cannot be read any more.
+    /// Makes the sector at this offset of a file unreadable.
     pub fn lose_sector(&self, path: &Path, offset: usize) {
         let mut state = self.state.lock();
         let node = state.names[path];

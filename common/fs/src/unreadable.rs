@@ -1,8 +1,9 @@
-//! Keeps the process alive when a mapped page cannot be read.
+//! A SIGBUS handler that keeps the process alive when a mapped page cannot be read.
 //!
-//! A read through a map has no way to fail: a bad sector, or a file that was made shorter, comes as the signal SIGBUS, whose
-//! default is death, and death again after each restart. The handler here puts a page of zeros in the place of the one that cannot be
-//! read and counts it; checksums do the rest. It costs readers nothing. Any other SIGBUS goes to whoever handled it before.
+//! A read through a memory map cannot return an error. A bad sector or a truncated file raises SIGBUS, which by default
+//! kills the process, and would do so again after each restart. The handler replaces the unreadable page with a page of
+//! zeros and counts the fault. Checksums then detect the corruption. This adds no overhead to reads. Any other SIGBUS
+//! is forwarded to the previous handler.
 #![expect(unsafe_code, reason = "a signal handler, and a page that it puts in place")]
 
 use std::cell::UnsafeCell;
@@ -14,16 +15,17 @@ use std::sync::atomic::{AtomicPtr, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
-/// Slots that are made at one time.
+/// The number of slots that are allocated at once.
 const SLOTS_PER_PAGE: usize = 512;
 
-/// Ranges of maps, in pages that are never given back: the handler may look at them at any time, and must not take a lock.
+/// A page of slots for mapped ranges. Pages are never freed, because the handler may read them at any time and must not
+/// take a lock.
 struct Page {
     slots: [Slot; SLOTS_PER_PAGE],
     next: AtomicPtr<Page>,
 }
 
-/// One mapped range; free while `end` is 0.
+/// The address range of one map. The slot is free while `end` is 0.
 #[derive(Debug, Default)]
 struct Slot {
     start: AtomicUsize,
@@ -32,14 +34,14 @@ struct Slot {
 }
 
 static FIRST: Page = Page { slots: [const { Slot::new() }; SLOTS_PER_PAGE], next: AtomicPtr::new(ptr::null_mut()) };
-/// Slots that are free; `None` before the first is asked for.
+/// The free slots, or `None` until the first slot is requested.
 static FREE: Mutex<Option<Vec<&'static Slot>>> = Mutex::new(None);
 static INSTALL: Once = Once::new();
 static PAGE_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// What handled the signal before.
+/// The previous SIGBUS handler.
 struct Previous(UnsafeCell<MaybeUninit<libc::sigaction>>);
-// SAFETY: written once, by the call that installs the handler, and read by the handler alone.
+// SAFETY: the value is written once, by the call that installs the handler, and only the handler reads it.
 unsafe impl Sync for Previous {}
 static PREVIOUS: Previous = Previous(UnsafeCell::new(MaybeUninit::zeroed()));
 
@@ -49,7 +51,8 @@ impl Slot {
     }
 }
 
-/// A range in which a page that cannot be read is replaced, until this is dropped. Comes before the end of the map.
+/// A guard for an address range in which unreadable pages are replaced. It must be dropped before the range is
+/// unmapped.
 #[derive(Debug)]
 pub(super) struct Watched(&'static Slot);
 
@@ -66,7 +69,7 @@ impl Drop for Watched {
     }
 }
 
-/// Watches the bytes of a map.
+/// Registers the address range of a map with the handler.
 pub(super) fn watch(start: usize, len: usize) -> Watched {
     INSTALL.call_once(install);
     let slot = free_slot();
@@ -90,9 +93,10 @@ fn free_slot() -> &'static Slot {
 }
 
 fn install() {
-    // SAFETY: asks for a number.
+    // SAFETY: `sysconf` only returns a number.
     PAGE_BYTES.store(unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize, Ordering::SeqCst);
-    // SAFETY: the structure is plain data for which zeros are valid; the handler does only what a signal handler may.
+    // SAFETY: the struct is plain data for which all zeros are valid, and the handler does only what is allowed in a
+    // signal handler.
     let installed = unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
         action.sa_sigaction = handle as *const () as usize;
@@ -102,13 +106,13 @@ fn install() {
     };
     if installed != 0 {
         let error = io::Error::last_os_error();
-        tracing::warn!(%error, "cannot install a signal handler: a disk error in a chunk file will end the process");
+        tracing::warn!(%error, "cannot install a signal handler: a disk error in a chunk file will crash the process");
     }
 }
 
-/// Runs on the thread that read the page. Calls nothing that allocates or locks.
+/// Handles SIGBUS on the thread that read the page. Must not call anything that allocates or locks.
 extern "C" fn handle(signal: libc::c_int, info: *mut libc::siginfo_t, context: *mut libc::c_void) {
-    // SAFETY: the kernel gives a valid `info` for SA_SIGINFO.
+    // SAFETY: the kernel passes a valid `info` to a handler installed with SA_SIGINFO.
     let address = unsafe { (*info).si_addr() } as usize;
     if let Some(slot) = slot_of(address)
         && replace_page(address)
@@ -116,11 +120,12 @@ extern "C" fn handle(signal: libc::c_int, info: *mut libc::siginfo_t, context: *
         slot.faults.fetch_add(1, Ordering::Relaxed);
         return;
     }
-    // SAFETY: written before this handler was installed, or zeros, which mean the default.
+    // SAFETY: the value was written before this handler was installed, or is all zeros, which means the default action.
     let previous = unsafe { (*PREVIOUS.0.get()).assume_init_ref() };
     match previous.sa_sigaction {
         libc::SIG_DFL | libc::SIG_IGN => {
-            // The instruction is repeated, and ends the process as it would have without this handler.
+            // The faulting instruction runs again and kills the process, as it would have without this handler.
+            //
             // SAFETY: the default action needs no handler.
             unsafe { libc::signal(signal, libc::SIG_DFL) };
         }
@@ -148,16 +153,16 @@ fn slot_of(address: usize) -> Option<&'static Slot> {
         if let Some(slot) = page.slots.iter().find(holds) {
             return Some(slot);
         }
-        // SAFETY: null, or a page that was leaked.
+        // SAFETY: the pointer is null or points to a leaked page.
         page = unsafe { page.next.load(Ordering::SeqCst).as_ref() }?;
     }
 }
 
-/// Puts a page of zeros where the address is.
+/// Maps a page of zeros over the page that contains `address`. Returns whether that succeeded.
 fn replace_page(address: usize) -> bool {
     let bytes = PAGE_BYTES.load(Ordering::SeqCst);
     let page = address & !(bytes - 1);
     let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED;
-    // SAFETY: the page belongs to a map that is watched, which lives and is only read, by copying.
+    // SAFETY: the page belongs to a watched map, which is still alive and is only ever read by copying.
     unsafe { libc::mmap(page as *mut libc::c_void, bytes, libc::PROT_READ, flags, -1, 0) != libc::MAP_FAILED }
 }

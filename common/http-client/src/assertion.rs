@@ -1,4 +1,4 @@
-//! The signed statement that a client asks for a token with in place of a secret (RFC 7523): a JSON web token.
+//! Signed JWT assertions, which a client presents instead of a secret to obtain a token (RFC 7523).
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use pharos_config::Secret;
@@ -11,32 +11,32 @@ use serde_json::{Map, Value, json};
 use super::ClientError;
 use super::tls::PROVIDER;
 
-/// How long a statement is good for.
+/// The lifetime of an assertion, in seconds.
 pub(super) const VALID_SECONDS: i64 = 600;
 
-/// What sets one statement apart from the next.
+/// The unique ID and the issue time of an assertion.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Issue {
     pub id: u128,
-    /// Unix time.
+    /// The issue time, in seconds since the Unix epoch.
     pub at_seconds: i64,
 }
 
 impl Issue {
     pub(super) fn new(now_ms: i64) -> Result<Self, ClientError> {
         let mut id = [0; 16];
-        PROVIDER.secure_random.fill(&mut id).map_err(|_| unusable("no random number for the token's name"))?;
+        PROVIDER.secure_random.fill(&mut id).map_err(|_| unusable("cannot generate a random token ID"))?;
         Ok(Self { id: u128::from_be_bytes(id), at_seconds: now_ms.div_euclid(1000) })
     }
 }
 
-/// `key` is a private RSA key in PEM.
+/// Returns the signed assertion for an OAuth 2.0 configuration. `key` is a private RSA key in PEM format.
 pub(super) fn sign(config: &OAuth2, token_url: &str, key: &Secret, issue: Issue) -> Result<String, ClientError> {
     let (algorithm, key_id) = (&config.signature_algorithm, &config.client_certificate_key_id);
     sign_claims(algorithm, key_id, &claims(config, token_url, issue), key)
 }
 
-/// A statement of one's own. Names that are empty are left out.
+/// Signs a JWT with custom claims. An empty `key_id` is omitted from the header, and an empty `algorithm` means RS256.
 pub(super) fn sign_claims(algorithm: &str, key_id: &str, claims: &Value, key: &Secret) -> Result<String, ClientError> {
     let algorithm = if matches!(algorithm, "RS384" | "RS512") { algorithm } else { "RS256" };
     let mut header = json!({ "alg": algorithm, "typ": "JWT" });
@@ -46,7 +46,7 @@ pub(super) fn sign_claims(algorithm: &str, key_id: &str, claims: &Value, key: &S
     sign_with_header(&header, claims, key)
 }
 
-/// A statement signed by the algorithm that its header names.
+/// Signs a JWT with the algorithm that its header names.
 pub(super) fn sign_with_header(header: &Value, claims: &Value, key: &Secret) -> Result<String, ClientError> {
     let scheme = match header["alg"].as_str() {
         Some("RS384") => SignatureScheme::RSA_PKCS1_SHA384,
@@ -60,16 +60,16 @@ pub(super) fn sign_with_header(header: &Value, claims: &Value, key: &Secret) -> 
     Ok(format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
 }
 
-/// Signs with a private RSA key in PEM, or says what is wrong with it.
+/// Signs `text` with a private RSA key in PEM format, or returns what is wrong with the key.
 pub(super) fn rsa_signature(text: &[u8], key: &Secret, scheme: SignatureScheme) -> Result<Vec<u8>, String> {
-    // The parser's message is not repeated: the text is a private key.
+    // The parser's error is discarded because it could quote the private key.
     let key = PrivateKeyDer::from_pem_slice(key.expose().as_bytes()).map_err(|_| "no PEM private key in it")?;
     let key = PROVIDER.key_provider.load_private_key(key).map_err(|error| error.to_string())?;
     let signer = key.choose_scheme(&[scheme]).ok_or("not an RSA key")?;
     signer.sign(text).map_err(|error| error.to_string())
 }
 
-/// Those of the configuration go before ours.
+/// Returns the claims of an assertion. Claims from the configuration override the standard ones.
 fn claims(config: &OAuth2, token_url: &str, issue: Issue) -> Value {
     let or = |text: &str, other: &str| Value::from(if text.is_empty() { other } else { text });
     let mut claims = Map::from_iter([
@@ -140,7 +140,7 @@ mod tests {
             let signature = BASE64_URL_SAFE_NO_PAD.decode(signature).unwrap();
             let key = PrivateKeyDer::from_pem_slice(KEY.as_bytes()).unwrap();
             let info = PROVIDER.key_provider.load_private_key(key).unwrap().public_key().unwrap().into_owned();
-            // Behind the name of the algorithm.
+            // The key follows the algorithm identifier.
             let public = &info[24..];
             let (_, verifiers) =
                 PROVIDER.signature_verification_algorithms.mapping.iter().find(|(known, _)| *known == scheme).unwrap();

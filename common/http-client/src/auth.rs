@@ -1,4 +1,4 @@
-//! The `Authorization` header of a configuration that holds credentials itself.
+//! Builds the `Authorization` header from credentials in the configuration.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use http::HeaderValue;
@@ -7,7 +7,7 @@ use pharos_fs::ConfigFiles;
 
 use super::{ClientError, secret_file};
 
-/// A secret that stands in the configuration or in a file.
+/// A secret that is either inline in the configuration or in a file.
 #[derive(Clone, Debug)]
 pub(super) enum SecretSource {
     Inline(Secret),
@@ -15,7 +15,7 @@ pub(super) enum SecretSource {
 }
 
 impl SecretSource {
-    /// `what` it is, for errors.
+    /// Creates the source. `what` names the secret in error messages.
     pub(super) fn new(what: &'static str, inline: Secret, path: String) -> Self {
         if path.is_empty() { Self::Inline(inline) } else { Self::File { what, path } }
     }
@@ -62,7 +62,7 @@ impl Credentials {
     }
 }
 
-/// `<type> <credentials>`, kept out of debug prints.
+/// Returns the header value `<type> <credentials>`, marked as sensitive to keep it out of debug output.
 pub(super) fn typed(auth_type: &str, credentials: &Secret) -> Result<HeaderValue, ClientError> {
     let text = format!("{auth_type} {}", credentials.expose());
     let mut value = HeaderValue::from_bytes(text.as_bytes()).map_err(|_| ClientError::Credentials)?;

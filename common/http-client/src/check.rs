@@ -1,26 +1,27 @@
-//! Tries the HTTP clients of a configuration before it comes into force, so that it does so as a whole or not at all.
+//! Validates the HTTP clients of a configuration before it takes effect, so that it is applied either completely or not
+//! at all.
 
 use pharos_config::{HttpClientConfig, Loaded};
 use pharos_model::labels::quote;
 
 use super::{ClientContext, ClientError, HttpClient};
 
-/// A client that cannot be made, and whose it would be.
+/// The error for an HTTP client that cannot be built, with the section that configures it.
 #[derive(Debug, thiserror::Error)]
 #[error("{owner}: {source}")]
 pub struct ConfiguredClientError {
-    /// A job, or an entry of `alertmanagers`.
+    /// The name of the job or of the `alertmanagers` entry.
     pub owner: String,
     pub source: ClientError,
 }
 
-/// Makes the clients of all jobs and Alertmanagers, and of their HTTP discovery: certificates are read and proxies looked at. Files of
-/// credentials are read with each request, and so may still be missing.
+/// Builds the clients of all jobs and Alertmanagers and of their HTTP discovery, which reads certificates and checks
+/// proxies. Credential files are read for each request, so they may still be missing.
 pub fn check_clients(loaded: &Loaded, context: &ClientContext) -> Result<(), ConfiguredClientError> {
     each_client(loaded, context, |_| Ok(()))
 }
 
-/// As [`check_clients`], and reads the files of credentials too.
+/// Like [`check_clients`], but also reads the credential files.
 pub fn check_clients_and_credentials(loaded: &Loaded, context: &ClientContext) -> Result<(), ConfiguredClientError> {
     each_client(loaded, context, HttpClient::read_credentials)
 }

@@ -1,6 +1,6 @@
-//! Who this process is in a cloud, and proof of it: signatures of AWS, tokens of Google and Azure.
-//! For service discovery and remote write alike. [`Clouds`] says where services are; by default there are none, so that a test asks
-//! only what it has set up.
+//! Cloud credentials for service discovery and remote write: AWS signatures, and Google and Azure tokens. [`Clouds`]
+//! resolves the endpoints of cloud services. By default it resolves none, so that a test contacts only the servers it
+//! has set up.
 
 pub mod aws;
 pub mod azure;
@@ -23,7 +23,7 @@ use reqwest::Url;
 use super::assertion::{Issue, VALID_SECONDS, sign_claims};
 use super::{ClientContext, ClientError, HttpClient, RequestError, body_problem};
 
-/// Variables of the environment that say who a process is, by the names that the clouds' own tools read.
+/// The environment variables that configure cloud credentials, under the names that the providers' own tools read.
 const VARIABLES: &[&str] = &[
     "AWS_ACCESS_KEY_ID",
     "AWS_CONFIG_FILE",
@@ -66,14 +66,15 @@ const VARIABLES: &[&str] = &[
     "PATH",
 ];
 
-/// Longest answer of a service that gives out keys or tokens.
+/// The maximum size of a response from a credential or token service, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Such a service has so long to answer.
+/// The timeout for a request to a credential or token service.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
-/// The machine's own metadata is near, or there is none: outside of a cloud nobody answers.
+/// The timeout for the instance metadata service. It is short because the service is either local or, outside a cloud,
+/// never responds.
 const METADATA_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Where the services of clouds are, and what the environment says of this process there.
+/// The endpoints of cloud services, and the environment variables that configure this process's credentials.
 #[derive(Clone, Debug, Default)]
 pub struct Clouds {
     variables: Arc<BTreeMap<&'static str, String>>,
@@ -82,22 +83,22 @@ pub struct Clouds {
 
 #[derive(Clone, Debug, Default)]
 enum MetadataLocation {
-    /// There are none.
+    /// No cloud service is reachable.
     #[default]
     Nowhere,
-    /// Where they are for everybody.
+    /// The services are at their public endpoints.
     Public,
-    /// All at one server, under a path that begins with their host.
+    /// All services are on one server, each under a path that begins with its host name.
     Server(Url),
 }
 
 impl Clouds {
-    /// As a process finds them.
+    /// Uses the public endpoints, with the environment that `variable` reads.
     pub fn of_process(variable: impl Fn(&str) -> Option<String>) -> Self {
         Self { location: MetadataLocation::Public, ..Self::with_variables(variable) }
     }
 
-    /// All services at one server: `https://HOST/PATH` is `server/HOST/PATH` there.
+    /// Routes all services to one server: `https://HOST/PATH` becomes `server/HOST/PATH`.
     pub fn at(server: Url, variable: impl Fn(&str) -> Option<String>) -> Self {
         Self { location: MetadataLocation::Server(server), ..Self::with_variables(variable) }
     }
@@ -107,13 +108,14 @@ impl Clouds {
         Self { variables: Arc::new(set.collect()), location: MetadataLocation::Nowhere }
     }
 
-    /// An environment variable; empty if it is not set.
+    /// Returns the value of an environment variable, or an empty string if it is not set.
     pub fn variable(&self, name: &str) -> &str {
         debug_assert!(VARIABLES.contains(&name), "{name} is not read");
         self.variables.get(name).map(String::as_str).unwrap_or_default()
     }
 
-    /// Where the service is that everybody knows under a URL. What is on the process' own machine is no cloud and stays there.
+    /// Resolves the public URL of a service to the URL to use. A loopback URL is not a cloud service and is returned
+    /// unchanged.
     pub fn url(&self, known: &str) -> Result<Url, CloudError> {
         let invalid = || CloudError::Url(known.to_owned());
         let url = Url::parse(known).map_err(|_| invalid())?;
@@ -131,7 +133,7 @@ impl Clouds {
     }
 }
 
-/// A header that is not printed.
+/// Returns a header value that is marked as sensitive, so that it is not printed.
 pub fn secret_header(text: &str) -> Result<HeaderValue, ClientError> {
     let mut value = HeaderValue::try_from(text).map_err(|_| ClientError::Credentials)?;
     value.set_sensitive(true);
@@ -147,7 +149,8 @@ fn is_own_machine(url: &Url) -> bool {
     matches!(host, "localhost" | "[::1]") || host.starts_with("127.")
 }
 
-/// A statement signed by an RSA key (RFC 7519), for which services give tokens. Gets an id of its own, and the time that it holds for.
+/// Returns a JWT (RFC 7519) signed with an RSA key, which services exchange for a token. Adds a unique ID, the issue
+/// time and the expiry time to the claims.
 pub fn signed_statement(
     claims: serde_json::Value,
     (algorithm, key_id, key): (&str, &str, &Secret),
@@ -165,7 +168,7 @@ fn issued_now(mut claims: serde_json::Value, context: &ClientContext) -> Result<
     Ok(claims)
 }
 
-/// Why there is no proof of who this process is.
+/// The reason why cloud credentials could not be obtained.
 #[derive(Debug, thiserror::Error)]
 pub enum CloudError {
     #[error(transparent)]
@@ -174,17 +177,17 @@ pub enum CloudError {
     Request(#[from] RequestError),
     #[error("{issuer} refused with HTTP status {status}: {message}")]
     Rejected { issuer: &'static str, status: StatusCode, message: String },
-    #[error("broken answer of {issuer}: {problem}")]
+    #[error("invalid response from {issuer}: {problem}")]
     Broken { issuer: &'static str, problem: String },
     #[error("invalid URL {0:?}")]
     Url(String),
-    #[error("no clouds are known here, and so not {0}")]
+    #[error("access to cloud services is disabled, cannot use {0}")]
     Nowhere(String),
     #[error("{0}")]
     Credentials(String),
 }
 
-/// Asks services that give out keys and tokens.
+/// An HTTP client for credential and token services.
 #[derive(Clone, Debug)]
 struct TokenClient(HttpClient);
 
@@ -193,12 +196,12 @@ impl TokenClient {
         Ok(Self(HttpClient::new(config, context.clone())?))
     }
 
-    /// For what is on the machine itself: no proxy leads there, and no redirect away.
+    /// Creates a client for services local to the machine. It uses no proxy and follows no redirects.
     fn near(context: &ClientContext) -> Result<Self, ClientError> {
         Self::new(HttpClientConfig { follow_redirects: false, ..HttpClientConfig::default() }, context)
     }
 
-    /// An answer that is no refusal.
+    /// Sends the request and returns the response body. A status other than 2xx is an error.
     async fn ask(&self, issuer: &'static str, request: TokenRequest<'_>) -> Result<String, CloudError> {
         let TokenRequest { method, url, headers, body, time_max } = request;
         let asked = async {
@@ -208,7 +211,7 @@ impl TokenClient {
             while let Some(chunk) = response.chunk().await.map_err(|error| broken(body_problem(&error)))? {
                 read.extend_from_slice(&chunk);
                 if read.len() > ANSWER_BYTES_MAX {
-                    return Err(broken(format!("it is longer than {ANSWER_BYTES_MAX} bytes")));
+                    return Err(broken(format!("the body exceeds {ANSWER_BYTES_MAX} bytes")));
                 }
             }
             let (status, text) = (response.status(), String::from_utf8_lossy(&read).trim().to_owned());
@@ -234,7 +237,7 @@ impl<'a> TokenRequest<'a> {
         Self { method: Method::GET, url, headers: HeaderMap::new(), body: Bytes::new(), time_max: ANSWER_TIME_MAX }
     }
 
-    /// A form, as a browser would send it.
+    /// Creates a POST request with a URL-encoded form body.
     fn form<'f>(url: &'a Url, fields: impl IntoIterator<Item = (&'f str, &'f str)>) -> Self {
         let mut text = Url::parse("http://form").expect("a URL");
         text.query_pairs_mut().extend_pairs(fields);

@@ -1,4 +1,4 @@
-//! What goes wrong with a request, in the words of Go's HTTP client, which users know from `lastError`.
+//! Request errors, worded like those of Go's HTTP client, which users know from a target's `lastError`.
 
 use std::error::Error as _;
 use std::io;
@@ -9,12 +9,12 @@ use reqwest::Url;
 
 use super::shown;
 
-/// Why a client cannot be built or a request not be made ready. Never contains a secret.
+/// An error in building a client or preparing a request. It never contains a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("unable to read {what}: open {path}: {}", pharos_fs::problem(source))]
     SecretFile { what: String, path: String, source: io::Error },
-    /// Fails requests and not the configuration.
+    /// The proxy uses an unsupported SOCKS version. This fails requests, but not the loading of the configuration.
     #[error("the proxy speaks {0}, and only HTTP and SOCKS5 are supported")]
     Socks(String),
     #[error("unable to load specified {what}: {problem}")]
@@ -33,19 +33,19 @@ pub enum ClientError {
     Build,
 }
 
-/// Why there is no answer. Prints as `Get "http://host/path": what happened`.
+/// The error for a request that got no response. It prints as `Get "http://host/path": what happened`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("Get {}: {problem}", quote(url))]
 pub struct RequestError {
-    /// The URL that was asked for, without its password.
+    /// The requested URL, with its password masked.
     pub url: String,
     pub problem: String,
-    /// Whether the server may have got the request. If not, it can be made again without harm.
+    /// Whether the server may have received the request. If not, the request is safe to retry.
     pub may_have_arrived: bool,
 }
 
 impl RequestError {
-    /// The caller's time limit passed.
+    /// Returns the error for a request that exceeded the caller's deadline.
     pub fn timeout(url: &Url) -> Self {
         Self { url: shown(url), problem: "context deadline exceeded".into(), may_have_arrived: true }
     }
@@ -64,7 +64,7 @@ impl RequestError {
     }
 }
 
-/// Why a request got no answer.
+/// A transport error of a request that got no response.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub(super) enum SendError {
@@ -81,7 +81,8 @@ impl SendError {
     }
 }
 
-/// What the transport reports, at its root. The library's outer texts repeat the URL, password included.
+/// Describes the root cause of a transport error. The outer errors are not used because they quote the URL, including
+/// its password.
 fn transport_problem(url: &Url, error: &SendError) -> String {
     let mut root: &(dyn std::error::Error + 'static) = error;
     let mut io_kind = None;
@@ -106,7 +107,7 @@ fn transport_problem(url: &Url, error: &SendError) -> String {
     }
 }
 
-/// What a broken body reports, at its root.
+/// Describes the root cause of an error in reading a response body.
 pub fn body_problem(error: &(dyn std::error::Error + 'static)) -> String {
     let mut root = error;
     while let Some(source) = root.source() {

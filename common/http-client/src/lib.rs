@@ -1,8 +1,8 @@
-//! HTTP requests with everything that Prometheus' HTTP client block can ask for.
+//! An HTTP client that supports all of Prometheus' HTTP client settings.
 //!
-//! Follows redirects itself, because credentials may only go to the host that they were configured for, and to those below it.
-//! Sets no timeouts: the caller bounds a request by dropping it. Bodies are not decompressed here.
-//! Secrets and certificates in files are read again for each request; no error text contains a secret.
+//! The client follows redirects itself, because credentials may be sent only to the host they were configured for and
+//! to its subdomains. It sets no timeouts: the caller cancels a request by dropping it. It does not decompress bodies.
+//! Secrets and certificates in files are reread for each request. No error message contains a secret.
 
 pub mod cloud;
 pub mod credential_program;
@@ -47,29 +47,29 @@ use socks::SocksClient;
 use tls::TlsMaterial;
 pub use tls::tls_client;
 
-/// How long an unused connection is kept; longer than any sane scrape interval.
+/// How long an idle connection stays open. This is longer than any reasonable scrape interval.
 const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);
-/// A server that is silent for so long while an answer is under way is asked (by an HTTP/2 ping) whether it is there.
+/// How long a server may be silent during a response before the client sends it an HTTP/2 ping.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
-/// How long it has for that.
+/// How long the server has to acknowledge the ping.
 const PING_ANSWER_MAX: Duration = Duration::from_secs(15);
-/// Connections to one host that are kept while unused.
+/// The maximum number of idle connections to one host.
 const IDLE_CONNECTIONS_PER_HOST_MAX: usize = 1000;
 
-/// What a client is given by who runs it.
+/// The dependencies that the caller provides to a client.
 #[derive(Clone, Debug)]
 pub struct ClientContext {
-    /// Where secrets and certificates are read.
+    /// The file system from which secrets and certificates are read.
     pub fs: Arc<dyn ConfigFiles>,
-    /// Tells when OAuth 2.0 tokens expire.
+    /// The clock that determines when OAuth 2.0 tokens expire.
     pub clock: Arc<dyn Clock>,
-    /// Proxies that the process' environment names; used by clients with `proxy_from_environment`.
+    /// The proxies from the process environment, used by clients with `proxy_from_environment`.
     pub proxies: EnvironmentProxies,
     /// The `User-Agent` of every request.
     pub user_agent: HeaderValue,
 }
 
-/// A client for one HTTP client block. Cheap to clone; clones share connections and tokens.
+/// A client for one HTTP client configuration. It is cheap to clone, and clones share connections and tokens.
 #[derive(Clone, Debug)]
 pub struct HttpClient(Arc<Inner>);
 
@@ -83,7 +83,7 @@ struct Inner {
 }
 
 impl HttpClient {
-    /// Builds a client. Fails for certificates that cannot be read and proxies that cannot be used.
+    /// Builds a client. Fails if a certificate cannot be read or a proxy cannot be used.
     pub fn new(config: HttpClientConfig, context: ClientContext) -> Result<Self, ClientError> {
         let transport = Transport::new(&config, &context);
         transport.check()?;
@@ -93,7 +93,7 @@ impl HttpClient {
         Ok(Self(Arc::new(Inner { config, context, credentials, tokens, transport })))
     }
 
-    /// The same client, whose connections go to a Unix domain socket whatever the URL says.
+    /// Returns a client with the same settings that connects to a Unix domain socket, regardless of the URL.
     pub fn over_socket(&self, socket: &Path) -> Self {
         let Inner { config, context, credentials, tokens, .. } = &*self.0;
         let transport = Transport { socket: Some(socket.into()), ..Transport::new(config, context) };
@@ -106,7 +106,7 @@ impl HttpClient {
         }))
     }
 
-    /// Reads the files of credentials and headers once, to see that they are there.
+    /// Reads the credential and header files once, to check that they exist.
     fn read_credentials(&self) -> Result<(), ClientError> {
         let Inner { context, credentials, .. } = &*self.0;
         credentials.header(&*context.fs)?;
@@ -116,17 +116,18 @@ impl HttpClient {
         self.configured_headers(&mut HeaderMap::new())
     }
 
-    /// Sends a GET and follows redirects. Returns as soon as the headers of the answer are there, whatever its status.
+    /// Sends a GET request and follows redirects. Returns as soon as the response headers arrive, whatever the status.
     pub async fn get(&self, url: &Url, headers: &HeaderMap) -> Result<Response, RequestError> {
         self.send(Method::GET, url, headers, Bytes::new()).await
     }
 
-    /// Goes on to where an answer leads. `false` where it leads nowhere, or nobody is to follow.
+    /// Advances `course` to the redirect target of the response. Returns `false` if the response is not a redirect or
+    /// redirects are disabled.
     fn follow(&self, course: &mut RedirectChain, response: &Response) -> bool {
         self.0.config.follow_redirects && course.follow(response.status(), response.headers())
     }
 
-    /// The headers of the request that comes next.
+    /// Returns the headers for the next request in a redirect chain.
     async fn headers(&self, course: &RedirectChain, own: &HeaderMap) -> Result<HeaderMap, ClientError> {
         let mut headers = own.clone();
         headers.insert(USER_AGENT, self.0.context.user_agent.clone());
@@ -140,7 +141,7 @@ impl HttpClient {
         }
         let authorization = match &self.0.tokens {
             Some(tokens) => Some(tokens.header().await?),
-            // What the URL itself has goes before, and is sent by the library.
+            // Credentials in the URL take precedence, and reqwest sends them.
             None if !course.at.username().is_empty() => None,
             None => self.0.credentials.header(&*self.0.context.fs)?,
         };
@@ -168,27 +169,27 @@ impl HttpClient {
     }
 }
 
-/// A secret in a file, without the white space around it. `what` it is, for the error.
+/// Reads a secret from a file and trims the surrounding whitespace. `what` names the secret in the error.
 fn secret_file(fs: &dyn ConfigFiles, path: &str, what: impl FnOnce() -> String) -> Result<Secret, ClientError> {
     let text = read_text(fs, Path::new(path));
     let text = text.map_err(|source| ClientError::SecretFile { what: what(), path: path.to_owned(), source })?;
     Ok(Secret::new(text.trim()))
 }
 
-/// Connections and what they are made with. Certificates in files are noticed when they change.
+/// The connection pools and their settings. The pools are rebuilt when a certificate file changes.
 #[derive(Debug)]
 struct Transport {
     tls: TlsMaterial,
-    /// Where all connections go, if not to the URL's host.
+    /// The Unix socket that all connections use instead of the URL's host.
     socket: Option<PathBuf>,
     proxy: ProxyConfig,
     proxies: EnvironmentProxies,
     enable_http2: bool,
-    /// With the fingerprint of the certificates that it was made with.
+    /// The current pools, with the fingerprint of the certificates that they were built with.
     current: Mutex<Option<(u128, Connections)>>,
 }
 
-/// Connections made alike: through SOCKS proxies, and all others.
+/// Connection pools with the same settings: one for each SOCKS proxy, and one for all other requests.
 #[derive(Clone, Debug)]
 struct Connections {
     client: Client,
@@ -196,7 +197,7 @@ struct Connections {
 }
 
 impl Connections {
-    /// Sends a request that [`Self::client`] was asked for.
+    /// Sends a request that was built with [`Self::client`].
     async fn send(&self, request: RequestBuilder) -> Result<Response, SendError> {
         let request = request.build()?;
         match self.socks.iter().find(|socks| socks.takes(&request)) {
@@ -213,7 +214,7 @@ impl Transport {
         Self { tls, socket: None, proxy, proxies, enable_http2: config.enable_http2, current: Mutex::new(None) }
     }
 
-    /// Sees whether a client can be made at all.
+    /// Checks that a client can be built.
     fn check(&self) -> Result<(), ClientError> {
         match self.connections() {
             Ok(_) | Err(ClientError::Socks(_)) => Ok(()),
@@ -221,7 +222,7 @@ impl Transport {
         }
     }
 
-    /// Those for certificates as they are now.
+    /// Returns the connection pools for the current certificates.
     fn connections(&self) -> Result<Connections, ClientError> {
         let mut current = self.current.lock();
         if let Some((_, connections)) = &*current
@@ -254,7 +255,7 @@ impl Transport {
             builder = builder.http1_only();
         }
         let rules = match &self.socket {
-            // No proxy leads there.
+            // Proxies do not apply to a Unix socket.
             Some(socket) => {
                 builder = builder.unix_socket(socket.as_path());
                 Vec::new()
@@ -274,7 +275,7 @@ impl Transport {
     }
 }
 
-/// A URL without its password, for error texts.
+/// Returns the URL with its password masked, for error messages.
 fn shown(url: &Url) -> String {
     RedactedUrl::from(url.clone()).to_string()
 }

@@ -1,4 +1,5 @@
-//! Tokens of OAuth 2.0: fetches one for a client's secret or signature, keeps it until shortly before it expires.
+//! Fetches OAuth 2.0 tokens with a client secret or a signed assertion, and caches each token until shortly before it
+//! expires.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -15,36 +16,38 @@ use super::assertion::{self, Issue};
 use super::auth::{SecretSource, basic, typed};
 use super::{ClientContext, ClientError, Connections, Transport};
 
-/// A token is fetched anew this long before it expires.
+/// How long before its expiry a token is refreshed.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(10);
-/// Longest answer of a token server.
+/// The maximum size of a token server's response, in bytes.
 const TOKEN_ANSWER_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct TokenSource {
     config: OAuth2,
     url: RedactedUrl,
-    /// Or the private key.
+    /// The client secret, or the private key for the JWT bearer grant.
     secret: SecretSource,
     context: ClientContext,
     transport: Transport,
-    /// Held over the fetch, so that many requests without a token wait for one fetch instead of making many.
+    /// The cached token. The lock is held during a fetch, so that concurrent requests wait for one fetch instead of
+    /// each starting their own.
     cached: Mutex<Option<Token>>,
 }
 
 #[derive(Debug)]
 struct Token {
     header: HeaderValue,
-    /// The client secret that it was fetched with: another secret in the file makes it invalid.
+    /// The client secret that the token was fetched with. The token becomes invalid when the secret in the file
+    /// changes.
     fetched_with: Secret,
-    /// On the monotonic clock; `None` when it does not expire.
+    /// The expiry time on the monotonic clock, or `None` if the token does not expire.
     expires_at: Option<Duration>,
 }
 
-/// What a token server is sent.
+/// The form fields that are sent to a token server.
 type Form = BTreeMap<String, String>;
 
-/// The answer of a token server, as far as it matters.
+/// The relevant fields of a token server's response.
 #[derive(Deserialize)]
 struct Answer {
     access_token: String,
@@ -72,12 +75,12 @@ impl TokenSource {
         Ok(Self { config, url, secret, context, transport, cached: Mutex::new(None) })
     }
 
-    /// Reads what the client proves itself with, if that is in a file.
+    /// Returns the client secret or private key, reading it from its file if it has one.
     pub(super) fn read_secret(&self) -> Result<Secret, ClientError> {
         self.secret.fetch(&*self.context.fs)
     }
 
-    /// The header of a token that is valid now.
+    /// Returns the `Authorization` header with a currently valid token.
     pub(super) async fn header(&self) -> Result<HeaderValue, ClientError> {
         let secret = self.read_secret()?;
         let mut cached = self.cached.lock().await;
@@ -104,7 +107,7 @@ impl TokenSource {
         if !status.is_success() {
             return Err(ClientError::Token(status.to_string()));
         }
-        let malformed = || ClientError::Token("the answer holds no access_token".into());
+        let malformed = || ClientError::Token("the response contains no access_token".into());
         let answer: Answer = serde_json::from_slice(&body).map_err(|_| malformed())?;
         if answer.access_token.is_empty() {
             return Err(malformed());
@@ -116,7 +119,8 @@ impl TokenSource {
         Ok(Token { header, fetched_with: secret, expires_at })
     }
 
-    /// Asks with the client's name and secret in the header, and in the form if the server refuses that.
+    /// Requests a token with the client ID and secret in the `Authorization` header. If the server rejects that,
+    /// retries with them in the form.
     async fn ask_with_secret(
         &self,
         connections: &Connections,
@@ -135,15 +139,15 @@ impl TokenSource {
 
     async fn ask_signed(&self, connections: &Connections, key: &Secret) -> Result<(StatusCode, Vec<u8>), ClientError> {
         let issue = Issue::new(self.context.clock.now_ms())?;
-        // The URL as it was written: servers compare it as text.
+        // Use the URL exactly as it was written, because servers compare it as a string.
         let signed = assertion::sign(&self.config, &self.url.to_string(), key, issue)?;
         let form = Form::from([("grant_type".into(), JWT_BEARER.into()), ("assertion".into(), signed)]);
         let form = self.form(form)?;
         self.ask(connections, None, &form).await
     }
 
-    /// Adds scopes and the configuration's parameters. These may replace the grant type, which some servers call otherwise, and
-    /// nothing else.
+    /// Adds the scopes and the configured endpoint parameters to a form. These parameters may override only the grant
+    /// type, for which some servers use a different name.
     fn form(&self, mut form: Form) -> Result<Form, ClientError> {
         if !self.config.scopes.is_empty() {
             form.insert("scope".into(), self.config.scopes.join(" "));
@@ -172,7 +176,7 @@ impl TokenSource {
         while let Some(chunk) = response.chunk().await.map_err(|e| unreachable(&e))? {
             body.extend_from_slice(&chunk);
             if body.len() > TOKEN_ANSWER_BYTES_MAX {
-                let text = format!("the answer is longer than {TOKEN_ANSWER_BYTES_MAX} bytes");
+                let text = format!("the response is longer than {TOKEN_ANSWER_BYTES_MAX} bytes");
                 return Err(ClientError::Token(text));
             }
         }
@@ -180,7 +184,8 @@ impl TokenSource {
     }
 }
 
-/// `application/x-www-form-urlencoded`, which RFC 6749 asks of names and secrets in the header.
+/// Encodes a string as `application/x-www-form-urlencoded`, which RFC 6749 requires for the client ID and secret in the
+/// header.
 fn form_escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for byte in text.bytes() {

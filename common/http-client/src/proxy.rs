@@ -1,4 +1,4 @@
-//! Which proxy a request takes: the configured one, or those that the environment names.
+//! Selects the proxy for a request: the configured one, or one from the environment.
 
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
@@ -8,20 +8,21 @@ use reqwest::{NoProxy, Proxy, Url};
 
 use super::ClientError;
 
-/// Hosts that Go never asks a proxy for once a list of exceptions is in play.
+/// The hosts that Go never proxies when a list of exceptions applies.
 const ALWAYS_DIRECT: &str = "localhost,127.0.0.0/8,::1";
 
-/// The proxies that the process' environment names.
+/// The proxy settings from the process environment.
 #[derive(Clone, Debug, Default)]
 pub struct EnvironmentProxies {
     pub http: Option<RedactedUrl>,
     pub https: Option<RedactedUrl>,
-    /// Hosts, domains and networks without a proxy, with commas between.
+    /// A comma-separated list of hosts, domains and networks that bypass the proxies.
     pub no_proxy: String,
 }
 
 impl EnvironmentProxies {
-    /// Reads `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`, and the same in lower case. A URL that cannot be parsed is left out.
+    /// Reads `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`, or their lowercase forms. A URL that cannot be parsed is
+    /// ignored.
     pub fn from_lookup(lookup: impl Fn(&str) -> Option<String>) -> Self {
         let either = |name: &str| {
             let set = |name: &str| lookup(name).filter(|value| !value.is_empty());
@@ -31,17 +32,17 @@ impl EnvironmentProxies {
             let text = either(name)?;
             RedactedUrl::parse(&text).or_else(|_| RedactedUrl::parse(&format!("http://{text}"))).ok()
         };
-        // A CGI server puts the request's `Proxy` header into HTTP_PROXY.
+        // Ignore HTTP_PROXY under CGI, where the server fills it from the request's `Proxy` header.
         let http = if lookup("REQUEST_METHOD").is_some() { None } else { url("HTTP_PROXY") };
         Self { http, https: url("HTTPS_PROXY"), no_proxy: either("NO_PROXY").unwrap_or_default() }
     }
 }
 
-/// A proxy and which requests take it.
+/// A proxy and the requests that use it.
 pub(super) struct Rule<'c> {
     url: &'c RedactedUrl,
     schemes: Schemes,
-    /// Hosts that are reached without it, with commas between.
+    /// A comma-separated list of hosts that bypass the proxy.
     direct: String,
 }
 
@@ -52,7 +53,7 @@ enum Schemes {
     Https,
 }
 
-/// The proxies of a client, none when requests go straight.
+/// Returns the proxy rules of a client. The list is empty if requests use no proxy.
 pub(super) fn rules<'c>(config: &'c ProxyConfig, environment: &'c EnvironmentProxies) -> Vec<Rule<'c>> {
     let direct = |list: &str| format!("{ALWAYS_DIRECT},{list}");
     if let Some(url) = config.url() {
@@ -75,10 +76,10 @@ impl Rule<'_> {
         matches!(self.url.expose().scheme(), "socks5" | "socks5h")
     }
 
-    /// For a proxy that is no SOCKS5 one: it has to speak HTTP.
+    /// Returns the reqwest proxy for a rule that is not SOCKS5. The proxy must speak HTTP.
     pub(super) fn proxy(&self, config: &ProxyConfig) -> Result<Proxy, ClientError> {
         let scheme = self.url.expose().scheme();
-        // The library would speak HTTP to it, or go past it.
+        // reqwest would speak HTTP to such a proxy, or bypass it.
         if scheme.starts_with("socks") {
             return Err(ClientError::Socks(scheme.to_owned()));
         }
@@ -91,13 +92,13 @@ impl Rule<'_> {
         Ok(proxy.no_proxy(NoProxy::from_string(&self.direct)).headers(connect_headers(config)?))
     }
 
-    /// Where a SOCKS5 proxy is, and who we are there.
+    /// Returns the address of a SOCKS5 proxy and the credentials for it.
     pub(super) fn socks_server(&self) -> Option<Intercept> {
-        // Without the exceptions, which may be for all hosts.
+        // Omit the exceptions, because they may cover all hosts.
         Matcher::builder().all(self.url.expose().as_str()).build().intercept(&Uri::from_static("http://any/"))
     }
 
-    /// Which requests take a SOCKS5 proxy.
+    /// Returns the matcher for the requests that use a SOCKS5 proxy.
     pub(super) fn matcher(&self) -> Matcher {
         let (builder, url) = (Matcher::builder().no(&self.direct), self.url.expose().as_str());
         match self.schemes {

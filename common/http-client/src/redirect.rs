@@ -1,18 +1,20 @@
-//! Where redirects lead, and what may go with them: the rules of Go's HTTP client, which Prometheus applies to its own headers too.
+//! Redirect handling: which redirects are followed, and which headers are forwarded. The rules are those of Go's HTTP
+//! client, which Prometheus also applies to its own headers.
 
 use http::header::{AUTHORIZATION, COOKIE, LOCATION, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderMap, StatusCode};
 use reqwest::Url;
 
-/// Redirects that one request follows.
+/// The maximum number of redirects that one request follows.
 pub const REDIRECTS_MAX: usize = 10;
 
-/// The way of one request.
+/// The state of one request across its redirects.
 #[derive(Debug)]
 pub(super) struct RedirectChain {
     host: String,
     pub(super) at: Url,
-    /// Whether it has been on a foreign host, on which credentials and cookies have no business. It stays so on the way back.
+    /// Whether the request was redirected to a foreign host, which must not receive credentials or cookies. This stays
+    /// true even after a redirect back to the original host.
     pub(super) has_left: bool,
 }
 
@@ -21,7 +23,8 @@ impl RedirectChain {
         Self { host: host(url), at: url.clone(), has_left: false }
     }
 
-    /// Goes on to where an answer leads. `false` where it leads nowhere: it is the answer then.
+    /// Advances to the redirect target of a response. Returns `false` if there is none, in which case the response is
+    /// final.
     pub(super) fn follow(&mut self, status: StatusCode, headers: &HeaderMap) -> bool {
         let is_redirect = matches!(
             status,
@@ -44,13 +47,13 @@ fn host(url: &Url) -> String {
     url.host_str().unwrap_or_default().to_ascii_lowercase()
 }
 
-/// Whether it is that host or one in its domain. The port and the scheme do not matter.
+/// Returns whether `host` is `domain` or one of its subdomains. The port and the scheme are ignored.
 fn is_within(host: &str, domain: &str) -> bool {
     let is_address = || host.contains([':', '%']);
     host == domain || !is_address() && host.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'))
 }
 
-/// Takes away what a foreign host must not see.
+/// Removes the headers that must not be sent to a foreign host.
 pub(super) fn remove_sensitive(headers: &mut HeaderMap) {
     for name in [AUTHORIZATION, COOKIE, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, WWW_AUTHENTICATE] {
         headers.remove(name);

@@ -1,4 +1,4 @@
-//! One request and where its redirects lead, whatever its method.
+//! Sends a request with any method and follows its redirects.
 
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
@@ -8,8 +8,8 @@ use super::redirect::RedirectChain;
 use super::{HttpClient, REDIRECTS_MAX, RequestError};
 
 impl HttpClient {
-    /// Sends a request and returns as [`HttpClient::get`] does. Unless it is a GET, it follows only redirects that ask for the same
-    /// request elsewhere: others would turn it into a GET without its body.
+    /// Sends a request and returns like [`HttpClient::get`]. For methods other than GET, only 307 and 308 redirects are
+    /// followed, because the others would turn the request into a GET without a body.
     pub async fn send(
         &self,
         method: Method,

@@ -1,4 +1,4 @@
-//! Requests through SOCKS5 proxies. The library that sends all others speaks nothing but HTTP to a proxy.
+//! Sends requests through SOCKS5 proxies. reqwest, which sends all other requests, speaks only HTTP to a proxy.
 
 use std::fmt;
 
@@ -17,12 +17,12 @@ use super::error::SendError;
 use super::proxy::Rule;
 use super::{ClientError, IDLE_CONNECTION_TIMEOUT, IDLE_CONNECTIONS_PER_HOST_MAX};
 
-/// Of a proxy whose URL names none.
+/// The port of a proxy whose URL has none.
 const DEFAULT_PORT: u16 = 1080;
 
-/// Connections through one proxy.
+/// The connection pool for one SOCKS5 proxy.
 pub(super) struct SocksClient {
-    /// Which requests take it.
+    /// Matches the requests that use this proxy.
     matcher: Matcher,
     client: Client<HttpsConnector<SocksV5<HttpConnector>>, Body>,
 }
@@ -50,7 +50,7 @@ impl SocksClient {
 
     pub(super) async fn send(&self, request: Request) -> Result<Response, SendError> {
         let mut request = http::Request::<Body>::try_from(request)?;
-        // Without one, the connector would ask the proxy for port 443.
+        // Without an explicit port, the connector would ask the proxy for port 443.
         let scheme = request.uri().scheme().cloned().unwrap_or(Scheme::HTTP);
         let port = if scheme == Scheme::HTTPS { 443 } else { 80 };
         if let Some(uri) = with_port(request.uri(), scheme, port) {
@@ -60,7 +60,7 @@ impl SocksClient {
     }
 }
 
-/// The URL with its port, or another one if it has none.
+/// Returns the URI with an explicit port, which is `default` if the URI has none.
 fn with_port(uri: &Uri, scheme: Scheme, default: u16) -> Option<Uri> {
     let port = uri.port_u16().unwrap_or(default);
     let authority = Authority::try_from(format!("{}:{port}", uri.host()?)).ok()?;

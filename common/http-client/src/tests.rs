@@ -1,4 +1,5 @@
-//! Requests against servers on loopback: who gets credentials, which certificates hold, what errors say.
+//! Tests against loopback servers: which hosts receive credentials, which certificates are accepted, and what errors
+//! say.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -225,7 +226,8 @@ fn form_of(body: &[u8]) -> BTreeMap<String, String> {
     url.query_pairs().into_owned().collect()
 }
 
-/// A token server that counts its answers and refuses credentials in the header when told to.
+/// Starts a token server that counts its responses. It rejects credentials in the header unless `header_allowed` is
+/// set.
 async fn token_server(header_allowed: bool) -> (TestServer, Arc<AtomicUsize>) {
     let count = Arc::new(AtomicUsize::new(0));
     let counter = count.clone();
@@ -348,7 +350,8 @@ async fn proxies_of_the_environment_are_used_when_asked_for() {
     assert_eq!(proxy.requests().len(), 1);
 }
 
-/// A SOCKS5 proxy that leads to one server, whichever is asked for, and who asked for which.
+/// Starts a SOCKS5 proxy that forwards every connection to `server`. It records the credentials and the requested
+/// destination of each connection.
 async fn socks_proxy(server: SocketAddr) -> (SocketAddr, Arc<Mutex<Vec<String>>>, JoinSet<io::Result<()>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (address, mut serving) = (listener.local_addr().unwrap(), JoinSet::new());
@@ -399,7 +402,7 @@ async fn a_socks_proxy_is_asked_for_hosts_by_name() {
     for _ in 0..2 {
         assert_eq!(get(&client, &url("http://u:p@somewhere.invalid/metrics?a=b")).await, Ok(200));
     }
-    // One connection for both. Addresses on loopback are never asked for once there are exceptions.
+    // Both requests shared one connection. Loopback addresses bypass the proxy once there is a list of exceptions.
     assert_eq!(get(&client, &server.url("/")).await, Ok(200));
     assert_eq!(*asked.lock(), ["u:p w@somewhere.invalid:80"]);
     let sent = server.requests().remove(0);
@@ -463,7 +466,7 @@ fn server_config() -> rustls::ConfigBuilder<rustls::ServerConfig, rustls::WantsV
     builder.with_safe_default_protocol_versions().unwrap()
 }
 
-/// A server that shows a certificate whatever the library thinks of it.
+/// Starts a server that presents the given certificate even if rustls considers it invalid.
 async fn server_with(cert: &str, key: &str) -> TestServer {
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
     let key = rustls::crypto::ring::sign::any_supported_type(&key).unwrap();
@@ -473,7 +476,7 @@ async fn server_with(cert: &str, key: &str) -> TestServer {
     TestServer::start_tls(config, |_| respond(200, "text/plain", "ok")).await
 }
 
-/// A certificate authority and what it signed.
+/// A certificate authority that issues test certificates.
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
@@ -489,7 +492,7 @@ impl Authority {
         self.issuer.pem()
     }
 
-    /// Certificate and key for a name, as PEM.
+    /// Returns a certificate and key for a name, in PEM format.
     fn issue(&self, name: &str) -> (String, String) {
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(vec![name.to_owned()]).unwrap();
@@ -564,7 +567,7 @@ async fn a_changed_authority_is_noticed() {
     assert_eq!(get(&client, &server.url("/")).await, Ok(200));
 }
 
-/// As `openssl req -x509` makes them, the certificate is its own authority.
+/// Returns a self-signed certificate and its key, like those that `openssl req -x509` creates.
 fn self_signed(names: &[&str], is_ca: IsCa) -> (String, String) {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>()).unwrap();
@@ -609,7 +612,7 @@ async fn a_certificate_that_is_its_own_authority_has_a_name_and_an_end() {
     }
 }
 
-/// As `openssl x509 -req` made them for long, without extensions.
+/// A version 1 certificate, without extensions, as older versions of `openssl x509 -req` create.
 const VERSION_1_CERT: &str = "\
 -----BEGIN CERTIFICATE-----
 MIIBJTCBywIUO+w1NXRTManyX3DucPhRJqAcn+wwCgYIKoZIzj0EAwIwFDESMBAG

@@ -1,8 +1,9 @@
-//! TLS as `tls_config` asks for it: own roots, a client certificate, another server name, or no verification at all.
-//! Versions before 1.2 are never spoken. A configured server name is what the certificate is checked for; the name
-//! sent to the server (SNI) stays that of the URL.
+//! Implements `tls_config`: custom root certificates, a client certificate, a different server name, or no
+//! verification. TLS versions before 1.2 are never negotiated. A configured server name is used to verify the
+//! certificate, but the name sent to the server (SNI) is still that of the URL.
 //!
-//! Certificates are judged as Go does it, which is milder than the library where people use `openssl req -x509` and the like.
+//! Certificates are verified as in Go, which is more lenient than rustls with certificates from `openssl req -x509` and
+//! similar tools.
 
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
@@ -23,7 +24,7 @@ use rustls::{
 
 use super::ClientError;
 
-/// The machine's trusted roots, read once for each process.
+/// The system's trusted root certificates, loaded once per process.
 static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
     let mut roots = RootCertStore::empty();
     let found = rustls_native_certs::load_native_certs();
@@ -37,7 +38,7 @@ static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
 pub(super) static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
 
-/// TLS for protocols other than HTTP. Certificates in files are read now.
+/// Builds a TLS client configuration for protocols other than HTTP. Certificate files are read once, by this call.
 pub fn tls_client(config: &TlsConfig, fs: &Arc<dyn ConfigFiles>) -> Result<ClientConfig, ClientError> {
     let material = TlsMaterial::new(config.clone(), fs.clone());
     let mut client = material.load()?.client_config(false)?;
@@ -45,20 +46,20 @@ pub fn tls_client(config: &TlsConfig, fs: &Arc<dyn ConfigFiles>) -> Result<Clien
     Ok(client)
 }
 
-/// A `tls_config` and where its files are.
+/// A `tls_config` and the file system that holds its files.
 #[derive(Debug)]
 pub(super) struct TlsMaterial {
     config: TlsConfig,
     fs: Arc<dyn ConfigFiles>,
 }
 
-/// Certificates and keys as they are now. Not printed: it holds the key.
+/// The current contents of the certificates and the key. It must not be printed, because it holds the private key.
 pub(super) struct TlsFiles<'a> {
     config: &'a TlsConfig,
     ca: Vec<u8>,
     cert: Vec<u8>,
     key: Vec<u8>,
-    /// Changes when a file does.
+    /// A hash that changes when any of the files changes.
     pub(super) fingerprint: u128,
 }
 
@@ -112,7 +113,7 @@ impl TlsFiles<'_> {
     fn client_cert(&self) -> Result<CertifiedKey, ClientError> {
         let chain = certificates("client cert", &self.cert)?;
         let unusable = |problem: &str| ClientError::Certificate { what: "client key".into(), problem: problem.into() };
-        // The parser's message is not repeated: the text is a private key.
+        // The parser's error is discarded because it could quote the private key.
         let key = PrivateKeyDer::from_pem_slice(&self.key).map_err(|_| unusable("no PEM private key in it"))?;
         let key = PROVIDER.key_provider.load_private_key(key).map_err(|e| unusable(&e.to_string()))?;
         let certified = CertifiedKey::new(chain, key);
@@ -120,7 +121,7 @@ impl TlsFiles<'_> {
             Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
                 Err(unusable("private key does not match public key"))
             }
-            // The library cannot read certificates of version 1, which servers take all the same.
+            // Other errors are ignored: rustls cannot parse version 1 certificates, but servers accept them.
             _ => Ok(certified),
         }
     }
@@ -149,7 +150,7 @@ impl TlsFiles<'_> {
             Arc::new(roots)
         };
         if roots.is_empty() && self.ca.is_empty() {
-            // A machine without roots can still scrape over plain HTTP.
+            // A machine without root certificates can still scrape over plain HTTP.
             return Ok(ServerVerifier::Nobody);
         }
         let unusable = |e: rustls::client::VerifierBuilderError| ClientError::Certificate {
@@ -176,15 +177,15 @@ fn certificates(what: &str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
     }
 }
 
-/// Whom a server may be.
+/// The policy for verifying server certificates.
 #[derive(Debug)]
 enum ServerVerifier {
-    /// Who the roots vouch for, or who shows one of the configured certificates itself: under the URL's host, or under another name
-    /// that is configured.
+    /// Accepts a certificate that chains to one of the roots or is itself one of the configured certificates. It must
+    /// be valid for the configured server name, or else for the URL's host.
     Vouched { roots: Arc<WebPkiServerVerifier>, own: Vec<CertificateDer<'static>>, name: Option<ServerName<'static>> },
-    /// `insecure_skip_verify`.
+    /// Accepts every certificate (`insecure_skip_verify`).
     Anyone,
-    /// The machine has no root at all.
+    /// Rejects every certificate, because the machine has no root certificates.
     Nobody,
 }
 
@@ -241,7 +242,8 @@ impl ServerCertVerifier for ServerVerifier {
 }
 
 impl ServerVerifier {
-    /// Who may be anyone need not prove to be the owner of a certificate, which may be one that the library cannot read.
+    /// Verifies a handshake signature, unless verification is disabled. In that case the server need not prove that it
+    /// owns its certificate, which rustls may be unable to parse.
     fn verify_signature(
         &self,
         verify: impl FnOnce() -> Result<HandshakeSignatureValid, rustls::Error>,
@@ -250,11 +252,11 @@ impl ServerVerifier {
     }
 }
 
-/// Whether a certificate is refused for nothing but who issued it, or because it is an authority's. All this is found out after its
-/// dates have been checked.
+/// Returns whether a certificate was rejected only because of its issuer or because it is a CA certificate. These
+/// checks run after its validity period has been checked.
 fn is_about_issuer(error: &rustls::Error) -> bool {
     match error {
-        // The signature is bad where the issuer has the same name as the certificate.
+        // `BadSignature` occurs when the issuer has the same name as the certificate.
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => true,
         rustls::Error::InvalidCertificate(CertificateError::Other(other)) => {
             other.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity)

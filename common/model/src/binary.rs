@@ -1,11 +1,11 @@
-//! Integers and byte strings as logs, files and messages carry them: LEB128 varints, zigzag for signed ones,
-//! little-endian for fixed widths. Reading is bounded by the bytes at hand and never panics.
+//! The binary encoding of integers and byte strings in the WAL, files and messages: LEB128 varints, zigzag for signed
+//! values, and little-endian for fixed widths. Decoding is bounded by the available bytes and never panics.
 
 use thiserror::Error;
 
 use crate::labels::LabelSet;
 
-/// Why bytes are not what they should be. The text names the field.
+/// The error for invalid encoded bytes. The string names the field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("malformed {0}")]
 pub struct Malformed(pub &'static str);
@@ -103,13 +103,13 @@ impl<'a> Reader<'a> {
         Err(Malformed(field))
     }
 
-    /// A varint that must fit 32 bits.
+    /// Reads a varint that must fit in 32 bits.
     #[inline]
     pub fn varint32(&mut self, field: &'static str) -> Result<u32, Malformed> {
         u32::try_from(self.varint(field)?).map_err(|_| Malformed(field))
     }
 
-    /// A varint that is a length or a place.
+    /// Reads a varint that is a length or an offset.
     #[inline]
     pub fn size(&mut self, field: &'static str) -> Result<usize, Malformed> {
         usize::try_from(self.varint(field)?).map_err(|_| Malformed(field))
@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
         self.varint(field).map(unzigzag)
     }
 
-    /// A byte string with its length in front.
+    /// Reads a byte string with a varint length prefix.
     #[inline]
     pub fn prefixed(&mut self, field: &'static str) -> Result<&'a [u8], Malformed> {
         let len = self.size(field)?;
@@ -132,7 +132,7 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.prefixed(field)?).map_err(|_| Malformed(field))
     }
 
-    /// A byte string with its length in front, in four bytes.
+    /// Reads a byte string with a four-byte length prefix.
     #[inline]
     pub fn prefixed32(&mut self, field: &'static str) -> Result<&'a [u8], Malformed> {
         let len = self.u32(field)? as usize;
@@ -144,12 +144,12 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.prefixed32(field)?).map_err(|_| Malformed(field))
     }
 
-    /// A label set in its canonical bytes, with their length in front.
+    /// Reads a length-prefixed label set in its canonical encoding.
     pub fn labels(&mut self, field: &'static str) -> Result<LabelSet, Malformed> {
         LabelSet::from_canonical(self.prefixed(field)?).map_err(|_| Malformed(field))
     }
 
-    /// A value behind a byte that says whether there is one.
+    /// Reads an optional value that is preceded by a presence byte.
     pub fn option<T>(
         &mut self,
         field: &'static str,
@@ -158,7 +158,8 @@ impl<'a> Reader<'a> {
         self.bool(field)?.then(|| read(self)).transpose()
     }
 
-    /// Values with their count in front, in four bytes. Each has at least `bytes_min`: a false count reserves no more than there are bytes.
+    /// Reads a list with a four-byte count prefix. Each value takes at least `bytes_min` bytes, which bounds the
+    /// allocation by the input size even if the count is corrupt.
     pub fn list32<T>(
         &mut self,
         bytes_min: usize,
@@ -172,14 +173,14 @@ impl<'a> Reader<'a> {
         Ok(values)
     }
 
-    /// Refuses bytes that are left.
+    /// Fails if any bytes are left.
     #[inline]
     pub fn end(&self) -> Result<(), Malformed> {
         require(self.is_empty(), "end")
     }
 }
 
-/// Refuses a field that was read, but is not what it may be.
+/// Fails with an error for `field` unless `is_valid` is true. This validates a field after it was read.
 #[inline]
 pub fn require(is_valid: bool, field: &'static str) -> Result<(), Malformed> {
     if is_valid { Ok(()) } else { Err(Malformed(field)) }
@@ -195,7 +196,7 @@ pub fn put_u64(out: &mut Vec<u8>, value: u64) {
     out.extend_from_slice(&value.to_le_bytes());
 }
 
-/// A count or a length, in four bytes.
+/// Appends a count or a length as four bytes.
 #[inline]
 pub fn put_len32(out: &mut Vec<u8>, len: usize) {
     put_u32(out, u32::try_from(len).expect("counts and lengths of what one message holds fit 32 bits"));
@@ -207,7 +208,7 @@ pub fn put_prefixed32(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Bytes that [`put_varint`] takes.
+/// Returns the number of bytes that [`put_varint`] writes for the value.
 #[inline]
 pub fn varint_len(value: u64) -> usize {
     (64 - (value | 1).leading_zeros() as usize).div_ceil(7)
@@ -233,7 +234,7 @@ pub fn put_prefixed(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Small magnitudes of either sign become small numbers.
+/// Zigzag-encodes a value, which maps small magnitudes of either sign to small unsigned numbers.
 #[inline]
 pub fn zigzag(value: i64) -> u64 {
     ((value << 1) ^ (value >> 63)) as u64

@@ -1,6 +1,7 @@
-//! Byte sizes as Prometheus' flags and configuration write them: `512MB`, `1.5GiB`, `1GiB512MiB`; 1024 in every case.
+//! Byte sizes in the syntax of Prometheus' flags and configuration: `512MB`, `1.5GiB`, `1GiB512MiB`. All units are
+//! powers of 1024.
 
-/// Why a text is no byte size; reads as the library that Prometheus uses puts it.
+/// The error for an invalid byte size. The messages match those of the library that Prometheus uses.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ByteSizeError {
     #[error("units: invalid {0}")]
@@ -13,10 +14,11 @@ pub enum ByteSizeError {
     OutOfRange,
 }
 
-/// Prefixes of the units, each 1024 times the one before.
+/// The unit prefixes, each 1024 times the previous one.
 const PREFIXES: [&str; 7] = ["", "K", "M", "G", "T", "P", "E"];
 
-/// Parses to bytes, rounded down; `0` needs no unit. `KB` and `KiB` are the same, but one text uses one kind.
+/// Parses a size into bytes, rounding down. `0` needs no unit. `KB` and `KiB` are equivalent, but one string cannot mix
+/// both styles.
 pub fn parse(text: &str) -> Result<i64, ByteSizeError> {
     parse_with(text, "iB").or_else(|_| parse_with(text, "B"))
 }
@@ -65,7 +67,7 @@ fn unit_bytes(unit: &str, suffix: &str) -> Option<f64> {
     Some(1024f64.powi(power as i32))
 }
 
-/// Prints bytes in whole units from the largest down: `1GiB512MiB`, `0B`.
+/// Formats a size in whole units, from the largest to the smallest: `1GiB512MiB`, `0B`.
 pub fn format(bytes: i64) -> String {
     if bytes == 0 {
         return "0B".into();

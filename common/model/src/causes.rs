@@ -1,8 +1,9 @@
-//! What went wrong, and why.
+//! Formats an error together with its chain of causes.
 
 use std::iter::successors;
 
-/// An error's text and those of its causes, but for what is in it already.
+/// Returns the message of an error followed by those of its causes. A cause is omitted if the message already ends with
+/// it.
 pub fn with_causes(error: &dyn std::error::Error) -> String {
     let causes = successors(error.source(), |cause| cause.source()).map(ToString::to_string);
     causes.fold(error.to_string(), |text, cause| if text.ends_with(&cause) { text } else { format!("{text}: {cause}") })

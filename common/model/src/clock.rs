@@ -1,4 +1,4 @@
-//! The time of day as an argument: nothing below `src/` asks the system for it.
+//! An injectable clock. The library crates take the time from it instead of reading the system clock.
 
 use std::fmt;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -6,34 +6,35 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::time::TimestampMs;
 
-/// Wall time for timestamps, monotonic time for measuring. Implementations: [`SystemClock`], [`ManualClock`], the clock that the nodes of a
-/// cluster agree on.
+/// A source of wall time for timestamps and of monotonic time for durations. It is implemented by [`SystemClock`],
+/// [`ManualClock`], and the clock that the nodes of a cluster agree on.
 pub trait Clock: fmt::Debug + Send + Sync {
     fn now_ms(&self) -> TimestampMs;
-    /// Time since an arbitrary point that never goes back.
+    /// Returns the time since an arbitrary origin. It never decreases.
     fn monotonic(&self) -> Duration;
-    /// How far the wall time can be relied on.
+    /// Returns how reliable the wall time is.
     fn certainty(&self) -> Certainty {
         Certainty::Unknown
     }
-    /// The time by which data may be closed and deleted: never ahead of [`Self::now_ms`], and not by a clock that was just set.
+    /// Returns the time that sealing and retention may use. It is never ahead of [`Self::now_ms`], and does not follow
+    /// a recent clock jump.
     fn settled_ms(&self) -> TimestampMs {
         self.now_ms()
     }
 }
 
-/// What other clocks say of a wall time.
+/// The result of comparing the wall time with the clocks of other nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Certainty {
-    /// Most of the cluster's clocks agree: whoever differs is wrong.
+    /// A majority of the cluster's clocks agree, so any clock that differs is wrong.
     Agreed,
-    /// There is nobody to compare with.
+    /// There are no other clocks to compare with.
     Unknown,
-    /// Other clocks differ and nobody has a majority, or it was set back lately: it may be wrong.
+    /// The time may be wrong: the clocks differ and no majority agrees, or the clock was recently set back.
     Disputed,
 }
 
-/// The machine's clock.
+/// The system clock.
 #[derive(Debug)]
 pub struct SystemClock {
     started: Instant,
@@ -58,11 +59,11 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that moves when told, for tests and simulation.
+/// A clock that is advanced manually, for tests and simulation.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now_ms: AtomicI64,
-    /// How far the wall time was set.
+    /// The total offset by which the wall time has been stepped, in milliseconds.
     set_by_ms: AtomicI64,
 }
 
@@ -75,7 +76,7 @@ impl ManualClock {
         self.now_ms.fetch_add(by.as_millis() as i64, Ordering::SeqCst);
     }
 
-    /// Sets the wall time ahead, or back, of what it shows. The monotonic time goes on.
+    /// Steps the wall time forward or backward. The monotonic time is not affected.
     pub fn set_by(&self, by_ms: i64) {
         self.set_by_ms.fetch_add(by_ms, Ordering::SeqCst);
     }

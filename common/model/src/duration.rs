@@ -1,8 +1,8 @@
-//! Durations as Prometheus writes them: `1y2w3d4h5m6s7ms`, each unit at most once and in this order.
+//! Durations in Prometheus' syntax: `1y2w3d4h5m6s7ms`, with each unit at most once and in this order.
 
 use crate::labels::quote;
 
-/// Why a text is no duration.
+/// The error for an invalid duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DurationError {
     #[error("empty duration string")]
@@ -20,8 +20,8 @@ const MS_PER_MINUTE: u64 = 60 * MS_PER_SECOND;
 const MS_PER_HOUR: u64 = 60 * MS_PER_MINUTE;
 const MS_PER_DAY: u64 = 24 * MS_PER_HOUR;
 
-/// Units in the order they must appear, with their milliseconds, and whether they are printed only when nothing is left over:
-/// 90d reads better than 12w6d.
+/// The units in their required order, with their length in milliseconds and a flag for units that are printed only if
+/// there is no remainder. For example, 90d is more readable than 12w6d.
 const UNITS: [(&str, u64, bool); 7] = [
     ("y", 365 * MS_PER_DAY, true),
     ("w", 7 * MS_PER_DAY, true),
@@ -32,10 +32,11 @@ const UNITS: [(&str, u64, bool); 7] = [
     ("ms", 1, false),
 ];
 
-/// What 2^63 - 1 nanoseconds are in whole milliseconds: the longest duration, about 292 years.
+/// The longest duration in milliseconds: 2^63 - 1 nanoseconds, or about 292 years.
 const MS_MAX: u64 = i64::MAX as u64 / 1_000_000;
 
-/// Parses to milliseconds, never negative; `0` needs no unit. At most 2^63 nanoseconds, as Go's `time.Duration`.
+/// Parses a non-negative duration into milliseconds. `0` needs no unit. The maximum is 2^63 nanoseconds, as for Go's
+/// `time.Duration`.
 pub fn parse_ms(text: &str) -> Result<i64, DurationError> {
     match text {
         "" => return Err(DurationError::Empty),
@@ -68,7 +69,7 @@ pub fn parse_ms(text: &str) -> Result<i64, DurationError> {
     Ok(total as i64)
 }
 
-/// As [`parse_ms`], with an optional minus sign in front.
+/// Like [`parse_ms`], but allows a leading minus sign.
 pub fn parse_signed_ms(text: &str) -> Result<i64, DurationError> {
     match text.strip_prefix('-') {
         Some(magnitude) => parse_ms(magnitude).map(|ms| -ms),
@@ -76,7 +77,8 @@ pub fn parse_signed_ms(text: &str) -> Result<i64, DurationError> {
     }
 }
 
-/// Prints milliseconds as Prometheus' `model.Duration`: years and weeks only where nothing is left over; `0s` for zero.
+/// Formats milliseconds like Prometheus' `model.Duration`. Years and weeks are used only if there is no remainder, and
+/// zero is `0s`.
 pub fn format_ms(ms: i64) -> String {
     if ms == 0 {
         return "0s".into();

@@ -1,7 +1,8 @@
-//! Escapes in quoted strings, as in Go: PromQL and templates have the same. [`crate::labels::quote`] is the way back.
+//! Decodes Go-style escape sequences in quoted strings, which both PromQL and templates use. [`crate::labels::quote`]
+//! is the inverse.
 
-/// The bytes that stand between two quotes, by the rules of Go's `strconv.Unquote`; `None` if an escape is none. They need not be
-/// UTF-8: `\xff` is a single byte.
+/// Decodes the contents of a quoted string by the rules of Go's `strconv.Unquote`. Returns `None` for an invalid escape
+/// sequence. The result need not be UTF-8, because `\xff` is a single byte.
 pub fn unescape(inner: &str, quote: u8) -> Option<Vec<u8>> {
     let mut out = Vec::with_capacity(inner.len());
     let mut rest = inner;
@@ -13,7 +14,8 @@ pub fn unescape(inner: &str, quote: u8) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// Appends what the escape at the start of `text` (behind its backslash) stands for; returns what follows it.
+/// Decodes the escape sequence at the start of `text`, which excludes the backslash, and appends it to `out`. Returns
+/// the remaining text.
 fn push_escape<'a>(out: &mut Vec<u8>, text: &'a str, quote: u8) -> Option<&'a str> {
     let kind = *text.as_bytes().first()?;
     let (from, to, radix) = match kind {
@@ -36,7 +38,7 @@ fn push_escape<'a>(out: &mut Vec<u8>, text: &'a str, quote: u8) -> Option<&'a st
             return Some(&text[1..]);
         }
     };
-    // A sign would be taken, too.
+    // `from_str_radix` would also accept a sign.
     let digits = text.get(from..to).filter(|digits| !digits.starts_with('+'))?;
     let value = u32::from_str_radix(digits, radix).ok()?;
     if matches!(kind, b'u' | b'U') {

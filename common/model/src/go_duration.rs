@@ -1,9 +1,9 @@
-//! Go's own way to write durations, where Prometheus uses it instead of its own: `1h2m3.5s`.
+//! Go's duration syntax (`1h2m3.5s`), for the places where Prometheus uses it instead of its own.
 
 const UNITS: [(&str, f64); 8] =
     [("ns", 1.0), ("us", 1e3), ("µs", 1e3), ("μs", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 60e9), ("h", 3600e9)];
 
-/// Nanoseconds of a text such as `1.5h`, `-2ms` or `0`.
+/// Parses a duration such as `1.5h`, `-2ms` or `0` into nanoseconds.
 pub fn parse_ns(text: &str) -> Result<i64, String> {
     let invalid = || format!("time: invalid duration {text:?}");
     let (sign, mut rest) = match text.strip_prefix('-') {

@@ -1,11 +1,17 @@
-//! Native histograms: exponential buckets (schemas -4 to 8) and custom bucket bounds (schema -53).
+//! Native histograms, with exponential buckets (schemas -4 to 8) or custom bucket bounds (schema -53).
 //!
-//! Buckets are stored sparsely: spans say which are present. What a histogram means is in [`FloatHistogram::buckets`]; what
-//! keeps it consistent is in [`FloatHistogram::validate`], which decoders call, and which everything else here relies on.
+//! Buckets are stored sparsely, and spans record which are present. [`FloatHistogram::buckets`] defines the meaning of
+//! a histogram. [`FloatHistogram::validate`] defines its invariants: decoders call it, and all other code here relies
+//! on them.
 //!
-//! Beside that: arithmetic in [`add`], `scale`, [`resolution`] and `trim`, sums of many in [`aggregate`], counter resets in
-//! `reset` and `hint`, what functions ask for in [`quantile`], [`fraction`] and `moments`, other forms of histograms
-//! in [`integer`] and [`classic`], the form that is stored in [`packed`] and [`wire`].
+//! The submodules are:
+//!
+//! - arithmetic: [`add`], `scale`, [`resolution`] and `trim`
+//! - sums and means of many histograms: [`aggregate`]
+//! - counter resets: `reset` and `hint`
+//! - support for PromQL functions: [`quantile`], [`fraction`] and `moments`
+//! - other kinds of histograms: [`integer`] and [`classic`]
+//! - the storage encoding: [`packed`] and [`wire`]
 
 pub mod add;
 pub mod aggregate;
@@ -59,14 +65,16 @@ pub enum CounterResetHint {
     Gauge,
 }
 
-/// A run of consecutive buckets: `offset` empty ones after the run before (or from index 0), then `length` present ones.
+/// A run of `length` consecutive buckets. It starts `offset` buckets after the end of the previous span, or at index
+/// `offset` if it is the first span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Span {
     pub offset: i32,
     pub length: u32,
 }
 
-/// One histogram observation set with float counts; bucket counts are absolute, one for each bucket of the spans.
+/// A histogram with float counts. There is one count for each bucket in the spans, and counts are absolute rather than
+/// deltas.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FloatHistogram {
     pub counter_reset_hint: CounterResetHint,
@@ -79,11 +87,11 @@ pub struct FloatHistogram {
     pub negative_spans: Vec<Span>,
     pub positive_buckets: Vec<f64>,
     pub negative_buckets: Vec<f64>,
-    /// Upper bounds of the custom buckets, without `+Inf`; only with [`CUSTOM_BUCKETS_SCHEMA`].
+    /// The upper bounds of the custom buckets, excluding `+Inf`. Only used with [`CUSTOM_BUCKETS_SCHEMA`].
     pub custom_values: Vec<f64>,
 }
 
-/// One bucket and where it lies.
+/// A bucket with its bounds and its count.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Bucket {
     pub lower: f64,
@@ -93,7 +101,7 @@ pub struct Bucket {
     pub count: f64,
 }
 
-/// What is wrong with a histogram.
+/// The reason why a histogram is invalid.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum HistogramError {
     #[error("invalid histogram schema {0}: it has to be from -4 to 8, or -53 for custom buckets")]
@@ -120,7 +128,7 @@ pub enum HistogramError {
     BeyondCustomBounds { index: i64, bounds: usize },
 }
 
-/// Buckets of positive or of negative observations.
+/// Selects the buckets for positive or for negative observations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
     Positive,
@@ -141,8 +149,8 @@ impl FloatHistogram {
         self.schema == CUSTOM_BUCKETS_SCHEMA
     }
 
-    /// All buckets that are present, the empty ones too, in ascending order. The zero bucket is among them when
-    /// it counts anything.
+    /// Returns all present buckets, including empty ones, in ascending order. The zero bucket is included if its count
+    /// is not zero.
     pub fn buckets(&self) -> impl Iterator<Item = Bucket> {
         let mut negative: Vec<Bucket> = self.side(Side::Negative).collect();
         negative.reverse();
@@ -166,7 +174,7 @@ impl FloatHistogram {
         }
     }
 
-    /// The buckets of one side, away from zero.
+    /// Returns the buckets of one side, in order of increasing distance from zero.
     fn side(&self, side: Side) -> impl Iterator<Item = Bucket> {
         let (spans, counts) = self.spans_of(side);
         cells(spans, counts).map(move |(index, count)| self.bucket(side, index, count))
@@ -191,8 +199,9 @@ impl FloatHistogram {
         Bucket { lower, upper, lower_inclusive: lower < 0.0, upper_inclusive: upper > 0.0, count }
     }
 
-    /// Checks what came from outside: known schema, spans that fit their buckets, no negative count, and no parts that the
-    /// schema does not have. The total is not checked against the buckets, because float counts are rounded.
+    /// Validates a histogram from an external source. The schema must be known, the spans must match the buckets, no
+    /// count may be negative, and fields that the schema does not use must be empty. The total count is not checked
+    /// against the buckets, because float counts are subject to rounding.
     pub fn validate(&self) -> Result<(), HistogramError> {
         match self.schema {
             CUSTOM_BUCKETS_SCHEMA => self.validate_custom()?,
@@ -214,7 +223,7 @@ impl FloatHistogram {
 
     fn validate_side(&self, side: Side) -> Result<(), HistogramError> {
         let (spans, buckets) = self.spans_of(side);
-        // Only the first span may begin below zero.
+        // Only the first span may have a negative offset.
         if let Some((at, span)) = spans.iter().enumerate().skip(1).find(|(_, span)| span.offset < 0) {
             return Err(HistogramError::SpanOffset { side, at, offset: span.offset });
         }
@@ -241,14 +250,14 @@ impl FloatHistogram {
         }
         let mut before = f64::NEG_INFINITY;
         for (at, &bound) in self.custom_values.iter().enumerate() {
-            // The first one may be -Inf, as in Prometheus.
+            // The first bound may be -Inf, as in Prometheus.
             if bound.is_nan() || bound == f64::INFINITY || (at > 0 && bound <= before) {
                 return Err(HistogramError::CustomBound { at, bound });
             }
             before = bound;
         }
         let end = self.positive_spans.iter().map(|span| i64::from(span.offset) + i64::from(span.length)).sum::<i64>();
-        // One bucket lies above the last bound.
+        // There is one more bucket above the last bound.
         if end > self.custom_values.len() as i64 + 1 {
             return Err(HistogramError::BeyondCustomBounds { index: end - 1, bounds: self.custom_values.len() });
         }
@@ -261,7 +270,7 @@ impl FloatHistogram {
     }
 }
 
-/// As Prometheus prints it: `{count:3, sum:4.5, (1,2]:3}`, empty buckets left out.
+/// Formats the histogram as Prometheus does, omitting empty buckets: `{count:3, sum:4.5, (1,2]:3}`.
 impl fmt::Display for FloatHistogram {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{{count:{}, sum:{}", format_g(self.count), format_g(self.sum))?;
@@ -270,7 +279,7 @@ impl fmt::Display for FloatHistogram {
     }
 }
 
-/// Interval notation and the count: `[-0.5,0.5]:2`.
+/// Formats the bucket in interval notation, followed by its count: `[-0.5,0.5]:2`.
 impl fmt::Display for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let open = if self.lower_inclusive { '[' } else { '(' };

@@ -1,12 +1,12 @@
-//! Label sets in their one canonical byte form.
+//! Label sets, stored in a single canonical byte encoding.
 //!
-//! The canonical form is a sequence of name and value strings, sorted by name, each with its length
-//! in front: one byte below 255, else the byte 255 and three bytes little-endian. It is the packed form of
-//! Prometheus' `stringlabels` build, so that its xxhash64 is the hash Prometheus computes
-//! (`limit_ratio` makes that hash visible).
+//! The encoding is a sequence of name and value strings, sorted by name. Each string has a length prefix: one byte for
+//! lengths below 255, or else the byte 255 followed by three little-endian bytes. This is the packed form of
+//! Prometheus' `stringlabels` build, so its xxhash64 equals the hash that Prometheus computes, which `limit_ratio`
+//! makes observable.
 //!
-//! Invariants: names are unique and ascending by bytes, no name and no value is empty (an empty value
-//! means that the label is absent), everything is UTF-8.
+//! Invariants: names are unique and in ascending byte order, and all strings are UTF-8. No name or value is empty,
+//! because an empty value means that the label is absent.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -17,13 +17,13 @@ use regex::Regex;
 
 /// The label that carries the metric name.
 pub const METRIC_NAME: &str = "__name__";
-/// The label that carries the type of a metric, where types are labels.
+/// The label that carries the type of a metric, if type and unit labels are enabled.
 pub const TYPE_LABEL: &str = "__type__";
-/// The label that carries the unit of a metric, where units are labels.
+/// The label that carries the unit of a metric, if type and unit labels are enabled.
 pub const UNIT_LABEL: &str = "__unit__";
 /// The label of a classic histogram's bucket bound.
 pub const BUCKET_LABEL: &str = "le";
-/// Longest name or value that the canonical form can carry, in bytes.
+/// The maximum length of a name or value in the canonical encoding, in bytes.
 pub const LABEL_BYTES_MAX: usize = (1 << 24) - 1;
 
 /// One label, borrowed from a [`LabelSet`].
@@ -33,7 +33,7 @@ pub struct Label<'a> {
     pub value: &'a str,
 }
 
-/// Why bytes or pairs do not make a label set.
+/// The reason why bytes or pairs do not form a valid label set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LabelsError {
     #[error("label set ends in the middle of a label")]
@@ -55,12 +55,13 @@ pub enum LabelsError {
 pub struct LabelSet(Arc<[u8]>);
 
 impl LabelSet {
-    /// The set without labels.
+    /// Returns the empty label set.
     pub fn empty() -> Self {
         Self(Arc::from([]))
     }
 
-    /// Builds from pairs in any order. A later pair replaces an earlier one of the same name, empty values are left out.
+    /// Builds a label set from pairs in any order. A later pair replaces an earlier one with the same name, and empty
+    /// values are omitted.
     pub fn from_pairs<N: AsRef<str>, V: AsRef<str>>(pairs: impl IntoIterator<Item = (N, V)>) -> Self {
         let mut builder = LabelSetBuilder::default();
         for (name, value) in pairs {
@@ -69,7 +70,7 @@ impl LabelSet {
         builder.build()
     }
 
-    /// Takes bytes that may come from a disk or a peer: checks every invariant.
+    /// Builds a label set from untrusted bytes, such as from a disk or a peer. Checks every invariant.
     pub fn from_canonical(bytes: &[u8]) -> Result<Self, LabelsError> {
         let mut rest = bytes;
         let mut last: Option<&str> = None;
@@ -88,14 +89,14 @@ impl LabelSet {
         Ok(Self(Arc::from(bytes)))
     }
 
-    /// Takes bytes that this process made with [`push_label`] in name order, or read from another `LabelSet`.
-    /// Invariants are checked in debug builds only.
+    /// Builds a label set from bytes that this process wrote with [`push_label`] in name order, or read from another
+    /// `LabelSet`. The invariants are checked only in debug builds.
     pub fn from_canonical_trusted(bytes: &[u8]) -> Self {
         debug_assert!(Self::from_canonical(bytes).is_ok(), "not a canonical label set");
         Self(Arc::from(bytes))
     }
 
-    /// The canonical bytes: identity, group key and join key.
+    /// Returns the canonical bytes, which serve as the series identity, the grouping key and the join key.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -104,7 +105,7 @@ impl LabelSet {
         self.0.is_empty()
     }
 
-    /// Number of labels; walks the bytes.
+    /// Returns the number of labels. This scans the whole encoding.
     pub fn len(&self) -> usize {
         self.iter().count()
     }
@@ -113,12 +114,12 @@ impl LabelSet {
         iter_canonical(&self.0)
     }
 
-    /// The value of a label; `None` when the label is absent.
+    /// Returns the value of a label, or `None` if the label is absent.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.iter().find(|label| label.name == name).map(|label| label.value)
     }
 
-    /// The value of a label; empty when the label is absent, as PromQL sees it.
+    /// Returns the value of a label, or an empty string if the label is absent, as in PromQL.
     pub fn get_or_empty(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default()
     }
@@ -127,7 +128,7 @@ impl LabelSet {
         self.get(METRIC_NAME)
     }
 
-    /// Keeps only the labels that `keep` accepts.
+    /// Returns a set with only the labels whose name `keep` accepts.
     pub fn filter(&self, mut keep: impl FnMut(&str) -> bool) -> Self {
         let mut bytes = Vec::with_capacity(self.0.len());
         for label in self.iter().filter(|label| keep(label.name)) {
@@ -136,38 +137,38 @@ impl LabelSet {
         if bytes.len() == self.0.len() { self.clone() } else { Self(Arc::from(bytes)) }
     }
 
-    /// The set without the given label.
+    /// Returns the set without the given label.
     pub fn without(&self, name: &str) -> Self {
         self.filter(|other| other != name)
     }
 
-    /// A builder that starts from this set.
+    /// Returns a builder that is initialized with this set.
     pub fn to_builder(&self) -> LabelSetBuilder {
         LabelSetBuilder { labels: self.iter().map(|l| (l.name.to_owned(), l.value.to_owned())).collect() }
     }
 
-    /// xxhash64 of the canonical bytes with seed 0, the hash that Prometheus' `stringlabels` build has.
+    /// Returns the xxhash64 of the canonical bytes with seed 0, which is the hash of Prometheus' `stringlabels` build.
     pub fn hash64(&self) -> u64 {
         twox_hash::XxHash64::oneshot(0, &self.0)
     }
 }
 
-/// Walks canonical bytes that are known to be valid.
+/// Iterates over the labels in canonical bytes that are known to be valid.
 pub fn iter_canonical(bytes: &[u8]) -> Iter<'_> {
     Iter { rest: bytes }
 }
 
-/// A label as it lies in canonical bytes, its text not looked at.
+/// A label in the canonical encoding, as raw bytes without UTF-8 validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EncodedLabel<'a> {
     pub name: &'a [u8],
     pub value: &'a [u8],
-    /// Name and value with their lengths, as [`push_label`] writes them.
+    /// The name and value with their length prefixes, as [`push_label`] writes them.
     pub encoded: &'a [u8],
 }
 
-/// Walks canonical bytes that are known to be valid, for those who copy labels by name. Much cheaper than
-/// [`iter_canonical`], which checks names and values to be UTF-8 again.
+/// Iterates over the raw labels in canonical bytes that are known to be valid, for callers that copy labels by name.
+/// This is much cheaper than [`iter_canonical`], which revalidates names and values as UTF-8.
 pub fn iter_encoded(bytes: &[u8]) -> impl Iterator<Item = EncodedLabel<'_>> {
     let mut rest = bytes;
     std::iter::from_fn(move || {
@@ -181,10 +182,10 @@ pub fn iter_encoded(bytes: &[u8]) -> impl Iterator<Item = EncodedLabel<'_>> {
     })
 }
 
-/// Appends one label to a buffer of canonical bytes. The caller keeps the names ascending.
+/// Appends one label to a buffer of canonical bytes. The caller must append names in ascending order.
 ///
 /// # Panics
-/// If name or value is longer than [`LABEL_BYTES_MAX`]; decoders refuse those before.
+/// Panics if the name or value is longer than [`LABEL_BYTES_MAX`]. Decoders reject such labels earlier.
 pub fn push_label(out: &mut Vec<u8>, name: &str, value: &str) {
     push_str(out, name);
     push_str(out, value);
@@ -220,10 +221,10 @@ fn take_bytes<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], LabelsError> {
     Ok(head)
 }
 
-/// Why walking canonical bytes does not fail.
+/// The `expect` message for iterating over canonical bytes, which cannot fail.
 const VALID: &str = "canonical bytes are checked when the label set is made";
 
-/// The labels of a set in name order.
+/// An iterator over the labels of a set, in name order.
 #[derive(Clone, Debug)]
 pub struct Iter<'a> {
     rest: &'a [u8],
@@ -271,17 +272,17 @@ impl PartialOrd for LabelSet {
     }
 }
 
-/// Label by label, name before value, as Prometheus sorts a result.
+/// Compares label by label, names before values, which is how Prometheus sorts results.
 impl Ord for LabelSet {
     fn cmp(&self, other: &Self) -> Ordering {
         cmp_canonical(&self.0, &other.0)
     }
 }
 
-/// Compares label by label, as bytes, which is how texts compare.
+/// Compares two encodings label by label. Strings are compared as bytes, which gives the same order as `str`.
 fn cmp_canonical(mut a: &[u8], mut b: &[u8]) -> Ordering {
     while !a.is_empty() && !b.is_empty() {
-        // Names, then values.
+        // Compare the names first, then the values.
         for _ in 0..2 {
             let order = take_bytes(&mut a).expect(VALID).cmp(take_bytes(&mut b).expect(VALID));
             if order.is_ne() {
@@ -298,8 +299,8 @@ impl Default for LabelSet {
     }
 }
 
-/// As Prometheus prints a label set: `{a="b", c="d"}`, the metric name among the labels, values quoted as Go does.
-/// A name that is not a legacy identifier is quoted too.
+/// Formats the set as Prometheus does: `{a="b", c="d"}`, with the metric name among the labels and values quoted as in
+/// Go. A name that is not a legacy identifier is also quoted.
 impl fmt::Display for LabelSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
@@ -324,21 +325,21 @@ impl fmt::Debug for LabelSet {
     }
 }
 
-/// `[a-zA-Z_][a-zA-Z0-9_]*`
+/// Returns whether the name matches `[a-zA-Z_][a-zA-Z0-9_]*`.
 pub fn is_legacy_label_name(name: &str) -> bool {
     let mut bytes = name.bytes();
     bytes.next().is_some_and(|b| b.is_ascii_alphabetic() || b == b'_')
         && bytes.all(|b| b.is_ascii_alphanumeric() || b == b'_')
 }
 
-/// `[a-zA-Z_:][a-zA-Z0-9_:]*`
+/// Returns whether the name matches `[a-zA-Z_:][a-zA-Z0-9_:]*`.
 pub fn is_legacy_metric_name(name: &str) -> bool {
     let ok = |b: u8| b.is_ascii_alphabetic() || b == b'_' || b == b':';
     let mut bytes = name.bytes();
     bytes.next().is_some_and(ok) && bytes.all(|b| ok(b) || b.is_ascii_digit())
 }
 
-/// A string in double quotes with the escapes of Go's `strconv.Quote`.
+/// Returns the string in double quotes, escaped as by Go's `strconv.Quote`.
 pub fn quote(s: &str) -> String {
     let mut out = String::with_capacity(s.len() + 2);
     out.push('"');
@@ -363,17 +364,18 @@ pub fn quote(s: &str) -> String {
     out
 }
 
-/// What Go's `strconv.IsPrint` takes: letters, marks, numbers, punctuation, symbols and the plain space.
+/// Returns whether Go's `strconv.IsPrint` accepts the character: letters, marks, numbers, punctuation, symbols and the
+/// ASCII space.
 fn is_printable(c: char) -> bool {
     static OTHERS: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"^[\p{M}\p{P}\p{S}]$").expect("a constant pattern compiles"));
     matches!(c, ' '..='~') || c.is_alphanumeric() || OTHERS.is_match(c.encode_utf8(&mut [0; 4]))
 }
 
-/// Collects labels in any order and makes a [`LabelSet`].
+/// A builder that collects labels in any order and produces a [`LabelSet`].
 #[derive(Clone, Debug, Default)]
 pub struct LabelSetBuilder {
-    /// Sorted by name, no empty values.
+    /// The labels, sorted by name. No value is empty.
     labels: Vec<(String, String)>,
 }
 

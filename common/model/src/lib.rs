@@ -1,6 +1,6 @@
-//! The vocabulary of every other crate: label sets, samples, histograms, matchers, time, tenants.
+//! The types that all other crates share: label sets, samples, histograms, matchers, time and tenants.
 //!
-//! No IO and no async runtime here. A type belongs in this crate when two others exchange it.
+//! This crate does no IO and uses no async runtime. A type belongs here if two other crates exchange it.
 
 pub mod labels;
 pub mod matcher;

@@ -5,7 +5,7 @@ use std::fmt;
 use crate::labels::{LabelSet, is_legacy_label_name, quote};
 use crate::regex::{LabelRegex, RegexError};
 
-/// How a matcher compares.
+/// The comparison operator of a matcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum MatchOp {
     Equal,
@@ -35,7 +35,8 @@ pub struct Matcher {
 }
 
 impl Matcher {
-    /// Compiles the pattern of a regex matcher. Error texts are those of Go's regexp package.
+    /// Creates a matcher, compiling the pattern if it is a regex matcher. The error messages match those of Go's regexp
+    /// package.
     pub fn new(op: MatchOp, name: impl Into<String>, value: impl Into<String>) -> Result<Self, RegexError> {
         let value = value.into();
         let regex = match op {
@@ -45,12 +46,12 @@ impl Matcher {
         Ok(Self { name: name.into(), op, value, regex })
     }
 
-    /// `name="value"`.
+    /// Creates the matcher `name="value"`.
     pub fn equal(name: impl Into<String>, value: impl Into<String>) -> Self {
         Self { name: name.into(), op: MatchOp::Equal, value: value.into(), regex: None }
     }
 
-    /// Whether a label's value (empty when absent) satisfies the condition.
+    /// Returns whether a label value satisfies the matcher. An absent label is passed as an empty string.
     pub fn matches(&self, value: &str) -> bool {
         match (self.op, &self.regex) {
             (MatchOp::Equal, _) => value == self.value,
@@ -61,18 +62,18 @@ impl Matcher {
         }
     }
 
-    /// Whether a series without the label satisfies the condition.
+    /// Returns whether a series without the label satisfies the matcher.
     pub fn matches_empty(&self) -> bool {
         self.matches("")
     }
 
-    /// The compiled pattern of a regex matcher.
+    /// Returns the compiled pattern if this is a regex matcher.
     pub fn regex(&self) -> Option<&LabelRegex> {
         self.regex.as_ref()
     }
 }
 
-/// Whether a label set satisfies all matchers.
+/// Returns whether a label set satisfies all matchers.
 pub fn all_match(matchers: &[Matcher], labels: &LabelSet) -> bool {
     matchers.iter().all(|matcher| matcher.matches(labels.get_or_empty(&matcher.name)))
 }
@@ -103,7 +104,7 @@ impl Ord for Matcher {
     }
 }
 
-/// As in PromQL: `name=~"value"`.
+/// Formats the matcher in PromQL syntax: `name=~"value"`.
 impl fmt::Display for Matcher {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if is_legacy_label_name(&self.name) {

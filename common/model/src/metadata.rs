@@ -1,4 +1,4 @@
-//! What a metric is (type, help, unit), and exemplars.
+//! Metric metadata (type, help and unit) and exemplars.
 
 use std::fmt;
 
@@ -20,7 +20,7 @@ pub enum MetricType {
 }
 
 impl MetricType {
-    /// The word used in expositions and in the API. `untyped` is read as `unknown`.
+    /// Returns the name used in expositions and in the API. `untyped` is parsed as `unknown`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Counter => "counter",
@@ -55,7 +55,7 @@ impl fmt::Display for MetricType {
     }
 }
 
-/// What is known of one metric name.
+/// The metadata of one metric name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Metadata {
     pub metric_type: MetricType,

@@ -1,9 +1,11 @@
-//! Metrics that a registry shows from when they are made, so that a new one is one call. Each fails when it has one of the name already.
+//! Helpers that create a metric and register it in one call. Each fails if the registry already has a metric with that
+//! name.
 
 use prometheus::core::Collector;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, Result};
 
-/// For the kinds that have no function here: histograms, summaries, floats, constant labels.
+/// Registers a metric of a kind that has no helper here, such as a histogram, a summary, a float metric or a metric
+/// with constant labels.
 pub fn register<M: Collector + Clone + 'static>(registry: &Registry, metric: M) -> Result<M> {
     registry.register(Box::new(metric.clone()))?;
     Ok(metric)

@@ -1,4 +1,4 @@
-//! Which node of the cluster is meant.
+//! The identifier of a cluster node.
 
 use std::fmt;
 use std::num::ParseIntError;
@@ -6,8 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// A node of the cluster, for ever: drawn at random when its directory is made. People see 16 hexadecimal digits; JSON, messages and
-/// disks have the number.
+/// The permanent ID of a cluster node, chosen at random when its storage directory is created. It is displayed as 16
+/// hexadecimal digits, and encoded as a number in JSON, in messages and on disk.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeId(pub u64);
@@ -30,7 +30,7 @@ impl From<u64> for NodeId {
     }
 }
 
-/// Reads hexadecimal digits, also fewer than 16.
+/// Parses hexadecimal digits. Fewer than 16 digits are accepted.
 impl FromStr for NodeId {
     type Err = ParseIntError;
 

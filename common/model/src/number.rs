@@ -1,13 +1,15 @@
-//! Floats as Go writes and reads them: PromQL, the HTTP API and the expositions depend on the exact text.
+//! Formats and parses floats as Go does. PromQL, the HTTP API and the exposition formats depend on the exact strings.
 
 use std::ops::Range;
 
-/// Magnitudes that the query API writes without an exponent, besides zero.
+/// The range of non-zero magnitudes that the query API formats without an exponent.
 const JSON_WITHOUT_EXPONENT: Range<f64> = 1e-6..1e21;
-/// Below this every whole `f64` is written by its digits; well within what it holds exactly.
+/// Integer values below this limit are formatted directly as integers. It is well within the range that an `f64`
+/// represents exactly.
 const INTEGERS_BELOW: f64 = 1e15;
 
-/// Go's `strconv.FormatFloat(value, 'f', -1, 64)`: shortest digits that round-trip, never an exponent; `NaN`, `+Inf`, `-Inf`.
+/// Formats like Go's `strconv.FormatFloat(value, 'f', -1, 64)`: the shortest digits that round-trip, without an
+/// exponent. The special values are `NaN`, `+Inf` and `-Inf`.
 pub fn format_f(value: f64) -> String {
     match value {
         v if v.is_nan() => "NaN".into(),
@@ -17,12 +19,12 @@ pub fn format_f(value: f64) -> String {
     }
 }
 
-/// Go's `'e', -1`: shortest digits, sign and at least two digits in the exponent (`1e+06`).
+/// Formats like Go's `'e', -1`: the shortest digits, and a signed exponent of at least two digits (`1e+06`).
 pub fn format_e(value: f64) -> String {
     if value.is_finite() { with_signed_exponent(&format!("{value:e}")) } else { format_f(value) }
 }
 
-/// Go's `'e', decimals`: so many digits behind the point.
+/// Formats like Go's `'e', decimals`, with `decimals` digits after the decimal point.
 pub fn format_e_to(value: f64, decimals: usize) -> String {
     if value.is_finite() { with_signed_exponent(&format!("{value:.decimals$e}")) } else { format_f(value) }
 }
@@ -36,12 +38,13 @@ fn with_signed_exponent(text: &str) -> String {
     format!("{mantissa}e{sign}{digits:0>2}")
 }
 
-/// Value text of the query API: as [`format_f`], but as [`format_e`] when `0 < |value| < 1e-6` or `|value| >= 1e21`.
+/// Formats a value for the query API. Uses [`format_e`] if `0 < |value| < 1e-6` or `|value| >= 1e21`, and [`format_f`]
+/// otherwise.
 pub fn format_json(value: f64) -> String {
     with_exponent_outside(value, JSON_WITHOUT_EXPONENT)
 }
 
-/// Appends the text of [`format_json`], for everyday values without a text in between.
+/// Appends the output of [`format_json`]. Common values are written without an intermediate string.
 pub fn push_json(out: &mut Vec<u8>, value: f64) {
     use std::io::Write as _;
     let magnitude = value.abs();
@@ -72,8 +75,8 @@ pub fn push_u64(out: &mut Vec<u8>, mut number: u64) {
     out.extend_from_slice(&digits[at..]);
 }
 
-/// Go's `strconv.FormatFloat(value, 'g', -1, 64)` and `%g`, `%v`: as [`format_e`] when the exponent is below -4 or at least
-/// 6, else as [`format_f`].
+/// Formats like Go's `strconv.FormatFloat(value, 'g', -1, 64)`, `%g` and `%v`. Uses [`format_e`] if the exponent is
+/// below -4 or at least 6, and [`format_f`] otherwise.
 pub fn format_g(value: f64) -> String {
     with_exponent_outside(value, 1e-4..1e6)
 }
@@ -83,25 +86,26 @@ fn with_exponent_outside(value: f64, plain: Range<f64>) -> String {
     if magnitude != 0.0 && !plain.contains(&magnitude) { format_e(value) } else { format_f(value) }
 }
 
-/// As OpenMetrics wants `le` and `quantile`: [`format_g`] with a `.0` where there is neither point nor exponent.
+/// Formats `le` and `quantile` values as OpenMetrics requires: like [`format_g`], with `.0` appended if there is
+/// neither a decimal point nor an exponent.
 pub fn format_openmetrics(value: f64) -> String {
     let text = format_g(value);
     if value.is_finite() && !text.contains(['e', '.']) { text + ".0" } else { text }
 }
 
-/// Why a text is no number.
+/// The error for a string that is not a valid float.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum FloatError {
     #[error("invalid syntax")]
     Syntax,
-    /// The infinity that the number rounds to.
+    /// The number is out of range. The field is the infinity that it rounds to.
     #[error("value out of range")]
     Range(f64),
 }
 
-/// Go's `strconv.ParseFloat(text, 64)`: decimal and hexadecimal floats (`0x1.8p-2`), single underscores between digits,
-/// `inf`, `infinity` and `nan` in any case, a sign except for `nan`. The text formats take less: there, refuse `_`, `p` and
-/// `P` first, as Prometheus does.
+/// Parses like Go's `strconv.ParseFloat(text, 64)`. It accepts decimal and hexadecimal floats (`0x1.8p-2`), single
+/// underscores between digits, case-insensitive `inf`, `infinity` and `nan`, and a sign on everything except `nan`. The
+/// text exposition formats are stricter, so their parsers must first reject `_`, `p` and `P`, as Prometheus does.
 pub fn parse_float_checked(text: &str) -> Result<f64, FloatError> {
     let (negative, unsigned) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
@@ -122,7 +126,8 @@ pub fn parse_float_checked(text: &str) -> Result<f64, FloatError> {
     if value.is_infinite() { Err(FloatError::Range(value)) } else { Ok(value) }
 }
 
-/// As [`parse_float_checked`]; what is out of range becomes an infinity, the value that accompanies Go's error.
+/// Like [`parse_float_checked`], but an out-of-range number becomes an infinity, which is the value that Go returns
+/// with its error.
 pub fn parse_float(text: &str) -> Option<f64> {
     match parse_float_checked(text) {
         Ok(value) | Err(FloatError::Range(value)) => Some(value),
@@ -137,8 +142,8 @@ fn decimal(text: &str) -> Option<f64> {
     without_underscores(text, u8::is_ascii_digit)?.parse().ok()
 }
 
-/// Go's `strconv.ParseUint(text, 0, 64)`: the prefix tells the base (`0x`, `0b`, `0o` or a bare `0` for octal), single underscores stand
-/// between digits or behind the prefix.
+/// Parses like Go's `strconv.ParseUint(text, 0, 64)`. The prefix determines the base (`0x`, `0b`, `0o`, or a bare `0`
+/// for octal). Single underscores are allowed between digits and after the prefix.
 pub fn parse_uint(text: &str) -> Option<u64> {
     let lower = text.to_ascii_lowercase();
     let (digits, radix) = match lower.as_bytes() {
@@ -150,17 +155,17 @@ pub fn parse_uint(text: &str) -> Option<u64> {
     };
     let digits = if radix == 10 { digits } else { digits.strip_prefix('_').unwrap_or(digits) };
     let digits = without_underscores(digits, u8::is_ascii_hexdigit)?;
-    // A sign would be taken, too.
+    // `from_str_radix` would also accept a sign.
     if digits.starts_with('+') { None } else { u64::from_str_radix(&digits, radix).ok() }
 }
 
-/// What follows `0x`: digits, a point perhaps, and an exponent of two, which is not optional.
+/// Parses the part after `0x`: digits, an optional point, and a mandatory binary exponent.
 fn hexadecimal(text: &str) -> Option<f64> {
     // The prefix counts as a digit before an underscore.
     let text = without_underscores(&format!("0{text}"), u8::is_ascii_hexdigit)?;
     let (digits, exponent) = text.split_once(['p', 'P'])?;
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    // The first digit is the one that stands for the prefix.
+    // The first digit is the `0` that was inserted above for the prefix, so at least one more is required.
     if whole.len() + fraction.len() < 2 {
         return None;
     }
@@ -180,7 +185,7 @@ fn hexadecimal(text: &str) -> Option<f64> {
     Some(scaled(mantissa, sticky, scale.saturating_add(binary_exponent(exponent)?)))
 }
 
-/// A sign and digits. Beyond any exponent a float can have it need not be exact.
+/// Parses an optionally signed exponent. Values far outside the range of a float's exponent are clamped.
 fn binary_exponent(text: &str) -> Option<i64> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
@@ -190,7 +195,8 @@ fn binary_exponent(text: &str) -> Option<i64> {
     Some(if text.starts_with('-') { -magnitude } else { magnitude })
 }
 
-/// `mantissa * 2^exponent`, rounded half to even; `sticky` says that digits below the mantissa were not all zero.
+/// Returns `mantissa * 2^exponent`, rounded half to even. `sticky` indicates that non-zero digits below the mantissa
+/// were dropped.
 fn scaled(mantissa: u64, sticky: bool, exponent: i64) -> f64 {
     if mantissa == 0 {
         return 0.0;
@@ -199,7 +205,7 @@ fn scaled(mantissa: u64, sticky: bool, exponent: i64) -> f64 {
     if leading > 1023 {
         return f64::INFINITY;
     }
-    // What the lowest bit of the result is worth.
+    // `unit` is the binary exponent of the result's lowest bit.
     let unit = (leading - 52).max(-1074);
     let dropped = unit.saturating_sub(exponent);
     let units = match u32::try_from(dropped) {

@@ -1,4 +1,4 @@
-//! Which partition owns a series, a target or a rule group.
+//! Assigns series, targets and rule groups to partitions.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use crate::labels::{BUCKET_LABEL, LabelSet, METRIC_NAME};
 use crate::matcher::{MatchOp, Matcher};
 use crate::tenant::TenantId;
 
-/// One of the cluster's partitions, counted from 0.
+/// The 0-based ID of one of the cluster's partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PartitionId(pub u16);
 
@@ -16,9 +16,10 @@ impl fmt::Display for PartitionId {
     }
 }
 
-/// The partition of a series among `partitions`: by `(tenant, job, instance)`, so that all series of one target and
-/// both sides of most binary operators live together; a series that lacks either label goes by all its labels without
-/// the metric name and `le`. Stable across versions: stored data depends on it.
+/// Returns the partition of a series, out of `partitions`. Series are hashed by `(tenant, job, instance)`, so that all
+/// series of a target, and both operands of most binary operators, are in the same partition. A series that lacks
+/// either label is hashed by all its labels except the metric name and `le`. The result must not change between
+/// versions, because stored data depends on it.
 pub fn of_series(tenant: &TenantId, labels: &LabelSet, partitions: u16) -> PartitionId {
     let key = match (labels.get("job"), labels.get("instance")) {
         (Some(job), Some(instance)) => target_key(tenant, job, instance),
@@ -30,7 +31,7 @@ pub fn of_series(tenant: &TenantId, labels: &LabelSet, partitions: u16) -> Parti
     pick(key, partitions)
 }
 
-/// The only partition that can have series which satisfy the matchers; `None` when that may be any.
+/// Returns the only partition that can contain series that satisfy the matchers, or `None` if any partition can.
 pub fn of_matchers(tenant: &TenantId, matchers: &[Matcher], partitions: u16) -> Option<PartitionId> {
     let fixed = |name: &str| {
         let fixes =
@@ -40,12 +41,13 @@ pub fn of_matchers(tenant: &TenantId, matchers: &[Matcher], partitions: u16) -> 
     Some(of_target(tenant, fixed("job")?, fixed("instance")?, partitions))
 }
 
-/// The partition of a scrape target: that of the series it will expose.
+/// Returns the partition of a scrape target, which is also the partition of the series that it exposes.
 pub fn of_target(tenant: &TenantId, job: &str, instance: &str, partitions: u16) -> PartitionId {
     pick(target_key(tenant, job, instance), partitions)
 }
 
-/// The partition whose leader evaluates a rule group. `file` is what every node calls its file.
+/// Returns the partition whose leader evaluates a rule group. `file` is the name of the rule file, which must be the
+/// same on every node.
 pub fn of_rule_group(tenant: &TenantId, file: &str, group: &str, partitions: u16) -> PartitionId {
     pick(hash_parts(&[tenant.as_str().as_bytes(), b"rules", file.as_bytes(), group.as_bytes()]), partitions)
 }
@@ -63,7 +65,7 @@ fn hash_parts(parts: &[&[u8]]) -> u64 {
     twox_hash::XxHash64::oneshot(0, &bytes)
 }
 
-/// Multiply-shift: even for any count, and no division.
+/// Maps a hash to a partition by multiply-shift, which is uniform for any partition count and needs no division.
 fn pick(key: u64, partitions: u16) -> PartitionId {
     PartitionId(((u128::from(key) * u128::from(partitions)) >> 64) as u16)
 }

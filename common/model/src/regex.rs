@@ -1,12 +1,14 @@
-//! Regular expressions of matchers: RE2's dialect on Rust's engine, anchored at both ends, dot matches newline.
+//! Regular expressions for matchers: RE2 syntax on Rust's regex engine, anchored at both ends, with a dot that matches
+//! newlines.
 //!
-//! [`parser`] reads the pattern as Go's `regexp/syntax` does (same dialect, same refusals, same error texts) into a
-//! small syntax tree; [`emit`] prints the tree in the dialect of the `regex` crate without relying on any of that
-//! crate's defaults; [`fast_matcher`] finds out whether the pattern is simple enough to be matched without an engine; [`template`]
-//! fills captures into a replacement, as `label_replace` and relabelling need.
+//! - [`parser`] parses the pattern into a small syntax tree as Go's `regexp/syntax` does, with the same syntax, the
+//!   same rejected patterns and the same error messages.
+//! - [`emit`] prints the tree in the syntax of the `regex` crate, without relying on any of that crate's defaults.
+//! - [`fast_matcher`] detects patterns that are simple enough to match without the engine.
+//! - [`template`] expands captures in a replacement, for `label_replace` and relabelling.
 //!
-//! Stricter than Go in three places, so that a query cannot take the node's memory: [`PATTERN_BYTES_MAX`],
-//! [`COMPILED_BYTES_MAX`] and a nesting of 250.
+//! Three limits are stricter than in Go, so that a query cannot exhaust the node's memory: [`PATTERN_BYTES_MAX`],
+//! [`COMPILED_BYTES_MAX`] and a nesting depth of 250.
 
 mod class;
 mod emit;
@@ -21,14 +23,16 @@ use std::sync::{Arc, OnceLock};
 use crate::regex::fast_matcher::FastMatcher;
 pub use search::SearchRegex;
 
-/// Longest pattern, in bytes.
+/// The maximum length of a pattern, in bytes.
 pub const PATTERN_BYTES_MAX: usize = 128 << 10;
-/// Largest compiled program, in bytes. Patterns that are matched without one are not compiled until captures are asked for.
+/// The maximum size of a compiled program, in bytes. A pattern that can be matched without a program is compiled only
+/// when captures are requested.
 pub const COMPILED_BYTES_MAX: usize = 32 << 20;
-/// Longest pattern of literals with gaps between them that is not compiled at once: its program is surely small.
+/// The maximum length of a glob pattern (literals separated by wildcards) whose compilation is deferred. The program of
+/// such a pattern is certain to be small.
 const GLOB_BYTES_MAX: usize = 1 << 10;
 
-/// Why a pattern does not compile; reads as Go's `regexp` package puts it.
+/// The error for a pattern that does not compile. The messages match those of Go's `regexp` package.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("error parsing regexp: {0}")]
 pub struct RegexError(pub(crate) String);
@@ -43,13 +47,13 @@ pub struct LabelRegex(Arc<Compiled>);
 
 struct Compiled {
     pattern: String,
-    /// The pattern in the dialect of the `regex` crate, anchored.
+    /// The anchored pattern in the syntax of the `regex` crate.
     translated: String,
     /// Names of the capture groups; the whole match is group 0.
     capture_names: Vec<Option<String>>,
     prefix: String,
     shape: FastMatcher,
-    /// Filled by `new`, unless nothing but captures needs it.
+    /// The compiled engine. `new` initializes it, unless it is needed only for captures.
     engine: OnceLock<regex::Regex>,
 }
 
@@ -82,13 +86,13 @@ impl LabelRegex {
         }
     }
 
-    /// The pattern as written.
+    /// Returns the pattern as it was written.
     pub fn pattern(&self) -> &str {
         &self.0.pattern
     }
 
-    /// The whole language when it is a small set of strings, such as `a|b|c`: an index looks those up instead of
-    /// scanning. Sorted, without duplicates; may be empty or hold the empty string.
+    /// Returns all strings that the pattern matches if they form a small set, as for `a|b|c`. An index can look these
+    /// up instead of scanning. The set is sorted and has no duplicates. It may be empty or contain the empty string.
     pub fn literal_set(&self) -> Option<&[String]> {
         match &self.0.shape {
             FastMatcher::Literals(set) => Some(set),
@@ -96,17 +100,19 @@ impl LabelRegex {
         }
     }
 
-    /// Whether a match is a few comparisons. Any other may take milliseconds for one value.
+    /// Returns whether matching takes only a few string comparisons. Any other pattern may take milliseconds for one
+    /// value.
     pub fn is_cheap(&self) -> bool {
         !matches!(self.0.shape, FastMatcher::Engine)
     }
 
-    /// A prefix that every match has; may be empty.
+    /// Returns a prefix of every matching value, which may be empty.
     pub fn prefix(&self) -> &str {
         &self.0.prefix
     }
 
-    /// A string that every match contains, where the pattern shows one: an index looks for it in many values at once.
+    /// Returns a string that every matching value contains, if the pattern has an obvious one. An index can search for
+    /// it in many values at once.
     pub fn inner_literal(&self) -> Option<&str> {
         match &self.0.shape {
             FastMatcher::AnyOf(globs) => match &globs[..] {
@@ -118,19 +124,21 @@ impl LabelRegex {
         .filter(|literal| !literal.is_empty())
     }
 
-    /// The anchored engine. Captures are numbered as in the pattern; for names and templates see [`Self::captures`].
+    /// Returns the anchored engine. Captures are numbered as in the pattern. For names and templates, see
+    /// [`Self::captures`].
     pub fn engine(&self) -> &regex::Regex {
-        // What comes here uncompiled is bounded in size by the pattern.
+        // No size limit is needed: a pattern that is still uncompiled has a program whose size is bounded by the
+        // pattern's length.
         self.0.engine.get_or_init(|| compile(&self.0.translated, usize::MAX).expect("literals and gaps compile"))
     }
 
-    /// What the groups of the pattern took of a value; `None` when the value does not match.
+    /// Returns the capture groups for a value, or `None` if the value does not match.
     pub fn captures<'r, 'v>(&'r self, value: &'v str) -> Option<Captures<'r, 'v>> {
         Some(Captures { names: &self.0.capture_names, groups: self.engine().captures(value)? })
     }
 }
 
-/// The groups of one match.
+/// The capture groups of one match.
 #[derive(Debug)]
 pub struct Captures<'r, 'v> {
     names: &'r [Option<String>],
@@ -138,8 +146,8 @@ pub struct Captures<'r, 'v> {
 }
 
 impl Captures<'_, '_> {
-    /// Fills a template, in which `$1`, `${1}`, `$name` and `${name}` stand for groups and `$$` for a dollar sign, by the
-    /// rules of Go's `Regexp.Expand` (so `$1x` means the group named `1x`).
+    /// Expands a template by the rules of Go's `Regexp.Expand`. `$1`, `${1}`, `$name` and `${name}` refer to groups,
+    /// and `$$` is a dollar sign. Note that `$1x` refers to the group named `1x`.
     pub fn expand(&self, template: &str) -> String {
         template::expand(template, self.names, &self.groups)
     }

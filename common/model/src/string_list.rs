@@ -1,10 +1,11 @@
-//! Many strings in one buffer: names and values of labels, as indexes answer with them.
+//! A list of strings in a single buffer, used for the label names and values that indexes return.
 
-/// Strings one behind the other: two allocations, however many they are. At most 4 GiB of text.
+/// A list of concatenated strings, which uses two allocations regardless of their number. It holds at most 4 GiB of
+/// text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StringList {
     text: String,
-    /// Where each string ends.
+    /// The end offset of each string.
     ends: Vec<u32>,
 }
 
@@ -23,12 +24,12 @@ impl StringList {
         self.ends.is_empty()
     }
 
-    /// Bytes that it takes.
+    /// Returns the memory use in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.text.len() + size_of_val(self.ends.as_slice())
     }
 
-    /// Panics when there is no string `i`.
+    /// Returns string `i`. Panics if `i` is out of bounds.
     pub fn get(&self, i: usize) -> &str {
         &self.text[self.start(i)..self.ends[i] as usize]
     }
@@ -45,28 +46,28 @@ impl StringList {
         (0..self.len()).map(|i| self.get(i))
     }
 
-    /// The strings without anything between them.
+    /// Returns all strings concatenated, without separators.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// The string that has byte `at` of the text.
+    /// Returns the index of the string that contains byte `at` of the text.
     pub fn at(&self, at: usize) -> usize {
         self.ends.partition_point(|end| *end as usize <= at)
     }
 
-    /// Where string `i` lies in the text.
+    /// Returns the byte range of string `i` in the text.
     pub fn range(&self, i: usize) -> std::ops::Range<usize> {
         self.start(i)..self.ends[i] as usize
     }
 
-    /// Keeps the first strings.
+    /// Keeps the first `len` strings.
     pub fn truncate(&mut self, len: usize) {
         self.ends.truncate(len);
         self.text.truncate(self.ends.last().map_or(0, |end| *end as usize));
     }
 
-    /// The first `limit` strings of sorted lists, each once, in order.
+    /// Merges sorted lists into one sorted list without duplicates, keeping the first `limit` strings.
     pub fn merge(lists: &[Self], limit: usize) -> Self {
         let shared = shared_prefix(lists);
         let mut positions: Vec<SortKey> = Vec::with_capacity(lists.iter().map(Self::len).sum());
@@ -77,7 +78,7 @@ impl StringList {
             }));
         }
         let text = |position: &SortKey| lists[position.list as usize].bytes(position.at as usize);
-        // The lists are sorted stretches, which a stable sort merges. Eight bytes decide nearly always.
+        // The lists form sorted runs, which a stable sort merges. The eight-byte key decides almost every comparison.
         positions.sort_by(|a, b| a.key.cmp(&b.key).then_with(|| text(a).cmp(text(b))));
         let mut merged = Self {
             text: String::with_capacity(lists.iter().map(|list| list.text.len()).sum()),
@@ -97,14 +98,14 @@ impl StringList {
     }
 }
 
-/// A string of some list, with the bytes behind what all have in common.
+/// A reference to a string in one of the lists, with a sort key made of the bytes after the common prefix.
 struct SortKey {
     key: u64,
     list: u32,
     at: u32,
 }
 
-/// Bytes at the front that all strings of sorted lists have in common.
+/// Returns the length in bytes of the prefix that all strings in the sorted lists share.
 fn shared_prefix(lists: &[StringList]) -> usize {
     let mut ends =
         lists.iter().filter(|list| !list.is_empty()).flat_map(|list| [list.get(0), list.get(list.len() - 1)]);
@@ -114,7 +115,7 @@ fn shared_prefix(lists: &[StringList]) -> usize {
     })
 }
 
-/// The first eight bytes as a number that sorts as they do; zeros where there are fewer.
+/// Returns the first eight bytes, padded with zeros, as a number with the same sort order.
 fn key(bytes: &[u8]) -> u64 {
     match bytes.first_chunk::<8>() {
         Some(chunk) => u64::from_be_bytes(*chunk),

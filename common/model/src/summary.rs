@@ -1,5 +1,5 @@
-//! Summaries for metrics of any crate: sum, count and quantiles of the newest observations.
-//! The metrics library has none, and Prometheus' dashboards expect them by name.
+//! Summary metrics for use in any crate: a sum, a count, and quantiles of the most recent observations. The
+//! `prometheus` crate has no summaries, but dashboards for Prometheus expect them by name.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -9,12 +9,12 @@ use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto;
 
-/// Observations of one series that quantiles are taken from.
+/// The number of recent observations per series from which quantiles are computed.
 const OBSERVATIONS_KEPT: usize = 500;
-/// Series of one summary; further ones are not counted.
+/// The maximum number of series in one summary. Observations for further series are dropped.
 const SERIES_MAX: usize = 10_000;
 
-/// A family of summaries with as many labels as `N`. Clones share their observations.
+/// A family of summaries with `N` labels. Clones share their observations.
 #[derive(Clone, Debug)]
 pub struct SummaryVec<const N: usize = 1> {
     desc: Desc,
@@ -41,7 +41,7 @@ impl<const N: usize> SummaryVec<N> {
         Ok(Self { desc, labels, quantiles, series: Arc::default() })
     }
 
-    /// Counts for the series with these values of the labels.
+    /// Records an observation for the series with these label values.
     pub fn observe(&self, values: [&str; N], observed: f64) {
         let mut all = self.series.lock();
         let is_full = all.len() >= SERIES_MAX;

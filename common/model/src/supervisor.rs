@@ -1,7 +1,7 @@
-//! Keeps the tasks running that a node needs for as long as it lives: one that panics or fails is started again.
+//! Supervises a node's long-running background tasks, and restarts any that panics or fails.
 //!
-//! Knows no runtime: waiting is passed in, and who calls [`Supervisor::run`] spawns what it returns. So it serves every crate, and a
-//! simulation as well.
+//! This module does not depend on an async runtime: the sleep function is injected, and the caller spawns the future
+//! that [`Supervisor::run`] returns. It therefore works in every crate and in simulations.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -18,28 +18,28 @@ use prometheus::{IntCounterVec, Opts, Registry};
 
 use crate::Clock;
 
-/// Pause before a task is started again; doubles with each failure up to [`RESTART_PAUSE_MAX`].
+/// The initial backoff before a task is restarted. It doubles with each failure, up to [`RESTART_PAUSE_MAX`].
 const RESTART_PAUSE_MIN: Duration = Duration::from_millis(100);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A task that has not failed for so long starts with a clean record.
+/// A task's failure count is reset after this long without a failure.
 const RECOVERED_AFTER: Duration = Duration::from_secs(60);
-/// A task that failed so often without recovering keeps failing.
+/// A task is reported as failing after this many failures without recovering.
 const FAILURES_MAX: u32 = 3;
 
 type Sleep = Box<dyn Fn(Duration) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
 
-/// Whether a node is of use without a task.
+/// Whether the node can work without a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
-    /// While it keeps failing the node is not ready.
+    /// The node is not ready while the task keeps failing.
     Vital,
-    /// Others do its work, or nothing depends on it.
+    /// Other nodes do the task's work, or nothing depends on it.
     Optional,
 }
 
-/// How a task ended by itself.
+/// The result of a task that returned without panicking.
 pub trait Outcome {
-    /// Why it has to be started again; `None` when it is done.
+    /// Returns the reason why the task must be restarted, or `None` if it has completed.
     fn failure(self) -> Option<String>;
 }
 
@@ -55,16 +55,16 @@ impl<E: fmt::Display> Outcome for Result<(), E> {
     }
 }
 
-/// A task that failed again and again in the last minute.
+/// A task that has failed repeatedly, most recently within the last minute.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failing {
     pub task: &'static str,
     pub need: Need,
-    /// Why it failed last.
+    /// The reason for the most recent failure.
     pub reason: String,
 }
 
-/// Starts tasks again, and knows which keep failing. Clones share that.
+/// Restarts failed tasks and tracks which of them keep failing. Clones share this state.
 #[derive(Clone)]
 pub struct Supervisor {
     shared: Arc<Shared>,
@@ -91,7 +91,8 @@ impl fmt::Debug for Supervisor {
 }
 
 impl Supervisor {
-    /// `sleep` is how to wait: `tokio::time::sleep`. Fails when `registry` has its metric already: a process has one supervisor.
+    /// Creates a supervisor that waits with `sleep`, such as `tokio::time::sleep`. Fails if `registry` already has the
+    /// supervisor's metric, because a process has only one supervisor.
     pub fn register<S: Future<Output = ()> + Send + 'static>(
         registry: &Registry,
         clock: Arc<dyn Clock>,
@@ -106,8 +107,9 @@ impl Supervisor {
         Ok(Self { shared: Arc::new(Shared { clock, sleep, restarts, failures: Mutex::default() }) })
     }
 
-    /// Runs what `start` makes until it is done. After a panic or an error it is made anew, after a pause that grows up to half a
-    /// minute. Tasks may share a name, and then their record. Dropping the future ends the task.
+    /// Runs the task that `start` creates until it completes. After a panic or an error, the task is recreated after a
+    /// backoff that grows to 30 seconds. Tasks with the same name share their failure count. Dropping the returned
+    /// future cancels the task.
     pub fn run<T>(
         &self,
         task: &'static str,
@@ -118,7 +120,7 @@ impl Supervisor {
         T: Future<Output: Outcome> + Send + 'static,
     {
         let shared = Arc::clone(&self.shared);
-        // There from the start, so that its increase can be seen.
+        // Create the series up front, so that its first increase is visible.
         let restarts = shared.restarts.with_label_values(&[task]);
         async move {
             loop {
@@ -132,7 +134,7 @@ impl Supervisor {
         }
     }
 
-    /// Tasks that keep failing.
+    /// Returns the tasks that keep failing.
     pub fn failing(&self) -> Vec<Failing> {
         let now = self.shared.clock.monotonic();
         let failures = self.shared.failures.lock();
@@ -146,7 +148,7 @@ impl Supervisor {
 }
 
 impl Shared {
-    /// Returns the pause before the next start.
+    /// Records a failure and returns the backoff before the next start.
     fn note_failure(&self, task: &'static str, need: Need, reason: &str) -> Duration {
         let now = self.clock.monotonic();
         let mut failures = self.failures.lock();
@@ -162,8 +164,8 @@ fn restart_pause(failures: u32) -> Duration {
     (RESTART_PAUSE_MIN * (1 << doublings)).min(RESTART_PAUSE_MAX)
 }
 
-/// The outcome of a future, or the message of its panic. What it shares with others has to be right after a panic too: locks that are not
-/// poisoned by one stay as it left them.
+/// Returns the output of a future, or the message of its panic. Any state that the future shares must remain consistent
+/// after a panic, because non-poisoning locks keep their data as the future left it.
 pub async fn catch_panic<T: Future>(task: T) -> Result<T::Output, String> {
     let mut task = pin!(task);
     poll_fn(|cx| match catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(cx))) {
@@ -173,7 +175,7 @@ pub async fn catch_panic<T: Future>(task: T) -> Result<T::Output, String> {
     .await
 }
 
-/// What a panic said.
+/// Returns the message of a panic payload.
 pub fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "no message".to_owned())
@@ -187,7 +189,7 @@ mod tests {
     use super::*;
     use crate::clock::ManualClock;
 
-    /// A supervisor whose waiting only moves the clock.
+    /// Returns a supervisor whose sleep only advances the clock.
     fn supervisor() -> (Supervisor, Arc<ManualClock>, Registry) {
         let (clock, registry) = (Arc::new(ManualClock::at(0)), Registry::new());
         let moved = Arc::clone(&clock);
@@ -204,7 +206,7 @@ mod tests {
         assert_eq!(polled, Poll::Ready(()));
     }
 
-    /// Panics once, errs `errors` times, then is done.
+    /// Returns a task that panics once, fails `errors` times, and then completes.
     fn failing_at_first(errors: u32) -> impl FnMut() -> std::future::Ready<Result<(), &'static str>> + Send {
         let runs = AtomicU32::new(0);
         move || match runs.fetch_add(1, Ordering::SeqCst) {

@@ -3,17 +3,17 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// Longest tenant id in bytes.
+/// The maximum length of a tenant ID, in bytes.
 pub const TENANT_ID_BYTES_MAX: usize = 64;
-/// The tenant of a request that names none.
+/// The tenant of a request that does not specify one.
 pub const ANONYMOUS: &str = "anonymous";
 
-/// Why a string is no tenant id.
+/// The error for a string that is not a valid tenant ID.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("tenant id `{0}` does not match [a-zA-Z0-9_-]{{1,64}}")]
 pub struct TenantIdError(String);
 
-/// A checked tenant id, cheap to clone.
+/// A validated tenant ID. It is cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TenantId(Arc<str>);
 

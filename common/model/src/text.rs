@@ -1,12 +1,12 @@
-//! Text files as people save them: UTF-8 with or without a byte-order mark, and UTF-16, which Windows' editors and shells write.
-//! The one place that turns the bytes of a configuration, a target list or a rule file into text.
+//! Decodes text files in the encodings that users save them in: UTF-8 with or without a byte-order mark, and UTF-16,
+//! which Windows editors and shells write. All configuration files, target lists and rule files are decoded here.
 
-/// Why bytes are no text. The place is counted from 1.
+/// The error for bytes that are not valid text. Lines and columns are 1-based.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
     #[error("line {line}, column {column}: byte 0x{byte:02X} is not UTF-8; save the file as UTF-8")]
     Utf8 { line: usize, column: usize, byte: u8 },
-    #[error("the file starts as UTF-16 and does not go on as such; save it as UTF-8")]
+    #[error("the file starts as UTF-16 but is not valid UTF-16; save it as UTF-8")]
     Utf16,
 }
 
@@ -14,7 +14,7 @@ const UTF8_MARK: [u8; 3] = [0xEF, 0xBB, 0xBF];
 const UTF16_MARK_LITTLE: [u8; 2] = [0xFF, 0xFE];
 const UTF16_MARK_BIG: [u8; 2] = [0xFE, 0xFF];
 
-/// The text without its byte-order mark. Line ends stay as they are.
+/// Decodes the bytes and removes any byte-order mark. Line endings are unchanged.
 pub fn decode(mut bytes: Vec<u8>) -> Result<String, NotText> {
     if let Some(rest) = bytes.strip_prefix(&UTF16_MARK_LITTLE) {
         return utf16(rest, u16::from_le_bytes);
@@ -22,7 +22,8 @@ pub fn decode(mut bytes: Vec<u8>) -> Result<String, NotText> {
     if let Some(rest) = bytes.strip_prefix(&UTF16_MARK_BIG) {
         return utf16(rest, u16::from_be_bytes);
     }
-    // Text holds no zero bytes, so one beside the first letter is the other half of that letter.
+    // UTF-8 text contains no zero bytes, so a zero next to the first character indicates UTF-16 without a byte-order
+    // mark.
     match bytes.as_slice() {
         [first, 0, ..] if *first != 0 => return utf16(&bytes, u16::from_le_bytes),
         [0, second, ..] if *second != 0 => return utf16(&bytes, u16::from_be_bytes),

@@ -1,9 +1,9 @@
-//! Points and spans of time. Open and closed ends are told apart by type.
+//! Timestamps and time intervals. Closed and half-open intervals have different types.
 
-/// Milliseconds since the Unix epoch; negative before it.
+/// Milliseconds since the Unix epoch, negative for earlier times.
 pub type TimestampMs = i64;
 
-/// Both ends in: `start_ms <= t <= end_ms`. What an API call or a selection asks for.
+/// A closed interval, `start_ms <= t <= end_ms`. API calls and selections use this form.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TimeRange {
     pub start_ms: TimestampMs,
@@ -29,13 +29,13 @@ impl TimeRange {
         self.start_ms <= other.end_ms && other.start_ms <= self.end_ms
     }
 
-    /// The smallest range that holds both.
+    /// Returns the smallest range that contains both ranges.
     pub fn union(self, other: Self) -> Self {
         Self::new(self.start_ms.min(other.start_ms), self.end_ms.max(other.end_ms))
     }
 }
 
-/// Start in, end out: `start_ms <= t < end_ms`. What a data file or a block of the head covers.
+/// A half-open interval, `start_ms <= t < end_ms`. Data files and blocks of the head cover such spans.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct BlockSpan {
     pub start_ms: TimestampMs,
@@ -52,7 +52,7 @@ impl BlockSpan {
         self.start_ms <= ts && ts < self.end_ms
     }
 
-    /// The slot of width `width_ms` on the absolute axis that holds `ts`.
+    /// Returns the epoch-aligned span of width `width_ms` that contains `ts`.
     pub fn aligned(ts: TimestampMs, width_ms: i64) -> Self {
         let start_ms = ts.div_euclid(width_ms).saturating_mul(width_ms);
         Self { start_ms, end_ms: start_ms.saturating_add(width_ms) }

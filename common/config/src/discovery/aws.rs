@@ -1,4 +1,4 @@
-//! `aws_sd_configs` and those of single services of AWS.
+//! The `aws_sd_configs` key and the discovery keys of individual AWS services.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ const REFRESH_INTERVAL: PromDuration = PromDuration::from_secs(60);
 const PORT: i64 = 80;
 
 names! {
-    /// Which service an `aws_sd_configs` asks.
+    /// The AWS service that an `aws_sd_configs` entry queries.
     pub enum AwsRole {
         Ec2 = "ec2",
         Ecs = "ecs",
@@ -28,7 +28,7 @@ names! {
 }
 
 block! {
-    /// Instances must have all of these properties.
+    /// A filter on instances. An instance must match all filters.
     pub struct Filter {
         keys {
             name [always]: String,
@@ -38,7 +38,7 @@ block! {
 }
 
 block! {
-    /// Any of the services, with only the defaults that it has itself.
+    /// Discovery of any of the AWS services. The service-specific defaults are not applied in this section.
     pub struct AwsSdConfig {
         keys {
             role [always]: Option<AwsRole>,
@@ -76,7 +76,7 @@ impl Validate for AwsSdConfig {
 }
 
 block! {
-    /// Virtual machines.
+    /// Discovery of EC2 instances.
     pub struct Ec2SdConfig {
         keys {
             endpoint [always]: String,
@@ -95,7 +95,7 @@ block! {
 }
 
 block! {
-    /// Small virtual machines.
+    /// Discovery of Lightsail instances.
     pub struct LightsailSdConfig {
         keys {
             endpoint [always]: String,
@@ -123,7 +123,8 @@ checks_with_http! {
     }
 }
 
-/// Services whose members are in clusters. They differ in the requests that may run at once.
+/// Defines the sections of services whose targets are organized in clusters. They differ in the default number of
+/// concurrent requests.
 macro_rules! clustered {
     ($( $(#[$meta:meta])* $name:ident $service:literal $concurrency:literal { $($more:tt)* } )*) => {
         $(
@@ -160,40 +161,40 @@ macro_rules! clustered {
 }
 
 clustered! {
-    /// Tasks of containers.
+    /// Discovery of ECS tasks.
     EcsSdConfig "ecs" 20 {}
-    /// Caches.
+    /// Discovery of ElastiCache caches.
     ElasticacheSdConfig "elasticache" 10 {}
-    /// Brokers of Kafka.
+    /// Discovery of MSK (Kafka) brokers.
     MskSdConfig "msk" 10 {}
-    /// Databases.
+    /// Discovery of RDS databases.
     RdsSdConfig "rds" 10 { filters [always]: Vec<Filter>, }
 }
 
-/// What is asked for at AWS, and by whom, whichever key says so.
+/// The targets to discover in AWS and the identity to use, in one form for all AWS discovery keys.
 #[derive(Clone, Debug)]
 pub struct AwsTargets {
     pub role: AwsRole,
     pub identity: SigV4Config,
-    /// In place of the known address, unless it is empty.
+    /// Overrides the default endpoint, unless empty.
     pub endpoint: String,
     pub port: i64,
     pub refresh_interval: PromDuration,
     pub http: HttpClientConfig,
     pub filters: Vec<Filter>,
-    /// Those that are looked at; none is all.
+    /// The clusters to query. Empty means all.
     pub clusters: Vec<String>,
     pub request_concurrency: i64,
 }
 
-/// A section that leads to targets at AWS.
+/// A section that configures discovery in AWS.
 pub trait AwsConfig: Clone + Send + 'static {
     const NAME: &'static str;
 
     fn targets(self) -> AwsTargets;
 }
 
-/// With the keys that only some of them have.
+/// Implements `AwsConfig`. The brackets list the keys that only some of the sections have.
 macro_rules! targets {
     ($( $config:ident $name:literal |$sd:ident| $role:expr => [$($key:ident),*]; )*) => {
         $(
@@ -246,7 +247,7 @@ impl AwsTargets {
         }
     }
 
-    /// `aws_sd_configs` leaves them to its role.
+    /// Fills in the default port and refresh interval, which `aws_sd_configs` leaves unset.
     fn with_defaults(mut self) -> Self {
         if self.port == 0 {
             self.port = PORT;

@@ -1,4 +1,4 @@
-//! Kubernetes, Docker and Docker Swarm.
+//! Discovery sections for Kubernetes, Docker and Docker Swarm.
 
 use std::path::Path;
 use std::sync::LazyLock;
@@ -13,7 +13,7 @@ use crate::http::HttpClientConfig;
 use crate::scalar::{AnyUrl, PromDuration, check_url, join_dir, names};
 
 names! {
-    /// Objects of Kubernetes that become targets, or that a selector is for.
+    /// The kind of Kubernetes object that becomes a target, or that a selector applies to.
     pub enum KubernetesRole {
         Node = "node",
         Pod = "pod",
@@ -26,7 +26,7 @@ names! {
 }
 
 block! {
-    /// Objects of a Kubernetes cluster.
+    /// Discovery of objects in a Kubernetes cluster.
     pub struct KubernetesSdConfig {
         keys {
             api_server: Option<AnyUrl>,
@@ -43,7 +43,7 @@ block! {
 }
 
 block! {
-    /// Namespaces that are looked at; none is all.
+    /// The namespaces to watch. Empty means all.
     pub struct Namespaces {
         keys {
             own_namespace [always]: bool,
@@ -53,7 +53,7 @@ block! {
 }
 
 block! {
-    /// Which objects of a kind are asked for.
+    /// A selector that restricts which objects of one kind are requested.
     pub struct Selector {
         keys {
             role: Option<KubernetesRole>,
@@ -64,7 +64,7 @@ block! {
 }
 
 block! {
-    /// Labels of other objects that targets get.
+    /// The related objects whose labels are attached to targets.
     pub struct AttachMetadata {
         keys {
             node [always]: bool,
@@ -137,7 +137,7 @@ fn check_selectors(role: KubernetesRole, selectors: &[Selector]) -> Result<(), I
     Ok(())
 }
 
-/// `metadata.name=a,status.phase!=Running`.
+/// Checks the syntax of a field selector such as `metadata.name=a,status.phase!=Running`.
 fn check_field_selector(selector: &str) -> Result<(), Invalid> {
     static TERMS: LazyLock<Regex> = LazyLock::new(|| {
         let term = r"(?:(?:[^=\\,]|\\.)*(?:==|=)(?:[^\\,=]|\\[\\,=])*)?";
@@ -150,7 +150,7 @@ fn check_field_selector(selector: &str) -> Result<(), Invalid> {
     Err(Invalid::new(format!("invalid selector: '{selector}'; can't understand '{odd}'")))
 }
 
-/// `app in (a, b),!canary,tier=web`.
+/// Returns whether a string is a valid label selector, such as `app in (a, b),!canary,tier=web`.
 fn is_label_selector(selector: &str) -> bool {
     static REQUIREMENTS: LazyLock<Regex> = LazyLock::new(|| {
         let name = "(?:[A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]";
@@ -166,7 +166,7 @@ fn is_label_selector(selector: &str) -> bool {
 }
 
 block! {
-    /// Objects must have one of the values.
+    /// A Docker filter. An object must match one of the values.
     pub struct Filter {
         keys {
             name [always]: String,
@@ -176,7 +176,7 @@ block! {
 }
 
 block! {
-    /// Containers of one machine.
+    /// Discovery of the Docker containers on one host.
     pub struct DockerSdConfig {
         keys {}
         inline { http: HttpClientConfig, }
@@ -192,7 +192,7 @@ block! {
 }
 
 block! {
-    /// Objects of a Docker Swarm.
+    /// Discovery of objects in a Docker Swarm.
     pub struct DockerSwarmSdConfig {
         keys {}
         inline { http: HttpClientConfig, }

@@ -1,4 +1,4 @@
-//! Hosters of machines.
+//! Discovery sections for cloud and hosting providers.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use crate::scalar::{PromDuration, Secret, check_url, names};
 const REFRESH_INTERVAL: PromDuration = PromDuration::from_secs(60);
 
 block! {
-    /// Machines of Azure.
+    /// Discovery of Azure virtual machines.
     pub struct AzureSdConfig {
         keys {
             environment: String = "AzurePublicCloud".into(),
@@ -32,13 +32,13 @@ block! {
 }
 
 names! {
-    /// What of DigitalOcean becomes a target.
+    /// The kind of DigitalOcean resource that becomes a target.
     pub enum DigitalOceanRole { Droplets = "droplets", Databases = "databases", }
     bad = |text: &str| format!("unknown DigitalOcean SD role {}", quote(text));
 }
 
 block! {
-    /// Machines or databases of DigitalOcean.
+    /// Discovery of DigitalOcean droplets or databases.
     pub struct DigitalOceanSdConfig {
         keys {}
         inline { http: HttpClientConfig, }
@@ -51,7 +51,7 @@ block! {
 }
 
 block! {
-    /// Machines of Google.
+    /// Discovery of Google Compute Engine instances.
     pub struct GceSdConfig {
         keys {
             project [always]: String,
@@ -65,13 +65,13 @@ block! {
 }
 
 names! {
-    /// Which of Hetzner's interfaces is asked.
+    /// The Hetzner API to query.
     pub enum HetznerRole { Robot = "robot", Hcloud = "hcloud", }
     bad = |text: &str| format!("unknown role {}", quote(text));
 }
 
 block! {
-    /// Machines of Hetzner.
+    /// Discovery of Hetzner servers.
     pub struct HetznerSdConfig {
         keys {}
         inline { http: HttpClientConfig, }
@@ -85,7 +85,7 @@ block! {
 }
 
 block! {
-    /// Machines of IONOS.
+    /// Discovery of IONOS servers.
     pub struct IonosSdConfig {
         keys { datacenter_id [always]: String, }
         inline { http: HttpClientConfig, }
@@ -97,7 +97,7 @@ block! {
 }
 
 block! {
-    /// Machines of Linode.
+    /// Discovery of Linode instances.
     pub struct LinodeSdConfig {
         keys {}
         inline { http: HttpClientConfig, }
@@ -111,7 +111,7 @@ block! {
 }
 
 block! {
-    /// Machines of Oracle's cloud.
+    /// Discovery of Oracle Cloud Infrastructure instances.
     pub struct OciSdConfig {
         keys {
             auth: String = "api_key".into(),
@@ -133,13 +133,13 @@ block! {
 }
 
 names! {
-    /// What of OpenStack becomes a target.
+    /// The kind of OpenStack resource that becomes a target.
     pub enum OpenStackRole { Hypervisor = "hypervisor", Instance = "instance", LoadBalancer = "loadbalancer", }
     bad = |text: &str| format!("unknown OpenStack SD role {}", quote(text));
 }
 
 block! {
-    /// Machines and load balancers of OpenStack.
+    /// Discovery of OpenStack hypervisors, instances or load balancers.
     pub struct OpenStackSdConfig {
         keys {
             identity_endpoint [always]: String,
@@ -165,7 +165,7 @@ block! {
 }
 
 block! {
-    /// Machines of Outscale.
+    /// Discovery of Outscale virtual machines.
     pub struct OutscaleSdConfig {
         keys {
             endpoint: String,
@@ -181,7 +181,7 @@ block! {
 }
 
 block! {
-    /// Machines of OVHcloud.
+    /// Discovery of OVHcloud servers.
     pub struct OvhCloudSdConfig {
         keys {
             endpoint [always]: String = "ovh-eu".into(),
@@ -195,13 +195,13 @@ block! {
 }
 
 names! {
-    /// Kinds of machines of Scaleway.
+    /// The kind of Scaleway server that becomes a target.
     pub enum ScalewayRole { Instance = "instance", Baremetal = "baremetal", }
     bad = |text: &str| format!("unknown role {}", quote(text));
 }
 
 block! {
-    /// Machines of Scaleway.
+    /// Discovery of Scaleway servers.
     pub struct ScalewaySdConfig {
         keys {
             project_id [always]: String,
@@ -223,7 +223,7 @@ block! {
 }
 
 block! {
-    /// Machines of STACKIT.
+    /// Discovery of STACKIT servers.
     pub struct StackitSdConfig {
         keys {}
         inline { http: HttpClientConfig, }
@@ -243,7 +243,7 @@ block! {
 }
 
 block! {
-    /// Containers and machines of Triton.
+    /// Discovery of Triton containers or compute nodes.
     pub struct TritonSdConfig {
         keys {
             account [always]: String,
@@ -260,7 +260,7 @@ block! {
 }
 
 block! {
-    /// Machines of Vultr.
+    /// Discovery of Vultr instances.
     pub struct VultrSdConfig {
         keys {}
         inline { http: HttpClientConfig, }
@@ -271,7 +271,7 @@ block! {
     }
 }
 
-/// Exactly one of two keys must be given.
+/// Checks that exactly one of `secret_key` and `secret_key_file` is set.
 fn check_secret_key(key: &Secret, file: &str) -> Result<(), Invalid> {
     refuse(key.is_empty() && file.is_empty(), "one of secret_key & secret_key_file must be configured")?;
     let text = "at most one of secret_key & secret_key_file must be configured";

@@ -1,4 +1,5 @@
-//! Target groups in JSON, as files and HTTP servers give them. Go finds their keys in any case: `Targets` is `targets`.
+//! Parses target groups in JSON, as used by file and HTTP discovery. As in Go, keys are case-insensitive: `Targets`
+//! matches `targets`.
 
 use std::fmt;
 
@@ -14,7 +15,7 @@ pub fn groups_from_json(text: &str) -> Result<Vec<TargetGroup>, ParseError> {
     }
     let groups: Option<Vec<JsonGroup>> = serde_json::from_str(text).map_err(|error| {
         let message = error.to_string();
-        // The place is printed in front.
+        // Strip the position from the message, because `ParseError` prints it as a prefix.
         let message = message.rsplit_once(" at line ").map_or(message.as_str(), |(message, _)| message);
         ParseError::new(Some((error.line(), error.column().max(1))), message.to_owned(), text)
     })?;

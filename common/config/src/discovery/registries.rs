@@ -1,4 +1,4 @@
-//! Registries that services announce themselves to.
+//! Discovery sections for service registries.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,7 +10,7 @@ use crate::http::{BasicAuth, HttpClientConfig};
 use crate::scalar::{self, PromDuration, Secret};
 
 block! {
-    /// Services of Consul.
+    /// Discovery of Consul services.
     pub struct ConsulSdConfig {
         keys {
             server: String = "localhost:8500".into(),
@@ -36,7 +36,7 @@ block! {
 }
 
 block! {
-    /// Applications of Eureka.
+    /// Discovery of Eureka applications.
     pub struct EurekaSdConfig {
         keys { server: String, }
         inline { http: HttpClientConfig, }
@@ -45,7 +45,7 @@ block! {
 }
 
 block! {
-    /// Data planes of Kuma.
+    /// Discovery of Kuma data planes.
     pub struct KumaSdConfig {
         keys {}
         inline { http: HttpClientConfig, }
@@ -59,7 +59,7 @@ block! {
 }
 
 block! {
-    /// Applications of Marathon.
+    /// Discovery of Marathon applications.
     pub struct MarathonSdConfig {
         keys {
             servers: Vec<String>,
@@ -72,7 +72,7 @@ block! {
 }
 
 block! {
-    /// Services of Nomad.
+    /// Discovery of Nomad services.
     pub struct NomadSdConfig {
         keys { allow_stale [always]: bool = true, }
         inline { http: HttpClientConfig, }
@@ -87,7 +87,7 @@ block! {
 }
 
 block! {
-    /// Resources of PuppetDB.
+    /// Discovery of PuppetDB resources.
     pub struct PuppetDbSdConfig {
         keys {}
         inline { http: HttpClientConfig, }
@@ -102,7 +102,7 @@ block! {
 }
 
 block! {
-    /// Systems of Uyuni.
+    /// Discovery of Uyuni systems.
     pub struct UyuniSdConfig {
         keys {
             server [always]: String,
@@ -118,7 +118,7 @@ block! {
     }
 }
 
-/// Whether Go finds a scheme and a host in a text.
+/// Returns whether Go's URL parser would find a scheme and a host in the string.
 fn has_scheme_and_host(url: &str) -> bool {
     url.split_once("://")
         .is_some_and(|(scheme, rest)| !scheme.is_empty() && !rest.starts_with(['/', '?', '#']) && !rest.is_empty())
@@ -191,7 +191,7 @@ checks_with_http! {
     }
 }
 
-/// The two formats that are kept in ZooKeeper.
+/// Defines the sections for the two service formats that are stored in ZooKeeper.
 macro_rules! zookeeper {
     ($( $(#[$meta:meta])* $name:ident $format:literal )*) => {
         $(
@@ -222,8 +222,8 @@ macro_rules! zookeeper {
 }
 
 zookeeper! {
-    /// Finagle's server sets.
+    /// Discovery of Finagle serversets.
     ServersetSdConfig "serverset"
-    /// Services of AirBnB's Nerve.
+    /// Discovery of services registered by Airbnb's Nerve.
     NerveSdConfig "nerve"
 }

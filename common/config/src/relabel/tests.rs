@@ -1,4 +1,4 @@
-//! Rules as users write them, on label sets, with the outcomes that Prometheus has.
+//! Tests that apply rules written in YAML to label sets and expect the same results as in Prometheus.
 
 use pharos_model::LabelSet;
 
@@ -13,7 +13,7 @@ fn rules(yaml: &str) -> Vec<RelabelConfig> {
     rules
 }
 
-/// Labels as `a=1 b=2`; the outcome is `dropped` when a rule drops the set.
+/// Applies the rules to labels written as `a=1 b=2`. The result is `dropped` if a rule drops the set.
 fn check(yaml: &str, input: &str, expected: &str) {
     let pairs = |text: &str| LabelSet::from_pairs(text.split(' ').filter_map(|pair| pair.split_once('=')));
     let mut labels = pairs(input).to_builder();

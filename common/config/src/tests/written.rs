@@ -1,4 +1,4 @@
-//! Files as people save and write them: encodings and line ends, shared labels, empty keys, common mistakes.
+//! Tests of files as users write and save them: encodings, line endings, shared labels, empty keys and common errors.
 
 use super::*;
 

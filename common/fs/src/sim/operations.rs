@@ -1,4 +1,4 @@
-//! The operations of a simulated disk, each with the faults that can meet it.
+//! The file system operations of the simulated disk, with the faults that can affect each of them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -36,7 +36,7 @@ impl FileSystem for Sim {
         read_all(&*self.open(path)?)
     }
 
-    /// It has no clock.
+    /// Always fails, because the simulated disk has no clock.
     fn modified_ms(&self, _: &Path) -> io::Result<i64> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -70,7 +70,7 @@ impl FileSystem for Sim {
         self.paths().iter().filter(|path| path.starts_with(dir)).try_for_each(|path| self.remove_file(path))
     }
 
-    /// Directories are nothing but a part of files' names here.
+    /// Lists only files, because directories exist only as prefixes of file paths here.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         self.list_files(dir)
     }
@@ -196,7 +196,7 @@ impl File for SimFile {
         Ok(())
     }
 
-    /// The log, which is what is simulated, neither cuts nor maps files.
+    /// Unsupported, because only the WAL runs on the simulated disk, and it neither truncates nor maps files.
     fn set_len(&self, _: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }

@@ -1,4 +1,4 @@
-//! What a simulated disk holds, and what is left of it when the power goes.
+//! The state of a simulated disk, and the part of it that survives a power loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,7 +16,7 @@ pub(super) struct State {
     pub pending_names: Vec<NameChange>,
     pub locks: BTreeSet<PathBuf>,
     pub faults: Faults,
-    /// What is left after the power went.
+    /// The state that survived the power loss, once one has happened.
     pub image: Option<Sim>,
     pub syncs: u64,
 }
@@ -33,33 +33,33 @@ pub(super) struct Node {
     pub data: Vec<u8>,
     pub durable: Vec<u8>,
     pub dirty: BTreeSet<usize>,
-    /// Sectors that cannot be read before they are written again.
+    /// The sectors that are unreadable until they are rewritten.
     pub lost: BTreeSet<usize>,
 }
 
 #[derive(Default)]
 pub(super) struct Faults {
-    /// Bytes that files may still grow by.
+    /// The number of bytes by which files may still grow.
     pub space_left: Option<u64>,
-    /// A write over what a file has needs room too, until it is done.
+    /// Whether overwriting existing data also needs free space for the duration of the write.
     pub copies_on_write: bool,
-    /// Every write fails with this.
+    /// The error that every write fails with.
     pub write_error: Option<io::ErrorKind>,
-    /// The next change of this name panics.
+    /// The path whose next rename or removal panics.
     pub panics_at: Option<PathBuf>,
-    /// The next sync fails, and what it was to write is lost although later syncs succeed.
+    /// Whether the next sync fails. The data it should have written is then lost, although later syncs succeed.
     pub sync_error: bool,
-    /// No file can be removed.
+    /// Whether every file removal fails.
     pub no_removals: bool,
-    /// The next change of this name fails.
+    /// The path whose next rename or removal fails.
     pub stuck_name: Option<PathBuf>,
-    /// Syncs of files in this directory do nothing and say that they did.
+    /// The directory in which file syncs do nothing but report success.
     pub lies: Option<PathBuf>,
-    /// Syncs wait.
+    /// Whether syncs block.
     pub hold_syncs: bool,
-    /// What a write takes at least and at most.
+    /// The minimum and maximum latency of a write.
     pub latency: Option<(Duration, Duration, Random)>,
-    /// The power goes during the operation that makes this zero.
+    /// A countdown of operations. The power is lost during the operation that finds it at zero.
     pub power: Option<(u64, Random)>,
 }
 
@@ -70,7 +70,7 @@ impl State {
         stuck.map_or(Ok(()), |_| Err(io::Error::other("injected failure of a name")))
     }
 
-    /// Every operation passes here. Tells whether this one is cut short by the loss of power.
+    /// Counts an operation, and must be called by each one. Returns whether a power loss interrupts this operation.
     pub(super) fn operate(&mut self) -> io::Result<bool> {
         if self.image.is_some() {
             return Err(io::Error::other("the power is gone"));

@@ -1,4 +1,4 @@
-//! Requests to AWS: whose they are ([`chain`]), and their signatures ([`sign`]).
+//! Authenticates requests to AWS: [`chain`] finds the credentials, and [`sign`] computes the signatures.
 
 mod chain;
 mod profile;
@@ -19,29 +19,29 @@ use super::super::{ClientContext, ClientError};
 use super::{CloudError, Clouds, TokenClient};
 pub use sign::{Scope, sign};
 
-/// Keys that end are renewed so long before.
+/// How long before their expiry temporary credentials are refreshed, in milliseconds.
 const RENEWED_BEFORE_MS: i64 = 5 * 60 * 1000;
 
-/// What requests are signed with.
+/// The AWS credentials that requests are signed with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keys {
     pub id: String,
     pub secret: Secret,
-    /// Only keys that end have one.
+    /// The session token, which only temporary credentials have.
     pub token: Secret,
     pub expires_at: Option<TimestampMs>,
 }
 
-/// Signs the requests to a service. Looks for keys when it first needs them and again when they end; those in files and variables are
-/// read each time, so that new ones are used at once.
+/// Signs requests to an AWS service. It looks up credentials on first use and again when they expire. Credentials from
+/// files and environment variables are read for each request, so changes take effect immediately.
 pub struct Signer {
     identity: SigV4Config,
     service: String,
     clouds: Clouds,
     context: ClientContext,
-    /// For the service that gives out keys of roles.
+    /// The client for STS, which issues the credentials of roles.
     client: TokenClient,
-    /// For the machine's metadata.
+    /// The client for the instance and container metadata services.
     near: TokenClient,
     keys: Mutex<Option<Keys>>,
     region: Mutex<Option<String>>,
@@ -57,7 +57,8 @@ impl fmt::Debug for Signer {
 }
 
 impl Signer {
-    /// `service` is its name in signatures, unless the identity has another. `http` is how keys of roles are asked for.
+    /// Creates a signer. `service` is the service name in signatures, unless `identity` overrides it. `http` configures
+    /// the client for STS.
     pub fn new(
         identity: SigV4Config,
         service: &str,
@@ -70,7 +71,8 @@ impl Signer {
         Ok(Self { identity, service, clouds, context, client, near, keys: Mutex::default(), region: Mutex::default() })
     }
 
-    /// Where the service is asked: configured, in the environment, in the profile or where the machine is.
+    /// Returns the region from the first source that has one: the configuration, the environment, the profile, or the
+    /// instance metadata.
     pub async fn region(&self) -> Result<String, CloudError> {
         let mut known = self.region.lock().await;
         if known.is_none() {
@@ -79,7 +81,8 @@ impl Signer {
         Ok(known.clone().unwrap_or_default())
     }
 
-    /// Adds a signature to the headers of a request. It is good for some minutes: each try needs its own.
+    /// Adds a signature to the headers of a request. A signature is valid for only a few minutes, so each attempt must
+    /// be signed again.
     pub async fn sign(
         &self,
         method: &Method,
@@ -92,7 +95,7 @@ impl Signer {
         Ok(sign((method, url, body), headers, &keys, scope)?)
     }
 
-    /// For keys that were refused: the next request looks for others.
+    /// Discards the cached credentials after they were rejected, so that the next request looks them up again.
     pub async fn forget_keys(&self) {
         *self.keys.lock().await = None;
     }
@@ -110,7 +113,7 @@ impl Signer {
     }
 }
 
-/// The known address of a service in a region.
+/// Returns the public endpoint of a service in a region.
 pub fn endpoint(service: &str, region: &str) -> String {
     let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
     format!("https://{service}.{region}.{domain}/")

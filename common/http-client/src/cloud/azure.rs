@@ -1,4 +1,4 @@
-//! Tokens of Microsoft Entra ID: for an application with its secret, for a service account of Kubernetes, or for the machine.
+//! Microsoft Entra ID tokens for an application, a Kubernetes service account or a managed identity.
 
 use std::fmt;
 
@@ -24,7 +24,7 @@ const MACHINES: &str = "http://169.254.169.254/metadata/identity/oauth2/token";
 const METADATA: HeaderName = HeaderName::from_static("metadata");
 const ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 
-/// Who asks, and how that is proved.
+/// The identity that requests tokens, and how it authenticates.
 #[derive(Clone, Debug)]
 pub enum AzureIdentity {
     Secret {
@@ -33,40 +33,42 @@ pub enum AzureIdentity {
         secret: Secret,
     },
     Certificate(Certificate),
-    /// A token of another authority, by default where the environment says. Empty names are those of the environment.
+    /// A workload identity, which presents a federated token from a file. Empty fields default to the environment
+    /// variables.
     Workload {
         tenant: String,
         client: String,
         token_file: String,
     },
-    /// The machine's identity; of several the one with this client id.
+    /// The managed identity of the machine. If the machine has several, the client ID selects one.
     Managed {
         client: String,
     },
-    /// The first of those above that the environment has.
+    /// The first of the identities above that the environment configures.
     Environment {
         tenant: String,
     },
 }
 
-/// An application that proves who it is by a certificate. Files are PEM.
+/// An application that authenticates with a certificate. The files are in PEM format.
 #[derive(Clone, Debug)]
 pub struct Certificate {
     pub tenant: String,
     pub client: String,
     pub file: String,
-    /// Empty: the key is in the certificate's file.
+    /// The file with the private key. If empty, the key is in the certificate file.
     pub key_file: String,
-    /// For applications that know their certificates by issuer and name.
+    /// Whether to send the certificate chain, for applications that identify their certificates by issuer and subject
+    /// name.
     pub sends_chain: bool,
 }
 
-/// Gives the tokens that requests to a service of Azure need.
+/// Fetches and caches the tokens for requests to an Azure service.
 pub struct AzureTokens {
     identity: AzureIdentity,
-    /// Where people and programs log in: `https://login.microsoftonline.com`.
+    /// The login endpoint, such as `https://login.microsoftonline.com`.
     authority: String,
-    /// What the tokens are good for: `https://management.azure.com`.
+    /// The resource that the tokens grant access to, such as `https://management.azure.com`.
     resource: String,
     clouds: Clouds,
     context: ClientContext,
@@ -94,7 +96,7 @@ impl AzureTokens {
         Ok(Self { identity, authority, resource, clouds, context, client, near, token: Mutex::default() })
     }
 
-    /// Adds the header that proves who asks.
+    /// Adds the `Authorization` header with a valid token.
     pub async fn authorize(&self, headers: &mut HeaderMap) -> Result<(), CloudError> {
         let mut known = self.token.lock().await;
         let now = self.context.clock.monotonic();
@@ -106,7 +108,7 @@ impl AzureTokens {
         Ok(())
     }
 
-    /// For a token that was refused.
+    /// Discards the cached token after it was rejected.
     pub async fn forget(&self) {
         *self.token.lock().await = None;
     }
@@ -128,7 +130,7 @@ impl AzureTokens {
                 let (tenant, client) = (or(tenant, "AZURE_TENANT_ID"), or(client, "AZURE_CLIENT_ID"));
                 if file.is_empty() || tenant.is_empty() || client.is_empty() {
                     let names = "AZURE_FEDERATED_TOKEN_FILE, AZURE_TENANT_ID and AZURE_CLIENT_ID";
-                    return Err(CloudError::Credentials(format!("no workload identity of Azure: {names} must be set")));
+                    return Err(CloudError::Credentials(format!("no Azure workload identity: {names} must be set")));
                 }
                 let token = self.read(&file)?;
                 let proof = [("client_assertion_type", ASSERTION), ("client_assertion", token.trim())];
@@ -155,7 +157,7 @@ impl AzureTokens {
         text.map_err(|error| CloudError::Credentials(format!("unable to read {file}: {error}")))
     }
 
-    /// The statement that goes in place of a secret.
+    /// Returns the signed JWT assertion that is sent instead of a secret.
     fn signed_by(&self, own: &Certificate) -> Result<String, CloudError> {
         let text = self.read(&own.file)?;
         let chain: Vec<_> = CertificateDer::pem_slice_iter(text.as_bytes()).filter_map(Result::ok).collect();

@@ -1,4 +1,4 @@
-//! Tokens of Google: from a file of credentials, else from the machine.
+//! Google Cloud tokens, obtained with a credentials file or else from the metadata server.
 
 use std::fmt;
 use std::path::Path;
@@ -21,9 +21,10 @@ const MACHINES: &str = "http://metadata.google.internal";
 const FLAVOR: HeaderName = HeaderName::from_static("metadata-flavor");
 const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
 
-/// Gives the tokens that requests to Google need.
+/// Fetches and caches the tokens for requests to Google Cloud.
 pub struct GoogleTokens {
-    /// A file of credentials. Empty: the one that the environment names or `gcloud` has made.
+    /// The path of the credentials file. If empty, the file that the environment names or that `gcloud` created is
+    /// used.
     file: String,
     scope: &'static str,
     clouds: Clouds,
@@ -39,7 +40,7 @@ impl fmt::Debug for GoogleTokens {
     }
 }
 
-/// A file of credentials, as far as its kinds are known.
+/// The contents of a credentials file, for the supported types.
 #[derive(Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 enum Credentials {
@@ -65,7 +66,7 @@ impl GoogleTokens {
         Ok(Self { file: file.to_owned(), scope, clouds, context, client, near, token: Mutex::default() })
     }
 
-    /// Adds the header that proves who asks.
+    /// Adds the `Authorization` header with a valid token.
     pub async fn authorize(&self, headers: &mut HeaderMap) -> Result<(), CloudError> {
         let mut known = self.token.lock().await;
         let now = self.context.clock.monotonic();
@@ -77,17 +78,17 @@ impl GoogleTokens {
         Ok(())
     }
 
-    /// For a token that was refused.
+    /// Discards the cached token after it was rejected.
     pub async fn forget(&self) {
         *self.token.lock().await = None;
     }
 
     async fn fetch(&self) -> Result<TokenAnswer, CloudError> {
         let Some((path, text)) = self.read()? else { return self.of_machine().await };
-        let failed = |problem: &str| CloudError::Credentials(format!("credentials of Google in {path}: {problem}"));
-        // The parser's message could repeat a key.
-        let credentials = serde_json::from_str(&text).map_err(|_| failed("not a file of credentials"))?;
-        // Where a file says so, another server gives the tokens.
+        let failed = |problem: &str| CloudError::Credentials(format!("Google credentials in {path}: {problem}"));
+        // The parser's error is discarded because it could quote a key.
+        let credentials = serde_json::from_str(&text).map_err(|_| failed("not a valid credentials file"))?;
+        // The credentials file can override the token endpoint.
         let url = |own: Option<String>| match own.filter(|own| own != TOKENS) {
             Some(own) => own.parse().map_err(|_| CloudError::Url(own.clone())),
             None => self.clouds.url(TOKENS),
@@ -115,7 +116,8 @@ impl GoogleTokens {
         }
     }
 
-    /// The file of credentials and its text. `None` if there is none, and none was asked for.
+    /// Returns the path and contents of the credentials file, or `None` if no file is configured and the default file
+    /// does not exist.
     fn read(&self) -> Result<Option<(String, String)>, CloudError> {
         let named = [&*self.file, self.clouds.variable("GOOGLE_APPLICATION_CREDENTIALS")];
         let named = named.into_iter().find(|path| !path.is_empty());
@@ -128,7 +130,7 @@ impl GoogleTokens {
         match read_text(&*self.context.fs, Path::new(&path)) {
             Ok(text) => Ok(Some((path, text))),
             Err(error) if named.is_none() && error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(CloudError::Credentials(format!("credentials of Google in {path}: {error}"))),
+            Err(error) => Err(CloudError::Credentials(format!("Google credentials in {path}: {error}"))),
         }
     }
 
@@ -143,7 +145,7 @@ impl GoogleTokens {
         let mut request = TokenRequest::get(&url).of_metadata();
         request.headers.insert(FLAVOR, HeaderValue::from_static("Google"));
         TokenAnswer::ask(&self.near, "Google metadata", request).await.map_err(|error| {
-            let text = "no credentials of Google: no file has any, and the machine has none";
+            let text = "no Google credentials found in a file or on the metadata server";
             CloudError::Credentials(format!("{text}: {error}"))
         })
     }

@@ -1,4 +1,4 @@
-//! Signatures of Oracle's cloud, by the key of a user.
+//! Request signatures for Oracle Cloud Infrastructure, made with a user's API key.
 //! <https://docs.oracle.com/en-us/iaas/Content/API/Concepts/signingrequests.htm>
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -13,7 +13,8 @@ use rustls::SignatureScheme;
 use super::super::assertion::rsa_signature;
 use super::{CloudError, secret_header};
 
-/// Adds the headers that sign a GET. `key_id` is the tenancy, the user and the fingerprint of the key, with `/` between.
+/// Adds the headers that sign a GET request. `key_id` is the tenancy, the user and the key's fingerprint, separated by
+/// `/`.
 pub fn sign_get(
     url: &Url,
     headers: &mut HeaderMap,
@@ -27,7 +28,7 @@ pub fn sign_get(
     let target = url.query().map_or(url.path().to_owned(), |query| format!("{}?{query}", url.path()));
     let signed = format!("date: {date}\n(request-target): get {target}\nhost: {host}");
     let signature = rsa_signature(signed.as_bytes(), key, SignatureScheme::RSA_PKCS1_SHA256)
-        .map_err(|problem| CloudError::Credentials(format!("private key of Oracle's cloud: {problem}")))?;
+        .map_err(|problem| CloudError::Credentials(format!("Oracle Cloud private key: {problem}")))?;
     let signature = BASE64_STANDARD.encode(signature);
     let text = format!(
         "Signature version=\"1\",keyId=\"{key_id}\",algorithm=\"rsa-sha256\",headers=\"date (request-target) host\",\
@@ -54,6 +55,6 @@ mod tests {
         let expected = format!("signature=\"{}\"", BASE64_STANDARD.encode(signature));
         assert!(headers[AUTHORIZATION].to_str().unwrap().ends_with(&expected));
         let error = sign_get(&url, &mut headers, "", &Secret::new("hunter2"), 0).unwrap_err();
-        assert_eq!(error.to_string(), "private key of Oracle's cloud: no PEM private key in it");
+        assert_eq!(error.to_string(), "Oracle Cloud private key: no PEM private key in it");
     }
 }

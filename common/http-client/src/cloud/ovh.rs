@@ -1,4 +1,4 @@
-//! Signatures of OVHcloud. <https://help.ovhcloud.com/csm/en-api-getting-started-ovhcloud-api>
+//! Request signatures for OVHcloud. <https://help.ovhcloud.com/csm/en-api-getting-started-ovhcloud-api>
 
 use http::{HeaderMap, HeaderName};
 use pharos_config::Secret;
@@ -13,16 +13,16 @@ const CONSUMER: HeaderName = HeaderName::from_static("x-ovh-consumer");
 const TIMESTAMP: HeaderName = HeaderName::from_static("x-ovh-timestamp");
 const SIGNATURE: HeaderName = HeaderName::from_static("x-ovh-signature");
 
-/// What requests are signed with.
+/// The keys that requests are signed with.
 #[derive(Clone, Copy, Debug)]
 pub struct Keys<'a> {
     pub application: &'a str,
     pub secret: &'a Secret,
-    /// For whom the application asks.
+    /// The consumer key, which identifies the account on whose behalf the application acts.
     pub consumer: &'a Secret,
 }
 
-/// Adds the headers that sign a GET. `now` is by the clock of the service.
+/// Adds the headers that sign a GET request. `now` is the time according to the service's clock.
 pub fn sign_get(url: &Url, headers: &mut HeaderMap, keys: Keys<'_>, now: TimestampMs) -> Result<(), CloudError> {
     let (seconds, consumer) = (now.div_euclid(1000), keys.consumer.expose());
     let text = Secret::new(format!("{}+{consumer}+GET+{url}++{seconds}", keys.secret.expose()));
@@ -42,7 +42,7 @@ pub fn sign_get(url: &Url, headers: &mut HeaderMap, keys: Keys<'_>, now: Timesta
 mod tests {
     use super::*;
 
-    /// The signature is that of `sha1sum` for the documented text.
+    /// The expected signature is the output of `sha1sum` for the documented input string.
     #[test]
     fn a_request_is_signed_with_its_time() {
         let (url, mut headers) = (Url::parse("https://eu.api.ovh.com/1.0/vps/a b").unwrap(), HeaderMap::new());

@@ -1,4 +1,4 @@
-//! Tokens of Google and Azure from one server on loopback.
+//! Tests of Google and Azure tokens against one loopback server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use super::*;
 
 const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
 
-/// Gives tokens that say who has asked, and how.
+/// Starts a server whose tokens encode who requested them and how.
 async fn tokens() -> TestServer {
     TestServer::start_reading(|request, body| {
         let query = request.uri.query().unwrap_or_default();
         let mut form = String::from_utf8_lossy(body).into_owned();
         if let Some((start, statement)) = form.clone().split_once("assertion=ey") {
-            // A token of ours: the claims in the middle are what matters.
+            // The assertion is a JWT signed by the client. Only its middle part, the claims, matters here.
             let claims =
                 BASE64_URL_SAFE_NO_PAD.decode(statement.split('.').nth(1).unwrap_or_default()).unwrap_or_default();
             let claims: Value = serde_json::from_slice(&claims).unwrap_or_default();
@@ -118,13 +118,13 @@ async fn google_is_asked_as_its_own_tools_do() {
         ),
         (
             &[("GOOGLE_APPLICATION_CREDENTIALS", "/other.json")],
-            "credentials of Google in /other.json: only service_account and authorized_user are supported".into(),
+            "Google credentials in /other.json: only service_account and authorized_user are supported".into(),
         ),
     ] {
         assert_eq!(case.google(variables).await, expected, "{variables:?}");
     }
     let error = case.google(&[("GOOGLE_APPLICATION_CREDENTIALS", "/none.json")]).await;
-    assert!(error.starts_with("credentials of Google in /none.json: "), "{error}");
+    assert!(error.starts_with("Google credentials in /none.json: "), "{error}");
 }
 
 #[tokio::test]
@@ -151,7 +151,7 @@ async fn azure_is_asked_with_what_there_is() {
         (
             own(),
             &workload[..1],
-            "no workload identity of Azure: AZURE_FEDERATED_TOKEN_FILE, AZURE_TENANT_ID and AZURE_CLIENT_ID must be set".into(),
+            "no Azure workload identity: AZURE_FEDERATED_TOKEN_FILE, AZURE_TENANT_ID and AZURE_CLIENT_ID must be set".into(),
         ),
         (AzureIdentity::Managed { client: "c".into() }, &[], format!("{machine}&client_id=c")),
         (of_environment(), &secret, format!("{log_in}&client_secret=s")),

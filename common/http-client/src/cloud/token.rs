@@ -1,4 +1,4 @@
-//! Tokens that prove for some time who a process is.
+//! Short-lived access tokens that authenticate this process.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use serde::Deserialize;
 
 use super::{CloudError, TokenClient, TokenRequest};
 
-/// A token is renewed so long before its end.
+/// How long before its expiry a token is refreshed.
 const RENEWED_BEFORE: Duration = Duration::from_secs(120);
 
 pub(super) struct Token {
     pub(super) text: Secret,
-    /// On the monotonic clock.
+    /// The expiry time, on the monotonic clock.
     ends_at: Duration,
 }
 
@@ -22,11 +22,11 @@ impl Token {
     }
 }
 
-/// What services that give out tokens answer.
+/// The response of a token service.
 #[derive(Deserialize)]
 pub(super) struct TokenAnswer {
     access_token: Secret,
-    /// A number, or one as text.
+    /// The lifetime in seconds, as a JSON number or a string.
     expires_in: serde_json::Value,
 }
 
@@ -37,11 +37,11 @@ impl TokenAnswer {
         request: TokenRequest<'_>,
     ) -> Result<Self, CloudError> {
         let text = client.ask(issuer, request).await?;
-        // The parser's message could repeat the token.
-        serde_json::from_str(&text).map_err(|_| CloudError::Broken { issuer, problem: "it has no token".into() })
+        // The parser's error is discarded because it could quote the token.
+        serde_json::from_str(&text).map_err(|_| CloudError::Broken { issuer, problem: "no token found".into() })
     }
 
-    /// `now` is the monotonic time before it was asked for.
+    /// Converts the response into a token. `now` is the monotonic time from before the request was sent.
     pub(super) fn into_token(self, now: Duration) -> Token {
         let seconds = self.expires_in.as_u64().or_else(|| self.expires_in.as_str()?.parse().ok()).unwrap_or(0);
         Token { text: self.access_token, ends_at: now.saturating_add(Duration::from_secs(seconds)) }

@@ -1,7 +1,8 @@
-//! Sums and differences of histograms, in place.
+//! In-place addition and subtraction of histograms.
 //!
-//! Both sides go to the coarser schema, to a zero bucket that holds both, or to the custom bounds that they share. Results
-//! are not compacted: a bucket that became empty stays. Sums of many are in [`super::aggregate`].
+//! Both operands are first converted to the coarser schema and to a zero bucket that covers both zero buckets, or to
+//! the custom bounds that they share. Results are not compacted, so a bucket that becomes empty remains. Sums of many
+//! histograms are in [`super::aggregate`].
 
 use super::count::{Compensated, Count};
 use super::parts::{Parts, Term};
@@ -12,23 +13,24 @@ use super::{FloatHistogram, Span, bounds};
 #[error("cannot apply this operation on histograms with a mix of exponential and custom bucket schemas")]
 pub struct IncompatibleSchemas;
 
-/// What had to be settled between two histograms, for the annotations of a query.
+/// The conflicts that were resolved in combining two histograms, which a query reports as annotations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Adjustments {
-    /// One hint says that there was a counter reset, the other that there was none: a warning.
+    /// One hint indicates a counter reset and the other indicates none. This is reported as a warning.
     pub hints_collided: bool,
-    /// Custom bounds differ, and buckets were joined up to those that both have: an info.
+    /// The custom bounds differed, so buckets were merged to the bounds that both histograms share. This is reported as
+    /// an info annotation.
     pub bounds_reconciled: bool,
 }
 
 impl FloatHistogram {
-    /// Adds another histogram. On an error nothing has changed. As Prometheus' `FloatHistogram.Add`.
+    /// Adds another histogram, like Prometheus' `FloatHistogram.Add`. On error, `self` is unchanged.
     pub fn add(&mut self, other: &Self) -> Result<Adjustments, IncompatibleSchemas> {
         self.combine(Term { histogram: other, sign: 1.0 })
     }
 
-    /// Subtracts another histogram. The hint becomes that of a sum; where this is PromQL's `-`, the caller makes it a
-    /// gauge. On an error nothing has changed. As Prometheus' `FloatHistogram.Sub`.
+    /// Subtracts another histogram, like Prometheus' `FloatHistogram.Sub`. The hints are combined as for a sum; for
+    /// PromQL's `-`, the caller then marks the result as a gauge. On error, `self` is unchanged.
     pub fn sub(&mut self, other: &Self) -> Result<Adjustments, IncompatibleSchemas> {
         self.combine(Term { histogram: other, sign: -1.0 })
     }
@@ -54,12 +56,12 @@ impl FloatHistogram {
         Ok(Adjustments { hints_collided, bounds_reconciled: false })
     }
 
-    /// Adds another histogram and keeps what rounding loses in `lost`: nothing before the first addition, then a histogram of
-    /// the same layout, whose counts may be negative. In the end the result is the sum plus `lost`. On an error nothing has
-    /// changed. As Prometheus' `FloatHistogram.KahanAdd`.
+    /// Adds another histogram with Kahan summation, like Prometheus' `FloatHistogram.KahanAdd`. `lost` is the
+    /// compensation term: `None` before the first addition, and afterwards a histogram with the same layout whose
+    /// counts may be negative. The final result is the sum plus `lost`. On error, nothing is changed.
     ///
     /// # Panics
-    /// If `lost` does not come from additions to `self`, and so has other buckets.
+    /// Panics if `lost` does not come from additions to `self` and therefore has different buckets.
     pub fn kahan_add(&mut self, other: &Self, lost: &mut Option<Self>) -> Result<Adjustments, IncompatibleSchemas> {
         let hints_collided = self.combine_hints(other)?;
         let lost = lost.get_or_insert_with(|| self.nothing_lost());
@@ -93,7 +95,8 @@ impl FloatHistogram {
         Ok(collided)
     }
 
-    /// Whether buckets can be added one by one. Not when the zero bucket overlaps one of them, which is then left out.
+    /// Returns whether the buckets can be added element by element. That is not possible if the zero bucket covers one
+    /// of the buckets, because that bucket must be skipped.
     fn has_layout_of(&self, other: &Self) -> bool {
         let is_apart = |spans: &[Span]| {
             self.uses_custom_buckets()
@@ -108,7 +111,7 @@ impl FloatHistogram {
             && is_apart(&self.negative_spans)
     }
 
-    /// The rounding errors of a sum with one term.
+    /// Returns an all-zero compensation term with this histogram's layout.
     fn nothing_lost(&self) -> Self {
         Self {
             zero_count: 0.0,

@@ -1,26 +1,26 @@
-//! Sum and mean of many histograms, as PromQL's `sum`, `avg`, `sum_over_time` and `avg_over_time` take them.
+//! The sum and mean of many histograms, for PromQL's `sum`, `avg`, `sum_over_time` and `avg_over_time`.
 //!
-//! Rounding errors are kept beside the sum ([`FloatHistogram::kahan_add`]). Results are not compacted: aggregations do that,
-//! the functions over time do not. Where the histograms are in several places, each makes a sum or mean of its own, and
-//! those are merged; [`State`] is what travels.
+//! Rounding errors are tracked in a compensation term ([`FloatHistogram::kahan_add`]). Results are not compacted here:
+//! aggregations compact them, and the over-time functions do not. In a distributed query, each node computes a partial
+//! sum or mean and sends it as a [`State`] to be merged.
 
 use super::add::{Adjustments, IncompatibleSchemas};
 use super::{CounterResetHint, FloatHistogram};
 
-/// Counts that are smaller cannot overflow by one addition, not even when a million buckets are joined.
+/// Counts below this value cannot overflow in one addition, even if a million buckets are merged.
 const FAR_FROM_OVERFLOW: f64 = 1e300;
 
-/// All there is to a running sum or mean.
+/// The complete state of a running sum or mean.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     /// The sum, or the mean itself when `is_mean`.
     pub value: FloatHistogram,
-    /// What rounding has lost of it.
+    /// The Kahan compensation term of `value`.
     pub lost: Option<FloatHistogram>,
-    /// Terms of a mean.
+    /// The number of terms in a mean.
     pub count: f64,
     pub is_mean: bool,
-    /// Whether a term said that there was a counter reset, or that there was none.
+    /// Whether any term's hint indicated a counter reset. The next field records the opposite hint.
     pub reset_seen: bool,
     pub not_reset_seen: bool,
 }
@@ -34,38 +34,38 @@ pub struct Sum {
 }
 
 impl Sum {
-    /// The sum of one.
+    /// Starts a sum with its first term.
     pub fn new(first: FloatHistogram) -> Self {
         Self { seen: TermSummary::new(&first), value: first, lost: None }
     }
 
-    /// On an error nothing was added; Prometheus then has no result.
+    /// Adds a term. On error nothing is added, and Prometheus returns no result in that case.
     pub fn add(&mut self, histogram: &FloatHistogram) -> Result<(), IncompatibleSchemas> {
         self.seen.hint(histogram);
         self.seen.settled(self.value.kahan_add(histogram, &mut self.lost)?);
         Ok(())
     }
 
-    /// Adds all that another sum has added. On an error nothing was added.
+    /// Merges another partial sum into this one. On error, nothing is added.
     pub fn merge(&mut self, other: &Self) -> Result<(), IncompatibleSchemas> {
         self.seen.merge(other.seen);
         self.seen.settled(add_with_lost(&mut self.value, &mut self.lost, &other.value, other.lost.as_ref())?);
         Ok(())
     }
 
-    /// What travels to where the sum is merged.
+    /// Returns the state to send to the node that merges the partial sums.
     pub fn into_state(self) -> State {
         let TermSummary { reset, not_reset, .. } = self.seen;
         let Self { value, lost, .. } = self;
         State { value, lost, reset_seen: reset, not_reset_seen: not_reset, ..State::default() }
     }
 
-    /// What had to be settled so far. Hints collide when both kinds were among the histograms, in whatever order.
+    /// Returns the adjustments made so far. Hints collide if both kinds occurred among the terms, in any order.
     pub fn settled(&self) -> Adjustments {
         self.seen.summary()
     }
 
-    /// The sum with what rounding lost.
+    /// Returns the sum with its compensation term added.
     pub fn finish(self) -> FloatHistogram {
         plus_lost(self.value, self.lost)
     }
@@ -77,10 +77,10 @@ impl From<State> for Sum {
     }
 }
 
-/// A running mean: a sum until that overflows, from then on moved by increments.
+/// A running mean. It is stored as a sum until that would overflow, and as an incremental mean after that.
 #[derive(Clone, Debug)]
 pub struct Mean {
-    /// The sum; the mean itself once `is_incremental`.
+    /// The sum, or the mean itself once `is_incremental` is set.
     value: FloatHistogram,
     lost: Option<FloatHistogram>,
     count: f64,
@@ -89,12 +89,12 @@ pub struct Mean {
 }
 
 impl Mean {
-    /// The mean of one.
+    /// Starts a mean with its first term.
     pub fn new(first: FloatHistogram) -> Self {
         Self { seen: TermSummary::new(&first), value: first, lost: None, count: 1.0, is_incremental: false }
     }
 
-    /// On an error nothing was added; Prometheus then has no result.
+    /// Adds a term. On error nothing is added, and Prometheus returns no result in that case.
     pub fn add(&mut self, histogram: &FloatHistogram) -> Result<(), IncompatibleSchemas> {
         self.seen.hint(histogram);
         let count = self.count + 1.0;
@@ -114,7 +114,7 @@ impl Mean {
         }
     }
 
-    /// Takes in all terms of another mean. On an error nothing was taken in.
+    /// Merges another partial mean into this one. On error, nothing is added.
     pub fn merge(&mut self, mut other: Self) -> Result<(), IncompatibleSchemas> {
         self.seen.merge(other.seen);
         let count = self.count + other.count;
@@ -140,14 +140,14 @@ impl Mean {
         Ok(())
     }
 
-    /// What travels to where the mean is merged.
+    /// Returns the state to send to the node that merges the partial means.
     pub fn into_state(self) -> State {
         let TermSummary { reset, not_reset, .. } = self.seen;
         let Self { value, lost, count, is_incremental, .. } = self;
         State { value, lost, count, is_mean: is_incremental, reset_seen: reset, not_reset_seen: not_reset }
     }
 
-    /// Returns false, and leaves the sum alone, if it would overflow.
+    /// Adds a term to the sum. Returns false and leaves the sum unchanged if it would overflow.
     fn add_to_sum(&mut self, histogram: &FloatHistogram) -> Result<bool, IncompatibleSchemas> {
         let is_large = |value: f64| value.abs() >= FAR_FROM_OVERFLOW;
         if !self.value.any_value(is_large) && !histogram.any_value(is_large) {
@@ -177,12 +177,12 @@ impl Mean {
         Ok(())
     }
 
-    /// What had to be settled so far. Hints collide when both kinds were among the histograms, in whatever order.
+    /// Returns the adjustments made so far. Hints collide if both kinds occurred among the terms, in any order.
     pub fn settled(&self) -> Adjustments {
         self.seen.summary()
     }
 
-    /// The mean with what rounding lost.
+    /// Returns the mean with its compensation term added.
     pub fn finish(mut self) -> FloatHistogram {
         if !self.is_incremental {
             self.value.div(self.count);
@@ -200,7 +200,7 @@ impl From<State> for Mean {
     }
 }
 
-/// Adds a sum with its rounding errors to another one.
+/// Adds one compensated sum to another.
 fn add_with_lost(
     value: &mut FloatHistogram,
     lost: &mut Option<FloatHistogram>,
@@ -221,7 +221,7 @@ fn plus_lost(mut value: FloatHistogram, lost: Option<FloatHistogram>) -> FloatHi
     value
 }
 
-/// What was seen among the terms.
+/// The hints and adjustments seen among the terms.
 #[derive(Clone, Copy, Debug)]
 struct TermSummary {
     reset: bool,
@@ -277,7 +277,8 @@ mod tests {
         mean
     }
 
-    /// The sum in one go, which is the same as that of two parts, wherever they are cut.
+    /// Sums the terms in one pass, and checks that merging two partial sums gives the same result for every split
+    /// point.
     fn sum(terms: &[FloatHistogram]) -> (FloatHistogram, Adjustments) {
         let sum = running_sum(terms);
         let (settled, whole) = (sum.settled(), sum.finish());
@@ -291,7 +292,7 @@ mod tests {
         (whole, settled)
     }
 
-    /// As [`sum`].
+    /// Like [`sum`], but for the mean.
     fn mean(terms: &[FloatHistogram]) -> (FloatHistogram, Adjustments) {
         let mean = running_mean(terms);
         let (settled, whole) = (mean.settled(), mean.finish());

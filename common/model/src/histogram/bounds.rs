@@ -1,13 +1,13 @@
 //! Bounds of exponential buckets: powers of `2^(2^-schema)`.
 
-/// The finest schema: 256 buckets from one power of two to the next.
+/// The finest schema, with 256 buckets per power of two.
 pub(super) const SCHEMA_MAX: i32 = 8;
-/// The coarsest schema: one bucket for each 16 powers of two.
+/// The coarsest schema, with one bucket per 16 powers of two.
 pub(super) const SCHEMA_MIN: i32 = -4;
 const FINEST: usize = 1 << SCHEMA_MAX;
 
-/// The upper bound of the positive bucket `index`; that of the bucket before is its lower bound. The last finite bound is
-/// `f64::MAX`, so that a bucket for infinite observations remains above it.
+/// Returns the upper bound of the positive bucket `index`, which is also the lower bound of the next bucket. The last
+/// finite bound is `f64::MAX`, which leaves one bucket above it for infinite observations.
 pub(super) fn exponential(index: i32, schema: i32) -> f64 {
     let (exponent, fraction) = if schema < 0 {
         (i64::from(index) << -schema, 0)
@@ -22,12 +22,13 @@ pub(super) fn exponential(index: i32, schema: i32) -> f64 {
     }
 }
 
-/// The lower bound of the positive bucket `index`, which is the one nearer to zero on both sides.
+/// Returns the lower bound of the positive bucket `index`. On both sides, this is the magnitude of the bound nearer to
+/// zero.
 pub(super) fn inner(index: i32, schema: i32) -> f64 {
     exponential(index.saturating_sub(1), schema)
 }
 
-/// `2^exponent`, zero below the smallest float.
+/// Returns `2^exponent`, or zero if that is below the smallest float.
 fn power_of_two(exponent: i64) -> f64 {
     match exponent {
         -1022..=1023 => f64::from_bits(((exponent + 1023) as u64) << 52),
@@ -36,8 +37,9 @@ fn power_of_two(exponent: i64) -> f64 {
     }
 }
 
-/// `2^(i/256 - 1)` for each `i` below 256, as Prometheus has them: the last digits of some are not those of the exact number,
-/// but they are in labels that `count_values` makes, and in what is compared with them.
+/// `2^(i/256 - 1)` for each `i` below 256, with the same values as in Prometheus. Some differ from the exact result in
+/// their last digits. They must still match, because they appear in labels that `count_values` creates and in values
+/// that are compared with those.
 #[rustfmt::skip]
 const FRACTIONS: [f64; FINEST] = [
     0.5, 0.5013556375251013, 0.5027149505564014, 0.5040779490592088, 0.5054446430258502,

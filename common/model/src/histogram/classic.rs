@@ -1,16 +1,17 @@
-//! Classic histograms, a series for each bucket, turned into native ones with custom buckets.
+//! Converts classic histograms, which have one series per bucket, into native histograms with custom buckets.
 //!
-//! One [`ClassicHistogram`] collects what the series say at one time. Which series belong together is the caller's to find;
-//! [`ClassicPart`] tells the parts by the names of the series.
+//! A [`ClassicHistogram`] collects the values of the series at one timestamp. The caller determines which series belong
+//! together, and [`ClassicPart`] identifies each series by its name.
 
 use super::{CUSTOM_BUCKETS_SCHEMA, FloatHistogram, Span};
 
-/// Empty buckets that are written out between others. With whole counts Prometheus keeps them.
+/// The maximum run of empty buckets that is stored between non-empty buckets. Prometheus keeps such runs if all counts
+/// are integers.
 const EMPTY_BUCKETS_KEPT: u32 = 2;
-/// Floats from here on may be whole only because they have no digits left.
+/// Floats at or above this value may look like integers only because they have no precision left for a fraction.
 const WHOLE_BELOW: f64 = 9_223_372_036_854_775_808.0;
 
-/// What a series of a classic histogram holds.
+/// The role of a series in a classic histogram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClassicPart {
     /// `_bucket`: observations up to the bound in the label `le`.
@@ -22,7 +23,7 @@ pub enum ClassicPart {
 }
 
 impl ClassicPart {
-    /// The part that a metric name stands for, and the name of the histogram. `_created` belongs to no part.
+    /// Returns the part that a metric name denotes, and the base name of the histogram. `_created` is not a part.
     pub fn of_name(name: &str) -> Option<(Self, &str)> {
         [("_bucket", Self::Bucket), ("_sum", Self::Sum), ("_count", Self::Count)]
             .into_iter()
@@ -30,7 +31,7 @@ impl ClassicPart {
     }
 }
 
-/// Why classic series make no histogram.
+/// The reason why classic series do not form a valid histogram.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum ClassicError {
     #[error("bucket bound is NaN")]
@@ -39,20 +40,21 @@ pub enum ClassicError {
     NegativeBucket { le: f64, count: f64 },
     #[error("count of all observations is negative: {0}")]
     NegativeCount(f64),
-    #[error("bucket up to {le} counts {count}, which does not fit between its neighbours")]
+    #[error("bucket up to {le} counts {count}, which is not cumulative with its neighbours")]
     NotCumulative { le: f64, count: f64 },
     #[error("count of all observations is {count}, but the bucket up to {le} counts {in_bucket}")]
     CountMismatch { count: f64, le: f64, in_bucket: f64 },
 }
 
-/// What the series of one classic histogram say at one time, in any order. As Prometheus' `convertnhcb.TempHistogram`.
+/// A builder that collects the values of one classic histogram at one timestamp, in any order. It corresponds to
+/// Prometheus' `convertnhcb.TempHistogram`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClassicHistogram {
-    /// By ascending bound.
+    /// The buckets, sorted by ascending bound.
     buckets: Vec<CumulativeBucket>,
     count: Option<f64>,
     sum: f64,
-    /// The first error; nothing is taken after it.
+    /// The first error. No values are accepted after it.
     error: Option<ClassicError>,
 }
 
@@ -63,7 +65,7 @@ struct CumulativeBucket {
 }
 
 impl ClassicHistogram {
-    /// The observations up to `le`. A second count for a bound is ignored. Errors stay.
+    /// Sets the cumulative count up to `le`. A second count for the same bound is ignored. Errors are sticky.
     pub fn set_bucket(&mut self, le: f64, count: f64) -> Result<(), ClassicError> {
         self.without_error()?;
         let at = self.buckets.partition_point(|bucket| bucket.le < le);
@@ -85,7 +87,7 @@ impl ClassicHistogram {
         Ok(())
     }
 
-    /// The number of all observations. Errors stay.
+    /// Sets the total number of observations. Errors are sticky.
     pub fn set_count(&mut self, count: f64) -> Result<(), ClassicError> {
         self.without_error()?;
         if count < 0.0 {
@@ -95,7 +97,7 @@ impl ClassicHistogram {
         Ok(())
     }
 
-    /// The sum of all observations.
+    /// Sets the sum of all observations.
     pub fn set_sum(&mut self, sum: f64) -> Result<(), ClassicError> {
         self.without_error()?;
         self.sum = sum;
@@ -111,15 +113,15 @@ impl ClassicHistogram {
         Err(error)
     }
 
-    /// The native histogram. Without a count, the last bucket has all observations; without a `+Inf` bucket, the count is
-    /// that bucket's. Its hint is unknown. Fails with the first error of the setters, or if the two counts of all
-    /// observations differ.
+    /// Builds the native histogram, with an unknown counter reset hint. A missing total count is taken from the last
+    /// bucket, and a missing `+Inf` bucket from the total count. Fails with the first error of the setters, or if the
+    /// total count differs from that of the `+Inf` bucket.
     pub fn to_native(&self) -> Result<FloatHistogram, ClassicError> {
         self.without_error()?;
         let last = self.buckets.last().copied();
         let count = self.count.or(last.map(|last| last.count)).unwrap_or_default();
         let all = last.filter(|last| last.le == f64::INFINITY).unwrap_or(CumulativeBucket { le: f64::INFINITY, count });
-        // A NaN is never the same.
+        // A NaN count always fails this check.
         if count != all.count {
             return Err(ClassicError::CountMismatch { count, le: all.le, in_bucket: all.count });
         }

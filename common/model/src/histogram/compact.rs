@@ -1,17 +1,17 @@
-//! Removes buckets that count nothing, so that equal histograms have equal spans.
+//! Removes empty buckets, so that equal histograms have equal spans.
 
 use super::count::Count;
 use super::spans::{cells, packed};
 use super::{FloatHistogram, Span};
 
 impl FloatHistogram {
-    /// Removes all empty buckets; spans that then touch become one. Nothing observable changes.
+    /// Removes all empty buckets and merges adjacent spans. The meaning of the histogram does not change.
     pub fn compact(&mut self) {
         self.compact_keeping(0);
     }
 
-    /// As [`Self::compact`], but up to `empty_max` empty buckets between two that count something are written out, because a
-    /// span of its own costs more (Prometheus' `Compact` with its argument).
+    /// Like [`Self::compact`], but stores runs of up to `empty_max` empty buckets between non-empty ones, because a
+    /// separate span would take more space. This corresponds to the argument of Prometheus' `Compact`.
     pub fn compact_keeping(&mut self, empty_max: u32) {
         compact_side(&mut self.positive_spans, &mut self.positive_buckets, empty_max);
         compact_side(&mut self.negative_spans, &mut self.negative_buckets, empty_max);
@@ -31,7 +31,7 @@ fn compact_side(spans: &mut Vec<Span>, buckets: &mut Vec<f64>, empty_max: u32) {
     (*spans, *buckets) = packed(present);
 }
 
-/// Whether compacting would change nothing. Most histograms are compact already.
+/// Returns whether compaction would change nothing. Most histograms are already compact.
 fn is_compact(spans: &[Span], buckets: &[f64]) -> bool {
     buckets.iter().all(|count| *count != 0.0)
         && spans.iter().all(|span| span.length > 0)

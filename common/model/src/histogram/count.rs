@@ -1,12 +1,12 @@
-//! Counts that add up, with and without what rounding loses.
+//! Bucket counts with plain or compensated addition.
 
-/// What buckets hold while histograms are combined: a plain count (`f64`), or one with its rounding errors beside it
+/// The value of a bucket while histograms are combined: a plain count (`f64`), or a count with a compensation term
 /// ([`Compensated`]).
 pub(super) trait Count: Copy + From<f64> {
     fn plus(self, other: Self) -> Self;
-    /// Whether there is nothing here, not even a rounding error.
+    /// Returns whether both the count and its compensation term are zero.
     fn is_empty(self) -> bool;
-    /// The count, without the errors.
+    /// Returns the count without its compensation term.
     fn value(self) -> f64;
 }
 
@@ -24,7 +24,7 @@ impl Count for f64 {
     }
 }
 
-/// A sum and what rounding has lost of it so far, by Neumaier's method (Prometheus' `kahansum`).
+/// A sum and its accumulated rounding error, computed by Neumaier's method (Prometheus' `kahansum`).
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Compensated {
     pub(super) value: f64,
@@ -32,7 +32,7 @@ pub(super) struct Compensated {
 }
 
 impl Compensated {
-    /// Once the sum is infinite, what was lost has no meaning and is dropped.
+    /// Adds a float. Once the sum is infinite, the compensation term is meaningless and is reset to zero.
     pub(super) fn plus_float(self, other: f64) -> Self {
         let value = self.value + other;
         let lost = if value.is_infinite() {

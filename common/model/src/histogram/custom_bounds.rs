@@ -1,8 +1,8 @@
-//! Custom bounds of two histograms that differ: both go to the bounds that they share.
+//! Reconciles two histograms with different custom bounds by converting both to the bounds that they share.
 
 use super::count::Count;
 
-/// The bounds that are in both; both ascend.
+/// Returns the bounds that are in both slices, which must be ascending.
 pub(super) fn intersection(a: &[f64], b: &[f64]) -> Vec<f64> {
     let mut rest = b;
     let is_shared = |bound: &f64| {
@@ -12,7 +12,8 @@ pub(super) fn intersection(a: &[f64], b: &[f64]) -> Vec<f64> {
     a.iter().copied().filter(is_shared).collect()
 }
 
-/// Adds buckets to those of the `common` bounds, a subset of `bounds`. The last of `counts` is the bucket up to `+Inf`.
+/// Adds buckets with the given `bounds` into `counts`, which holds the buckets for `common`, a subset of `bounds`. The
+/// last element of `counts` is the `+Inf` bucket.
 pub(super) fn mapped<C: Count>(
     cells: impl Iterator<Item = (i32, C)>,
     bounds: &[f64],

@@ -1,11 +1,11 @@
-//! Buckets from the lowest to the highest, none of which reaches into the zero bucket.
+//! Iterates over buckets in ascending order, clipped so that none overlaps the zero bucket.
 
 use super::{Bucket, FloatHistogram, Side};
 
 impl FloatHistogram {
-    /// All buckets that are present, the empty ones too, in ascending order, and the zero bucket if it counts more than
-    /// nothing. Unlike in [`Self::buckets`], a bucket that overlaps the zero bucket begins where that ends. This is
-    /// what quantiles and the HTTP API go by (Prometheus' `AllBucketIterator`).
+    /// Returns all present buckets, including empty ones, in ascending order. The zero bucket is included if its count
+    /// is positive. Unlike in [`Self::buckets`], a bucket that overlaps the zero bucket is clipped at the zero
+    /// threshold. Quantiles and the HTTP API use this view (Prometheus' `AllBucketIterator`).
     pub fn disjoint_buckets(&self) -> impl DoubleEndedIterator<Item = Bucket> {
         let collect = |side| self.side(side).map(|bucket| self.outside_zero_bucket(bucket)).collect::<Vec<_>>();
         let zero = self.zero_bucket().filter(|bucket| bucket.count > 0.0);
@@ -23,8 +23,8 @@ impl FloatHistogram {
         }
     }
 
-    /// A bucket around zero cut at zero, if the histogram has buckets on one side only: there can be no observations on the
-    /// other one.
+    /// Clips a bucket that spans zero at zero if the histogram has buckets on only one side, because the other side can
+    /// then have no observations.
     pub(super) fn on_its_side(&self, bucket: Bucket) -> Bucket {
         match (self.negative_buckets.is_empty(), self.positive_buckets.is_empty()) {
             (true, false) => Bucket { lower: 0.0, ..bucket },
@@ -35,8 +35,8 @@ impl FloatHistogram {
 }
 
 impl Bucket {
-    /// Which bounds belong to the bucket, as the HTTP API tells it: 0 the upper one, 1 the lower one, 2 none, 3 both. Empty
-    /// buckets are left out there.
+    /// Returns the HTTP API's code for which bounds are inclusive: 0 for the upper, 1 for the lower, 2 for neither and
+    /// 3 for both. The API omits empty buckets.
     pub fn boundary_rule(&self) -> u8 {
         match (self.lower_inclusive, self.upper_inclusive) {
             (false, true) => 0,
@@ -46,8 +46,9 @@ impl Bucket {
         }
     }
 
-    /// The part of the bucket's observations that lies at or below `at`, which is between its bounds; those are finite.
-    /// Observations are spread evenly, in an exponential bucket (`Spread::Logarithmic`) over the logarithms.
+    /// Returns the fraction of the bucket's observations that are at or below `at`. The bounds must be finite, and `at`
+    /// must be between them. Observations are assumed to be uniformly distributed, on a logarithmic scale in an
+    /// exponential bucket (`Spread::Logarithmic`).
     pub(super) fn fraction_below(&self, at: f64, spread: Spread) -> f64 {
         if spread == Spread::Linear {
             return (at - self.lower) / (self.upper - self.lower);
@@ -57,12 +58,13 @@ impl Bucket {
     }
 }
 
-/// How observations are taken to be spread over their bucket.
+/// The assumed distribution of observations within a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Spread {
-    /// Custom buckets and the zero bucket.
+    /// Uniform, for custom buckets and the zero bucket.
     Linear,
-    /// Exponential buckets: as buckets of a finer schema would have them.
+    /// Uniform on a logarithmic scale, for exponential buckets. This matches how a finer schema would divide the
+    /// bucket.
     Logarithmic,
 }
 
@@ -94,7 +96,7 @@ mod tests {
                 (1.0, 2.0, 0, 0.0)
             ]
         );
-        // Without observations the zero bucket is no bucket, but still in the way.
+        // An empty zero bucket is not returned, but it still clips the buckets that overlap it.
         let histogram = exponential(0, &[(0, &[1.0])]).with_zero(0.75, 0.0);
         assert_eq!(bounds(&histogram), [(0.75, 1.0, 0, 1.0)]);
     }

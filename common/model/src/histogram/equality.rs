@@ -1,20 +1,20 @@
-//! When two histograms are the same: for PromQL's `==`, and for the expectations of test scripts.
+//! Histogram equality, for PromQL's `==` and for the expectations in test scripts.
 
 use super::FloatHistogram;
 use super::spans::spans_match;
 use crate::sample::is_stale;
 
 impl FloatHistogram {
-    /// Whether both hold the same data: same layout, empty buckets included, and the same bits in all counts and the sum, so
-    /// that NaNs compare. The hint is not data. What PromQL's `==`, `!=` and `changes` go by, for histograms that
-    /// are compact. As Prometheus' `FloatHistogram.Equals`.
+    /// Returns whether both histograms hold the same data, like Prometheus' `FloatHistogram.Equals`. The layouts must
+    /// match, including empty buckets. The counts and the sum are compared bitwise, so that NaNs can be equal. The hint
+    /// is ignored. PromQL's `==`, `!=` and `changes` use this on compacted histograms.
     pub fn has_same_data(&self, other: &Self) -> bool {
         self.matches(other, |a, b| a.to_bits() == b.to_bits())
     }
 
-    /// Whether both are the same after compaction, with counts and sums that differ by less than `epsilon` times the sum of
-    /// their magnitudes. Hints are left to the caller, since an expectation need not give one. As `compareNativeHistogram`
-    /// of Prometheus' script runner.
+    /// Returns whether both histograms are equal after compaction, allowing counts and sums to differ by less than
+    /// `epsilon` times the sum of their magnitudes. The caller compares the hints, because an expectation need not
+    /// specify one. This corresponds to `compareNativeHistogram` in Prometheus' script runner.
     pub fn almost_equals(&self, other: &Self, epsilon: f64) -> bool {
         let [a, b] = [self, other].map(|histogram| {
             let mut compact = histogram.clone();
@@ -39,7 +39,8 @@ impl FloatHistogram {
     }
 }
 
-/// As Prometheus' `almost.Equal`: a staleness marker equals only another one, other NaNs equal each other.
+/// Compares floats like Prometheus' `almost.Equal`. A staleness marker equals only another staleness marker, and all
+/// other NaNs equal each other.
 fn almost_equal(a: f64, b: f64, epsilon: f64) -> bool {
     if is_stale(a) || is_stale(b) {
         return is_stale(a) && is_stale(b);
@@ -67,7 +68,7 @@ mod tests {
         assert!(histogram.has_same_data(&histogram.clone().with_hint(CounterResetHint::Gauge)));
         assert!(!histogram.has_same_data(&histogram.clone().with_sum(stale_nan())));
         assert!(histogram.has_same_data(&exponential(0, &[(1, &[1.0]), (0, &[]), (1, &[2.0])]).with_sum(f64::NAN)));
-        // An empty bucket makes another layout, so does a seam within a span.
+        // An empty bucket changes the layout, and so does splitting a span in two.
         assert!(!histogram.has_same_data(&exponential(0, &[(1, &[1.0, 0.0, 2.0])]).with_sum(f64::NAN)));
         assert!(!exponential(0, &[(1, &[1.0, 2.0])]).has_same_data(&exponential(0, &[(1, &[1.0]), (0, &[2.0])])));
         assert!(!custom(&[1.0], &[1.0]).has_same_data(&custom(&[2.0], &[1.0])));

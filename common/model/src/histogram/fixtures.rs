@@ -1,21 +1,21 @@
-//! Histograms for tests, in few words.
+//! Concise constructors for histograms in tests.
 
 use super::{CUSTOM_BUCKETS_SCHEMA, FloatHistogram, Span};
 
-/// Spans, and the buckets of all of them, from the offset and the counts of each span.
+/// Builds the spans and buckets of one side from the offset and counts of each span.
 pub(super) fn side(runs: &[(i32, &[f64])]) -> (Vec<Span>, Vec<f64>) {
     let spans = runs.iter().map(|&(offset, counts)| Span { offset, length: counts.len() as u32 }).collect();
     (spans, runs.iter().flat_map(|(_, counts)| counts.iter().copied()).collect())
 }
 
-/// Positive buckets, and as many observations as they count.
+/// Builds a histogram with positive buckets whose total count is the sum of the buckets.
 pub(super) fn exponential(schema: i32, runs: &[(i32, &[f64])]) -> FloatHistogram {
     let (positive_spans, positive_buckets) = side(runs);
     let count = positive_buckets.iter().sum();
     FloatHistogram { schema, count, positive_spans, positive_buckets, ..FloatHistogram::default() }
 }
 
-/// Custom buckets from the first bound on, and as many observations as they count.
+/// Builds a histogram with custom buckets, starting at the first bound, whose total count is the sum of the buckets.
 pub(super) fn custom(bounds: &[f64], counts: &[f64]) -> FloatHistogram {
     FloatHistogram { custom_values: bounds.to_vec(), ..exponential(CUSTOM_BUCKETS_SCHEMA, &[(0, counts)]) }
 }

@@ -3,11 +3,11 @@
 use super::disjoint::Spread;
 use super::{Bucket, FloatHistogram};
 
-/// A fraction, and whether observations of NaN were left out of it.
+/// A fraction of observations, and whether NaN observations were excluded from it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Fraction {
     pub value: f64,
-    /// For the info that the caller emits.
+    /// Whether NaN observations were excluded. The caller reports this as an info annotation.
     pub has_nan: bool,
 }
 
@@ -18,9 +18,9 @@ impl From<f64> for Fraction {
 }
 
 impl FloatHistogram {
-    /// The fraction of observations between `lower` and `upper`: NaN if one of them is NaN or without observations, 0 if they
-    /// leave no room. Interpolated as a quantile is. NaN observations are in no fraction. As Prometheus'
-    /// `HistogramFraction`.
+    /// Returns the fraction of observations between `lower` and `upper`, like Prometheus' `HistogramFraction`. The
+    /// result is NaN if a bound is NaN or there are no observations, and 0 if the interval is empty. Buckets are
+    /// interpolated as for quantiles. NaN observations are never inside the interval.
     pub fn fraction(&self, lower: f64, upper: f64) -> Fraction {
         if self.count == 0.0 || lower.is_nan() || upper.is_nan() {
             return f64::NAN.into();
@@ -34,7 +34,7 @@ impl FloatHistogram {
             upper_rank = upper_rank.or_else(|| self.rank_in(bucket, rank, upper));
             rank += bucket.count;
         }
-        // With NaN observations only those in buckets are all there is.
+        // If there are NaN observations, ranks are capped at the number of observations in buckets.
         let is_sum_nan = self.sum.is_nan();
         let all = if is_sum_nan { rank } else { self.count };
         let bounded = |rank: Option<f64>| rank.map_or(all, |rank| if rank > all { all } else { rank });
@@ -42,11 +42,13 @@ impl FloatHistogram {
         Fraction { value, has_nan: is_sum_nan && all < self.count }
     }
 
-    /// How many observations lie below `value`, if it is in this bucket or below; `rank` of them are below the bucket.
+    /// Returns the number of observations below `value`, or `None` if `value` is not below the bucket's upper bound.
+    /// `rank` is the number of observations below the bucket.
     fn rank_in(&self, bucket: Bucket, rank: f64, value: f64) -> Option<f64> {
         let spread = self.spread_over(&bucket);
         let bucket = match self.uses_custom_buckets() {
-            // The lowest one begins at zero, unless it ends below; others have their bounds.
+            // The lowest custom bucket starts at zero if its upper bound is positive. Other custom buckets keep their
+            // bounds.
             true if bucket.lower == f64::NEG_INFINITY && bucket.upper > 0.0 => Bucket { lower: 0.0, ..bucket },
             false if bucket.lower <= 0.0 && bucket.upper >= 0.0 => self.on_its_side(bucket),
             _ => bucket,
@@ -55,7 +57,7 @@ impl FloatHistogram {
             return Some(rank);
         }
         (bucket.upper > value).then(|| match spread {
-            // Nothing is known within a bucket that goes down to -Inf; above it is all of it.
+            // A bucket that extends to -Inf cannot be interpolated, so all of it counts as below the value.
             Spread::Linear if bucket.lower == f64::NEG_INFINITY => bucket.count,
             spread => rank + bucket.count * bucket.fraction_below(value, spread),
         })
@@ -74,7 +76,7 @@ mod tests {
 
     #[test]
     fn exponential_buckets_are_cut_by_logarithm() {
-        // As `histogram_fraction_2` of upstream's scripts.
+        // The histogram is `histogram_fraction_2` from Prometheus' test scripts.
         let histogram = exponential(0, &[(0, &[2.0, 3.0, 0.0, 1.0, 4.0])]).with_zero(0.001, 2.0).with_sum(100.0);
         for (lower, upper, expected) in [
             (3.0, 42.0, 5.0 / 12.0),
@@ -107,12 +109,13 @@ mod tests {
     fn custom_buckets_are_cut_evenly() {
         let histogram = custom(&[-2.0, 2.0, 6.0], &[1.0, 2.0, 4.0, 1.0]);
         near(&histogram, 2.0, 4.0, 0.25);
-        // A bucket around zero is one like any other.
+        // A custom bucket that spans zero is treated like any other.
         near(&histogram, 0.0, 1.0, 0.0625);
-        // The lowest one begins at zero if it can, and up to zero is all that is in a bucket that ends there.
+        // The lowest bucket starts at zero if its upper bound is positive. A bucket that ends at zero is entirely below
+        // zero.
         near(&custom(&[2.0], &[4.0, 4.0]), 0.0, 1.0, 0.25);
         near(&custom(&[0.0, 1.0], &[4.0, 3.0, 3.0]), f64::NEG_INFINITY, 0.0, 0.4);
-        // Where a bucket has no other end, all of it is below.
+        // A bucket that extends to -Inf counts as entirely below the value.
         near(&histogram, f64::NEG_INFINITY, -3.0, 0.125);
         near(&histogram, f64::NEG_INFINITY, 10.0, 7.0 / 8.0);
     }

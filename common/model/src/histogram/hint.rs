@@ -1,11 +1,12 @@
-//! What becomes of counter reset hints when histograms are added.
+//! Combines counter reset hints when histograms are added.
 
 use super::CounterResetHint;
 
 impl CounterResetHint {
-    /// The hint of a sum or difference, and whether the two collide: one says that there was a reset, the other that
-    /// there was none. The result is then unknown, and PromQL warns. A gauge makes the result a gauge, something unknown
-    /// makes it unknown. As Prometheus' `FloatHistogram.adjustCounterReset`.
+    /// Returns the hint of a sum or difference, and whether the two hints collide, like Prometheus'
+    /// `FloatHistogram.adjustCounterReset`. Hints collide if one indicates a reset and the other indicates none. The
+    /// result is then unknown, and PromQL emits a warning. If either operand is a gauge, so is the result. Otherwise an
+    /// unknown hint makes the result unknown.
     pub fn combined(self, other: Self) -> (Self, bool) {
         match (self, other) {
             (a, b) if a == b => (a, false),

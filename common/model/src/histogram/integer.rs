@@ -1,8 +1,9 @@
-//! Histograms with whole counts, as targets expose them and remote write sends them.
+//! Histograms with integer counts, as targets expose them and remote write sends them.
 
 use super::{CounterResetHint, FloatHistogram, HistogramError, Span};
 
-/// A histogram whose buckets are differences: each to the bucket before it, the first one of a side to 0.
+/// A histogram with delta-encoded buckets. Each value is the difference from the previous bucket, and the first value
+/// of each side is absolute.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct IntegerHistogram {
     pub counter_reset_hint: CounterResetHint,
@@ -15,12 +16,13 @@ pub struct IntegerHistogram {
     pub negative_spans: Vec<Span>,
     pub positive_deltas: Vec<i64>,
     pub negative_deltas: Vec<i64>,
-    /// Upper bounds of the custom buckets, without `+Inf`; only with [`super::CUSTOM_BUCKETS_SCHEMA`].
+    /// The upper bounds of the custom buckets, excluding `+Inf`. Only used with [`super::CUSTOM_BUCKETS_SCHEMA`].
     pub custom_values: Vec<f64>,
 }
 
 impl IntegerHistogram {
-    /// The same histogram with absolute counts. Those above 2^53 are rounded. As Prometheus' `Histogram.ToFloat`.
+    /// Converts to a histogram with absolute float counts, like Prometheus' `Histogram.ToFloat`. Counts above 2^53 are
+    /// rounded.
     pub fn to_float(&self) -> FloatHistogram {
         FloatHistogram {
             counter_reset_hint: self.counter_reset_hint,
@@ -37,9 +39,9 @@ impl IntegerHistogram {
         }
     }
 
-    /// Checks that the buckets count all observations; fewer are allowed if the sum is NaN, because observations of NaN
-    /// are in no bucket. The rest is left to [`FloatHistogram::validate`] on [`Self::to_float`]; together they are
-    /// Prometheus' `Histogram.Validate`.
+    /// Checks that the buckets add up to the total count. They may add up to less if the sum is NaN, because NaN
+    /// observations are in no bucket. The remaining checks are done by calling [`FloatHistogram::validate`] on
+    /// [`Self::to_float`]. Together they correspond to Prometheus' `Histogram.Validate`.
     pub fn validate_total(&self) -> Result<(), HistogramError> {
         let counts = absolute(&self.positive_deltas).chain(absolute(&self.negative_deltas));
         let in_buckets = counts.fold(i128::from(self.zero_count), i128::saturating_add);
@@ -58,7 +60,7 @@ fn absolute(deltas: &[i64]) -> impl Iterator<Item = i128> {
     })
 }
 
-/// Summed as floats, as Prometheus does.
+/// Converts deltas to absolute counts, summing in floating point as Prometheus does.
 fn running_sums(deltas: &[i64]) -> Vec<f64> {
     let sums = deltas.iter().scan(0.0, |count, delta| {
         *count += *delta as f64;

@@ -1,16 +1,16 @@
-//! Mean and spread of the observations in a histogram.
+//! The mean and variance of the observations in a histogram.
 
 use super::count::Compensated;
 use super::{Bucket, FloatHistogram};
 
 impl FloatHistogram {
-    /// The mean of all observations. NaN without any.
+    /// Returns the mean of all observations, or NaN if there are none.
     pub fn average(&self) -> f64 {
         self.sum / self.count
     }
 
-    /// The population variance, from one value for each bucket: the geometric mean of its bounds, their arithmetic mean in a
-    /// custom bucket, 0 in the zero bucket. As Prometheus' `histogram_stdvar`.
+    /// Returns the population variance, like Prometheus' `histogram_stdvar`. Each bucket is represented by one value:
+    /// the geometric mean of its bounds, their arithmetic mean for a custom bucket, or 0 for the zero bucket.
     pub fn variance(&self) -> f64 {
         let mean = self.average();
         let squares = self.disjoint_buckets().filter(|bucket| bucket.count != 0.0).map(|bucket| {
@@ -21,7 +21,7 @@ impl FloatHistogram {
         (sum.value + sum.lost) / self.count
     }
 
-    /// The root of [`Self::variance`].
+    /// Returns the square root of [`Self::variance`].
     pub fn standard_deviation(&self) -> f64 {
         self.variance().sqrt()
     }
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn spread_is_that_of_upstreams_scripts() {
-        // Observations 1, 2, 3, 4.
+        // The observations are 1, 2, 3 and 4.
         let histogram = exponential(2, &[(0, &[1.0]), (3, &[1.0]), (2, &[1.0, 1.0])]).with_sum(10.0);
         near(histogram.standard_deviation(), 1.0787993180043811);
         near(histogram.variance(), 1.163807968526718);
@@ -58,7 +58,7 @@ mod tests {
 
     #[test]
     fn the_zero_bucket_is_at_zero_and_negative_buckets_below() {
-        // One observation each at 0, and at the middle of (1,4] and [-4,-1), which is 2 and -2.
+        // There is one observation at 0, and one at the geometric mean of each of (1,4] and [-4,-1), which is 2 and -2.
         let histogram = exponential(-1, &[(1, &[1.0])]).with_negative(&[(1, &[1.0])]).with_zero(0.1, 1.0);
         near(histogram.variance(), 8.0 / 3.0);
     }

@@ -1,8 +1,8 @@
-//! A histogram as it is stored: its layout apart from its numbers, because from sample to sample of a series the layout
-//! mostly stays and few numbers change. Bytes: [`super::wire`].
+//! The stored form of a histogram. The layout is separate from the counts, because between samples of a series the
+//! layout rarely changes and few counts do. [`super::wire`] defines the byte encoding.
 //!
-//! Invariant: of a valid histogram, and one that fits [`HISTOGRAM_BYTES_MAX`]. Histograms with equal bits are equal in
-//! this form, and come out of it with the same bits.
+//! Invariants: a packed histogram is valid and fits in [`HISTOGRAM_BYTES_MAX`]. Bitwise equal histograms have equal
+//! packed forms, and unpacking restores the same bits.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use crate::binary::{varint_len, zigzag};
 const VARINT_BYTES_MAX: usize = 10;
 pub(super) const FLOAT_BYTES: usize = 8;
 
-/// Largest wire form of one histogram: some 4,000 buckets with float counts.
+/// The maximum encoded size of one histogram, which allows about 4,000 buckets with float counts.
 pub const HISTOGRAM_BYTES_MAX: usize = 32 << 10;
-/// Whole numbers up to here are exact in a float.
+/// The limit up to which a float represents every integer exactly.
 const WHOLE_MAX: i64 = 1 << 53;
 
-/// Everything but the counts and the sum.
+/// All fields of a histogram except the counts, the sum and the hint.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
     pub counts: CountKind,
@@ -28,27 +28,28 @@ pub struct Layout {
     pub custom_bound_bits: Vec<u64>,
 }
 
-/// What the numbers of a histogram are.
+/// The representation of a packed histogram's counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CountKind {
-    /// Integers; a bucket is the difference to the one before it, the first of a side to 0.
+    /// Integers. Each bucket is the difference from the previous one, and the first bucket of each side is absolute.
     #[default]
     Whole,
-    /// Bits of floats.
+    /// The bit patterns of floats.
     Float,
 }
 
-/// One histogram: layout and numbers.
+/// A histogram stored as a layout and its counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PackedHistogram {
     pub hint: CounterResetHint,
     pub layout: Arc<Layout>,
     pub sum_bits: u64,
-    /// The count, the zero count, the positive and the negative buckets; what they are, the layout says.
+    /// The total count, the zero count, the positive buckets and the negative buckets, in the representation that the
+    /// layout specifies.
     pub numbers: Vec<u64>,
 }
 
-/// Why a histogram cannot be stored.
+/// The reason why a histogram cannot be stored.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum PackError {
     #[error(transparent)]
@@ -69,12 +70,13 @@ impl Layout {
         }
     }
 
-    /// How many numbers a histogram of this layout has.
+    /// Returns the length of `numbers` for a histogram with this layout.
     pub fn number_count(&self) -> u64 {
         FIRST_BUCKET as u64 + buckets_of(&self.positive_spans) + buckets_of(&self.negative_spans)
     }
 
-    /// Whether counts of both have the same meaning: buckets may be missing, but none has other bounds.
+    /// Returns whether both layouts have the same bucket bounds, so that their counts are comparable. They may differ
+    /// in which buckets are present.
     fn has_bounds_of(&self, other: &Self) -> bool {
         self.schema == other.schema
             && self.zero_threshold_bits == other.zero_threshold_bits
@@ -82,7 +84,7 @@ impl Layout {
     }
 }
 
-/// Place of the first positive bucket among the numbers.
+/// The index of the first positive bucket in `numbers`.
 const FIRST_BUCKET: usize = 2;
 
 fn buckets_of(spans: &[Span]) -> u64 {
@@ -109,7 +111,7 @@ impl TryFrom<&FloatHistogram> for PackedHistogram {
     }
 }
 
-/// Most bytes that it takes as a whole, reckoned without writing it.
+/// Returns an upper bound on the size of the histogram's full encoding, without encoding it.
 pub(super) fn encoded_len_max(histogram: &PackedHistogram) -> usize {
     let Layout { positive_spans, negative_spans, custom_bound_bits, .. } = &*histogram.layout;
     let spans = positive_spans.len() + negative_spans.len();
@@ -117,7 +119,7 @@ pub(super) fn encoded_len_max(histogram: &PackedHistogram) -> usize {
         CountKind::Whole => histogram.numbers.iter().map(|number| varint_len(zigzag(*number as i64))).sum(),
         CountKind::Float => histogram.numbers.len() * FLOAT_BYTES,
     };
-    // Flags, schema, zero threshold, three lengths and the sum.
+    // The fixed part consists of the flags, the schema, the zero threshold, three lengths and the sum.
     let fixed = 1 + 4 * VARINT_BYTES_MAX + 2 * FLOAT_BYTES;
     fixed + spans * VARINT_BYTES_MAX + custom_bound_bits.len() * FLOAT_BYTES + numbers
 }
@@ -127,7 +129,7 @@ fn counts_of(histogram: &FloatHistogram) -> impl Iterator<Item = f64> {
     [histogram.count, histogram.zero_count].into_iter().chain(buckets.copied())
 }
 
-/// The numbers as integers, if all of them are.
+/// Returns the counts as integers with delta-encoded buckets, or `None` if any count is not an integer.
 fn whole_numbers(histogram: &FloatHistogram) -> Option<Vec<u64>> {
     let mut numbers = counts_of(histogram).map(whole).collect::<Option<Vec<u64>>>()?;
     let (positive, negative) = numbers[FIRST_BUCKET..].split_at_mut(histogram.positive_buckets.len());
@@ -143,13 +145,13 @@ fn whole_numbers(histogram: &FloatHistogram) -> Option<Vec<u64>> {
 
 fn whole(count: f64) -> Option<u64> {
     let rounded = count as i64;
-    // Compared by bits, because -0 is not 0.
+    // Compare the bits, because -0 must not become 0.
     let exact = (rounded as f64).to_bits() == count.to_bits() && (0..=WHOLE_MAX).contains(&rounded);
     exact.then_some(rounded as u64)
 }
 
 impl PackedHistogram {
-    /// The histogram that was packed.
+    /// Unpacks the histogram.
     pub fn to_float(&self) -> FloatHistogram {
         let layout = &*self.layout;
         let mut counts = self.counts();
@@ -170,7 +172,7 @@ impl PackedHistogram {
         }
     }
 
-    /// Count, sum, schema and hint of it, without buckets.
+    /// Returns a histogram with only the count, sum, schema and hint, and no buckets.
     pub fn totals(&self) -> FloatHistogram {
         FloatHistogram {
             counter_reset_hint: self.hint,
@@ -181,7 +183,8 @@ impl PackedHistogram {
         }
     }
 
-    /// One of the same buckets before anything was observed, which is a reset by definition.
+    /// Returns an empty histogram with the same bucket bounds. It represents the state before any observation, so it is
+    /// marked as a counter reset.
     pub fn emptied(&self) -> Self {
         let layout = Layout {
             counts: CountKind::Whole,
@@ -194,7 +197,7 @@ impl PackedHistogram {
         Self { hint, layout: Arc::new(layout), sum_bits, numbers }
     }
 
-    /// The numbers as counts: absolute, and floats.
+    /// Returns the counts as absolute floats.
     fn counts(&self) -> impl Iterator<Item = f64> {
         let whole = self.layout.counts == CountKind::Whole;
         let first_negative = FIRST_BUCKET + buckets_of(&self.layout.positive_spans) as usize;
@@ -209,13 +212,14 @@ impl PackedHistogram {
         })
     }
 
-    /// Whether both have the same data; the hint is none.
+    /// Returns whether both histograms have the same data, ignoring the hint.
     pub fn has_data_of(&self, other: &Self) -> bool {
         self.sum_bits == other.sum_bits && self.numbers == other.numbers && self.layout == other.layout
     }
 
-    /// The hint that a reader gets, if this sample of a series follows `before` in one chunk. Where there might have
-    /// been a reset it is unknown, as it is in Prometheus: what lies between the two may be gone or come later.
+    /// Returns the hint that readers see if this sample follows `before` in the same chunk. As in Prometheus, a
+    /// possible reset is reported as unknown, because samples between the two may have been deleted or may arrive
+    /// later.
     pub fn hint_after(&self, before: &Self) -> CounterResetHint {
         if self.hint == CounterResetHint::Gauge {
             return CounterResetHint::Gauge;
@@ -227,7 +231,7 @@ impl PackedHistogram {
         if continues { CounterResetHint::NotCounterReset } else { CounterResetHint::Unknown }
     }
 
-    /// The hint that a reader gets of the first sample in a chunk.
+    /// Returns the hint that readers see for the first sample in a chunk.
     pub fn hint_alone(&self) -> CounterResetHint {
         if self.hint == CounterResetHint::Gauge { CounterResetHint::Gauge } else { CounterResetHint::Unknown }
     }

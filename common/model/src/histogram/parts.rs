@@ -1,6 +1,6 @@
-//! The parts of a histogram that change when another one is added to it: zero bucket and buckets.
+//! Adds the zero bucket and the regular buckets of histograms with different layouts.
 //!
-//! Leaves the totals and the hint to [`super::add`].
+//! The totals and the hint are handled by [`super::add`].
 
 use super::bounds;
 use super::count::{Compensated, Count};
@@ -10,7 +10,7 @@ use super::spans::{cells, packed};
 use super::zero_bucket::absorbed;
 use super::{CUSTOM_BUCKETS_SCHEMA, FloatHistogram, Side, Span};
 
-/// Zero bucket and buckets of a sum under work.
+/// The zero bucket and the regular buckets of a sum in progress.
 pub(super) struct Parts<C> {
     pub(super) schema: i32,
     pub(super) zero_threshold: f64,
@@ -26,7 +26,7 @@ pub(super) struct Buckets<C> {
     pub(super) counts: Vec<C>,
 }
 
-/// What is added: a histogram, times 1 or -1.
+/// An operand of an addition: a histogram and a sign of 1 or -1.
 #[derive(Clone, Copy)]
 pub(super) struct Term<'a> {
     pub(super) histogram: &'a FloatHistogram,
@@ -45,7 +45,7 @@ impl<'a> Term<'a> {
 }
 
 impl<C: Count> Parts<C> {
-    /// Adds what is of the same kind, exponential or custom. Returns whether the custom bounds had to be reconciled.
+    /// Adds a term of the same kind (exponential or custom). Returns whether the custom bounds had to be reconciled.
     pub(super) fn add(&mut self, term: Term<'_>) -> bool {
         if self.schema == CUSTOM_BUCKETS_SCHEMA {
             return self.add_custom(term);
@@ -56,7 +56,7 @@ impl<C: Count> Parts<C> {
         let (schema, threshold) = (self.schema, self.zero_threshold);
         for (buckets, side) in [(&mut self.positive, Side::Positive), (&mut self.negative, Side::Negative)] {
             let term = coarsened(term.cells(side), steps);
-            // Those are in the zero bucket already.
+            // Skip the buckets that are already included in the zero bucket.
             buckets.merge(term.skip_while(|(index, _)| bounds::exponential(*index, schema) <= threshold));
         }
         false
@@ -78,7 +78,8 @@ impl<C: Count> Parts<C> {
         true
     }
 
-    /// Goes down to the coarser schema of the two. Returns how many steps the other one has to go.
+    /// Reduces `self` to the coarser of the two schemas. Returns the number of steps by which the other histogram must
+    /// be reduced.
     fn reach_common_schema(&mut self, other: i32) -> u32 {
         let steps = self.schema.abs_diff(other);
         if other >= self.schema {
@@ -90,11 +91,11 @@ impl<C: Count> Parts<C> {
         0
     }
 
-    /// Widens the zero bucket until it holds both and cuts no filled bucket of either in two. Returns the zero count that
-    /// the other one has with it.
+    /// Widens the zero bucket until it covers both zero buckets and splits no non-empty bucket of either histogram.
+    /// Returns the term's zero count at the new threshold.
     fn reconcile_zero_buckets(&mut self, term: Term<'_>) -> C {
         let (mut zero, mut threshold) = (term.zero(), term.histogram.zero_threshold);
-        // Not `!=`, which would never end with a NaN.
+        // A loop on `!=` would never terminate with a NaN threshold.
         loop {
             if self.zero_threshold > threshold {
                 let sides = [term.cells(Side::Positive), term.cells(Side::Negative)];
@@ -112,7 +113,7 @@ impl<C: Count> Parts<C> {
         let (zero, threshold) = absorbed(self.schema, self.zero, sides, threshold);
         (self.zero, self.zero_threshold) = (zero, threshold);
         for buckets in [&mut self.positive, &mut self.negative] {
-            // Buckets that count nothing go too, as in Prometheus; what is cut in two is one of them.
+            // Empty buckets are removed too, as in Prometheus. A bucket that the threshold splits is always empty.
             let outside =
                 |&(index, count): &(i32, C)| bounds::inner(index, self.schema) >= threshold && !count.is_empty();
             (buckets.spans, buckets.counts) = packed(buckets.cells().filter(outside));
@@ -125,7 +126,8 @@ impl<C: Count> Buckets<C> {
         cells(&self.spans, &self.counts)
     }
 
-    /// Adds buckets that come by ascending index. A bucket that only one has stays as it is, empty or not.
+    /// Adds buckets given in ascending index order. A bucket that only one operand has is kept unchanged, even if it is
+    /// empty.
     fn merge(&mut self, other: impl Iterator<Item = (i32, C)>) {
         let mut mine = self.cells().peekable();
         let mut other = other.peekable();
@@ -143,7 +145,7 @@ impl<C: Count> Buckets<C> {
 }
 
 impl Parts<f64> {
-    /// Takes the parts out of a histogram, to be put back.
+    /// Moves the parts out of a histogram. `put_back` restores them.
     pub(super) fn take(histogram: &mut FloatHistogram) -> Self {
         Self {
             schema: histogram.schema,
@@ -172,7 +174,7 @@ impl Parts<f64> {
 }
 
 impl Parts<Compensated> {
-    /// A sum and its rounding errors, which have the same layout.
+    /// Combines a sum with its compensation term, which must have the same layout.
     pub(super) fn join(sum: Parts<f64>, lost: Parts<f64>) -> Self {
         Self {
             schema: sum.schema,

@@ -3,20 +3,20 @@
 use super::disjoint::Spread;
 use super::{Bucket, FloatHistogram};
 
-/// A quantile, and what NaN observations did to it.
+/// A quantile, and the effect of NaN observations on it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Quantile {
     pub value: f64,
-    /// For the info that the caller emits.
+    /// The effect of NaN observations, which the caller reports as an info annotation.
     pub nan_effect: Option<NanEffect>,
 }
 
-/// What observations of NaN, which are in no bucket, did to a quantile.
+/// The effect that NaN observations, which are in no bucket, had on a quantile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NanEffect {
-    /// The quantile is among them, and so NaN.
+    /// The quantile falls among the NaN observations, so it is NaN.
     ResultIsNan,
-    /// They count as above everything else, which makes the quantile higher than without them.
+    /// The NaN observations rank above all others, so the quantile is higher than it would be without them.
     SkewedHigher,
 }
 
@@ -27,9 +27,10 @@ impl From<f64> for Quantile {
 }
 
 impl FloatHistogram {
-    /// The `q`-quantile: -Inf below 0, +Inf above 1, NaN for NaN or without observations. Within a bucket observations are
-    /// spread evenly, in exponential buckets over the logarithms; a zero bucket ends at zero if there are buckets on one
-    /// side only. As Prometheus' `HistogramQuantile`.
+    /// Returns the `q`-quantile, like Prometheus' `HistogramQuantile`. The result is -Inf if `q` is below 0, +Inf if it
+    /// is above 1, and NaN if it is NaN or there are no observations. Observations are assumed to be uniformly
+    /// distributed within a bucket, on a logarithmic scale in exponential buckets. The zero bucket is clipped at zero
+    /// if only one side has buckets.
     pub fn quantile(&self, q: f64) -> Quantile {
         if q < 0.0 {
             return f64::NEG_INFINITY.into();
@@ -40,7 +41,8 @@ impl FloatHistogram {
         if self.count == 0.0 || q.is_nan() {
             return f64::NAN.into();
         }
-        // From the nearer end, which loses less to rounding. NaN observations are at the upper one, so not from there.
+        // Search from the nearer end to reduce rounding errors. NaN observations rank at the upper end, so always
+        // search from below if there may be any.
         let has_nan = self.sum.is_nan();
         let from_below = has_nan || q < 0.5;
         let rank = (if from_below { q } else { 1.0 - q }) * self.count;
@@ -55,12 +57,13 @@ impl FloatHistogram {
             if has_nan {
                 return Quantile { value: f64::NAN, nan_effect: Some(NanEffect::ResultIsNan) };
             }
-            // Counts and buckets disagree.
+            // The total count is inconsistent with the buckets.
             return bucket.upper.into();
         }
         let rank_in_bucket = if from_below { rank - (count - bucket.count) } else { count - rank };
         if has_nan {
-            // Counts more than the buckets do, unless the sum is NaN because of both infinities.
+            // The total count exceeds that of the buckets, unless the sum is NaN only because both infinities were
+            // observed.
             let total = count + buckets.map(|bucket| bucket.count).sum::<f64>();
             let nan_effect = (total < self.count).then_some(NanEffect::SkewedHigher);
             return Quantile { value: self.within(bucket, rank_in_bucket), nan_effect };
@@ -68,8 +71,8 @@ impl FloatHistogram {
         self.within(bucket, rank_in_bucket).into()
     }
 
-    /// The bucket with bounds that can be interpolated. `Err` is the quantile, if there is none: in the outermost custom
-    /// buckets nothing is known but their inner bound.
+    /// Returns the bucket with bounds that allow interpolation. If interpolation is impossible, returns the quantile
+    /// itself as `Err`: only the inner bound of an outermost custom bucket is known.
     fn bounded(&self, bucket: Bucket) -> Result<Bucket, f64> {
         if !self.uses_custom_buckets() {
             let is_around_zero = bucket.lower < 0.0 && bucket.upper > 0.0;
@@ -81,7 +84,7 @@ impl FloatHistogram {
         if bucket.upper == f64::INFINITY { Err(bucket.lower) } else { Ok(bucket) }
     }
 
-    /// The value that has `rank` of the bucket's observations at or below it.
+    /// Returns the interpolated value that has `rank` of the bucket's observations at or below it.
     fn within(&self, bucket: Bucket, rank: f64) -> f64 {
         let fraction = rank / bucket.count;
         if self.spread_over(&bucket) == Spread::Linear {
@@ -101,7 +104,8 @@ impl FloatHistogram {
     }
 }
 
-/// The bucket in which the count gets to `rank`, and the count with that bucket; else the last one. Empty ones are passed.
+/// Returns the first non-empty bucket at which the cumulative count reaches `rank`, or else the last bucket, together
+/// with the cumulative count that includes it.
 fn reach(rank: f64, buckets: impl Iterator<Item = Bucket>) -> (Bucket, f64) {
     let mut last = Bucket { lower: 0.0, upper: 0.0, lower_inclusive: false, upper_inclusive: false, count: 0.0 };
     let mut count = 0.0;

@@ -1,4 +1,4 @@
-//! Whether a counter was reset between two histograms of one series.
+//! Detects counter resets between two histograms of one series.
 
 use super::custom_bounds::{intersection, mapped};
 use super::resolution::coarsened;
@@ -7,11 +7,16 @@ use super::zero_bucket::absorbed;
 use super::{CounterResetHint, FloatHistogram, Side, bounds};
 
 impl FloatHistogram {
-    /// Whether there was a reset since `previous`. The hint decides if it knows; gauges are treated as counters. Otherwise it
-    /// is a reset when a count of observations, or of a bucket, went down (the sum may), and when something changed that
-    /// changes with a reset only: to custom buckets or back, to a finer schema, to a narrower zero bucket or to one that
-    /// ends within a bucket that counted something. Custom bounds that differ are compared at those that both have. As
-    /// Prometheus' `FloatHistogram.DetectReset`.
+    /// Returns whether there was a counter reset since `previous`, like Prometheus' `FloatHistogram.DetectReset`. A
+    /// hint that indicates a reset or its absence is decisive, and gauges are treated as counters. Otherwise, each of
+    /// these is a reset:
+    ///
+    /// - The total count or a bucket count decreased. The sum may decrease without a reset.
+    /// - The buckets changed from exponential to custom or the reverse.
+    /// - The schema became finer.
+    /// - The zero bucket became narrower, or its threshold is inside a bucket that was not empty.
+    ///
+    /// If the custom bounds differ, the histograms are compared at the bounds that they share.
     pub fn detect_reset(&self, previous: &Self) -> bool {
         match self.counter_reset_hint {
             CounterResetHint::CounterReset => true,
@@ -36,7 +41,8 @@ impl FloatHistogram {
             || [Side::Positive, Side::Negative].into_iter().any(|side| self.has_less_on(side, previous))
     }
 
-    /// The zero count with a zero threshold that is not smaller, and the threshold that this takes.
+    /// Returns the zero count for a zero threshold that is at least the current one, and the threshold that had to be
+    /// used.
     fn zero_count_under(&self, threshold: f64) -> (f64, f64) {
         if threshold == self.zero_threshold {
             return (self.zero_count, threshold);
@@ -50,7 +56,7 @@ impl FloatHistogram {
         cells(spans, counts)
     }
 
-    /// Compares bucket by bucket what both have outside of the zero bucket.
+    /// Returns whether any bucket of one side, outside the zero bucket, has a lower count than in `previous`.
     fn has_less_on(&self, side: Side, previous: &Self) -> bool {
         let is_zero = |(index, _): &(i32, f64)| {
             !self.uses_custom_buckets() && bounds::exponential(*index, self.schema) <= self.zero_threshold

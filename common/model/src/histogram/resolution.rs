@@ -1,4 +1,4 @@
-//! Fewer, wider exponential buckets: each step down in schema joins two neighbours.
+//! Reduces the resolution of exponential buckets. Each step down in schema merges pairs of adjacent buckets.
 
 use std::iter;
 
@@ -6,10 +6,10 @@ use super::count::Count;
 use super::spans::{cells, packed};
 use super::{CUSTOM_BUCKETS_SCHEMA, CounterResetHint, FloatHistogram, Span, bounds};
 
-/// The finest schema that formats may use one day.
+/// The finest schema that the formats reserve for future use.
 const SCHEMA_RESERVED_MAX: i32 = 52;
 
-/// Why the resolution cannot be changed.
+/// The reason why the resolution cannot be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResolutionError {
     #[error("custom buckets have no resolution to reduce")]
@@ -19,8 +19,8 @@ pub enum ResolutionError {
 }
 
 impl FloatHistogram {
-    /// Joins buckets until the histogram has the coarser schema `target`. The same schema is an error, as in Prometheus'
-    /// `ReduceResolution`.
+    /// Merges buckets until the histogram has the coarser schema `target`. Passing the current schema is an error, as
+    /// in Prometheus' `ReduceResolution`.
     pub fn reduce_resolution(&mut self, target: i32) -> Result<(), ResolutionError> {
         let steps = steps(self.schema, target)?;
         coarsen(&mut self.positive_spans, &mut self.positive_buckets, steps);
@@ -29,15 +29,16 @@ impl FloatHistogram {
         Ok(())
     }
 
-    /// Reduces schemas 9 to 52, which formats reserve and nothing here keeps, to 8. For decoders, before they validate.
+    /// Reduces the reserved schemas 9 to 52, which Pharos does not store, to schema 8. Decoders call this before
+    /// validation.
     pub fn reduce_reserved_resolution(&mut self) {
         if (bounds::SCHEMA_MAX + 1..=SCHEMA_RESERVED_MAX).contains(&self.schema) {
             self.reduce_resolution(bounds::SCHEMA_MAX).expect("the schema is exponential, and finer");
         }
     }
 
-    /// A copy with the schema `target`, which may be the same. As Prometheus' `CopyToSchema`, which forgets the counter
-    /// reset hint unless the schema stays.
+    /// Returns a copy with the schema `target`, which may be the current one. Like Prometheus' `CopyToSchema`, it
+    /// resets the counter reset hint to unknown if the schema changes.
     pub fn copy_to_schema(&self, target: i32) -> Result<Self, ResolutionError> {
         let mut copy = self.clone();
         if target != self.schema {
@@ -48,7 +49,7 @@ impl FloatHistogram {
     }
 }
 
-/// How many times two neighbours are joined on the way from one schema to a coarser one.
+/// Returns the number of steps from one schema to a coarser one.
 pub(super) fn steps(from: i32, to: i32) -> Result<u32, ResolutionError> {
     if from == CUSTOM_BUCKETS_SCHEMA || to == CUSTOM_BUCKETS_SCHEMA {
         return Err(ResolutionError::CustomBuckets);
@@ -63,7 +64,7 @@ pub(super) fn coarsen<C: Count>(spans: &mut Vec<Span>, counts: &mut Vec<C>, step
     (*spans, *counts) = packed(coarsened(cells(spans, counts), steps));
 }
 
-/// The buckets of a schema that is coarser by `steps`. Zero steps change nothing.
+/// Merges the buckets into those of a schema that is `steps` coarser. Zero steps change nothing.
 pub(super) fn coarsened<C: Count>(cells: impl Iterator<Item = (i32, C)>, steps: u32) -> impl Iterator<Item = (i32, C)> {
     let mut cells = cells.map(move |(index, count)| (coarser_index(index, steps), count)).peekable();
     iter::from_fn(move || {
@@ -75,7 +76,8 @@ pub(super) fn coarsened<C: Count>(cells: impl Iterator<Item = (i32, C)>, steps: 
     })
 }
 
-/// Bucket 0 ends at 1 in all schemas, so it is the upper bound of a bucket that is divided, not its number.
+/// Returns a bucket's index in a coarser schema. Bucket 0 ends at 1 in every schema, so the index cannot simply be
+/// shifted: the division must round up to cover the bucket's upper bound.
 fn coarser_index(index: i32, steps: u32) -> i32 {
     (index.saturating_sub(1) >> steps.min(31)) + 1
 }

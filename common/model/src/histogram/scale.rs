@@ -1,10 +1,10 @@
-//! Histograms times and divided by a number.
+//! Multiplication and division of histograms by a scalar.
 
 use super::{CounterResetHint, FloatHistogram};
 
 impl FloatHistogram {
-    /// Multiplies all counts and the sum. A negative factor makes it a gauge. Not compacted. As Prometheus'
-    /// `FloatHistogram.Mul`.
+    /// Multiplies all counts and the sum, like Prometheus' `FloatHistogram.Mul`. A negative factor makes the histogram
+    /// a gauge. The result is not compacted.
     pub fn mul(&mut self, factor: f64) {
         self.for_each_value(|value| *value *= factor);
         if factor < 0.0 {
@@ -12,8 +12,9 @@ impl FloatHistogram {
         }
     }
 
-    /// Divides all counts and the sum. A negative divisor makes it a gauge; zero leaves totals and zero count that are
-    /// infinite or NaN, and no buckets. Not compacted. As Prometheus' `FloatHistogram.Div`.
+    /// Divides all counts and the sum, like Prometheus' `FloatHistogram.Div`. A negative divisor makes the histogram a
+    /// gauge. Division by zero removes all buckets and makes the totals and the zero count infinite or NaN. The result
+    /// is not compacted.
     pub fn div(&mut self, divisor: f64) {
         if divisor == 0.0 {
             self.positive_spans.clear();
@@ -32,7 +33,7 @@ impl FloatHistogram {
         self.positive_buckets.iter_mut().chain(&mut self.negative_buckets).for_each(change);
     }
 
-    /// Whether a total, a count or a custom bound is infinite. As Prometheus' `FloatHistogram.HasOverflow`.
+    /// Returns whether any total, count or custom bound is infinite, like Prometheus' `FloatHistogram.HasOverflow`.
     pub fn has_overflow(&self) -> bool {
         self.any_value(f64::is_infinite)
     }

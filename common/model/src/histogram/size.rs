@@ -1,24 +1,25 @@
-//! What a histogram weighs against the limit of samples in a query.
+//! The size that a histogram counts for against a query's sample limit.
 
 use super::{FloatHistogram, Span};
 
-/// What Prometheus' struct takes without its spans and buckets.
+/// The size of Prometheus' histogram struct without its spans and buckets.
 const FIXED_BYTES: usize = 168;
-/// A float sample: timestamp and value.
+/// The size of a float sample, which is a timestamp and a value.
 const FLOAT_SAMPLE_BYTES: usize = 16;
 const TIMESTAMP_BYTES: usize = 8;
 
 impl FloatHistogram {
-    /// Bytes that Prometheus counts for a histogram (`FloatHistogram.Size`). The memory that it takes here is near that, not
-    /// equal; limits have to mean the same in both.
+    /// Returns the size in bytes as Prometheus computes it (`FloatHistogram.Size`). The actual memory use in Pharos
+    /// differs slightly, but limits must have the same meaning in both.
     pub fn size_bytes(&self) -> usize {
         let spans = self.positive_spans.len() + self.negative_spans.len();
         let values = self.positive_buckets.len() + self.negative_buckets.len() + self.custom_values.len();
         FIXED_BYTES + spans * size_of::<Span>() + values * size_of::<f64>()
     }
 
-    /// How many float samples a histogram counts as, with its timestamp, against the most samples of a query (`HPoint.size`).
-    /// In an instant vector Prometheus counts [`Self::size_bytes`] divided by 16 and one more (`Vector.TotalSamples`).
+    /// Returns the number of float samples that the histogram and its timestamp count as against a query's sample limit
+    /// (`HPoint.size`). In an instant vector, Prometheus instead counts [`Self::size_bytes`] divided by 16, plus one
+    /// (`Vector.TotalSamples`).
     pub fn size_in_samples(&self) -> usize {
         (self.size_bytes() + TIMESTAMP_BYTES) / FLOAT_SAMPLE_BYTES
     }

@@ -1,8 +1,8 @@
-//! Spans and the buckets that they stand for: from a span to the index of each bucket, and back.
+//! Converts between spans and the indexes of the buckets that they describe.
 
 use super::Span;
 
-/// The index of each present bucket.
+/// Returns the index of each present bucket.
 pub(super) fn indices(spans: &[Span]) -> impl Iterator<Item = i32> + Clone {
     let mut next = 0i32;
     spans.iter().flat_map(move |span| {
@@ -12,7 +12,7 @@ pub(super) fn indices(spans: &[Span]) -> impl Iterator<Item = i32> + Clone {
     })
 }
 
-/// Each present bucket, its index and what it counts, by ascending index.
+/// Returns the index and count of each present bucket, in ascending index order.
 pub(super) fn cells<'a, C: Copy>(
     spans: &'a [Span],
     counts: &'a [C],
@@ -20,7 +20,7 @@ pub(super) fn cells<'a, C: Copy>(
     indices(spans).zip(counts.iter().copied())
 }
 
-/// Spans and counts of buckets that come by ascending index. Neighbours share a span.
+/// Builds spans and counts from buckets in ascending index order. Adjacent buckets share a span.
 pub(super) fn packed<C>(cells: impl Iterator<Item = (i32, C)>) -> (Vec<Span>, Vec<C>) {
     let (mut spans, mut counts) = (Vec::<Span>::new(), Vec::with_capacity(cells.size_hint().0));
     let mut end = 0i32;
@@ -35,13 +35,13 @@ pub(super) fn packed<C>(cells: impl Iterator<Item = (i32, C)>) -> (Vec<Span>, Ve
     (spans, counts)
 }
 
-/// Whether two lists of spans are the same once spans without buckets are left out. Neighbouring spans are not joined: of
-/// two layouts that differ in that way only, Prometheus says that they differ.
+/// Returns whether two lists of spans are equal, ignoring empty spans. Adjacent spans are not merged, because
+/// Prometheus treats two layouts that differ only in that way as different.
 pub(super) fn spans_match(a: &[Span], b: &[Span]) -> bool {
     filled(a).eq(filled(b))
 }
 
-/// The spans that have buckets; the offsets of those without go to the next one.
+/// Returns the non-empty spans. The offset of an empty span is added to the next one.
 fn filled(spans: &[Span]) -> impl Iterator<Item = Span> {
     let mut offset = 0i32;
     spans.iter().filter_map(move |span| {

@@ -119,7 +119,7 @@ fn a_few_empty_buckets_may_stay() {
     };
     let text = histogram.to_string();
     histogram.compact_keeping(2);
-    // Buckets -1, 1, 6, 9 and 13: one, four, two and three empty ones between them.
+    // The buckets are -1, 1, 6, 9 and 13, with gaps of one, four, two and three empty buckets.
     assert_eq!(histogram.positive_spans, [span(-1, 3), span(4, 4), span(3, 1)]);
     assert_eq!(histogram.positive_buckets, [1.0, 0.0, 2.0, 3.0, 0.0, 0.0, 4.0, 5.0]);
     assert_eq!(histogram.to_string(), text);

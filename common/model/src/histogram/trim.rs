@@ -4,14 +4,14 @@ use super::disjoint::Spread;
 use super::{Bucket, FloatHistogram, Side};
 
 impl FloatHistogram {
-    /// Removes the observations above `limit` (`</`). Buckets that it cuts are interpolated as for a quantile. If anything
-    /// went, count and sum are estimated anew from the buckets, and the result is compact; otherwise nothing changes. As
-    /// Prometheus' `FloatHistogram.TrimBuckets`.
+    /// Removes the observations above `limit` (`</`), like Prometheus' `FloatHistogram.TrimBuckets`. A bucket that
+    /// contains the limit is interpolated as for quantiles. If anything is removed, the count and sum are re-estimated
+    /// from the buckets and the result is compacted. Otherwise the histogram is unchanged.
     pub fn trim_upper(&mut self, limit: f64) {
         self.trim(TrimSide::Below(limit));
     }
 
-    /// Removes the observations below `limit` (`>/`), otherwise as [`Self::trim_upper`].
+    /// Removes the observations below `limit` (`>/`). In all other respects it behaves like [`Self::trim_upper`].
     pub fn trim_lower(&mut self, limit: f64) {
         self.trim(TrimSide::Above(limit));
     }
@@ -31,7 +31,7 @@ impl FloatHistogram {
         }
     }
 
-    /// Returns whether the side counted anything.
+    /// Trims the buckets of one side. Returns whether the side had any observations.
     fn trim_side(&mut self, side: Side, kept: TrimSide, estimate: &mut Estimate) -> bool {
         let spread = if self.uses_custom_buckets() { Spread::Linear } else { Spread::Logarithmic };
         let buckets: Vec<Bucket> = self.side(side).collect();
@@ -48,7 +48,7 @@ impl FloatHistogram {
     }
 }
 
-/// Totals from what is kept.
+/// The estimated totals of the remaining observations.
 #[derive(Default)]
 struct Estimate {
     count: f64,
@@ -57,7 +57,7 @@ struct Estimate {
 }
 
 impl Estimate {
-    /// Takes over what is kept of one bucket.
+    /// Replaces a bucket's count with the part that is kept, and adds that part to the totals.
     fn add(&mut self, count: &mut f64, kept: impl FnOnce(f64) -> Part) {
         let part = kept(*count);
         self.is_changed |= part.count != *count;
@@ -67,7 +67,7 @@ impl Estimate {
     }
 }
 
-/// What is kept of one bucket: a count, and the value that its observations are taken to have.
+/// The part of a bucket that is kept: its count, and the value that its observations are assumed to have.
 #[derive(Clone, Copy)]
 struct Part {
     count: f64,
@@ -116,8 +116,8 @@ impl TrimSide {
         }
     }
 
-    /// Of a bucket from `-Inf` to `upper` with the limit in it. If it reaches above zero, its observations are taken to be
-    /// above zero; otherwise nothing is known but that they are below `upper`.
+    /// Returns the kept part of a bucket from `-Inf` to `upper` that contains the limit. If `upper` is positive, the
+    /// observations are assumed to be positive. Otherwise they are only known to be below `upper`.
     fn of_lowest(self, upper: f64, count: f64) -> Part {
         let is_above_zero = upper > 0.0 && upper.is_finite();
         match self {
@@ -132,7 +132,8 @@ impl TrimSide {
         }
     }
 
-    /// Of a bucket up to `+Inf` with the limit in it: all may be above.
+    /// Returns the kept part of a bucket up to `+Inf` that contains the limit. All its observations are assumed to be
+    /// above the limit.
     fn of_highest(self, count: f64) -> Part {
         match self {
             Self::Below(_) => Part::NOTHING,
@@ -157,7 +158,7 @@ impl TrimSide {
     }
 }
 
-/// Where the observations of a bucket lie.
+/// The sign and the assumed distribution of a bucket's observations.
 #[derive(Clone, Copy)]
 struct Observations {
     side: Side,
@@ -165,8 +166,8 @@ struct Observations {
 }
 
 impl Observations {
-    /// The value that observations from `lower` to `upper` are taken to have. Towards infinity it is the other end; from
-    /// `-Inf` to above zero it is the middle of what is above zero.
+    /// Returns the representative value of observations between `lower` and `upper`. If one bound is infinite, this is
+    /// the other bound, except that a range from `-Inf` to a positive bound uses the midpoint of its positive part.
     fn middle(self, lower: f64, upper: f64) -> f64 {
         match (lower.is_infinite(), upper.is_infinite()) {
             (true, true) => 0.0,

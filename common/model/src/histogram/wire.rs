@@ -1,8 +1,9 @@
-//! Bytes of a histogram, for logs, chunks and data files: whole, or as what changed since the one before it.
+//! The byte encoding of histograms in the WAL, chunks and data files. A histogram is encoded either in full or as a
+//! delta from the previous one.
 //!
-//! The layout is in `docs/format/histogram.md`. Equal histograms have equal bytes. Reading is bounded by the bytes at
-//! hand and refuses rather than panics. A whole histogram is valid when it is read; changes are not judged, because what carries
-//! them has a checksum.
+//! `docs/format/histogram.md` describes the format. Equal histograms have equal encodings. Decoding is bounded by the
+//! available bytes and returns errors instead of panicking. A full histogram is validated when it is decoded. A delta
+//! is not, because its container has a checksum.
 
 use std::sync::Arc;
 
@@ -13,14 +14,14 @@ use crate::binary::{Malformed, Reader, put_u64, put_varint, unzigzag, zigzag};
 const HINT_MASK: u8 = 0b11;
 const FLAG_FLOAT: u8 = 1 << 2;
 const FLAG_ZERO_THRESHOLD: u8 = 1 << 3;
-/// The layout is that of the histogram before; numbers are given as changes.
+/// The layout is that of the previous histogram, and the numbers are encoded as deltas.
 const FLAG_AFTER: u8 = 1 << 4;
-/// With [`FLAG_AFTER`]: sum and numbers are those of the histogram before, too.
+/// With [`FLAG_AFTER`]: the sum and the numbers are also those of the previous histogram.
 const FLAG_SAME: u8 = 1 << 5;
 const FLAGS_WHOLE: u8 = HINT_MASK | FLAG_FLOAT | FLAG_ZERO_THRESHOLD;
 const FLAGS_AFTER: u8 = HINT_MASK | FLAG_AFTER | FLAG_SAME;
 
-/// Why bytes are no histogram.
+/// The error for bytes that are not a valid histogram encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed histogram: {0}")]
 pub struct MalformedHistogram(pub &'static str);
@@ -31,7 +32,7 @@ impl From<Malformed> for MalformedHistogram {
     }
 }
 
-/// Appends a whole histogram.
+/// Appends the full encoding of a histogram.
 pub fn put(out: &mut Vec<u8>, histogram: &PackedHistogram) {
     let layout = &*histogram.layout;
     let float = if layout.counts == CountKind::Float { FLAG_FLOAT } else { 0 };
@@ -54,7 +55,7 @@ pub fn put(out: &mut Vec<u8>, histogram: &PackedHistogram) {
     }
 }
 
-/// Appends what changed since `before`; a whole histogram if the layout did.
+/// Appends the delta from `before`, or the full encoding if the layout has changed.
 pub fn put_after(out: &mut Vec<u8>, histogram: &PackedHistogram, before: &PackedHistogram) {
     if histogram.layout != before.layout {
         return put(out, histogram);
@@ -76,7 +77,7 @@ pub fn put_after(out: &mut Vec<u8>, histogram: &PackedHistogram, before: &Packed
     changes.iter().filter(|change| **change != 0).for_each(|change| put_varint(out, *change));
 }
 
-/// The sum and the numbers, in the order in which changes are written.
+/// Returns the sum and the numbers, in the order in which their deltas are written.
 fn values(histogram: &PackedHistogram) -> impl Iterator<Item = u64> {
     std::iter::once(histogram.sum_bits).chain(histogram.numbers.iter().copied())
 }
@@ -85,8 +86,9 @@ fn kinds(numbers: CountKind) -> impl Iterator<Item = CountKind> {
     std::iter::once(CountKind::Float).chain(std::iter::repeat(numbers))
 }
 
-/// A small number if little changed. Floats that are near to each other differ in their low bits, those with few
-/// digits in their high ones: of the difference, the more usual, low end becomes the high one.
+/// Encodes the difference between two values so that it is usually a small number. Integers use a zigzag delta. Floats
+/// use XOR with the bits reversed: floats with few significant digits differ only in their high bits, which the
+/// reversal turns into a small number. Nearby floats with many digits differ in their low bits instead.
 fn change(kind: CountKind, now: u64, before: u64) -> u64 {
     match kind {
         CountKind::Whole => zigzag(now.wrapping_sub(before) as i64),
@@ -101,8 +103,8 @@ fn changed(kind: CountKind, before: u64, change: u64) -> u64 {
     }
 }
 
-/// Reads one histogram from the front of `bytes`, and returns what follows it. Without one before it only a whole
-/// histogram can be read.
+/// Decodes one histogram from the start of `bytes`, and returns it with the remaining bytes. If `before` is `None`,
+/// only a full encoding can be decoded.
 pub fn take<'a>(
     bytes: &'a [u8],
     before: Option<&PackedHistogram>,
@@ -116,14 +118,14 @@ pub fn take<'a>(
     let hint = hint_of(flags);
     let histogram = match (flags & FLAG_AFTER != 0, before) {
         (false, _) => read_whole(&mut reader, flags, hint)?,
-        (true, None) => return Err(MalformedHistogram("changes to no histogram")),
+        (true, None) => return Err(MalformedHistogram("delta without a previous histogram")),
         (true, Some(before)) if flags & FLAG_SAME != 0 => PackedHistogram { hint, ..before.clone() },
         (true, Some(before)) => read_changed(&mut reader, hint, before)?,
     };
     Ok((histogram, reader.rest()))
 }
 
-/// Reads bytes that are one whole histogram.
+/// Decodes bytes that contain exactly one fully encoded histogram.
 pub fn decode(bytes: &[u8]) -> Result<PackedHistogram, MalformedHistogram> {
     match take(bytes, None)? {
         (histogram, []) => Ok(histogram),
@@ -156,7 +158,7 @@ fn read_signed32(reader: &mut Reader<'_>) -> Result<i32, Malformed> {
     i32::try_from(reader.signed(NUMBER)?).map_err(|_| Malformed("number of 32 bits"))
 }
 
-/// A count of items that take at least so many bytes each.
+/// Reads a count of items that each take at least `item_bytes` bytes, and checks it against the remaining input.
 fn read_count(reader: &mut Reader<'_>, item_bytes: usize) -> Result<usize, Malformed> {
     let count = reader.varint(NUMBER)?;
     if count > (reader.rest().len() / item_bytes) as u64 { Err(Malformed("count")) } else { Ok(count as usize) }
@@ -184,7 +186,7 @@ fn read_whole(reader: &mut Reader<'_>, flags: u8, hint: CounterResetHint) -> Res
     let custom_bound_bits = (0..bounds).map(|_| reader.u64(CUT_OFF)).collect::<Result<_, _>>()?;
     let layout = Layout { counts, schema, zero_threshold_bits, positive_spans, negative_spans, custom_bound_bits };
     let sum_bits = reader.u64(CUT_OFF)?;
-    // Each number takes a byte at least, which bounds what is allocated.
+    // Each number takes at least one byte, which bounds the allocation.
     if layout.number_count() > reader.rest().len() as u64 {
         return Err(Malformed(CUT_OFF));
     }

@@ -1,18 +1,18 @@
-//! How far a zero bucket has to reach, and what it then counts.
+//! Computes the threshold and count of a widened zero bucket.
 
 use super::bounds;
 use super::count::Count;
 
-/// The zero count under a zero threshold of at least `threshold`, and that threshold. It is raised to the outer bound of a
-/// bucket that counts something and would be cut in two, until there is none. `zero` is the count so far, `sides` are the
-/// buckets of both sides. As Prometheus' `zeroCountForLargerThreshold`.
+/// Returns the zero count for a zero threshold of at least `threshold`, and the threshold that was used, like
+/// Prometheus' `zeroCountForLargerThreshold`. While the threshold would split a non-empty bucket, it is raised to that
+/// bucket's outer bound. `zero` is the current zero count, and `sides` holds the buckets of both sides.
 pub(super) fn absorbed<C: Count>(
     schema: i32,
     zero: C,
     sides: [impl Iterator<Item = (i32, C)> + Clone; 2],
     mut threshold: f64,
 ) -> (C, f64) {
-    // Each further round has a higher threshold, which is a bucket's bound.
+    // The loop terminates because each iteration raises the threshold to a higher bucket bound.
     'raised: loop {
         let mut total = zero;
         for side in &sides {
@@ -46,12 +46,12 @@ mod tests {
 
     #[test]
     fn a_bucket_that_counts_is_absorbed_whole() {
-        // Buckets (0.5,1], (1,2], (2,4] and the same below zero.
+        // The buckets are (0.5,1], (1,2] and (2,4], mirrored below zero.
         let (positive, negative) = ([(0, 1.0), (1, 2.0), (2, 4.0)], [(0, 8.0), (1, 16.0), (2, 32.0)]);
         assert_eq!(absorbed_by(0.5, &positive, &negative), (100.0, 0.5));
         assert_eq!(absorbed_by(1.0, &positive, &negative), (109.0, 1.0));
         assert_eq!(absorbed_by(1.5, &positive, &negative), (127.0, 2.0));
-        // The negative side raises it to 2, which the positive side then follows.
+        // The negative side raises the threshold to 2, which then applies to the positive side too.
         assert_eq!(absorbed_by(1.5, &[(1, 0.0), (2, 4.0)], &negative), (124.0, 2.0));
         assert_eq!(absorbed_by(1.5, &[(0, 1.0), (1, 2.0)], &[(1, 0.0)]), (103.0, 2.0));
     }

@@ -143,7 +143,7 @@ proptest! {
     fn hexadecimal_floats_read_back_to_the_same_bits(mantissa in 0u64..1 << 53, exponent in -1074i64..971, shift in 0u32..11) {
         let expected = mantissa as f64 * 2f64.powi((exponent / 2) as i32) * 2f64.powi((exponent - exponent / 2) as i32);
         let text = format!("0x{:x}p{}", mantissa << shift, exponent - i64::from(shift));
-        // Two roundings may differ from one only below the normal range.
+        // Rounding twice can differ from rounding once only for subnormal numbers, so those are skipped.
         prop_assume!(expected == 0.0 || expected >= f64::MIN_POSITIVE);
         prop_assume!(mantissa != 0 || expected == 0.0);
         if expected >= f64::MIN_POSITIVE {

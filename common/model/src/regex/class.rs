@@ -1,6 +1,7 @@
-//! Character classes: brackets, `\d` and its kin, POSIX names, Unicode categories and scripts, and escapes of one character.
+//! Parses character classes (bracket expressions, Perl classes such as `\d`, POSIX names, Unicode categories and
+//! scripts) and single-character escapes.
 //!
-//! Perl and POSIX classes are ASCII. Folding of case comes before negation, as in RE2.
+//! Perl and POSIX classes are ASCII-only. Case folding is applied before negation, as in RE2.
 
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange, HirKind};
 
@@ -8,7 +9,8 @@ use super::{RegexError, error};
 
 type Result<T> = std::result::Result<T, RegexError>;
 
-/// POSIX class names and their ranges; `\d`, `\s` and `\w` are not among them, `\s` lacks the vertical tab.
+/// The POSIX class names and their ranges. `\d`, `\s` and `\w` are defined separately, and `\s` excludes the vertical
+/// tab.
 const POSIX: [(&str, &[(char, char)]); 14] = [
     ("alnum", &[('0', '9'), ('A', 'Z'), ('a', 'z')]),
     ("alpha", &[('A', 'Z'), ('a', 'z')]),
@@ -26,7 +28,7 @@ const POSIX: [(&str, &[(char, char)]); 14] = [
     ("xdigit", &[('0', '9'), ('A', 'F'), ('a', 'f')]),
 ];
 
-/// The class with every character that differs only in case added.
+/// Returns the class with all case variants of its characters added.
 pub(super) fn folded(mut class: ClassUnicode) -> ClassUnicode {
     class.try_case_fold_simple().expect("the case tables are compiled in");
     class
@@ -45,14 +47,14 @@ fn finish(class: ClassUnicode, fold_case: bool, negated: bool) -> ClassUnicode {
     class
 }
 
-/// `[...]`: the class and what follows it.
+/// Parses `[...]`. Returns the class and the remaining text.
 pub(super) fn bracketed(text: &str, fold_case: bool) -> Result<(ClassUnicode, &str)> {
     let (negated, mut rest) = match text[1..].strip_prefix('^') {
         Some(rest) => (true, rest),
         None => (false, &text[1..]),
     };
     let mut class = ClassUnicode::empty();
-    // A bracket that comes first is a literal.
+    // A closing bracket in the first position is a literal.
     let mut first = true;
     while first || !rest.starts_with(']') {
         first = false;
@@ -75,7 +77,7 @@ pub(super) fn bracketed(text: &str, fold_case: bool) -> Result<(ClassUnicode, &s
     Ok((class, &rest[1..]))
 }
 
-/// One character or a range of them within brackets; `whole` is the class from its bracket on.
+/// Parses one character or a character range inside brackets. `whole` is the text from the opening bracket on.
 fn range<'a>(text: &'a str, whole: &str) -> Result<(u32, u32, &'a str)> {
     let (start, rest) = class_char(text, whole)?;
     let Some(after_dash) = rest.strip_prefix('-').filter(|tail| !tail.is_empty() && !tail.starts_with(']')) else {
@@ -96,14 +98,14 @@ fn class_char<'a>(text: &'a str, whole: &str) -> Result<(u32, &'a str)> {
     }
 }
 
-/// The characters from one code point to another, the surrogates between them left out.
+/// Returns the class of the code points from `start` to `end`, excluding surrogates.
 fn of_codes(start: u32, end: u32) -> ClassUnicode {
     let start = char::from_u32(start).unwrap_or('\u{e000}');
     let end = char::from_u32(end).unwrap_or('\u{d7ff}');
     ClassUnicode::new((start <= end).then(|| ClassUnicodeRange::new(start, end)))
 }
 
-/// `[:name:]` or `[:^name:]` within brackets.
+/// Parses `[:name:]` or `[:^name:]` inside brackets.
 fn posix(text: &str, fold_case: bool) -> Result<Option<(ClassUnicode, &str)>> {
     let Some(end) = text.strip_prefix("[:").and_then(|rest| rest.find(":]")) else { return Ok(None) };
     let (whole, tail) = text.split_at(end + 4);
@@ -118,7 +120,7 @@ fn posix(text: &str, fold_case: bool) -> Result<Option<(ClassUnicode, &str)>> {
     }
 }
 
-/// `\d \D \s \S \w \W`, `\pN` and `\p{Name}`; `None` when the text is something else.
+/// Parses one of `\d \D \s \S \w \W`, `\pN` or `\p{Name}`. Returns `None` if the text starts with anything else.
 pub(super) fn escape(text: &str, fold_case: bool) -> Result<Option<(ClassUnicode, &str)>> {
     let bytes = text.as_bytes();
     let (Some(b'\\'), Some(&kind)) = (bytes.first(), bytes.get(1)) else { return Ok(None) };
@@ -132,7 +134,7 @@ pub(super) fn escape(text: &str, fold_case: bool) -> Result<Option<(ClassUnicode
     Ok(Some((of_ranges(ranges, fold_case, kind.is_ascii_uppercase()), &text[2..])))
 }
 
-/// A general category or a script, by one letter or by a name in braces.
+/// Parses a Unicode general category or script, given as one letter or as a name in braces.
 fn unicode(text: &str, fold_case: bool) -> Result<(ClassUnicode, &str)> {
     let invalid = |expression| error("invalid character class range", expression);
     let (whole, name) = match text[2..].chars().next() {
@@ -155,7 +157,7 @@ fn unicode(text: &str, fold_case: bool) -> Result<(ClassUnicode, &str)> {
     Ok((finish(class, fold_case, negated), &text[whole.len()..]))
 }
 
-/// The table of a general category, else of a script. Binary properties and ages are not part of the dialect.
+/// Looks up a name as a general category, and then as a script. RE2 does not support binary properties or ages.
 fn unicode_table(name: &str) -> Option<ClassUnicode> {
     if name.is_empty() || !name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b' ')) {
         return None;
@@ -164,13 +166,13 @@ fn unicode_table(name: &str) -> Option<ClassUnicode> {
         let hir = regex_syntax::parse(&format!("\\p{{{property}={name}}}")).ok()?;
         match hir.into_kind() {
             HirKind::Class(regex_syntax::hir::Class::Unicode(class)) => Some(class),
-            // A class of no character is no class to the library.
+            // `regex_syntax` does not represent an empty class as a Unicode class.
             _ => Some(ClassUnicode::empty()),
         }
     })
 }
 
-/// An escape that stands for one code point: `\n`, `\123`, `\x7f`, `\x{10ffff}`, `\.`.
+/// Parses an escape for a single code point: `\n`, `\123`, `\x7f`, `\x{10ffff}`, `\.`.
 pub(super) fn escaped_char(text: &str) -> Result<(u32, &str)> {
     let after = &text[1..];
     let Some(c) = after.chars().next() else { return Err(error("trailing backslash at end of expression", "")) };
@@ -183,7 +185,7 @@ pub(super) fn escaped_char(text: &str) -> Result<(u32, &str)> {
         't' => 0x09,
         'v' => 0x0b,
         'x' => return hex(text, rest),
-        // A single digit would be a reference to a group.
+        // A single non-zero digit would be a backreference, so it is not parsed as octal.
         '0' => return Ok(octal(after)),
         '1'..='7' if rest.starts_with(|next: char| next.is_digit(8)) => return Ok(octal(after)),
         c if c.is_ascii() && !c.is_ascii_alphanumeric() => u32::from(c),
@@ -196,14 +198,15 @@ fn invalid_escape(text: &str, rest: &str) -> RegexError {
     error("invalid escape sequence", &text[..text.len() - rest.len()])
 }
 
-/// Up to three octal digits.
+/// Parses up to three octal digits.
 fn octal(text: &str) -> (u32, &str) {
     let len = text.bytes().take(3).take_while(|b| (b'0'..=b'7').contains(b)).count();
     let (digits, rest) = text.split_at(len);
     (digits.bytes().fold(0, |code, digit| code * 8 + u32::from(digit - b'0')), rest)
 }
 
-/// Two hexadecimal digits, or any number of them in braces; `text` is the whole escape, `rest` follows its `x`.
+/// Parses two hexadecimal digits, or any number of them in braces. `text` starts at the backslash, and `rest` starts
+/// after the `x`.
 fn hex<'a>(text: &'a str, rest: &'a str) -> Result<(u32, &'a str)> {
     let mut chars = rest.chars();
     let mut next = || chars.next();

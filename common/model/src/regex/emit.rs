@@ -1,5 +1,5 @@
-//! Prints a parsed pattern in the dialect of the `regex` crate. Nothing is left to that crate's defaults or flags:
-//! classes are written out as ranges, boundaries say that they are ASCII.
+//! Prints a parsed pattern in the syntax of the `regex` crate. The output does not depend on that crate's defaults or
+//! flags: classes are written as explicit ranges, and word boundaries are marked as ASCII.
 
 use std::fmt::Write;
 
@@ -7,7 +7,7 @@ use regex_syntax::hir::ClassUnicode;
 
 use super::parser::{Assertion, Node, Parsed, Repeat};
 
-/// What a printed node may stand beside without a group of its own.
+/// The context in which a node is printed, which determines whether it needs its own group.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Precedence {
     Alternative,
@@ -15,12 +15,12 @@ enum Precedence {
     Repeated,
 }
 
-/// The whole pattern, anchored at both ends of the text.
+/// Prints the pattern, anchored at both ends of the text.
 pub(super) fn anchored(parsed: &Parsed) -> String {
     format!("\\A(?:{})\\z", unanchored(parsed))
 }
 
-/// The whole pattern, to be found anywhere.
+/// Prints the pattern without anchors, so that it matches anywhere.
 pub(super) fn unanchored(parsed: &Parsed) -> String {
     let mut out = String::new();
     emit(&parsed.root, Precedence::Alternative, &parsed.capture_names, &mut out);
@@ -75,7 +75,8 @@ fn emit(node: &Node, precedence: Precedence, names: &[Option<String>], out: &mut
     }
 }
 
-/// RE2 lets a name begin with a digit and occur twice; the engine does not, so such groups have none there.
+/// Returns whether the engine accepts a group's name. RE2 allows names that start with a digit and duplicate names, but
+/// the engine does not, so such groups are printed without a name.
 fn usable(name: &str, number: usize, names: &[Option<String>]) -> bool {
     !name.starts_with(|c: char| c.is_ascii_digit())
         && !names[..number].iter().any(|other| other.as_deref() == Some(name))
@@ -83,7 +84,7 @@ fn usable(name: &str, number: usize, names: &[Option<String>]) -> bool {
 
 fn emit_class(class: &ClassUnicode, out: &mut String) {
     if class.ranges().is_empty() {
-        // The engine's way to write what matches nothing.
+        // This is the engine's syntax for a class that matches nothing.
         out.push_str("[a&&b]");
         return;
     }

@@ -1,26 +1,28 @@
-//! Finds patterns that need no engine: sets of literals, and literals with `.*` or `.+` between them.
+//! Detects patterns that can be matched without the regex engine: sets of literals, and literals separated by `.*` or
+//! `.+`.
 
 use regex_syntax::hir::ClassUnicode;
 
 use super::parser::{Assertion, Node};
 
-/// Most literals of a plain list `a|b|c`.
+/// The maximum number of literals in a plain alternation such as `a|b|c`.
 const LITERALS_MAX: usize = 16 << 10;
-/// Most literals that come from multiplying out, as `[ab][cd]` or `x(1|2|3)y`.
+/// The maximum number of literals that result from expanding a product such as `[ab][cd]` or `x(1|2|3)y`.
 const PRODUCT_MAX: usize = 256;
-/// Most alternatives with gaps that are tried one after the other.
+/// The maximum number of glob alternatives that are tried in sequence.
 const GLOBS_MAX: usize = 16;
 
-/// How values are matched.
+/// The strategy for matching values.
 #[derive(Debug)]
 pub(super) enum FastMatcher {
-    /// Exactly these; sorted, without duplicates.
+    /// The pattern matches exactly these strings, which are sorted and unique.
     Literals(Vec<String>),
     AnyOf(Vec<Glob>),
     Engine,
 }
 
-/// `first`, then for each gap any characters (at least `at_least`) and a literal, to the end of the value.
+/// A pattern that consists of the literal `first` followed by gaps, up to the end of the value. Each gap matches
+/// `at_least` or more arbitrary characters and then a literal.
 #[derive(Debug)]
 pub(super) struct Glob {
     first: String,
@@ -34,7 +36,7 @@ struct Gap {
 }
 
 impl FastMatcher {
-    /// `node` is matched against whole values.
+    /// Chooses the strategy for a node that is matched against whole values.
     pub(super) fn of(node: &Node) -> Self {
         if let Some(mut literals) = literals(node) {
             literals.sort_unstable();
@@ -48,7 +50,8 @@ impl FastMatcher {
         globs.map_or(Self::Engine, Self::AnyOf)
     }
 
-    /// Whether the program of the pattern is bounded by its length, and is not needed to match.
+    /// Returns whether compilation can be deferred: matching needs no program, and the program's size is bounded by the
+    /// pattern's length.
     pub(super) fn is_small(&self, is_short: bool) -> bool {
         match self {
             Self::Literals(_) => true,
@@ -95,7 +98,7 @@ impl Glob {
         }
         let mut rest = &value[self.first.len()..];
         let Some((last, inner)) = self.gaps.split_last() else { return rest.is_empty() };
-        // The leftmost place is always as good as any later one, because gaps take anything.
+        // The leftmost occurrence is always as good as any later one, because gaps match anything.
         for gap in inner {
             let Some(tail) = skip_chars(rest, gap.at_least) else { return false };
             let Some(found) = tail.find(gap.literal.as_str()) else { return false };
@@ -106,13 +109,13 @@ impl Glob {
     }
 }
 
-/// [`str::starts_with`] that compares nothing with nothing: an empty string lies at no address, and a vector load that is masked
-/// out there takes the processor 200 ns.
+/// Like [`str::starts_with`], but skips the comparison for an empty prefix. An empty string has a dangling pointer, and
+/// a masked vector load from such an address takes the processor 200 ns.
 pub(super) fn has_prefix(value: &str, prefix: &str) -> bool {
     prefix.is_empty() || value.starts_with(prefix)
 }
 
-/// What is left after `n` characters; `None` when there are fewer.
+/// Returns the text after its first `n` characters, or `None` if it has fewer.
 fn skip_chars(text: &str, n: usize) -> Option<&str> {
     let mut chars = text.chars();
     for _ in 0..n {
@@ -128,7 +131,7 @@ fn uncaptured(mut node: &Node) -> &Node {
     node
 }
 
-/// The whole language of a node, if it is finite and small.
+/// Returns all strings that a node matches, if that set is finite and small.
 fn literals(node: &Node) -> Option<Vec<String>> {
     match node {
         Node::Empty => Some(vec![String::new()]),
@@ -177,14 +180,14 @@ fn chars(class: &ClassUnicode) -> Option<Vec<String>> {
         .then(|| class.ranges().iter().flat_map(|range| range.start()..=range.end()).map(String::from).collect())
 }
 
-/// The longest text that every match begins with, as far as it is easily seen.
+/// Returns the longest common prefix of all matches that a simple analysis can find.
 pub(super) fn prefix(node: &Node) -> String {
     let mut out = String::new();
     push_prefix(node, &mut out);
     out
 }
 
-/// Appends the prefix of a node; whether the node matches exactly what was appended.
+/// Appends the prefix of a node. Returns whether the node matches exactly the appended text.
 fn push_prefix(node: &Node, out: &mut String) -> bool {
     match node {
         Node::Empty => true,
@@ -208,13 +211,14 @@ fn push_prefix(node: &Node, out: &mut String) -> bool {
             out.push_str(&common);
             false
         }
-        // A position takes no text, so what follows it is still at the front; but the pattern may fail there.
+        // An assertion consumes no text, so the prefix continues after it, although the match may fail there.
         Node::Look(_) => true,
         Node::Repeat(_) | Node::Class(_) | Node::Any { .. } => false,
     }
 }
 
-/// Drops `^` where only the start of the value can be, and `$` at its end: the pattern is anchored anyway.
+/// Removes a `^` that can only match at the start of the value and a `$` that can only match at its end, because the
+/// pattern is anchored anyway.
 pub(super) fn without_outer_anchors(node: Node) -> Node {
     strip(node, true, true)
 }
@@ -230,7 +234,7 @@ fn strip(node: Node, at_start: bool, at_end: bool) -> Node {
             let strip_one = |(i, sub)| strip(sub, at_start && i == 0, at_end && i == last);
             Node::Concat(subs.into_iter().enumerate().map(strip_one).collect())
         }
-        // Once is not more than once.
+        // A repetition of exactly one is equivalent to its operand.
         Node::Repeat(repeat) if repeat.min == 1 && repeat.max == Some(1) => strip(repeat.sub, at_start, at_end),
         other => other,
     }

@@ -1,18 +1,18 @@
-//! Reads RE2's dialect as Go's `regexp/syntax` does with the flag `Perl`, and `DotNL` where it is asked for.
+//! Parses RE2 syntax as Go's `regexp/syntax` does with the `Perl` flag and, optionally, `DotNL`.
 //!
-//! Flags are resolved here: the tree says for each node what it matches, and nothing further down depends on context.
-//! The parser keeps its own stack of open groups, so nesting costs no machine stack.
+//! Flags are resolved during parsing: each node of the tree fully describes what it matches, so later stages need no
+//! context. The parser keeps an explicit stack of open groups, so deep nesting does not consume the call stack.
 
 use regex_syntax::hir::{ClassUnicode, ClassUnicodeRange};
 
 use super::class;
 use super::{PATTERN_BYTES_MAX, RegexError, error};
 
-/// Deepest nesting of groups and repetitions. Go allows 1000; the engine's compiler is recursive.
+/// The maximum nesting depth of groups and repetitions. Go allows 1000, but the engine's compiler is recursive.
 pub(super) const NESTING_MAX: u32 = 250;
-/// Largest count in a repetition, and largest product of the counts of nested repetitions.
+/// The maximum count in a repetition, and the maximum product of the counts of nested repetitions.
 const REPEAT_MAX: u32 = 1000;
-/// Most ranges in all character classes together: `\pL` alone has more than 600.
+/// The maximum total number of ranges in all character classes. `\pL` alone has more than 600.
 const CLASS_RANGES_MAX: usize = 200_000;
 
 /// A parsed pattern.
@@ -27,12 +27,12 @@ pub(super) enum Node {
     Empty,
     Literal(String),
     Class(ClassUnicode),
-    /// Any character, a newline only if `newline`.
+    /// Any character. A newline matches only if `newline` is set.
     Any {
         newline: bool,
     },
     Look(Assertion),
-    /// The number of the group, counted from 1.
+    /// A capture group and its 1-based number.
     Capture(usize, Box<Node>),
     Repeat(Box<Repeat>),
     Concat(Vec<Node>),
@@ -47,7 +47,7 @@ pub(super) struct Repeat {
     pub(super) greedy: bool,
 }
 
-/// What holds at a position.
+/// A zero-width assertion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Assertion {
     TextStart,
@@ -61,14 +61,14 @@ pub(super) enum Assertion {
 #[derive(Clone, Copy, Debug)]
 struct Flags {
     fold_case: bool,
-    /// `^` and `$` match at lines too.
+    /// `^` and `$` also match at line boundaries.
     multi_line: bool,
     dot_newline: bool,
     /// `x*` is lazy and `x*?` is greedy.
     swap_greed: bool,
 }
 
-/// A node and how deep it nests.
+/// A node and its nesting depth.
 struct Item {
     node: Node,
     height: u32,
@@ -85,7 +85,7 @@ struct Group {
 
 struct Parser<'a> {
     pattern: &'a str,
-    /// Byte offset of what is read next.
+    /// The byte offset of the next character to parse.
     at: usize,
     flags: Flags,
     groups: Vec<Group>,
@@ -95,7 +95,7 @@ struct Parser<'a> {
 
 type Result<T> = std::result::Result<T, RegexError>;
 
-/// `dot_newline`: whether a dot matches a newline too, unless the pattern says otherwise.
+/// Parses a pattern. `dot_newline` sets whether a dot matches a newline, unless the pattern overrides that.
 pub(super) fn parse(pattern: &str, dot_newline: bool) -> Result<Parsed> {
     if pattern.len() > PATTERN_BYTES_MAX {
         let bytes = pattern.len();
@@ -115,7 +115,7 @@ pub(super) fn parse(pattern: &str, dot_newline: bool) -> Result<Parsed> {
 
 impl<'a> Parser<'a> {
     fn run(&mut self) -> Result<()> {
-        // Where the repetition operator begins that has just been read: two in a row are refused.
+        // Tracks the start of the previous token if it was a repetition operator, because two in a row are rejected.
         let mut last_repeat = None;
         while let Some(next) = self.peek() {
             let start = self.at;
@@ -186,7 +186,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Pushes a node that was written with `bytes` bytes.
+    /// Pushes a node and advances past the `bytes` bytes of its source.
     fn push_at(&mut self, bytes: usize, node: Node) -> Result<()> {
         self.at += bytes;
         self.push(node)
@@ -197,7 +197,7 @@ impl<'a> Parser<'a> {
         self.literal(u32::from(literal))
     }
 
-    /// A code point, which an escape may have made a surrogate: that one matches nothing.
+    /// Pushes a literal code point. A surrogate, which an escape can produce, matches nothing.
     fn literal(&mut self, code: u32) -> Result<()> {
         match char::from_u32(code) {
             Some(literal) if !self.flags.fold_case => self.push(Node::Literal(literal.to_string())),
@@ -244,7 +244,7 @@ impl<'a> Parser<'a> {
         self.push_item(Item { node, height: height + 1 })
     }
 
-    /// Reads `{n}`, `{n,}` or `{n,m}`; anything else makes the brace a literal.
+    /// Parses `{n}`, `{n,}` or `{n,m}`. Returns `None` for anything else, in which case the brace is a literal.
     fn counts(&mut self) -> Result<Option<(u32, Option<u32>)>> {
         let rest = self.rest();
         let Some(close) = rest.find('}') else { return Ok(None) };
@@ -257,7 +257,7 @@ impl<'a> Parser<'a> {
         if !is_count(min) || max.is_some_and(|max| !is_count(max)) {
             return Ok(None);
         }
-        // What does not fit is beyond the limit anyway.
+        // A count that overflows is beyond the limit anyway.
         let value = |text: &str| text.parse().unwrap_or(u32::MAX);
         let (min, max) = (value(min), max.map(value));
         if min > REPEAT_MAX || max.is_some_and(|max| max > REPEAT_MAX || min > max) {
@@ -299,7 +299,7 @@ impl<'a> Parser<'a> {
         self.groups.push(Group { outer: self.flags, capture, alternatives: Vec::new(), concat: Vec::new() });
     }
 
-    /// `(?flags)` or `(?flags:`, where flags may be turned off after a `-`.
+    /// Parses `(?flags)` or `(?flags:`. Flags after a `-` are turned off.
     fn flags_group(&mut self) -> Result<()> {
         let start = self.at;
         self.at += 2;
@@ -365,7 +365,7 @@ impl<'a> Parser<'a> {
         Ok(Item { node: Node::Alternate(group.alternatives.into_iter().map(|item| item.node).collect()), height })
     }
 
-    /// A backslash outside of brackets.
+    /// Parses an escape sequence outside brackets.
     fn escape(&mut self) -> Result<()> {
         let rest = self.rest();
         let look = match rest.as_bytes().get(1) {
@@ -388,7 +388,7 @@ impl<'a> Parser<'a> {
         self.push_at(2, Node::Look(look))
     }
 
-    /// `\Q...\E`, or to the end of the pattern.
+    /// Parses `\Q...\E`. Without `\E`, the quoted text extends to the end of the pattern.
     fn quoted(&mut self) -> Result<()> {
         let text = &self.rest()[2..];
         let (text, end) = match text.split_once("\\E") {
@@ -409,12 +409,12 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Digits without a leading zero.
+/// Returns whether the text is a decimal number without a leading zero.
 fn is_count(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) && (text.len() == 1 || !text.starts_with('0'))
 }
 
-/// Joins what stands side by side; adjacent literals become one.
+/// Concatenates items, merging adjacent literals.
 fn concat(items: Vec<Item>) -> Item {
     let mut height = 0;
     let mut nodes: Vec<Node> = Vec::with_capacity(items.len());
@@ -433,7 +433,7 @@ fn concat(items: Vec<Item>) -> Item {
     }
 }
 
-/// Whether nested repetitions make at most `limit` copies of the innermost thing.
+/// Returns whether nested repetitions expand the innermost expression at most `limit` times.
 fn counts_stay_within(node: &Node, limit: u32) -> bool {
     match node {
         Node::Repeat(repeat) => match repeat.max.unwrap_or(repeat.min) {

@@ -1,10 +1,10 @@
-//! Patterns that are looked for within a text, as functions of templates have them.
+//! Unanchored patterns that search within a string, as used by template functions.
 
 use std::fmt;
 
 use super::{COMPILED_BYTES_MAX, RegexError, compile, compile_error, emit, parser, template};
 
-/// A pattern of Go's `regexp` package: matches anywhere, its dot no newline.
+/// A pattern with the semantics of Go's `regexp` package: it matches anywhere, and its dot does not match a newline.
 #[derive(Clone)]
 pub struct SearchRegex {
     engine: regex::Regex,
@@ -23,7 +23,7 @@ impl SearchRegex {
         self.engine.is_match(text)
     }
 
-    /// Replaces every match; the replacement is a template as of [`super::Captures::expand`].
+    /// Replaces every match. The replacement is a template, as for [`super::Captures::expand`].
     pub fn replace_all(&self, text: &str, replacement: &str) -> String {
         let expand = |captures: &regex::Captures<'_>| template::expand(replacement, &self.capture_names, captures);
         self.engine.replace_all(text, expand).into_owned()

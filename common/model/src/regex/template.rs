@@ -1,7 +1,7 @@
 //! Replacement templates by the rules of Go's `Regexp.Expand`.
 
-/// Fills `$1`, `${1}`, `$name`, `${name}`; `$$` is a dollar sign. A group that does not exist or did not take part is
-/// empty; a dollar sign with nothing usable behind it stays.
+/// Expands `$1`, `${1}`, `$name` and `${name}`. `$$` is a dollar sign. A group that does not exist or did not
+/// participate in the match expands to nothing. A dollar sign that is not followed by a valid reference is kept.
 pub(super) fn expand(template: &str, names: &[Option<String>], captures: &regex::Captures<'_>) -> String {
     let mut out = String::with_capacity(template.len());
     let mut rest = template;
@@ -22,7 +22,8 @@ pub(super) fn expand(template: &str, names: &[Option<String>], captures: &regex:
     out
 }
 
-/// The longest name at the front, or one in braces, and what follows.
+/// Parses a group name at the start of the text, either in braces or as long as possible. Returns the name and the
+/// remaining text.
 fn reference(text: &str) -> Option<(&str, &str)> {
     let (braced, text) = match text.strip_prefix('{') {
         Some(text) => (true, text),
@@ -42,7 +43,7 @@ fn resolve<'t>(reference: &str, names: &[Option<String>], captures: &regex::Capt
     };
     match by_number() {
         Some(number) => group(number),
-        // Several groups may have one name: the first that took part counts.
+        // Several groups may share a name. The first one that participated in the match is used.
         None => (0..names.len()).filter(|&number| names[number].as_deref() == Some(reference)).find_map(group),
     }
     .unwrap_or_default()

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Asserts which values a pattern takes.
+/// Asserts which values a pattern matches and which it does not.
 fn check(pattern: &str, takes: &[&str], refuses: &[&str]) {
     let regex = LabelRegex::new(pattern).unwrap_or_else(|e| panic!("{pattern}: {e}"));
     for value in takes {
@@ -354,7 +354,7 @@ fn templates_follow_go() {
     assert_eq!(expand("a", "b", "x"), None);
 }
 
-/// Patterns of the part of the dialect that both engines read alike, after a `(?s)`.
+/// Generates patterns from the subset of the syntax that both engines interpret identically after a `(?s)`.
 fn shared_dialect() -> impl Strategy<Value = String> {
     let leaf = prop_oneof![
         4 => "[abc]{1,3}",

@@ -1,5 +1,5 @@
-//! Where keys come from, in the order of AWS' own tools: the configuration, the environment, a profile, a token of another authority,
-//! the container, the machine.
+//! The AWS credential provider chain. It tries the same sources in the same order as AWS' own tools: the configuration,
+//! the environment, a web identity token, a profile, the container and the instance.
 
 use bytes::Bytes;
 use chrono::DateTime;
@@ -15,17 +15,17 @@ use super::super::{CloudError, TokenRequest, is_own_machine, secret_header};
 use super::profile::Profile;
 use super::{Keys, Scope, Signer, endpoint, sign};
 
-/// Where containers and machines of AWS learn who they are.
+/// The metadata endpoints at which containers and instances on AWS get their credentials.
 const CONTAINERS: &str = "http://169.254.170.2";
 const MACHINES: &str = "http://169.254.169.254";
-/// Those that hand out keys without TLS, besides the process' own machine.
+/// The hosts other than loopback that may serve credentials without TLS.
 const NEAR: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
 const METADATA_TTL: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token-ttl-seconds");
 const METADATA_TOKEN: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token");
-/// Profiles that may lead to one another.
+/// The maximum length of a chain of `source_profile` references.
 const PROFILES_MAX: usize = 8;
 
-/// Keys as metadata services and programs hand them out.
+/// Credentials in the format that metadata services and credential programs return.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct IssuedKeys {
@@ -41,7 +41,7 @@ struct Machine {
     region: String,
 }
 
-/// Somebody to be, whose keys the service gives to who may be it.
+/// An IAM role to assume. STS issues its credentials to callers that are allowed to assume it.
 struct Role<'a> {
     arn: &'a str,
     external_id: &'a str,
@@ -62,7 +62,7 @@ impl Signer {
         }
         let document = self.metadata("/latest/dynamic/instance-identity/document").await.map_err(|error| {
             CloudError::Credentials(format!(
-                "no region for AWS is configured, and the machine does not know one: {error}"
+                "no AWS region is configured, and the instance metadata provides none: {error}"
             ))
         })?;
         let broken =
@@ -106,14 +106,14 @@ impl Signer {
         let name = self.profile_name();
         match self.profile_keys(name, PROFILES_MAX).await? {
             Some(keys) => Ok(keys),
-            None if !identity.profile.is_empty() => Err(CloudError::Credentials(format!("no profile {name:?} of AWS"))),
+            None if !identity.profile.is_empty() => Err(CloudError::Credentials(format!("AWS profile {name:?} does not exist or has no credentials"))),
             None => self.keys_of_host().await,
         }
     }
 
-    /// `None` if there is no such profile, or nothing about keys in it.
+    /// Returns the credentials of a profile, or `None` if the profile does not exist or configures no credentials.
     async fn profile_keys(&self, name: &str, left: usize) -> Result<Option<Keys>, CloudError> {
-        let failed = |problem: &str| CloudError::Credentials(format!("profile {name:?} of AWS {problem}"));
+        let failed = |problem: &str| CloudError::Credentials(format!("AWS profile {name:?} {problem}"));
         let Some(profile) = Profile::read(name, &self.clouds, &*self.context.fs)? else { return Ok(None) };
         let [id, secret] = ["aws_access_key_id", "aws_secret_access_key"].map(|key| profile.get(key));
         let (role, source) = (profile.get("role_arn"), profile.get("source_profile"));
@@ -125,7 +125,7 @@ impl Signer {
         }
         let found = if !source.is_empty() && !role.is_empty() && source != name {
             if left == 0 {
-                return Err(failed("leads to too many others"));
+                return Err(failed("has too long a chain of source profiles"));
             }
             let source = Box::pin(self.profile_keys(source, left - 1)).await?;
             source.ok_or_else(|| failed("has a source_profile without keys"))?
@@ -146,7 +146,7 @@ impl Signer {
             shell.args(["-c", profile.get("credential_process")]);
             printed_keys(shell).await.map_err(|problem| failed(&format!("has a credential_process that {problem}")))?
         } else if !profile.get("sso_start_url").is_empty() || !profile.get("sso_session").is_empty() {
-            // The program assumes the profile's role too.
+            // The AWS CLI also assumes the profile's role.
             let keys = printed_keys(self.export_command(name)).await;
             let failed =
                 |problem| failed(&format!("has single sign-on, and `aws configure export-credentials` {problem}"));
@@ -161,7 +161,8 @@ impl Signer {
         self.assume(&found, Role { arn: role, external_id, session_name, tags: Vec::new() }).await.map(Some)
     }
 
-    /// AWS' own program has the tokens of whoever signed in.
+    /// Returns the AWS CLI command that exports a profile's credentials. The CLI holds the SSO tokens of the signed-in
+    /// user.
     fn export_command(&self, profile: &str) -> Command {
         let mut aws = Command::new("aws");
         aws.args(["configure", "export-credentials", "--format", "process", "--profile", profile]);
@@ -171,7 +172,7 @@ impl Signer {
         aws
     }
 
-    /// Those of the container, else of the machine.
+    /// Returns the credentials of the container, or else those of the instance.
     async fn keys_of_host(&self) -> Result<Keys, CloudError> {
         let variable = |name: &str| self.clouds.variable(name);
         let (relative, full) =
@@ -183,14 +184,14 @@ impl Signer {
             let url = Url::parse(full).map_err(|_| CloudError::Url(full.to_owned()))?;
             let host = url.host_str().unwrap_or_default();
             if url.scheme() != "https" && !is_own_machine(&url) && !NEAR.contains(&host) {
-                return Err(CloudError::Credentials(format!("keys of AWS are not sent in clear text by {host}")));
+                return Err(CloudError::Credentials(format!("refusing to fetch AWS credentials without TLS from {host}")));
             }
             return self.container_keys(&url).await;
         }
         let list = "/latest/meta-data/iam/security-credentials/";
         let none = |error: CloudError| {
             CloudError::Credentials(format!(
-                "no keys for AWS: none are configured, in the environment or in a profile, and the machine has none: {error}"
+                "no AWS credentials found in the configuration, the environment, a profile or the instance metadata: {error}"
             ))
         };
         let role = self.metadata(list).await.map_err(none)?;
@@ -214,11 +215,11 @@ impl Signer {
 
     fn read_token(&self, file: &str) -> Result<String, CloudError> {
         let read = read_text(&*self.context.fs, file.as_ref());
-        let failed = |error| CloudError::Credentials(format!("unable to read the token for AWS in {file}: {error}"));
+        let failed = |error| CloudError::Credentials(format!("unable to read the AWS token in {file}: {error}"));
         read.map(|text| text.trim().to_owned()).map_err(failed)
     }
 
-    /// A document of the machine's metadata.
+    /// Fetches a document from the instance metadata service.
     async fn metadata(&self, path: &str) -> Result<String, CloudError> {
         if self.clouds.variable("AWS_EC2_METADATA_DISABLED").eq_ignore_ascii_case("true") {
             return Err(CloudError::Credentials("AWS_EC2_METADATA_DISABLED is set".into()));
@@ -274,11 +275,11 @@ impl Signer {
             let found = lasting(field("AccessKeyId")?, field("SecretAccessKey")?, field("SessionToken")?);
             Some(Keys { expires_at: Some(expires_at), ..found })
         };
-        found().ok_or_else(|| CloudError::Broken { issuer: "AWS STS", problem: "it has no credentials".into() })
+        found().ok_or_else(|| CloudError::Broken { issuer: "AWS STS", problem: "no credentials found".into() })
     }
 }
 
-/// Keys that do not end.
+/// Returns credentials that do not expire.
 fn lasting(id: &str, secret: &str, token: &str) -> Keys {
     Keys { id: id.to_owned(), secret: Secret::new(secret), token: Secret::new(token), expires_at: None }
 }
@@ -291,8 +292,8 @@ fn form(action: &str, role: &str, session_name: &str) -> Vec<(String, String)> {
 }
 
 fn given(issuer: &'static str, text: &str) -> Result<Keys, CloudError> {
-    // The parser's message could repeat a key.
-    let broken = || CloudError::Broken { issuer, problem: "it has no credentials".into() };
+    // The parser's error is discarded because it could quote a key.
+    let broken = || CloudError::Broken { issuer, problem: "no credentials found".into() };
     let given: IssuedKeys = serde_json::from_str(text).map_err(|_| broken())?;
     let end = given.expiration.as_deref().map(DateTime::parse_from_rfc3339).transpose().map_err(|_| broken())?;
     let token = given.token.unwrap_or_default();
@@ -300,8 +301,8 @@ fn given(issuer: &'static str, text: &str) -> Result<Keys, CloudError> {
     Ok(Keys { id: given.access_key_id, secret: given.secret_access_key, token, expires_at })
 }
 
-/// Runs a program that prints keys. An error goes on from its name.
+/// Runs a program that prints credentials. The error is a phrase to append to the program's name.
 async fn printed_keys(program: Command) -> Result<Keys, String> {
     let output = crate::credential_program::output_of(program).await?;
-    given("a program", &String::from_utf8_lossy(&output)).map_err(|_| "gives no keys".into())
+    given("a program", &String::from_utf8_lossy(&output)).map_err(|_| "prints no credentials".into())
 }

@@ -1,4 +1,4 @@
-//! The profiles of AWS' tools: sections of `~/.aws/credentials` and `~/.aws/config`.
+//! AWS profiles, which are the sections of `~/.aws/credentials` and `~/.aws/config`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,12 +8,13 @@ use pharos_fs::{ConfigFiles, read_text};
 
 use super::super::{CloudError, Clouds};
 
-/// The keys of one section. Absent ones are empty.
+/// The settings of one profile. An absent key reads as an empty string.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Profile(BTreeMap<String, String>);
 
 impl Profile {
-    /// What both files have of a profile; `None` if neither has it. Where both have a key, that of `credentials` counts.
+    /// Reads a profile from both files, or returns `None` if neither has it. If both files set a key, `credentials`
+    /// takes precedence.
     pub(super) fn read(name: &str, clouds: &Clouds, fs: &dyn ConfigFiles) -> Result<Option<Self>, CloudError> {
         let section = if name == "default" { name.to_owned() } else { format!("profile {name}") };
         let config = section_of(&path(clouds, "AWS_CONFIG_FILE", "config"), &section, fs)?;
@@ -58,7 +59,7 @@ fn section_of(
             found = found.or(is_inside.then(BTreeMap::new));
         } else if let Some((key, value)) = line.split_once('=').filter(|_| is_inside && !line.starts_with([' ', '\t']))
         {
-            // Indented lines belong to a key that has keys of its own.
+            // Indented lines were skipped above, because they are sub-keys of a nested setting.
             let keys = found.get_or_insert_default();
             keys.insert(key.trim().to_ascii_lowercase(), value.trim().to_owned());
         }

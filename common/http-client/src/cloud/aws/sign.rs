@@ -1,4 +1,4 @@
-//! Signatures of AWS, version 4.
+//! AWS Signature Version 4.
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html>
 
 use chrono::DateTime;
@@ -17,7 +17,7 @@ use super::Keys;
 const DATE: HeaderName = HeaderName::from_static("x-amz-date");
 const TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
-/// What a signature is good for.
+/// The region, service and time for which a signature is valid.
 #[derive(Clone, Copy, Debug)]
 pub struct Scope<'a> {
     pub region: &'a str,
@@ -25,7 +25,7 @@ pub struct Scope<'a> {
     pub at: TimestampMs,
 }
 
-/// Adds to a request's headers those that sign it. The content type and AWS' own headers are signed with it.
+/// Adds the signature headers to a request. The signature also covers the content type and the `x-amz-*` headers.
 pub fn sign(
     (method, url, body): (&Method, &Url, &[u8]),
     headers: &mut HeaderMap,
@@ -40,7 +40,7 @@ pub fn sign(
     let signed = signed_headers(url, headers);
     let names = signed.iter().map(|(name, _)| &**name).collect::<Vec<_>>().join(";");
     let lines: String = signed.iter().map(|(name, value)| format!("{name}:{value}\n")).collect();
-    // Of all services but S3 the path is escaped a second time.
+    // Every service except S3 requires the path to be escaped a second time.
     let (path, query) = (escape(url.path(), true), canonical_query(url));
     let request = format!("{method}\n{path}\n{query}\n{lines}\n{names}\n{}", sha256(body));
     let parts = [&time[..8], scope.region, scope.service, "aws4_request"];
@@ -55,7 +55,7 @@ pub fn sign(
     Ok(())
 }
 
-/// Names and values in order of their names.
+/// Returns the names and values of the headers to sign, sorted by name.
 fn signed_headers(url: &Url, headers: &HeaderMap) -> Vec<(String, String)> {
     let host = url.host_str().unwrap_or_default();
     let host = url.port().map_or(host.to_owned(), |port| format!("{host}:{port}"));
@@ -100,7 +100,7 @@ fn sha256(bytes: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// Tests of AWS' own suite, and the second of them with a token as botocore signs it.
+    /// The cases come from AWS' own test suite. The second one is repeated with a session token, as botocore signs it.
     #[test]
     fn signatures_are_those_of_aws() {
         let scope = Scope { region: "us-east-1", service: "service", at: 1_440_938_160_000 };

@@ -1,4 +1,4 @@
-//! Keys from every place that AWS' tools know, each played by one server on loopback.
+//! Tests of every credential source that AWS' tools support. One loopback server mocks all services.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ const FILES: [(&str, &str); 5] = [
 const PROFILES: [(&str, &str); 2] =
     [("AWS_SHARED_CREDENTIALS_FILE", "/profiles/credentials"), ("AWS_CONFIG_FILE", "/profiles/config")];
 
-/// Says in the id of the keys that it gives who asked for them.
+/// Starts a mock of AWS that encodes the requester in the ID of each key it issues.
 async fn aws() -> TestServer {
     TestServer::start_reading(|request, body| {
         let header = |name: &str| request.headers.get(name).map_or("", |value| value.to_str().unwrap());
@@ -79,7 +79,7 @@ struct Case {
 
 impl Case {
     async fn new() -> Self {
-        // The beginning of 2026.
+        // The clock starts at the beginning of 2026.
         Self { server: aws().await, clock: Arc::new(ManualClock::at(1_767_225_600_000)) }
     }
 
@@ -126,13 +126,13 @@ async fn keys_are_looked_for_in_the_order_of_aws_tools() {
         (
             "{region: r}",
             &[("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://keys.example/")],
-            "keys of AWS are not sent in clear text by keys.example",
+            "refusing to fetch AWS credentials without TLS from keys.example",
         ),
         ("{region: r}", &[], "MACHINE"),
         (
             "{region: r}",
             &[("AWS_EC2_METADATA_DISABLED", "true")],
-            "no keys for AWS: none are configured, in the environment or in a profile, and the machine has none: \
+            "no AWS credentials found in the configuration, the environment, a profile or the instance metadata: \
              AWS_EC2_METADATA_DISABLED is set",
         ),
     ] {
@@ -159,11 +159,11 @@ async fn roles_and_profiles_lead_to_keys() {
             "{access_key: ME, secret_key: s, region: r, role_arn: x, external_id: e, session_name: mine, tags: {a: b}}",
             format!("{ASSUMED}x&RoleSessionName=mine&ExternalId=e&Tags.member.1.Key=a&Tags.member.1.Value=b as ME"),
         ),
-        ("{profile: incomplete}", "no profile \"incomplete\" of AWS".to_owned()),
-        ("{profile: a}", "profile \"a\" of AWS leads to too many others".to_owned()),
+        ("{profile: incomplete}", "AWS profile \"incomplete\" does not exist or has no credentials".to_owned()),
+        ("{profile: a}", "AWS profile \"a\" has too long a chain of source profiles".to_owned()),
         (
             "{profile: broken}",
-            "profile \"broken\" of AWS has a credential_process that fails: exit status: 3".to_owned(),
+            "AWS profile \"broken\" has a credential_process that fails: exit status: 3".to_owned(),
         ),
     ] {
         assert_eq!(case.id(identity, &PROFILES).await, expected, "{identity}");
@@ -181,15 +181,15 @@ async fn roles_and_profiles_lead_to_keys() {
 async fn keys_of_single_sign_on_come_from_the_program_of_aws() {
     let case = Case::new().await;
     let stand_in = concat!(env!("CARGO_MANIFEST_DIR"), "/src/testdata/bin");
-    let failed = "of AWS has single sign-on, and `aws configure export-credentials`";
+    let failed = "has single sign-on, and `aws configure export-credentials`";
     for (profile, path, expected) in [
         ("browser", stand_in, "SIGNED-IN".to_owned()),
         ("beyond", stand_in, format!("{ASSUMED}arn%3Ar&RoleSessionName=pharos as SIGNED-IN")),
-        ("expired", stand_in, format!("profile \"expired\" {failed} fails: exit status: 255: Token has expired")),
+        ("expired", stand_in, format!("AWS profile \"expired\" {failed} fails: exit status: 255: Token has expired")),
         (
             "browser",
             "/nowhere",
-            format!("profile \"browser\" {failed} does not start: No such file or directory (os error 2)"),
+            format!("AWS profile \"browser\" {failed} does not start: No such file or directory (os error 2)"),
         ),
     ] {
         let variables = [PROFILES[0], PROFILES[1], ("PATH", path)];
@@ -221,5 +221,5 @@ async fn without_clouds_nobody_is_asked() {
     let case = Case::new().await;
     let signer = Signer { clouds: Clouds::default(), ..case.signer("{region: r}", &[]) };
     let error = signer.keys().await.unwrap_err().to_string();
-    assert!(error.ends_with("no clouds are known here, and so not http://169.254.169.254/latest/api/token"), "{error}");
+    assert!(error.ends_with("access to cloud services is disabled, cannot use http://169.254.169.254/latest/api/token"), "{error}");
 }

@@ -1,4 +1,5 @@
-//! Layouts and expected sums are those of upstream's `TestFloatHistogramAdd`, written shorter.
+//! Tests of histogram addition. The layouts and expected sums come from Prometheus' `TestFloatHistogramAdd`, in a
+//! shorter notation.
 
 use proptest::prelude::*;
 
@@ -6,7 +7,7 @@ use super::*;
 use crate::histogram::CounterResetHint;
 use crate::histogram::fixtures::{custom, exponential};
 
-/// The sum, compacted, which says the same whichever way it was added up; plain and compensated.
+/// Checks that the compacted sum is the same for either operand order, with both plain and compensated addition.
 fn check_sum(a: &FloatHistogram, b: &FloatHistogram, expected: &FloatHistogram, settled: Adjustments) {
     let mut sum = a.clone();
     assert_eq!(sum.add(b), Ok(settled));
@@ -22,7 +23,7 @@ fn check_sum(a: &FloatHistogram, b: &FloatHistogram, expected: &FloatHistogram, 
     sum.compact();
     assert!(sum.almost_equals(expected, 1e-12), "{sum}, not {expected}");
 
-    // Adding and taking away again leaves what there was, if only in the layout of the sum.
+    // Subtracting an operand from the sum gives the other operand, although in the layout of the sum.
     let mut difference = expected.clone();
     difference.sub(b).unwrap();
     difference.compact();
@@ -92,7 +93,7 @@ fn the_wider_zero_bucket_takes_what_it_covers() {
     };
     check_sum(&first(), &wide(1.0), &expected(1.0), Adjustments::default());
     check_sum(&wide(1.0), &first(), &expected(1.0), Adjustments::default());
-    // 0.2 is within (0.125,0.25], which counts 1.
+    // The threshold 0.2 is within (0.125,0.25], which has a count of 1.
     check_sum(&first(), &wide(0.2), &expected(0.25), Adjustments::default());
     check_sum(&wide(0.2), &first(), &expected(0.25), Adjustments::default());
 }
@@ -113,7 +114,8 @@ fn zero_buckets_are_widened_before_the_schema_is_reduced() {
 
 #[test]
 fn what_the_zero_bucket_of_the_sum_covers_is_left_out() {
-    // Both have a bucket that their zero bucket covers, which no sound histogram has. Prometheus leaves out the second one.
+    // Both operands have a bucket that their zero bucket covers, which a well-formed histogram never has. Prometheus
+    // skips that bucket in the second operand.
     let odd = exponential(0, &[(0, &[1.0, 2.0])]).with_zero(1.0, 4.0);
     let mut sum = odd.clone();
     sum.add(&odd).unwrap();
@@ -176,7 +178,7 @@ fn errors_are_kept_through_changes_of_layout() {
     sum.kahan_add(&exponential(0, &[(1, &[tiny])]), &mut lost).unwrap();
     assert_eq!(sum.positive_buckets, [2.0]);
     assert_eq!(lost.as_ref().unwrap().positive_buckets, [3.0 * tiny]);
-    // The zero bucket takes the bucket and its errors over.
+    // The zero bucket absorbs the bucket and its compensation.
     sum.kahan_add(&FloatHistogram { zero_threshold: 2.0, ..FloatHistogram::default() }, &mut lost).unwrap();
     let lost = lost.unwrap();
     assert_eq!((sum.zero_count, lost.zero_count, lost.positive_buckets.len()), (2.0, 3.0 * tiny, 0));
@@ -187,14 +189,14 @@ fn errors_are_kept_through_changes_of_layout() {
     assert_eq!((sum.positive_buckets, lost.unwrap().positive_buckets), (vec![2.0], vec![3.0 * tiny]));
 }
 
-/// Adds to a sum of which `lost` has been lost, as upstream's `TestKahanAddWithCompHistogram`.
+/// Adds to a sum that has the compensation term `lost`, like Prometheus' `TestKahanAddWithCompHistogram`.
 fn check_lost(mut sum: FloatHistogram, lost: FloatHistogram, other: &FloatHistogram, expected: &FloatHistogram) {
     let mut lost = Some(FloatHistogram { count: 0.0, ..lost });
     sum.kahan_add(other, &mut lost).unwrap();
     let lost = lost.unwrap();
     assert_eq!((&lost.positive_spans, &lost.negative_spans), (&sum.positive_spans, &sum.negative_spans));
     sum.add(&lost).unwrap();
-    // The totals have nothing to do with the buckets here.
+    // In these cases the total counts are unrelated to the buckets.
     sum.count = expected.count;
     assert!(sum.almost_equals(expected, 1e-12), "{sum}, not {expected}");
 }
@@ -215,7 +217,7 @@ fn what_was_lost_goes_where_its_bucket_goes() {
             .with_negative(&[(3, &[3.01, 2.01, 1.0]), (1, &[4.0, 9.04, 6.04])])
             .with_zero(1.0, 31.05),
     );
-    // A bucket of nothing of which nothing was lost goes when the zero bucket widens.
+    // A bucket whose count and compensation are both zero is removed when the zero bucket widens.
     check_lost(
         exponential(0, &[(-2, &[1.0, 3.0]), (1, &[3.0]), (1, &[0.0, 7.0, -6.0])]).with_zero(0.01, 11.0),
         exponential(0, &[(-2, &[7.0, 2.0]), (1, &[0.03]), (1, &[0.0, 0.05, 0.06])]).with_zero(0.01, 0.0),
@@ -244,7 +246,7 @@ prop_compose! {
         negative in (-6i32..6, prop::collection::vec(0u8..4, 0..8)),
     ) -> FloatHistogram {
         let floats = |counts: &[u8]| counts.iter().map(|count| f64::from(*count)).collect::<Vec<_>>();
-        // No buckets within the zero bucket, as targets expose them.
+        // Remove the buckets inside the zero bucket, because targets do not expose such buckets.
         let outside = |(offset, counts): &(i32, Vec<u8>)| {
             let inside = counts.iter().zip(*offset..).filter(|(_, i)| bounds::exponential(*i, schema) <= zero.0).count();
             (offset + inside as i32, floats(&counts[inside..]))
@@ -264,7 +266,7 @@ proptest! {
         other_way.add(&a).unwrap();
         compensated.kahan_add(&b, &mut lost).unwrap();
         prop_assert_eq!(plain.validate(), Ok(()));
-        // Small whole numbers lose nothing.
+        // Small integers add without rounding errors.
         prop_assert!(compensated.has_same_data(&plain), "{} {}", compensated, plain);
         prop_assert!(lost.unwrap().positive_buckets.iter().all(|lost| *lost == 0.0));
         prop_assert_eq!(plain.count, a.count + b.count);

@@ -60,11 +60,11 @@ fn the_first_error_stays() {
     for (parts, text) in [
         (
             vec![Count(1000.0), Bucket(0.5, 50.0), Bucket(1.0, 950.0), Bucket(INFINITY, 900.0)],
-            "bucket up to inf counts 900, which does not fit between its neighbours",
+            "bucket up to inf counts 900, which is not cumulative with its neighbours",
         ),
         (
             vec![Bucket(0.5, 50.0), Bucket(INFINITY, 900.0), Bucket(1.0, 950.0)],
-            "bucket up to 1 counts 950, which does not fit between its neighbours",
+            "bucket up to 1 counts 950, which is not cumulative with its neighbours",
         ),
         (vec![Count(-1.0), Bucket(f64::NAN, 1.0)], "count of all observations is negative: -1"),
         (vec![Bucket(1.0, 5.0), Bucket(f64::NAN, 10.0)], "bucket bound is NaN"),

@@ -1,4 +1,4 @@
-//! Expected values are those of upstream's `native_histograms.test`.
+//! Tests of histogram quantiles. The expected values come from Prometheus' `native_histograms.test`.
 
 use super::*;
 use crate::histogram::fixtures::{custom, exponential};
@@ -83,7 +83,7 @@ fn custom_buckets_are_interpolated_evenly_and_bounded_by_what_is_known() {
 fn without_observations_there_is_no_quantile() {
     assert!(FloatHistogram::default().quantile(0.5).value.is_nan());
     assert!(exponential(0, &BUCKETS).quantile(f64::NAN).value.is_nan());
-    // Counted, but in no bucket and not NaN: nothing to answer with but 0.
+    // The observations are counted, but they are in no bucket and are not NaN, so the result can only be 0.
     let unsound = FloatHistogram { count: 3.0, ..FloatHistogram::default() };
     assert_eq!(unsound.quantile(0.4).value, 0.0);
 }
@@ -109,7 +109,7 @@ fn a_sum_of_both_infinities_skews_nothing() {
 
 #[test]
 fn with_nan_observations_the_bucket_of_the_rank_is_interpolated() {
-    // The rank of 5 is in the middle of (0.5,1].
+    // Rank 5 is in the middle of (0.5,1].
     let quantile = with_nan(40.0, &[10.0, 10.0]).quantile(0.125);
     assert!((quantile.value - std::f64::consts::FRAC_1_SQRT_2).abs() < 1e-12, "{quantile:?}");
 }

@@ -8,7 +8,7 @@ fn previous() -> FloatHistogram {
         .with_sum(2349.0)
 }
 
-/// Whether a change of `previous` is a reset.
+/// Returns whether applying `change` to `previous` is detected as a reset.
 fn is_reset(change: impl FnOnce(&mut FloatHistogram)) -> bool {
     let mut now = previous();
     change(&mut now);
@@ -54,11 +54,11 @@ fn a_zero_bucket_may_grow_to_the_end_of_a_bucket() {
             h.positive_buckets[0] = 0.0;
         })
     };
-    // (0.125,0.25] counts 1.
+    // The bucket (0.125,0.25] has a count of 1.
     assert!(!widened(0.25, 6.5));
     assert!(widened(0.25, 6.4));
     assert!(widened(0.2, 6.5));
-    // (0.25,0.5] is there, but empty.
+    // The bucket (0.25,0.5] is present but empty.
     assert!(!widened(0.3, 6.5));
 }
 
@@ -83,12 +83,12 @@ fn kinds_do_not_change_without_a_reset() {
 #[test]
 fn custom_bounds_are_compared_where_both_have_one() {
     let before = custom(&[1.0, 2.0, 3.0, 4.0], &[1.0, 2.0, 3.0, 4.0, 5.0]);
-    // Up to 2: 3, up to 4: 7, above: 5.
+    // The counts are 3 up to the bound 2, 7 up to the bound 4, and 5 above it.
     assert!(!custom(&[2.0, 4.0], &[3.0, 7.0, 5.0]).detect_reset(&before));
     assert!(custom(&[2.0, 4.0], &[2.0, 8.0, 5.0]).detect_reset(&before));
     assert!(custom(&[2.0, 4.0], &[3.0, 8.0, 4.0]).detect_reset(&before));
     assert!(!custom(&[0.5, 2.0, 4.0, 5.0], &[3.0, 0.0, 7.0, 4.0, 1.0]).detect_reset(&before));
-    // Nothing in common but +Inf.
+    // The only shared bound is +Inf.
     assert!(!custom(&[9.0], &[0.0, 15.0]).detect_reset(&before));
     assert!(custom(&[9.0], &[0.0, 14.0]).detect_reset(&before));
 }

@@ -1,9 +1,9 @@
-//! Expected values are those of upstream's `native_histograms.test`.
+//! Tests of the trim operators. The expected values come from Prometheus' `native_histograms.test`.
 
 use super::*;
 use crate::histogram::fixtures::{custom, exponential};
 
-/// `</` and `>/` of upstream's scripts.
+/// The `</` and `>/` operators in Prometheus' test scripts.
 #[derive(Clone, Copy)]
 enum Trim {
     Upper(f64),
@@ -13,7 +13,7 @@ use Trim::{Lower, Upper};
 
 const INFINITY: f64 = f64::INFINITY;
 
-/// `expected` has all but the sum, which is given.
+/// Checks the result of a trim against `expected`, except for the sum, which is compared with `sum`.
 fn check(histogram: &FloatHistogram, trim: Trim, expected: &FloatHistogram, sum: f64) {
     let mut trimmed = histogram.clone();
     match trim {
@@ -102,7 +102,7 @@ fn custom_buckets_are_cut_evenly() {
     check(&histogram, Upper(13.0), &custom(&bounds, &[1.0, 6.0, 2.4]), 75.1);
     check(&histogram, Lower(13.0), &custom(&bounds, &[0.0, 0.0, 1.6, 3.0, 1.0]), 94.9);
     check(&histogram, Lower(15.0), &custom(&bounds, &[0.0, 0.0, 0.0, 3.0, 1.0]), 72.5);
-    // The bucket up to +Inf goes even if the limit is in it.
+    // The +Inf bucket is removed even if it contains the limit.
     check(&histogram, Upper(50.0), &custom(&bounds, &[1.0, 6.0, 4.0, 3.0]), 150.0);
     check(&histogram, Upper(0.0), &custom(&bounds, &[]), 0.0);
 }

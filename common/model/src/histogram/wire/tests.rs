@@ -63,7 +63,7 @@ fn packed() -> impl Strategy<Value = PackedHistogram> {
     prop_oneof![exponential(), custom()].prop_map(|histogram| PackedHistogram::try_from(&histogram).unwrap())
 }
 
-/// The same layout with other numbers, as the next sample of a series mostly is.
+/// Returns a histogram with the same layout but different numbers, like a typical next sample of a series.
 fn changed_numbers(before: &PackedHistogram, seed: u64) -> PackedHistogram {
     let mut next = before.clone();
     for (at, number) in next.numbers.iter_mut().enumerate().filter(|(at, _)| seed >> (at % 64) & 1 == 1) {
@@ -167,6 +167,6 @@ fn a_short_histogram_cannot_claim_many_buckets() {
     bytes.extend_from_slice(&[0; 40]);
     assert_eq!(decode(&bytes), Err(MalformedHistogram(CUT_OFF)));
     assert_eq!(decode(&[0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f]), Err(MalformedHistogram("count")));
-    assert_eq!(decode(&[FLAG_AFTER]), Err(MalformedHistogram("changes to no histogram")));
+    assert_eq!(decode(&[FLAG_AFTER]), Err(MalformedHistogram("delta without a previous histogram")));
     assert_eq!(decode(&[1 << 6]), Err(MalformedHistogram("flags")));
 }

@@ -1,17 +1,17 @@
-//! The frames of a streamed answer: length, checksum, message.
+//! Reads the frames of a streamed response. Each frame consists of a length, a checksum and a message.
 
 use bytes::{Buf, Bytes, BytesMut};
 use pharos_http_client::body_problem;
 use pharos_tsdb_block::crc32c;
 use reqwest::Response;
 
-/// Bytes of the longest length.
+/// The maximum size of the varint length prefix, in bytes.
 const LENGTH_BYTES_MAX: usize = 10;
 const CHECKSUM_BYTES: usize = 4;
 
 pub(crate) struct Frames {
     response: Response,
-    /// What came and was not handed out.
+    /// The bytes that have been received but not yet returned.
     came: BytesMut,
     frame_bytes_max: u64,
 }
@@ -21,7 +21,7 @@ impl Frames {
         Self { response, came: BytesMut::new(), frame_bytes_max }
     }
 
-    /// The next message; `None` at the end.
+    /// Returns the next message, or `None` at the end of the response.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, String> {
         let length = loop {
             match length_of(&self.came) {
@@ -29,7 +29,7 @@ impl Frames {
                     self.came.advance(bytes);
                     break length;
                 }
-                None if self.came.len() >= LENGTH_BYTES_MAX => return Err("a frame has no length".into()),
+                None if self.came.len() >= LENGTH_BYTES_MAX => return Err("a frame has an invalid length prefix".into()),
                 None if self.more().await? => {}
                 None if self.came.is_empty() => return Ok(None),
                 None => return Err("unexpected EOF".into()),
@@ -53,7 +53,7 @@ impl Frames {
         }
     }
 
-    /// Waits for more. `false` at the end.
+    /// Receives more bytes of the response. Returns `false` at its end.
     async fn more(&mut self) -> Result<bool, String> {
         let piece = self.response.chunk().await.map_err(|error| body_problem(&error))?;
         self.came.extend_from_slice(piece.as_deref().unwrap_or_default());
@@ -61,7 +61,7 @@ impl Frames {
     }
 }
 
-/// A number in groups of seven bits, the lowest first, and its bytes.
+/// Decodes a LEB128 varint. Returns its value and its length in bytes.
 fn length_of(bytes: &[u8]) -> Option<(u64, usize)> {
     let end = bytes.iter().take(LENGTH_BYTES_MAX).position(|byte| byte & 0x80 == 0)?;
     let groups = bytes[..=end].iter().rev();

@@ -1,9 +1,11 @@
-//! Remote read as a reader: samples that other stores have, for queries here (`remote_read`). The messages are those of the server too.
+//! The remote-read client, which fetches samples from other stores for local queries (`remote_read`). The remote-read
+//! server uses the same message types.
 //!
-//! [`Store`] is one entry of the configuration: which selectors it is asked for ([`Store::query`]), and what it has ([`Store::read`]). When
-//! stores are asked, and what becomes of their samples, is for others to say.
+//! A [`Store`] is one entry of the configuration. [`Store::query`] decides whether and how it is queried for a
+//! selector, and [`Store::read`] fetches the series. The caller decides when stores are queried and how their samples
+//! are used.
 //!
-//! Invariant: what a store answers is taken as a whole or not at all.
+//! Invariant: a store's response is used either completely or not at all.
 
 mod stores;
 pub use stores::{RemoteRead, StoreError};

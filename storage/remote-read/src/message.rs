@@ -1,4 +1,4 @@
-//! The messages of remote read: `prometheus.ReadRequest`, and the two kinds of answers.
+//! The remote-read protobuf messages: `prometheus.ReadRequest` and the two kinds of responses.
 
 use pharos_model::LabelSet;
 use prost::Message;
@@ -33,7 +33,8 @@ pub struct LabelMatcher {
     pub value: String,
 }
 
-/// What the reader will do with the samples. The other fields change nothing here.
+/// Hints about how the client will use the samples. The message's other fields have no effect in Pharos and are
+/// omitted.
 #[derive(Clone, PartialEq, Message)]
 pub struct ReadHints {
     #[prost(string, tag = "2")]
@@ -82,7 +83,8 @@ pub struct Sample {
     pub timestamp: i64,
 }
 
-/// With whole or with float counts. Those of the kind are written also where they are zero: by them readers know it. Pharos writes floats.
+/// A native histogram with integer or float counts. The count fields of its kind are written even if they are zero,
+/// because readers determine the kind from them. Pharos writes float counts.
 #[derive(Clone, PartialEq, Message)]
 pub struct Histogram {
     #[prost(uint64, optional, tag = "1")]
@@ -101,7 +103,7 @@ pub struct Histogram {
     pub zero_count_float: Option<f64>,
     #[prost(message, repeated, tag = "8")]
     pub negative_spans: Vec<BucketSpan>,
-    /// Of whole counts: each less the one before.
+    /// For integer counts: the difference of each bucket from the previous one.
     #[prost(sint64, repeated, tag = "9")]
     pub negative_deltas: Vec<i64>,
     #[prost(double, repeated, tag = "10")]
@@ -128,7 +130,7 @@ pub struct BucketSpan {
     pub length: u32,
 }
 
-/// One frame of a streamed answer.
+/// One frame of a streamed response.
 #[derive(Clone, PartialEq, Message)]
 pub struct ChunkedReadResponse {
     #[prost(message, repeated, tag = "1")]
@@ -157,7 +159,7 @@ pub struct Chunk {
     pub data: Vec<u8>,
 }
 
-/// The labels of a series by name, external ones where it lacks them.
+/// Returns the labels of a series sorted by name, with the external labels added where the series lacks them.
 pub fn labels(labels: &LabelSet, external: &LabelSet) -> Vec<Label> {
     let mut merged: std::collections::BTreeMap<&str, &str> =
         external.iter().filter(|label| !label.value.is_empty()).map(|label| (label.name, label.value)).collect();

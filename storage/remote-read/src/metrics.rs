@@ -1,4 +1,4 @@
-//! `prometheus_remote_read_client_*`, as Prometheus names them.
+//! The `prometheus_remote_read_client_*` metrics, with the same names as in Prometheus.
 
 use pharos_model::metrics;
 use prometheus::{DEFAULT_BUCKETS, HistogramOpts, HistogramVec, IntCounterVec, IntGauge, IntGaugeVec, Registry};
@@ -44,7 +44,7 @@ impl Metrics {
     }
 }
 
-/// Those of one store.
+/// The metrics of one store.
 #[derive(Debug)]
 pub(crate) struct StoreMetrics {
     all: Metrics,
@@ -53,7 +53,7 @@ pub(crate) struct StoreMetrics {
 }
 
 impl StoreMetrics {
-    /// Counts a query as running while the answer lives.
+    /// Counts a query as in flight until the returned guard is dropped.
     pub(crate) fn begin(&self) -> Running<'_> {
         self.running.inc();
         Running(&self.running)
@@ -64,7 +64,7 @@ impl StoreMetrics {
         self.all.total.with_label_values(&[name, url, response_type, code]).inc();
     }
 
-    /// The headers of an answer were there after so many seconds.
+    /// Records the time until the response headers arrived, in seconds.
     pub(crate) fn answered(&self, response_type: &str, seconds: f64) {
         let [name, url] = &self.store;
         self.all.duration.with_label_values(&[name, url, response_type]).observe(seconds);

@@ -1,4 +1,4 @@
-//! Samples out of answers.
+//! Converts remote-read responses into series and samples.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use pharos_tsdb_block::chunk::{self, ChunkError, Value};
 use crate::message::{self, BucketSpan, ChunkedSeries, Histogram, TimeSeries};
 use crate::series::Series;
 
-/// Labels of an answer without those that the reader has added to its question.
+/// Returns the labels of a series in a response, without those that the client added to its request.
 pub(crate) fn labels(labels: &[message::Label], without: &[String]) -> LabelSet {
     let kept = labels.iter().filter(|label| !without.contains(&label.name));
     LabelSet::from_pairs(kept.map(|label| (&label.name, &label.value)))
@@ -23,7 +23,7 @@ pub(crate) fn of_message(series: TimeSeries, without: &[String]) -> Series {
     }
 }
 
-/// Chunks may have more than was asked for.
+/// Decodes chunks into `series`. Chunks may extend beyond the requested range, so samples outside it are skipped.
 pub(crate) fn add_chunks(series: &mut Series, from: &ChunkedSeries, range: TimeRange) -> Result<(), ChunkError> {
     for chunk in &from.chunks {
         let encoding = u8::try_from(chunk.r#type).unwrap_or(u8::MAX);
@@ -60,7 +60,7 @@ fn histogram(own: Histogram) -> FloatHistogram {
     }
 }
 
-/// Counts are given, or what each is more than the one before.
+/// Returns absolute bucket counts, decoded from `deltas` if there are any and otherwise taken from `given`.
 fn counts(given: Vec<f64>, deltas: &[i64]) -> Vec<f64> {
     if deltas.is_empty() {
         return given;

@@ -1,10 +1,10 @@
-//! What is read from other stores.
+//! The series that are read from remote stores.
 
 use std::sync::Arc;
 
 use pharos_model::{FloatHistogram, LabelSet, Sample, TimestampMs};
 
-/// A series of another store. Its samples are in the order in which they came.
+/// A series from a remote store. Its samples are in the order in which they were received.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Series {
     pub labels: LabelSet,

@@ -1,4 +1,4 @@
-//! One entry of `remote_read`: what it is asked for, and how.
+//! One `remote_read` entry: builds its queries, sends them and decodes the responses.
 
 use std::error::Error;
 
@@ -20,71 +20,73 @@ use crate::metrics::StoreMetrics;
 use crate::samples;
 use crate::series::Series;
 
-/// Names the clusters that a request has come through. One that finds itself there asks no other store: they could ask each other for ever.
+/// The header that lists the clusters that a request has passed through. A cluster that finds itself in the list
+/// queries no remote store, which prevents endless loops.
 pub const PATH_HEADER: HeaderName = HeaderName::from_static("x-pharos-read-path");
 const VERSION: HeaderName = HeaderName::from_static("x-prometheus-remote-read-version");
-/// Ways to answer, by their numbers in a request: all samples in one message, or chunks as they are found.
+/// The response type numbers in a request: all samples in one message, or a stream of chunks.
 const SAMPLES: i32 = 0;
 const STREAMED_CHUNKS: i32 = 1;
-/// The function that stands in a request for the labels of series alone.
+/// The function hint that requests only the labels of series.
 const SERIES: &str = "series";
 const STREAMED: &str = "application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse";
-/// A message may become so many times as long when it is decompressed.
+/// The maximum ratio of a message's decompressed size to its compressed size.
 const EXPANSION_MAX: usize = 22;
-/// Bytes of a refusal that are told.
+/// The maximum number of bytes of an error response to include in the error message.
 const ERROR_BODY_BYTES_MAX: usize = 4096;
 
-/// Whoever pays for what is read.
+/// The memory budget that a read is charged to.
 pub trait Memory: Send + Sync {
-    /// An error ends the read.
+    /// Charges `bytes` to the budget. An error aborts the read.
     fn grow(&self, bytes: usize) -> Result<(), Box<dyn Error + Send + Sync>>;
     fn shrink(&self, bytes: usize);
 }
 
-/// Why a store's samples are not there.
+/// The reason why reading from a store failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// There was no answer: others' samples are as good as before.
+    /// The store returned no usable response. The samples from other sources are still valid.
     #[error("remote_read: {0}")]
     NoAnswer(String),
-    /// The answer ended in its middle.
+    /// The response stream failed partway through.
     #[error("remote_read: {0}")]
     Aborted(String),
     #[error(transparent)]
     Memory(Box<dyn Error + Send + Sync>),
 }
 
-/// What a store is asked for a selector.
+/// The query that is sent to a store for one selector.
 #[derive(Clone, Debug)]
 pub struct StoreQuery {
     query: Query,
     range: TimeRange,
-    /// Labels that were added to the selector, and are taken off the answer.
+    /// The names of the labels that were added to the selector. They are removed from the returned series.
     added: Vec<String>,
-    /// For [`PATH_HEADER`].
+    /// The value of [`PATH_HEADER`].
     path: Option<HeaderValue>,
 }
 
 impl StoreQuery {
-    /// Says through whom the question comes.
+    /// Sets the path of clusters that the request has passed through.
     pub fn through(self, path: &str) -> Self {
         Self { path: HeaderValue::from_str(path).ok(), ..self }
     }
 
-    /// Asks for the series and not for their samples. Stores may send them all the same.
+    /// Requests only the series, without their samples. A store may send the samples anyway.
     pub fn without_samples(mut self) -> Self {
         self.query.hints.get_or_insert_default().func = SERIES.into();
         self
     }
 
-    /// Series without samples have no chunks, and a stream has only those with some.
+    /// Returns the accepted response types. A request without samples cannot use streaming, because a stream contains
+    /// only series that have chunks.
     fn accepted_response_types(&self) -> Vec<i32> {
         let wants_samples = self.query.hints.as_ref().is_none_or(|hints| hints.func != SERIES);
         if wants_samples { vec![STREAMED_CHUNKS, SAMPLES] } else { vec![SAMPLES] }
     }
 }
 
-/// A store that queries read besides.
+/// A remote store that queries read in addition to the local data.
 #[derive(Debug)]
 pub struct Store {
     pub(crate) config: RemoteReadConfig,
@@ -92,18 +94,18 @@ pub struct Store {
     pub(crate) shown_url: String,
     pub(crate) headers: HeaderMap,
     pub(crate) client: HttpClient,
-    /// Those that the store's series have and the own ones lack.
+    /// The external labels, which series have in the remote store but not in the local one.
     pub(crate) external_labels: Vec<(String, String)>,
     pub(crate) metrics: StoreMetrics,
 }
 
 impl Store {
-    /// Whether it is also asked for times of which everything is stored here.
+    /// Returns whether the store is also queried for time ranges that the local storage covers completely.
     pub fn reads_recent(&self) -> bool {
         self.config.read_recent
     }
 
-    /// What the store is asked for a selector; `None` where it is not to be asked.
+    /// Returns the query for a selector, or `None` if the store should not be queried for it.
     pub fn query(&self, selector: &[Matcher], range: TimeRange) -> Option<StoreQuery> {
         let names = |(name, value): (&String, &String)| {
             selector.iter().any(|own| (own.op, &own.name, &own.value) == (MatchOp::Equal, name, value))
@@ -121,7 +123,7 @@ impl Store {
             };
             matcher(r#type, &own.name, &own.value)
         });
-        // Whoever names a label wants another value of it.
+        // An explicit matcher on an external label overrides the external label's value.
         let added = self.external_labels.iter().filter(|(name, _)| !selector.iter().any(|own| own.name == *name));
         let matchers = own.chain(added.clone().map(|(name, value)| matcher(0, name, value))).collect();
         let TimeRange { start_ms, end_ms } = range;
@@ -130,7 +132,7 @@ impl Store {
         Some(StoreQuery { query, range, added: added.map(|(name, _)| name.clone()).collect(), path: None })
     }
 
-    /// The series that match, within `remote_timeout`. Memory is grown by what they take.
+    /// Fetches the matching series within `remote_timeout`. Their size is charged to `memory`.
     pub async fn read(&self, query: &StoreQuery, memory: &dyn Memory) -> Result<Vec<Series>, ReadError> {
         let _running = self.metrics.begin();
         let (limit, mut has_begun) = (self.config.remote_timeout.as_std(), false);
@@ -195,7 +197,7 @@ impl Store {
     }
 }
 
-/// The beginning of what a store says in place of an answer.
+/// Returns the beginning of an error response's body.
 async fn error_body(mut response: Response) -> String {
     let mut text = Vec::new();
     while let Ok(Some(piece)) = response.chunk().await {
@@ -208,7 +210,7 @@ async fn error_body(mut response: Response) -> String {
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// A series may be in several frames, one after the other.
+/// Reads a streamed response. A series may be split across several consecutive frames.
 async fn streamed(
     mut frames: Frames,
     query: &StoreQuery,
@@ -238,7 +240,8 @@ async fn streamed(
     }
 }
 
-/// The message is paid for until it is read.
+/// Reads a response that consists of one message. The message is charged to the memory budget until it has been
+/// decoded.
 async fn in_one_message(
     mut response: Response,
     query: &StoreQuery,
@@ -252,9 +255,9 @@ async fn in_one_message(
     }
     let length = snap::raw::decompress_len(&compressed).map_err(|error| failed(error.to_string()))?;
     if length > compressed.len().saturating_mul(EXPANSION_MAX) {
-        return Err(failed(format!("{} bytes cannot become the {length} that are declared", compressed.len())));
+        return Err(failed(format!("{} bytes cannot decompress to the declared size of {length} bytes", compressed.len())));
     }
-    // As bytes, and as what they say.
+    // The message is held twice: as decompressed bytes and in decoded form.
     let transient = compressed.len() + 2 * length;
     memory.grow(2 * length).map_err(ReadError::Memory)?;
     let message = snap::raw::Decoder::new().decompress_vec(&compressed).map_err(|error| failed(error.to_string()))?;
@@ -274,7 +277,7 @@ async fn in_one_message(
     Ok(all)
 }
 
-/// Functions rely on what holds for the own histograms.
+/// Validates the histograms of a series, because query functions rely on the same invariants as for local histograms.
 fn check(series: &Series) -> Result<(), String> {
     let wrong = series.histograms.iter().find_map(|(_, histogram)| histogram.validate().err());
     wrong.map_or(Ok(()), |error| Err(error.to_string()))

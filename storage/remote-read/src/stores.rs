@@ -1,4 +1,4 @@
-//! The stores of the configuration in force.
+//! The remote stores of the current configuration.
 
 use std::sync::Arc;
 
@@ -13,12 +13,12 @@ use url::Url;
 use crate::metrics::Metrics;
 use crate::store::Store;
 
-/// Why a store cannot be used.
+/// The reason why a store's configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     #[error("remote_read: {0}")]
     Client(#[from] ClientError),
-    #[error("remote_read: url {0} is none that requests can be sent to")]
+    #[error("remote_read: url {0} is not a valid absolute URL")]
     Url(String),
     #[error("duplicate remote read configs are not allowed, found duplicate for URL: {0}")]
     Duplicate(String),
@@ -35,12 +35,12 @@ pub struct RemoteRead {
 }
 
 impl RemoteRead {
-    /// Without any store.
+    /// Creates an instance without any stores.
     pub fn new(context: ClientContext, metrics: Metrics) -> Self {
         Self { context, metrics, stores: RwLock::new(Arc::new([])) }
     }
 
-    /// The stores of another configuration, for [`Self::set`].
+    /// Builds the stores of a new configuration, to be passed to [`Self::set`].
     pub fn open(&self, config: &Config) -> Result<Arc<[Store]>, StoreError> {
         let entries = &config.remote_read;
         let twice = entries.iter().enumerate().find(|(i, entry)| entries[..*i].contains(entry));
@@ -50,7 +50,7 @@ impl RemoteRead {
         entries.iter().map(|entry| self.store(config, entry)).collect()
     }
 
-    /// Has queries that begin from now on read these.
+    /// Replaces the stores for all queries that start after this call.
     pub fn set(&self, stores: Arc<[Store]>) {
         *self.stores.write() = stores;
     }
@@ -85,7 +85,7 @@ impl RemoteRead {
     }
 }
 
-/// The URL without a password.
+/// Returns the URL with its password masked.
 fn shown(entry: &RemoteReadConfig) -> String {
     entry.url.as_ref().map(ToString::to_string).unwrap_or_default()
 }

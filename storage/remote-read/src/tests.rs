@@ -1,4 +1,4 @@
-//! Stores on loopback that answer in every way there is.
+//! Tests against loopback stores that send every kind of response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,7 +20,7 @@ use prost::Message;
 use crate::message::*;
 use crate::*;
 
-/// Memory with an end.
+/// A memory budget with an optional limit.
 #[derive(Default)]
 struct Budget {
     held: AtomicUsize,
@@ -50,7 +50,7 @@ fn stores(config: &str) -> Result<Arc<[Store]>, String> {
     RemoteRead::new(context, metrics).open(&config).map_err(|error| error.to_string())
 }
 
-/// With `external_labels: {zone: z}`.
+/// Builds a store with `external_labels: {zone: z}`.
 fn store(server: &TestServer, options: &str) -> Arc<[Store]> {
     let entry = format!("{{url: '{}', {options}}}", server.url("/read"));
     stores(&format!("global: {{external_labels: {{zone: z}}}}\nremote_read: [{entry}]")).unwrap()
@@ -75,7 +75,8 @@ fn up(job: &str, samples: &[(i64, f64)]) -> Series {
     Series { labels: LabelSet::from_pairs([("__name__", "up"), ("job", job)]), samples, histograms: Vec::new() }
 }
 
-/// A frame with a chunk of one sample for each time: Prometheus' encoding is easy where there is but one.
+/// Builds a frame with one single-sample chunk per timestamp. Prometheus' chunk encoding is simple to write for a
+/// single sample.
 fn frame(job: &str, times: &[i64]) -> Vec<u8> {
     let chunk = |ts: &i64| {
         let mut data = vec![0, 1];

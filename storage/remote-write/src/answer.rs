@@ -1,4 +1,4 @@
-//! What an answer of a destination means for the batch that it is about.
+//! Interprets a destination's response to decide what happens to the batch.
 
 use std::time::Duration;
 
@@ -10,27 +10,27 @@ use pharos_model::TimestampMs;
 
 use crate::batch::Counts;
 
-/// Counts of what a destination has taken, which answers of version 2.0 carry.
+/// The headers in which remote-write 2.0 responses report how much the destination has written.
 const SAMPLES_WRITTEN: &str = "x-prometheus-remote-write-samples-written";
 const HISTOGRAMS_WRITTEN: &str = "x-prometheus-remote-write-histograms-written";
 const EXEMPLARS_WRITTEN: &str = "x-prometheus-remote-write-exemplars-written";
 
-/// What becomes of a batch.
+/// The action to take for a batch after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// It is there, but for some samples, which the destination does not want.
+    /// The destination accepted the batch, except for the samples that it rejected.
     Taken { refused: Counts },
-    /// It is sent again, after the pause that the destination wants.
+    /// The batch is retried, after the delay that the destination requested, if any.
     Retry { after: Option<Duration> },
-    /// It is not sent again as it is. Parts of it may be wanted.
+    /// The batch is not retried as a whole, but the destination may accept parts of it.
     Split,
-    /// It is not sent again.
+    /// The batch is not retried.
     Dropped,
-    /// The destination does not know the message.
+    /// The destination does not support this protobuf message.
     UnknownMessage,
 }
 
-/// What the verdict goes by besides the answer.
+/// The facts about the request that the verdict depends on, in addition to the response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestSummary {
     pub message: WriteMessage,
@@ -43,34 +43,34 @@ pub(crate) fn judge(status: StatusCode, headers: &HeaderMap, sent: RequestSummar
     match status {
         status if status.is_success() => match written(headers, sent) {
             Some(Written { any: true, refused }) => Verdict::Taken { refused },
-            // A receiver of 1.0 alone may ignore what it does not know, and say that all is well.
+            // A receiver that supports only 1.0 may ignore the unknown fields and still report success.
             _ if sent.counts.samples() > 0 => Verdict::UnknownMessage,
             _ => Verdict::Taken { refused: Counts::default() },
         },
-        // The second version says what it has taken of the rest.
+        // Version 2.0 reports how much of a partly rejected request was written.
         StatusCode::BAD_REQUEST if sent.message == WriteMessage::V2 => match written(headers, sent) {
             Some(Written { refused, .. }) => Verdict::Taken { refused },
             None => Verdict::Split,
         },
-        // One that says when wants them again.
+        // A 429 with `Retry-After` is retried even without `retry_on_http_429`, because the destination asked for it.
         StatusCode::TOO_MANY_REQUESTS if !sent.retry_on_429 && !headers.contains_key(RETRY_AFTER) => Verdict::Dropped,
         status if status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS => {
             Verdict::Retry { after: retry_after(headers, sent.now_ms) }
         }
         StatusCode::UNSUPPORTED_MEDIA_TYPE if sent.message == WriteMessage::V2 => Verdict::UnknownMessage,
-        // Prometheus takes nothing of a request with one sample that it has, or that is too old.
+        // Prometheus rejects a whole request if a single sample is already stored or too old.
         StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => Verdict::Split,
         _ => Verdict::Dropped,
     }
 }
 
-/// What a destination has taken of a batch.
+/// The part of a batch that a destination has written.
 struct Written {
     any: bool,
     refused: Counts,
 }
 
-/// What an answer says of that. Those of version 1.0 need not say anything.
+/// Returns what a response reports as written. Version 1.0 responses need not report it, and count as complete.
 fn written(headers: &HeaderMap, sent: RequestSummary) -> Option<Written> {
     if sent.message == WriteMessage::V1 {
         return Some(Written { any: true, refused: Counts::default() });
@@ -85,7 +85,7 @@ fn written(headers: &HeaderMap, sent: RequestSummary) -> Option<Written> {
     Some(Written { any: written.samples() > 0, refused: sent.counts.without(written) })
 }
 
-/// Seconds, or a date. One in the past means nothing.
+/// Parses the `Retry-After` header, which holds seconds or a date. A date in the past is ignored.
 fn retry_after(headers: &HeaderMap, now_ms: TimestampMs) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     let after = match text.parse::<u64>() {

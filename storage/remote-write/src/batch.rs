@@ -1,15 +1,15 @@
-//! The samples of one request, in columns: series by series, those of a series in order of time.
+//! The samples of one request, stored in columns. They are grouped by series, and in time order within each series.
 
 use std::sync::Arc;
 
 use pharos_model::{Exemplar, FloatHistogram, TimestampMs};
 
-/// A sample that is a number.
+/// A float sample.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct FloatSample {
     pub ts: TimestampMs,
     pub value: f64,
-    /// When its counter began, 0 where that is not known.
+    /// The start timestamp of the counter, or 0 if it is unknown.
     pub start_ts: TimestampMs,
 }
 
@@ -21,7 +21,7 @@ pub(crate) struct HistogramSample {
     pub start_ts: TimestampMs,
 }
 
-/// How many samples of each kind.
+/// The number of samples of each kind.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub floats: usize,
@@ -34,7 +34,7 @@ impl Counts {
         self.floats + self.histograms
     }
 
-    /// Those that are not among `others`.
+    /// Returns these counts minus `others`, saturating at zero.
     pub(crate) fn without(self, others: Self) -> Self {
         Self {
             floats: self.floats.saturating_sub(others.floats),
@@ -44,7 +44,7 @@ impl Counts {
     }
 }
 
-/// What one request sends.
+/// The contents of one request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Batch {
     labels: Vec<u8>,
@@ -54,7 +54,7 @@ pub(crate) struct Batch {
     exemplars: Vec<Exemplar>,
 }
 
-/// Where a series ends in each column.
+/// The end offsets of a series in each column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Ends {
     labels: usize,
@@ -66,7 +66,7 @@ struct Ends {
 /// One series of a batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Series<'a> {
-    /// Canonical.
+    /// The labels in their canonical encoding.
     pub labels: &'a [u8],
     pub floats: &'a [FloatSample],
     pub histograms: &'a [HistogramSample],
@@ -74,7 +74,7 @@ pub(crate) struct Series<'a> {
 }
 
 impl Batch {
-    /// What is pushed from now on is of this series. One that gets no sample is left out.
+    /// Starts a new series, to which subsequent samples are added. A series that gets no samples is omitted.
     pub(crate) fn begin_series(&mut self, labels: &[u8]) {
         if !self.ends.is_empty() && !self.is_in_series() {
             let before = self.before_last();
@@ -100,13 +100,13 @@ impl Batch {
         self.ends.last_mut().expect("a series was begun").histograms += 1;
     }
 
-    /// Of the series that was begun last, which has a sample.
+    /// Adds an exemplar to the current series, which must have a sample.
     pub(crate) fn push_exemplar(&mut self, exemplar: Exemplar) {
         self.exemplars.push(exemplar);
         self.ends.last_mut().expect("a series was begun").exemplars += 1;
     }
 
-    /// Whether the series that was begun last has a sample.
+    /// Returns whether the current series has a sample.
     pub(crate) fn is_in_series(&self) -> bool {
         let before = self.before_last();
         self.ends.last().is_some_and(|ends| (ends.floats, ends.histograms) != (before.floats, before.histograms))
@@ -120,7 +120,7 @@ impl Batch {
         self.counts().samples() == 0
     }
 
-    /// The series that have samples.
+    /// Returns the series that have samples.
     pub(crate) fn series(&self) -> impl Iterator<Item = Series<'_>> {
         let mut start = Ends::default();
         let series = self.ends.iter().map(move |end| {
@@ -140,7 +140,7 @@ impl Batch {
         self.floats.iter().map(|sample| sample.ts).chain(self.histograms.iter().map(|sample| sample.ts))
     }
 
-    /// Those of the samples that `keep` takes by their time.
+    /// Returns a batch with the samples whose timestamp `keep` accepts.
     fn filtered(&self, keep: impl Fn(TimestampMs) -> bool) -> Self {
         let mut kept = Self::default();
         for series in self.series() {
@@ -157,7 +157,7 @@ impl Batch {
         kept
     }
 
-    /// Takes out samples before a time. Returns how many.
+    /// Removes the samples that are older than `oldest_ms`. Returns how many were removed.
     pub(crate) fn drop_before(&mut self, oldest_ms: TimestampMs) -> Counts {
         if self.times().all(|ts| ts >= oldest_ms) {
             return Counts::default();
@@ -167,14 +167,15 @@ impl Batch {
         before.without(self.counts())
     }
 
-    /// Leaves exemplars out, and returns how many there were.
+    /// Removes all exemplars. Returns how many were removed.
     pub(crate) fn take_exemplars(&mut self) -> Counts {
         self.ends.iter_mut().for_each(|ends| ends.exemplars = 0);
         Counts { exemplars: std::mem::take(&mut self.exemplars).len(), ..Counts::default() }
     }
 
-    /// Two parts that can be sent one after the other: the older samples first, or some series and then others. `None` for one sample.
-    /// Exemplars are in both.
+    /// Splits the batch into two parts that can be sent in order. The split is by time, with the older samples first,
+    /// or by series if all timestamps are equal. Returns `None` for a single sample. A split by time copies a series'
+    /// exemplars into both parts.
     pub(crate) fn halves(&self) -> Option<(Self, Self)> {
         let mut times: Vec<_> = self.times().collect();
         if times.len() < 2 {
@@ -188,7 +189,7 @@ impl Batch {
         if times[0] < middle {
             return Some((self.filtered(|ts| ts < middle), self.filtered(|ts| ts >= middle)));
         }
-        // All are of one time, so each series has one.
+        // All samples have the same timestamp, so each series has exactly one.
         let (mut first, mut second) = (Self::default(), Self::default());
         for (i, series) in self.series().enumerate() {
             let part = if i < times.len() / 2 { &mut first } else { &mut second };
@@ -213,7 +214,7 @@ mod tests {
         batch
     }
 
-    /// `a:1,2 b:3`
+    /// Formats a batch as series with their timestamps: `a:1,2 b:3`.
     fn shown(batch: &Batch) -> String {
         let series = batch.series().map(|series| {
             let times: Vec<_> = series.floats.iter().map(|sample| sample.ts.to_string()).collect();

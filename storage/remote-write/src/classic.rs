@@ -1,4 +1,5 @@
-//! Histograms with custom buckets as the classic ones that they were made of (`convert_nhcb_to_classic`): for stores that know no others.
+//! Converts native histograms with custom buckets back into classic histograms (`convert_nhcb_to_classic`), for stores
+//! that support only those.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -11,10 +12,11 @@ use twox_hash::XxHash3_64;
 
 use crate::batch::{FloatSample, HistogramSample};
 
-/// Series whose bounds are remembered. Beyond it buckets that go end without a staleness marker.
+/// The maximum number of series whose bounds are cached. Beyond it, buckets that disappear get no staleness marker.
 const REMEMBERED_MAX: usize = 1 << 20;
 
-/// Bounds that series had in their newest sample, by the hash of their labels. Buckets that are there no more get a staleness marker.
+/// The bounds of each series' newest sample, keyed by the hash of its labels. They are used to send staleness markers
+/// for buckets that disappear.
 #[derive(Debug, Default)]
 pub(crate) struct ClassicLayouts(HashMap<u64, Arc<[f64]>>);
 
@@ -26,7 +28,7 @@ pub(crate) struct ClassicSeries {
     sum: Vec<FloatSample>,
 }
 
-/// In the order of numbers.
+/// A bucket bound with a total numeric order.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Bound(f64);
 
@@ -45,12 +47,13 @@ impl PartialOrd for Bound {
 }
 
 impl ClassicLayouts {
-    /// Whether a histogram is to be converted: one with custom buckets, or the marker behind one.
+    /// Returns whether a histogram must be converted: either it has custom buckets, or it is the staleness marker of a
+    /// series that had them.
     pub(crate) fn takes(&self, labels: &[u8], histogram: &FloatHistogram) -> bool {
         histogram.uses_custom_buckets() || is_stale(histogram.sum) && self.0.contains_key(&XxHash3_64::oneshot(labels))
     }
 
-    /// Adds a histogram to its series; those of one series in order of time.
+    /// Converts a histogram and adds it to its classic series. The samples of a series must be passed in time order.
     pub(crate) fn convert(&mut self, labels: &[u8], sample: &HistogramSample, into: &mut ClassicSeries) {
         let HistogramSample { ts, histogram, start_ts } = sample;
         let key = XxHash3_64::oneshot(labels);
@@ -74,7 +77,7 @@ impl ClassicLayouts {
         into.sum.push(float(histogram.sum));
         let gone = before.iter().flat_map(|before| before.iter()).filter(|bound| !bounds.contains(bound));
         for bound in gone {
-            // When another counter began says nothing of this one.
+            // The histogram's start timestamp does not apply to a bucket that it no longer has.
             let marker = FloatSample { ts: *ts, value: stale_nan(), start_ts: 0 };
             into.buckets.entry(Bound(*bound)).or_default().push(marker);
         }
@@ -94,7 +97,8 @@ impl ClassicSeries {
         self.count.is_empty()
     }
 
-    /// Canonical labels of each series with its samples, and the exemplars that fall into it. Nothing of a histogram without a name.
+    /// Returns the labels and samples of each classic series, with the exemplars that fall into its bucket. Returns
+    /// nothing for a histogram without a metric name.
     pub(crate) fn series(
         self,
         labels: &[u8],

@@ -1,9 +1,9 @@
-//! What sending takes from who runs it.
+//! The dependencies that the caller provides for sending.
 
 use pharos_http_client::ClientContext;
 use pharos_http_client::cloud::Clouds;
 
-/// What requests to destinations are made with.
+/// The HTTP client context and cloud endpoints for requests to destinations.
 #[derive(Clone, Debug)]
 pub struct Clients {
     pub context: ClientContext,

@@ -1,4 +1,4 @@
-//! Proof of who sends, for destinations in a cloud: signatures of AWS, tokens of Azure and Google.
+//! Authenticates requests to cloud destinations with AWS signatures, or with Azure or Google tokens.
 
 use http::{HeaderMap, Method};
 use pharos_config::HttpClientConfig;
@@ -13,11 +13,11 @@ use url::Url;
 
 use crate::clients::Clients;
 
-/// What AWS calls its Prometheus.
+/// The service name of Amazon Managed Service for Prometheus.
 const AWS_SERVICE: &str = "aps";
 const GOOGLE_SCOPE: &str = "https://www.googleapis.com/auth/monitoring.write";
 
-/// A way to prove it: at most one for each destination.
+/// A cloud authentication method. A destination has at most one.
 #[derive(Debug)]
 pub enum CloudCredentials {
     Aws(Box<Signer>),
@@ -42,7 +42,8 @@ impl CloudCredentials {
         Ok(google.transpose()?.map(Self::Google))
     }
 
-    /// Adds the proof to the headers of a POST. It is good for some minutes: each try needs its own.
+    /// Adds the signature or token to the headers of a POST request. It is valid for only a few minutes, so call this
+    /// for each attempt.
     pub(crate) async fn authorize(&self, url: &Url, headers: &mut HeaderMap, body: &[u8]) -> Result<(), CloudError> {
         match self {
             Self::Aws(signer) => signer.sign(&Method::POST, url, headers, body).await,
@@ -51,7 +52,7 @@ impl CloudCredentials {
         }
     }
 
-    /// For a proof that was refused: the next request looks for another.
+    /// Discards the cached credentials after they were rejected, so that the next request fetches new ones.
     pub(crate) async fn forget(&self) {
         match self {
             Self::Aws(signer) => signer.forget_keys().await,
@@ -61,7 +62,8 @@ impl CloudCredentials {
     }
 }
 
-/// Where tokens are given out, and what they are for. Azure's Prometheus has a slash at its end.
+/// Returns the login endpoint and the resource that tokens are requested for. The resource of Azure's managed
+/// Prometheus ends with a slash.
 fn azure_cloud(config: &AzureAdConfig) -> (&'static str, &str) {
     let (authority, resource) = match config.cloud.as_str() {
         "AzureChina" => ("https://login.chinacloudapi.cn", "https://monitor.azure.cn/"),

@@ -1,8 +1,11 @@
-//! Sends samples to one destination, cycle by cycle. Each sends one round of every partition that this node leads, those of all partitions
-//! together, by some shards at the same time. A series always goes through the same shard, and cycles follow one another: so its samples
-//! arrive in order.
+//! Sends samples to one destination in cycles.
 //!
-//! What waits is in the partitions. When a destination is away, memory has no more than the batches that its shards hold.
+//! Each cycle sends one round of every partition that this node leads. The samples of all partitions are batched
+//! together and sent by several concurrent shards. Within a cycle a series always uses the same shard, and cycles do
+//! not overlap, so the samples of a series arrive in order.
+//!
+//! The backlog stays in the partitions. While a destination is down, only the batches that its shards hold are in
+//! memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,12 +28,13 @@ use crate::round::{PartitionProgress, Step, next_step};
 use crate::sender::Sender;
 use crate::source::{Source, SourceError};
 
-/// How often it is looked whether this node still leads what it sends.
+/// How often to check whether this node still leads the partitions that it is sending.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a cycle may go on when the node ends. What is left is sent by the next leader, or after the next start.
+/// How long a cycle may continue after the node starts to shut down. The next leader, or this node after a restart,
+/// sends the rest.
 const FINISH_MAX: Duration = Duration::from_secs(3);
 
-/// The task of one destination.
+/// The task that sends to one destination.
 #[derive(Debug)]
 pub(crate) struct Runner {
     source: Arc<dyn Source>,
@@ -38,7 +42,7 @@ pub(crate) struct Runner {
     clock: Arc<dyn Clock>,
     recipient: Recipient,
     pace: CycleSettings,
-    /// Rounds that were sent as a whole, of partitions that this node has led since.
+    /// The last completely sent round of each partition that this node has led ever since.
     sent: BTreeMap<PartitionId, u64>,
     filler: Option<Box<Filler>>,
 }
@@ -48,16 +52,16 @@ pub(crate) struct Runner {
 struct Round {
     partition: PartitionId,
     position: Position,
-    /// Another leader may have sent a part of it.
+    /// Whether another leader may already have sent part of this round.
     is_repeated: bool,
 }
 
-/// What is to be sent in a cycle.
+/// The rounds to send in one cycle.
 #[derive(Debug, Default)]
 struct Rounds {
     rounds: Vec<Round>,
     is_behind: bool,
-    /// Each partition has said whether there is something to send.
+    /// Whether every partition could determine if it has something to send.
     are_all_known: bool,
 }
 
@@ -68,7 +72,7 @@ impl Runner {
         Self { source, sender, clock, recipient, pace, sent: BTreeMap::new(), filler: None }
     }
 
-    /// Sends until it is told to stop.
+    /// Sends until `stop` is cancelled.
     pub(crate) async fn run(mut self, stop: CancellationToken) {
         let deadline = self.sender.destination.config.queue_config.batch_send_deadline.as_std();
         while !stop.is_cancelled() {
@@ -84,7 +88,7 @@ impl Runner {
                 () = sleep(pause) => {}
             }
         }
-        // So that nobody sends again what is there.
+        // Commit the completed rounds, so that the next leader does not resend them.
         let told = join_all(self.sent.iter().map(|(partition, round)| self.tell_sent(*partition, *round)));
         let _ = tokio::time::timeout(FINISH_MAX, told).await;
     }
@@ -99,7 +103,7 @@ impl Runner {
         }
     }
 
-    /// Sends a round of each partition. Whether there is more that could have been sent.
+    /// Sends one round of each partition. Returns whether a backlog remains.
     async fn cycle(&mut self) -> bool {
         if !self.source.is_in_force() {
             return false;
@@ -121,8 +125,8 @@ impl Runner {
         let sent = tokio::select! {
             sent = self.send(rounds, filler) => sent,
             () = self.lost_lead(&partitions) => {
-                // What was not acknowledged is sent again, by whoever leads now.
-                debug!("this node leads other partitions now, rounds begin anew");
+                // The new leader resends whatever was not acknowledged.
+                debug!("partition leadership changed, restarting the remote write cycle");
                 return true;
             }
         };
@@ -163,7 +167,8 @@ impl Runner {
         }
     }
 
-    /// While a destination is away too, so that it is seen how far it is behind.
+    /// Updates the metric for the newest timestamp. This also runs while the destination is down, so that its lag is
+    /// visible.
     fn show_highest(&self) {
         let newest = self
             .source
@@ -175,7 +180,7 @@ impl Runner {
         }
     }
 
-    /// The rounds to send, once the partitions have agreed on them.
+    /// Returns the rounds to send, after they have been committed to the partitions' Raft logs.
     async fn rounds(&self, led: &BTreeSet<PartitionId>) -> Rounds {
         self.show_highest();
         let mut rounds = Rounds { are_all_known: true, ..Rounds::default() };
@@ -189,14 +194,14 @@ impl Runner {
                 Ok(None) => {}
                 Err(error) => {
                     rounds.are_all_known = false;
-                    debug!(%partition, %error, "a partition has nothing sent for the moment");
+                    debug!(%partition, %error, "cannot start a remote write round, skipping the partition for this cycle");
                 }
             }
         }
         rounds
     }
 
-    /// The round of a partition that is to be sent, if there is one, and whether another one will follow at once.
+    /// Returns the round to send for a partition, if any, and whether another round is due immediately after it.
     async fn begin(&self, partition: PartitionId) -> Result<Option<(Round, bool)>, SourceError> {
         let newest_ms = self.source.newest_ms(partition, &self.recipient.tenant);
         let settled_ms = self.clock.now_ms().saturating_sub(self.pace.lag_ms);
@@ -211,12 +216,12 @@ impl Runner {
                 let record = Record { recipient: self.recipient.clone(), change };
                 match self.source.write(partition, record).await? {
                     Verdict::Applied => is_repeated = false,
-                    // Another node led it for a moment.
+                    // Another node briefly led the partition.
                     Verdict::Outdated => {}
                     Verdict::TooManyDestinations => {
-                        warn!(%partition, "more destinations of remote write than a partition can have")
+                        warn!(%partition, "too many remote write destinations for a partition")
                     }
-                    Verdict::Malformed => return Err(SourceError("a record was not understood".to_owned())),
+                    Verdict::Malformed => return Err(SourceError("a remote write record could not be decoded".to_owned())),
                 }
                 position = self.source.position(partition, &self.recipient).await?;
             }
@@ -227,12 +232,13 @@ impl Runner {
         Ok(Some((Round { partition, position, is_repeated }, has_more)))
     }
 
-    /// Reads the rounds and brings them to the destination. Returns those that it has, or has refused, as a whole.
+    /// Reads the rounds and sends them to the destination. Returns the rounds whose samples the destination has all
+    /// either accepted or permanently rejected.
     async fn send(&self, rounds: Vec<Round>, mut filler: Box<Filler>) -> RoundOutcomes {
         let is_repeated = rounds.iter().any(|round| round.is_repeated);
         let mut shards = Shards::start(&self.sender, self.pace.shards, is_repeated);
         let mut sent = BTreeMap::new();
-        // Of the partition that is furthest behind.
+        // Use the watermark of the partition that is furthest behind.
         let until_ms = rounds.iter().map(|round| round.position.watermark_ms).min();
         for round in rounds {
             let (partition, number) = (round.partition, round.position.round);
@@ -243,7 +249,7 @@ impl Runner {
             (filler, read) = self.read(round, filler, &mut shards).await;
             match read {
                 Ok(()) => drop(sent.insert(partition, number)),
-                Err(error) => warn!(%partition, %error, "samples for remote write cannot be read, they are sent later"),
+                Err(error) => warn!(%partition, %error, "cannot read samples for remote write, will retry"),
             }
         }
         for (shard, batch) in filler.finish() {
@@ -259,7 +265,7 @@ impl Runner {
         self.sender.metrics.count_dropped(DropReason::DroppedSeries, left.dropped_series);
         self.sender.metrics.count_dropped(DropReason::CustomBuckets, left.custom_buckets);
         let series = filler.series;
-        // One that was not listened to has wrong exemplars down as sent.
+        // Discard the filler if delivery failed, because it has recorded exemplars as sent that may not have been.
         RoundOutcomes { rounds: sent, series, filler: all_arrived.then_some(filler) }
     }
 
@@ -294,7 +300,7 @@ impl Runner {
             Ok(selection) => selection,
             Err(error) => return (filler, Err(error)),
         };
-        // After the selection: what came late is in neither, or in both.
+        // Fetch the late samples after the selection, so that every late sample in the selection is also in `behind`.
         let behind = self.source.behind(partition, &self.recipient);
         if self.sender.destination.config.send_exemplars {
             let exemplars = self.source.exemplars(partition, tenant).await;
@@ -309,7 +315,7 @@ impl Runner {
             };
             let (mut from, count) = (0, batch.len());
             while from < count {
-                // Decoding and relabelling are work for other threads.
+                // Decoding and relabelling are CPU-bound, so they run on a blocking thread.
                 let filled = tokio::task::spawn_blocking(move || {
                     let next = filler.fill(&mut *batch, from, &wanted);
                     (filler, batch, wanted, next)
@@ -328,15 +334,15 @@ impl Runner {
     }
 }
 
-/// What became of the rounds of a cycle.
+/// The results of the rounds in one cycle.
 struct RoundOutcomes {
     rounds: BTreeMap<PartitionId, u64>,
-    /// Of which something was sent.
+    /// The number of series that had samples sent.
     series: usize,
     filler: Option<Box<Filler>>,
 }
 
-/// Tasks that send at the same time, each one batch after another. Dropping them ends them.
+/// Concurrent sender tasks, each of which sends its batches in order. Dropping this cancels them.
 struct Shards {
     sender: Arc<Sender>,
     queues: Vec<mpsc::Sender<Batch>>,
@@ -360,22 +366,22 @@ impl Shards {
         Self { sender: Arc::clone(sender), queues, tasks }
     }
 
-    /// Waits for room.
+    /// Queues a batch for a shard, waiting if its queue is full.
     async fn push(&mut self, shard: usize, batch: Batch) {
         self.sender.metrics.change_pending(batch.counts(), 1);
         let queue = &self.queues[shard];
         let Err(mpsc::error::TrySendError::Full(batch)) = queue.try_send(batch) else { return };
         self.sender.metrics.enqueue_retries.inc();
-        // A shard that is gone has panicked; that is seen at the end.
+        // The queue is closed only if the shard has panicked, which `finish` detects.
         let _ = queue.send(batch).await;
     }
 
-    /// Waits until everything has arrived. `false` if something may not have.
+    /// Waits until all batches have been delivered. Returns `false` if some may not have been.
     async fn finish(mut self) -> bool {
         self.queues.clear();
         let mut all_arrived = true;
         while let Some(ended) = self.tasks.join_next().await {
-            all_arrived &= ended.inspect_err(|error| warn!(%error, "a shard of remote write ended with")).is_ok();
+            all_arrived &= ended.inspect_err(|error| warn!(%error, "a remote write shard failed")).is_ok();
         }
         all_arrived
     }

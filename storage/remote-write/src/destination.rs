@@ -1,4 +1,4 @@
-//! One entry of `remote_write`: what it is called, and everything that its configuration says about sending.
+//! One `remote_write` entry: its identity and its settings for sending.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use url::Url;
 use crate::clients::Clients;
 use crate::credentials::CloudCredentials;
 
-/// Why a destination cannot be used.
+/// The reason why a destination's configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DestinationError {
     #[error("remote_write: {0}")]
     Client(#[from] ClientError),
-    #[error("remote_write: url {0} is none that requests can be sent to")]
+    #[error("remote_write: url {0} is not a valid absolute URL")]
     Url(String),
     #[error("duplicate remote write configs are not allowed, found duplicate for URL: {0}")]
     Duplicate(String),
@@ -27,14 +27,14 @@ pub enum DestinationError {
     Header(String),
 }
 
-/// Where samples go.
+/// A remote-write endpoint that samples are sent to.
 #[derive(Clone, Debug)]
 pub struct Destination {
-    /// The same on all nodes, and whatever is tuned: a hash of URL and name.
+    /// A hash of the URL and the name. It is the same on all nodes and does not change with tuning settings.
     pub id: String,
-    /// As metrics and log call it.
+    /// The name used in metrics and in the process log.
     pub remote_name: String,
-    /// Without a password.
+    /// The URL with its password masked.
     pub shown_url: String,
     pub url: Url,
     pub headers: HeaderMap,
@@ -42,16 +42,16 @@ pub struct Destination {
     pub external_labels: LabelSet,
     pub validation: NameValidation,
     pub client: HttpClient,
-    /// Of this process in a cloud, where the destination is one's service.
+    /// This process's cloud credentials, if the destination is a cloud service.
     pub credentials: Option<Arc<CloudCredentials>>,
 }
 
 impl Destination {
-    /// Those of a configuration, in its order.
+    /// Builds the destinations of a configuration, in configuration order.
     pub fn all(config: &Config, clients: &Clients) -> Result<Vec<Self>, DestinationError> {
         let mut destinations: Vec<Self> = Vec::new();
         for entry in &config.remote_write {
-            // Two entries may differ in what they relabel alone.
+            // Two entries may differ only in their relabelling, so entries with the same URL and name are numbered.
             let same = |other: &&Self| {
                 other.config.url.as_ref().map(|url| url.expose()) == entry.url.as_ref().map(|url| url.expose())
                     && other.config.name == entry.name
@@ -96,7 +96,7 @@ impl Destination {
         })
     }
 
-    /// Whether samples go on as they did.
+    /// Returns whether both destinations have the same settings, so that sending can continue unchanged.
     pub fn is_same_as(&self, other: &Self) -> bool {
         self.id == other.id
             && self.external_labels == other.external_labels
@@ -104,17 +104,17 @@ impl Destination {
             && self.config == other.config
     }
 
-    /// Samples of one request.
+    /// Returns the maximum number of samples in one request.
     pub fn batch_max(&self) -> usize {
         self.config.queue_config.max_samples_per_send.max(1) as usize
     }
 
-    /// Batches that wait for a shard.
+    /// Returns the maximum number of batches that are queued for one shard.
     pub fn batches_waiting_max(&self) -> usize {
         (self.config.queue_config.capacity.max(1) as usize / self.batch_max()).max(1)
     }
 
-    /// The pause before an attempt that follows `failed` ones.
+    /// Returns the backoff before the next attempt, after `failed` failed attempts.
     pub fn backoff(&self, failed: u32) -> Duration {
         let queue = &self.config.queue_config;
         let (min, max) = (queue.min_backoff.as_std(), queue.max_backoff.as_std());
@@ -122,12 +122,12 @@ impl Destination {
     }
 }
 
-/// The URL without a password.
+/// Returns the URL with its password masked.
 fn shown(entry: &RemoteWriteConfig) -> String {
     entry.url.as_ref().map(ToString::to_string).unwrap_or_default()
 }
 
-/// Which of some shards sends a series.
+/// Returns the index of the shard that sends a series.
 pub(crate) fn shard_of(labels: &[u8], shards: usize) -> usize {
     (XxHash3_64::oneshot(labels) % shards.max(1) as u64) as usize
 }

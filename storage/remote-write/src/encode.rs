@@ -1,4 +1,4 @@
-//! Requests of remote write as bytes, before they are compressed.
+//! Encodes remote-write requests as uncompressed protobuf.
 
 mod histogram;
 mod protobuf;
@@ -12,7 +12,7 @@ use crate::batch::Batch;
 use crate::metadata_by_name::MetadataByName;
 pub(crate) use v1::encode_metadata;
 
-/// A request with the samples of a batch.
+/// Encodes a request with the samples of a batch.
 pub(crate) fn encode(message: WriteMessage, batch: &Batch, metadata: &MetadataByName) -> Vec<u8> {
     match message {
         WriteMessage::V1 => v1::encode(batch),
@@ -20,7 +20,7 @@ pub(crate) fn encode(message: WriteMessage, batch: &Batch, metadata: &MetadataBy
     }
 }
 
-/// `MetricType`, which has the same numbers in both versions.
+/// Returns the protobuf number of a `MetricType`, which is the same in both protocol versions.
 fn type_number(metric_type: MetricType) -> u64 {
     match metric_type {
         MetricType::Unknown => 0,

@@ -1,4 +1,5 @@
-//! Which exemplars a destination has not got yet. The store keeps the newest ones; they go with samples of their series.
+//! Tracks which exemplars a destination has not received yet. The store keeps the newest exemplars, and they are sent
+//! along with samples of their series.
 
 use std::collections::HashMap;
 
@@ -7,20 +8,22 @@ use twox_hash::XxHash3_64;
 
 use crate::source::SeriesExemplars;
 
-/// What another leader has sent is not known. Exemplars that are so much older than its last round are taken for sent.
+/// A new leader does not know which exemplars the previous leader sent. It assumes that those at least this much older
+/// than the end of the last round were sent.
 const AGE_MAX_MS: i64 = 60_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Exemplars {
-    /// The newest one of each series that was sent, by the hash of its labels; of series that the store still has exemplars of.
+    /// The timestamp of the newest exemplar sent for each series, keyed by the hash of its labels. Only series that
+    /// still have exemplars in the store are tracked.
     sent: HashMap<PartitionId, HashMap<u64, TimestampMs>>,
     partition: Option<PartitionId>,
-    /// Of the partition that is read now, by the labels of their series.
+    /// The unsent exemplars of the partition that is being read, keyed by series labels.
     waiting: HashMap<Vec<u8>, Vec<Exemplar>>,
 }
 
 impl Exemplars {
-    /// Takes all exemplars of a partition, of which samples up to a time have been sent.
+    /// Starts a partition, given all its exemplars. Its samples have been sent up to `sent_ms`.
     pub(crate) fn begin(&mut self, partition: PartitionId, all: Vec<SeriesExemplars>, sent_ms: TimestampMs) {
         let before = self.sent.remove(&partition);
         let is_known = before.is_some();
@@ -44,7 +47,7 @@ impl Exemplars {
         self.partition = Some(partition);
     }
 
-    /// Those of a series that wait. They count as sent.
+    /// Returns the unsent exemplars of a series and marks them as sent.
     pub(crate) fn take(&mut self, labels: &[u8]) -> impl Iterator<Item = Exemplar> + use<> {
         let taken = if self.waiting.is_empty() { None } else { self.waiting.remove(labels) };
         let taken = taken.unwrap_or_default();

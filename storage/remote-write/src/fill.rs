@@ -1,4 +1,4 @@
-//! Puts the samples of a round into batches: relabelled, and those of one series always to the same shard.
+//! Relabels the samples of a round and groups them into batches. All samples of a series go to the same shard.
 
 use std::collections::VecDeque;
 
@@ -13,26 +13,27 @@ use crate::labels::Relabeller;
 use crate::position::{Behind, Position};
 use crate::source::{SeriesBatch, SeriesExemplars, SeriesSamples, SourceError};
 
-/// Full batches after which they are handed on, before more is read.
+/// The number of full batches at which reading pauses until they have been passed to the shards.
 const FULL_MAX: usize = 16;
 
-/// Late samples that are so much older than the others of a round are read apart: else all series would be read from there on.
+/// Late samples that are older than the rest of their round by more than this are read separately. Otherwise all series
+/// would be read from that earlier time.
 const NEAR_MS: i64 = 60_000;
-/// Metrics that are named for that.
+/// The maximum number of metric names that the separate read of late samples is restricted to.
 const METRICS_MAX: usize = 64;
 
-/// What of a round is read at a time.
+/// The part of a round that one selection reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Part {
     Whole,
-    /// Late samples alone, of these metrics; of all where none is named.
+    /// Only the late samples of these metrics, or of all metrics if the list is empty.
     Late {
         metrics: Vec<String>,
     },
     New,
 }
 
-/// The parts of a round in the order in which they are sent, and between which times they are.
+/// Returns the parts of a round in the order in which they are sent, each with its time range.
 pub(crate) fn parts(position: &Position) -> Vec<(Part, TimeRange)> {
     let Position { sent_ms, watermark_ms, resend, .. } = position;
     let new = TimeRange { start_ms: sent_ms.saturating_add(1), end_ms: *watermark_ms };
@@ -46,17 +47,18 @@ pub(crate) fn parts(position: &Position) -> Vec<(Part, TimeRange)> {
     }
 }
 
-/// Which samples a round sends.
+/// The filter that selects the samples of a round.
 #[derive(Clone, Debug)]
 pub(crate) struct RoundSelection {
     pub position: Position,
-    /// What came since, as far as it may have been read. The next round sends it, after all that is older.
+    /// The late samples that arrived after the round began and that the read may include. They are skipped, so that the
+    /// next round sends them after all older samples.
     pub behind: Behind,
     pub part: Part,
 }
 
 impl RoundSelection {
-    /// Between which times a series' samples are sent; nothing of what `but` has.
+    /// Returns the time ranges to send for a series. Samples within `but` are excluded.
     fn of_series(&self, labels: &[u8]) -> WantedTimes {
         let Position { sent_ms, watermark_ms, resend, .. } = &self.position;
         let new = TimeRange { start_ms: sent_ms.saturating_add(1), end_ms: *watermark_ms };
@@ -81,28 +83,28 @@ impl WantedTimes {
     }
 }
 
-/// What was not sent, and why.
+/// The number of samples that were not sent, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SkippedSamples {
     pub dropped_series: Counts,
     pub custom_buckets: Counts,
 }
 
-/// Batches in the making.
+/// A builder that fills batches for each shard.
 #[derive(Debug)]
 pub(crate) struct Filler {
     relabeller: Relabeller,
     batch_max: usize,
     histograms: bool,
-    /// Of histograms with custom buckets, if they are sent as classic ones.
+    /// The cached bounds of histograms with custom buckets, if those are sent as classic histograms.
     classic: Option<ClassicLayouts>,
     message: WriteMessage,
-    /// One for each shard.
+    /// The batch that is being filled for each shard.
     open: Vec<Batch>,
     full: VecDeque<(usize, Batch)>,
     exemplars: Exemplars,
     pub left: SkippedSamples,
-    /// Series of which something was sent.
+    /// The number of series that had samples sent.
     pub series: usize,
 }
 
@@ -123,7 +125,7 @@ impl Filler {
         }
     }
 
-    /// Forgets what is in the making.
+    /// Starts a new cycle, discarding any unsent batches.
     pub(crate) fn begin(&mut self, shards: usize, message: WriteMessage) {
         self.open = vec![Batch::default(); shards];
         self.message = message;
@@ -131,7 +133,7 @@ impl Filler {
         (self.left, self.series) = (SkippedSamples::default(), 0);
     }
 
-    /// What is filled in from now on is of this partition.
+    /// Sets the partition that subsequent series belong to.
     pub(crate) fn begin_partition(
         &mut self,
         partition: PartitionId,
@@ -141,7 +143,8 @@ impl Filler {
         self.exemplars.begin(partition, exemplars, position.sent_ms);
     }
 
-    /// Takes in series from `from` on. Returns the one to go on with, once there are full batches to hand on.
+    /// Adds the series of `batch`, starting at index `from`. Stops early when enough full batches are waiting, and
+    /// returns the index to continue from.
     pub(crate) fn fill(
         &mut self,
         batch: &mut dyn SeriesBatch,
@@ -221,18 +224,18 @@ impl Filler {
         }
     }
 
-    /// The next full batch, and the shard that it is for.
+    /// Returns the next full batch and the index of its shard.
     pub(crate) fn next_full(&mut self) -> Option<(usize, Batch)> {
         self.full.pop_front()
     }
 
-    /// What is in the making, as it is.
+    /// Returns the partly filled batches with the indexes of their shards.
     pub(crate) fn finish(&mut self) -> impl Iterator<Item = (usize, Batch)> + use<> {
         std::mem::take(&mut self.open).into_iter().enumerate().filter(|(_, batch)| !batch.is_empty())
     }
 }
 
-/// Where the samples of one series go.
+/// A writer for the samples of one series, which starts a new batch when the current one is full.
 struct SeriesBuffer<'a> {
     batch: &'a mut Batch,
     full: &'a mut VecDeque<(usize, Batch)>,
@@ -242,7 +245,7 @@ struct SeriesBuffer<'a> {
 }
 
 impl SeriesBuffer<'_> {
-    /// For another series.
+    /// Reborrows the buffer for use with another series.
     fn again(&mut self) -> SeriesBuffer<'_> {
         let Self { batch, full, shard, labels, batch_max } = self;
         SeriesBuffer { batch, full, shard: *shard, labels, batch_max: *batch_max }

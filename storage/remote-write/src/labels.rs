@@ -1,4 +1,5 @@
-//! What series are called at a destination: external labels where they lack them, then `write_relabel_configs`.
+//! Computes the labels that a series has at a destination: adds missing external labels, then applies
+//! `write_relabel_configs`.
 
 use std::collections::HashMap;
 
@@ -8,12 +9,12 @@ use pharos_model::LabelSet;
 use pharos_model::labels::iter_encoded;
 use twox_hash::XxHash3_128;
 
-/// Of what relabelling made of series. Beyond it all of them are relabelled once more.
+/// The maximum size of the cache of relabelling results, in bytes. The cache is cleared when it would exceed this size.
 const REMEMBERED_BYTES_MAX: usize = 64 << 20;
-/// What a series takes there beside its labels.
+/// The size of a cache entry in bytes, excluding its labels.
 const ENTRY_BYTES: usize = 64;
 
-/// What relabelling made of a series.
+/// The result of relabelling a series.
 #[derive(Debug)]
 enum Relabelled {
     Unchanged,
@@ -21,13 +22,13 @@ enum Relabelled {
     Changed(Box<[u8]>),
 }
 
-/// Renames series. Remembers what rules made of them.
+/// Relabels series and caches the results.
 #[derive(Debug)]
 pub(crate) struct Relabeller {
     external: LabelSet,
     rules: Vec<RelabelConfig>,
     validation: NameValidation,
-    /// By the hash of the labels that the rules saw.
+    /// The cached results, keyed by the hash of the labels that the rules were applied to.
     remembered: HashMap<u128, Relabelled>,
     remembered_bytes: usize,
     merged: Vec<u8>,
@@ -39,7 +40,7 @@ impl Relabeller {
         Self { external, rules, validation, remembered, remembered_bytes: 0, merged }
     }
 
-    /// Canonical labels that the series is sent with; `None` when it is not sent.
+    /// Returns the canonical labels that the series is sent with, or `None` if it is dropped.
     pub(crate) fn relabel<'a>(&'a mut self, labels: &'a [u8]) -> Option<&'a [u8]> {
         let labels = if self.external.is_empty() {
             labels
@@ -82,7 +83,7 @@ fn apply(rules: &[RelabelConfig], validation: NameValidation, labels: &[u8]) -> 
     }
 }
 
-/// Both sets in order of names; `labels` wins.
+/// Merges two label sets in name order. `labels` takes precedence over `external`.
 fn merge(labels: &[u8], external: &[u8], out: &mut Vec<u8>) {
     out.clear();
     let mut external = iter_encoded(external).peekable();
@@ -131,7 +132,7 @@ mod tests {
             let mut relabeller = relabeller(external, rules);
             let labels = LabelSet::from_pairs(labels.iter().copied());
             let expected = expected.map(|labels| LabelSet::from_pairs(labels.iter().copied()));
-            // What is remembered is the same.
+            // The second iteration checks that the cached result is the same.
             for _ in 0..2 {
                 let sent = relabeller.relabel(labels.as_bytes()).map(LabelSet::from_canonical_trusted);
                 assert_eq!(sent, expected, "{rules}");

@@ -1,11 +1,12 @@
-//! Remote write as a sender: every sample that the cluster has taken goes to other stores too.
+//! The remote-write sender, which forwards every sample that the cluster has accepted to other stores.
 //!
-//! [`position`] is what the log of a partition says about who has what; [`cycle`] sends on from there, [`manager`] keeps a task for each
-//! destination of the configuration. Decisions are functions of values: [`round`] what comes next, [`pace`] how much of it, [`answer`] what
-//! an answer means. Where samples are read and logs are written is the node's business: [`source`].
+//! [`position`] tracks each destination's progress in a partition's Raft log. [`cycle`] sends samples from that
+//! position on, and [`manager`] runs a task for each configured destination. Decisions are pure functions: [`round`]
+//! chooses the next step, [`pace`] chooses how much to send, and [`answer`] interprets a response. The node provides
+//! access to samples and Raft logs through [`source`].
 //!
-//! Invariant: a round counts as sent once the destination has answered for each of its samples. So whoever goes on sends some samples again,
-//! as they were, and leaves none out.
+//! Invariant: a round counts as sent only once the destination has responded for all of its samples. A new leader may
+//! therefore resend some samples unchanged, but never skips any.
 
 pub mod manager;
 

@@ -1,4 +1,4 @@
-//! The destinations of the configuration in force, each with a task that sends.
+//! Runs one sender task for each destination in the current configuration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,16 +24,18 @@ use crate::position::{Change, Recipient, Record};
 use crate::sender::Sender;
 use crate::source::Source;
 
-/// What a destination has is remembered so long after it has left the configuration. One that comes back gets what it has missed, and a node
-/// that was given another configuration than the others does not make them forget.
+/// How long a destination's position is kept after the destination is removed from the configuration. A destination
+/// that is added back receives what it missed, and a node whose configuration differs from the others' does not
+/// immediately erase their positions.
 const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
-/// How often it is looked for what can be forgotten.
+/// How often to check for positions that can be deleted.
 const FORGET_PAUSE: Duration = Duration::from_secs(600);
 
-/// Names the cluster that sends a request. One that gets its own samples refuses them, or they would come back for ever.
+/// The header that identifies the sending cluster. A cluster rejects its own samples, which would otherwise loop
+/// forever.
 pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-pharos-cluster");
 
-/// Whose samples are sent.
+/// The cluster and tenant whose samples are sent.
 #[derive(Clone, Debug)]
 pub struct Origin {
     /// The cluster's name for [`CLUSTER_HEADER`].
@@ -42,7 +44,8 @@ pub struct Origin {
     pub metadata: KnownMetadata,
 }
 
-/// Sends the samples of one tenant. Has to be told to [`RemoteWrite::finish`], or more is sent again than need be.
+/// Sends the samples of one tenant. Call [`RemoteWrite::finish`] on shutdown, or more samples than necessary are
+/// resent.
 #[derive(Debug)]
 pub struct RemoteWrite {
     shared: Arc<Shared>,
@@ -84,7 +87,8 @@ impl RemoteWrite {
         Self { shared, running: Mutex::default(), _forgetting: AbortOnDropHandle::new(tokio::spawn(forgetting)) }
     }
 
-    /// Takes a new configuration, or nothing of it and says why. A destination that stays as it was goes on undisturbed.
+    /// Applies a new configuration completely, or returns an error and changes nothing. Unchanged destinations keep
+    /// running.
     pub fn apply(&self, config: &Config) -> Result<(), DestinationError> {
         let mut destinations = Destination::all(config, &self.shared.clients)?;
         for destination in &mut destinations {
@@ -105,20 +109,20 @@ impl RemoteWrite {
         Ok(())
     }
 
-    /// Ends all tasks, after a few seconds for what is under way.
+    /// Stops all tasks, giving requests in flight a few seconds to complete.
     pub async fn finish(&self) {
         let running = std::mem::take(&mut *self.running.lock());
         running.values().for_each(|running| running.stop.cancel());
         for Running { task, .. } in running.into_values() {
             if let Err(error) = task.await {
-                warn!(%error, "a task of remote write ended with");
+                warn!(%error, "a remote write task failed");
             }
         }
     }
 }
 
 impl Shared {
-    /// Starts a destination, once its old task has ended.
+    /// Starts the task of a destination, after its previous task has exited.
     fn run(self: &Arc<Self>, destination: Destination, old: Option<Running>) -> Running {
         let Destination { remote_name, shown_url, .. } = &destination;
         info!(remote_name, url = shown_url, "Starting remote write");
@@ -151,7 +155,7 @@ impl Shared {
     }
 }
 
-/// Has partitions forget destinations that nobody has configured for a while.
+/// Periodically deletes the partitions' positions of destinations that have not been configured for `REMEMBERED`.
 async fn forget(shared: Arc<Shared>) {
     let mut missing: BTreeMap<(PartitionId, Recipient), Instant> = BTreeMap::new();
     loop {
@@ -171,7 +175,7 @@ async fn forget(shared: Arc<Shared>) {
             if since.elapsed() >= REMEMBERED {
                 let record = Record { recipient, change: Change::End };
                 if let Err(error) = shared.source.write(partition, record).await {
-                    warn!(%partition, %error, "a destination of remote write is forgotten later");
+                    warn!(%partition, %error, "cannot delete the position of a removed remote write destination, will retry");
                 }
             }
         }

@@ -1,4 +1,5 @@
-//! What metrics are: type, help and unit. Version 1.0 gets it now and then in requests of its own, version 2.0 with each series.
+//! Sends metric metadata (type, help and unit). Version 1.0 sends it periodically in separate requests, and version 2.0
+//! sends it with each series.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use crate::metadata_by_name::MetadataByName;
 use crate::sender::Sender;
 use crate::source::Source;
 
-/// How often it is looked whether anything is sent yet.
+/// How often to check whether the sending of samples has been enabled.
 const FORCE_PAUSE: Duration = Duration::from_secs(5);
 
-/// Asks for the metadata of all metrics that this node knows, by their names.
+/// A callback that returns the metadata of all metrics that this node knows, with their names.
 #[derive(Clone)]
 pub struct KnownMetadata(Arc<dyn Fn() -> Vec<(String, Metadata)> + Send + Sync>);
 
@@ -32,7 +33,7 @@ impl fmt::Debug for KnownMetadata {
     }
 }
 
-/// Tells a destination again and again, as its configuration says, once it gets samples.
+/// Provides metadata to a destination at the configured interval, once the sending of samples is enabled.
 pub(crate) async fn send_metadata(sender: Arc<Sender>, source: Arc<dyn Source>, known: KnownMetadata) {
     let config = Arc::clone(&sender.destination.config);
     let metadata_config = &config.metadata_config;

@@ -1,13 +1,13 @@
-//! Finds what a metric is by the names of its series.
+//! Looks up the metadata of a metric by the name of one of its series.
 
 use std::collections::HashMap;
 
 use pharos_model::Metadata;
 
-/// Series of a metric may be called so besides.
+/// The suffixes that series names may add to the name of their metric family.
 const SUFFIXES: [&str; 6] = ["_total", "_bucket", "_count", "_sum", "_created", "_info"];
 
-/// Metadata by the names of metrics.
+/// Metadata keyed by metric name.
 #[derive(Debug, Default)]
 pub(crate) struct MetadataByName(HashMap<String, Metadata>);
 
@@ -16,7 +16,7 @@ impl MetadataByName {
         Self(metadata.into_iter().collect())
     }
 
-    /// Of the metric that series of this name belong to.
+    /// Returns the metadata of the metric that series with this name belong to.
     pub(crate) fn of_series(&self, name: &str) -> Option<&Metadata> {
         if self.0.is_empty() {
             return None;

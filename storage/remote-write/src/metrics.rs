@@ -1,4 +1,5 @@
-//! `prometheus_remote_storage_*`, as Prometheus names them: dashboards and alerts go by these.
+//! The `prometheus_remote_storage_*` metrics. They have the same names as in Prometheus, because dashboards and alerts
+//! depend on them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,13 +17,13 @@ use crate::batch::Counts;
 const LABELS: [&str; 2] = ["remote_name", "url"];
 const LABELS_WITH_REASON: [&str; 3] = ["remote_name", "url", "reason"];
 
-/// Why samples are not sent. The names are Prometheus'.
+/// The reason why samples were not sent. The label values match those of Prometheus.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DropReason {
     TooOld,
-    /// By `write_relabel_configs`.
+    /// The series was dropped by `write_relabel_configs`.
     DroppedSeries,
-    /// Version 1.0 has no custom buckets.
+    /// Version 1.0 does not support custom buckets.
     CustomBuckets,
 }
 
@@ -38,7 +39,7 @@ impl DropReason {
     }
 }
 
-/// One for numbers, one for histograms and one for exemplars.
+/// One value each for float samples, histograms and exemplars.
 #[derive(Clone, Debug)]
 struct PerKind<T> {
     floats: T,
@@ -73,13 +74,13 @@ struct All {
     shard_capacity: IntGaugeVec,
     samples_per_send_max: IntGaugeVec,
     repeated_ranges: IntCounterVec,
-    /// How many have the metrics of a destination: one that is replaced may end after its successor has begun.
+    /// The reference count of each destination's metrics. A replaced task may exit after its successor has started.
     in_use: Mutex<HashMap<[String; 2], usize>>,
-    /// Of all destinations together. Older dashboards compare with this one.
+    /// The highest timestamp across all destinations, which older dashboards compare against.
     highest_of_all: Gauge,
 }
 
-/// The metrics of one destination; they go with it.
+/// The metrics of one destination. They are removed when the destination is.
 #[derive(Debug)]
 pub(crate) struct DestinationMetrics {
     all: Metrics,
@@ -94,7 +95,7 @@ pub(crate) struct DestinationMetrics {
     pub metadata_retried: IntCounter,
     pub bytes: IntCounter,
     pub metadata_bytes: IntCounter,
-    /// How often reading had to wait for a shard.
+    /// The number of times that reading had to wait for a shard.
     pub enqueue_retries: IntCounter,
     pub duration: Histogram,
     highest: Gauge,
@@ -105,7 +106,7 @@ pub(crate) struct DestinationMetrics {
     pub shards_desired: Gauge,
     pub shard_capacity: IntGauge,
     pub samples_per_send_max: IntGauge,
-    /// Rounds in which more series had late samples than are noted one by one.
+    /// The number of rounds in which too many series had late samples to track them individually.
     pub repeated_ranges: IntCounter,
 }
 
@@ -119,15 +120,15 @@ impl Metrics {
         };
         Ok(Self(Arc::new(All {
             sent: per_kind(
-                ("prometheus_remote_storage_samples_total", "Total number of samples sent to remote storage, each as often as it was sent."),
+                ("prometheus_remote_storage_samples_total", "Total number of samples sent to remote storage, including retries."),
                 ("prometheus_remote_storage_histograms_total", "Total number of histograms sent to remote storage."),
                 ("prometheus_remote_storage_exemplars_total", "Total number of exemplars sent to remote storage."),
                 &LABELS,
             )?,
             failed: per_kind(
-                ("prometheus_remote_storage_samples_failed_total", "Total number of samples which remote storage refused for good."),
-                ("prometheus_remote_storage_histograms_failed_total", "Total number of histograms which remote storage refused for good."),
-                ("prometheus_remote_storage_exemplars_failed_total", "Total number of exemplars which remote storage refused, or whose request was sent in parts."),
+                ("prometheus_remote_storage_samples_failed_total", "Total number of samples that remote storage permanently rejected."),
+                ("prometheus_remote_storage_histograms_failed_total", "Total number of histograms that remote storage permanently rejected."),
+                ("prometheus_remote_storage_exemplars_failed_total", "Total number of exemplars that remote storage rejected, or that were dropped because their request was split."),
                 &LABELS,
             )?,
             retried: per_kind(
@@ -138,7 +139,7 @@ impl Metrics {
             )?,
             dropped: per_kind(
                 ("prometheus_remote_storage_samples_dropped_total", "Total number of samples which were not sent: dropped by relabelling, or too old."),
-                ("prometheus_remote_storage_histograms_dropped_total", "Total number of histograms which were not sent: dropped by relabelling, too old, or not known to the protocol."),
+                ("prometheus_remote_storage_histograms_dropped_total", "Total number of histograms which were not sent: dropped by relabelling, too old, or not supported by the protocol version."),
                 ("prometheus_remote_storage_exemplars_dropped_total", "Total number of exemplars which were not sent because their samples were too old."),
                 &LABELS_WITH_REASON,
             )?,
@@ -180,16 +181,16 @@ impl Metrics {
                 "prometheus_remote_storage_queue_highest_sent_timestamp_seconds",
                 "Timestamp up to which all samples have been sent, in seconds since the epoch.",
             )?,
-            shards: make.int_gauge("prometheus_remote_storage_shards", "Number of shards that send at the same time.")?,
-            shards_min: make.int_gauge("prometheus_remote_storage_shards_min", "Smallest number of shards.")?,
-            shards_max: make.int_gauge("prometheus_remote_storage_shards_max", "Largest number of shards.")?,
-            shards_desired: make.gauge("prometheus_remote_storage_shards_desired", "Number of shards that the backlog asks for.")?,
-            shard_capacity: make.int_gauge("prometheus_remote_storage_shard_capacity", "Number of samples that wait for one shard at most.")?,
-            samples_per_send_max: make.int_gauge("prometheus_remote_storage_max_samples_per_send", "Number of samples in one request at most.")?,
+            shards: make.int_gauge("prometheus_remote_storage_shards", "Number of shards that send concurrently.")?,
+            shards_min: make.int_gauge("prometheus_remote_storage_shards_min", "Minimum number of shards.")?,
+            shards_max: make.int_gauge("prometheus_remote_storage_shards_max", "Maximum number of shards.")?,
+            shards_desired: make.gauge("prometheus_remote_storage_shards_desired", "Number of shards needed for the current load, before min_shards and max_shards apply.")?,
+            shard_capacity: make.int_gauge("prometheus_remote_storage_shard_capacity", "Maximum number of samples queued for one shard.")?,
+            samples_per_send_max: make.int_gauge("prometheus_remote_storage_max_samples_per_send", "Maximum number of samples in one request.")?,
             repeated_ranges: make.counter(
                 (
                     "pharos_remote_storage_repeated_ranges_total",
-                    "Total number of rounds that repeated a range of time, because more series had late samples than are noted.",
+                    "Total number of rounds that resent a whole time range because too many series had late samples to track them individually.",
                 ),
                 &LABELS,
             )?,
@@ -264,7 +265,7 @@ impl DestinationMetrics {
         self.dropped[reason as usize].add(counts);
     }
 
-    /// More wait, or fewer.
+    /// Adds `counts` to the pending gauges if `sign` is 1, or subtracts them if it is -1.
     pub(crate) fn change_pending(&self, counts: Counts, sign: i64) {
         self.pending.floats.add(sign * counts.floats as i64);
         self.pending.histograms.add(sign * counts.histograms as i64);
@@ -282,7 +283,7 @@ impl DestinationMetrics {
         self.all.0.highest_of_all.set(ts as f64 / 1000.0);
     }
 
-    /// Nothing waits.
+    /// Records that there is no backlog.
     pub(crate) fn set_all_sent(&self) {
         self.highest_sent.set(self.highest.get());
     }

@@ -1,41 +1,41 @@
-//! How much is sent at a time, and by how many: decided from how the last cycle went.
+//! Adapts the size of rounds and the number of shards to the result of the previous cycle.
 
 use std::time::Duration;
 
 use pharos_config::remote::QueueConfig;
 
-/// Time that a round covers at most, while there is more to catch up with.
+/// The bounds of the step, which is the maximum time that a round covers while there is a backlog.
 const STEP_MIN_MS: i64 = 15_000;
 const STEP_MAX_MS: i64 = 2 * 60 * 60 * 1000;
-/// How far rounds stay behind the clock, so that samples on their way get there first.
+/// The bounds of the lag by which rounds trail the clock, so that samples in flight arrive before their round.
 const LAG_MIN_MS: i64 = 1_000;
 const LAG_MAX_MS: i64 = 60_000;
-/// One series of so many may come too late for its round.
+/// The lag grows if more than one in this many series is late for its round.
 const LATE_SHARE: usize = 20;
-/// Shards are not taken back for less than this part of them.
+/// The number of shards is not reduced by less than this fraction.
 const TOLERANCE: f64 = 0.3;
 
-/// How one cycle went.
+/// The measurements of one cycle.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Cycle {
     pub took: Duration,
-    /// Time that requests took which succeeded, summed up over all shards.
+    /// The total duration of the successful requests across all shards.
     pub busy: Duration,
     pub series: usize,
-    /// Series of which something came too late for its round.
+    /// The number of series with samples that were late for their round.
     pub late_series: usize,
-    /// There is more that could have been sent.
+    /// Whether a backlog remains.
     pub is_behind: bool,
     pub has_failed: bool,
 }
 
-/// What the next cycle goes by.
+/// The settings for the next cycle.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct CycleSettings {
     pub step_ms: i64,
     pub lag_ms: i64,
     pub shards: usize,
-    /// Without the limits of the configuration.
+    /// The desired number of shards, before the configured limits are applied.
     pub shards_desired: f64,
 }
 
@@ -48,7 +48,8 @@ impl CycleSettings {
     pub(crate) fn after(self, cycle: Cycle, queue: &QueueConfig) -> Self {
         let deadline = queue.batch_send_deadline.as_std().max(Duration::from_secs(1));
         let step_ms = match cycle.took {
-            // How large a step is says nothing where there was less to send.
+            // Grow the step only if there is a backlog. A fast cycle with little to send says nothing about the step
+            // size.
             took if took < deadline / 2 && cycle.is_behind => self.step_ms * 2,
             took if took > deadline * 2 => self.step_ms / 2,
             _ => self.step_ms,
@@ -62,14 +63,14 @@ impl CycleSettings {
             lag_ms: lag_ms.clamp(LAG_MIN_MS, LAG_MAX_MS),
             ..self
         };
-        // More shards would only wait for the same destination.
+        // Do not reshard after failures, because more shards would only wait for the same destination.
         if cycle.has_failed || cycle.took.is_zero() { paced } else { paced.with_shards(cycle, deadline, queue) }
     }
 
     fn with_shards(self, cycle: Cycle, deadline: Duration, queue: &QueueConfig) -> Self {
         let busy = cycle.busy.as_secs_f64();
         let shards_desired = match cycle.is_behind {
-            // As many as were busy, twice: where reading is slower, they are not.
+            // Use twice the average number of busy shards. If reading is the bottleneck, few shards are busy.
             true => 2.0 * busy / cycle.took.as_secs_f64(),
             false => busy / deadline.as_secs_f64(),
         };

@@ -1,10 +1,12 @@
-//! What destinations have of one partition's samples, as the partition's log says it: the same on all replicas.
+//! The progress of each destination through one partition's samples. It is derived from the partition's Raft log, so it
+//! is the same on all replicas.
 //!
-//! A destination gets a partition in *rounds*: one sends all samples from the end of the round before up to a time, the *watermark*, in order
-//! of time for each series. Samples may come that are not newer than the watermark. They are noted when they are applied, and the next round
-//! sends them too. So whoever leads the partition next knows what is missing: at most what its last round has to send.
+//! A partition is sent to a destination in *rounds*. A round sends all samples from the end of the previous round up to
+//! a timestamp, the *watermark*, in time order for each series. Samples may still arrive with timestamps at or before
+//! the watermark. These late samples are recorded when they are applied, and the next round also sends them. Any future
+//! leader of the partition therefore knows what is unsent, and resends at most the latest round.
 //!
-//! Layout: `docs/format/remote-write.md`.
+//! `docs/format/remote-write.md` describes the encoding.
 
 mod behind;
 mod codec;
@@ -17,43 +19,44 @@ use pharos_model::{TenantId, TimestampMs};
 pub use behind::Behind;
 pub use codec::RECORD_KIND;
 
-/// Destinations of a partition. All replicas apply records alike: another value needs another version of the protocol between nodes.
+/// The maximum number of destinations per partition. All replicas must apply records identically, so changing this
+/// value requires a new version of the protocol between nodes.
 const DESTINATIONS_MAX: usize = 64;
 
-/// Who gets samples: of which tenant, and the destination's name as every node knows it.
+/// A receiver of samples: a tenant, and a destination ID that is the same on every node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Recipient {
     pub tenant: TenantId,
     pub destination: String,
 }
 
-/// A command of the partition's log.
+/// A remote-write command in the partition's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub recipient: Recipient,
     pub change: Change,
 }
 
-/// What becomes of a recipient.
+/// A change to a recipient's position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// It is new, and gets what is newer than the watermark, or comes from now on.
+    /// Adds the recipient. It receives all samples that are newer than the watermark or that arrive after this record.
     Begin { watermark_ms: TimestampMs },
-    /// It has everything of a round. The next one sends what is there up to the watermark.
+    /// Marks `sent_round` as completely sent, and starts the next round, which ends at the watermark.
     Next { sent_round: u64, watermark_ms: TimestampMs },
-    /// It gets nothing more.
+    /// Removes the recipient.
     End,
 }
 
-/// What became of a record. Its one byte is the answer to it.
+/// The result of applying a record. It is encoded as the one-byte response to the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Verdict {
     Applied = 0,
-    /// Another one came before it.
+    /// The record conflicts with one that was applied earlier.
     Outdated = 1,
     TooManyDestinations = 2,
-    /// It cannot be read.
+    /// The record cannot be decoded.
     Malformed = 255,
 }
 
@@ -64,18 +67,18 @@ impl Verdict {
     }
 }
 
-/// What one recipient has of a partition.
+/// The progress of one recipient through a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
-    /// Number of the round under way.
+    /// The number of the round in progress.
     pub round: u64,
-    /// It has all samples up to this time, but those that are noted.
+    /// The recipient has all samples up to this time, except for the recorded late samples.
     pub sent_ms: TimestampMs,
-    /// The round under way sends what is newer than `sent_ms`, up to this time.
+    /// The end of the round in progress, which sends the samples after `sent_ms` up to this time.
     pub watermark_ms: TimestampMs,
-    /// What it sends besides: samples that came too late for the rounds before.
+    /// The samples that were late for earlier rounds, which the round in progress also sends.
     pub resend: Behind,
-    /// Samples that came too late for this round. The next one sends them.
+    /// The samples that were late for the round in progress. The next round sends them.
     pub behind: Behind,
 }
 
@@ -85,17 +88,18 @@ impl Position {
         Self { round: 0, sent_ms: watermark_ms, watermark_ms, resend, behind }
     }
 
-    /// Whether the round under way has nothing to send.
+    /// Returns whether the round in progress has nothing to send.
     pub fn is_empty(&self) -> bool {
         self.sent_ms >= self.watermark_ms && self.resend.is_empty()
     }
 }
 
-/// All recipients of one partition.
+/// The positions of all recipients of one partition.
 #[derive(Debug, Default)]
 pub struct Positions(Mutex<BTreeMap<Recipient, Position>>);
 
-/// The positions while samples are applied: nobody sees the samples without what is noted of them.
+/// A lock on the positions that is held while samples are applied, so that no reader sees a late sample before it is
+/// recorded as late.
 #[derive(Debug)]
 pub struct PositionsGuard<'a>(MutexGuard<'a, BTreeMap<Recipient, Position>>);
 
@@ -105,7 +109,7 @@ impl Positions {
         match Record::decode(command) {
             Ok(record) => apply(&mut self.0.lock(), record),
             Err(error) => {
-                tracing::error!(%error, "a committed record of remote write cannot be read");
+                tracing::error!(%error, "cannot decode a committed remote write record");
                 Verdict::Malformed
             }
         }
@@ -115,7 +119,8 @@ impl Positions {
         self.0.lock().get(recipient).cloned()
     }
 
-    /// What came too late for the recipient's round under way: of samples that can be read before the call, all that did.
+    /// Returns the samples that were late for the recipient's round in progress. The result covers every late sample
+    /// that was readable before the call.
     pub fn behind(&self, recipient: &Recipient) -> Behind {
         self.0.lock().get(recipient).map_or_else(Behind::default, |position| position.behind.clone())
     }
@@ -124,20 +129,20 @@ impl Positions {
         self.0.lock().keys().cloned().collect()
     }
 
-    /// Has to be held while samples are applied; `None` where nobody gets any.
+    /// Returns the guard that must be held while samples are applied, or `None` if there are no recipients.
     pub fn noting(&self) -> Option<PositionsGuard<'_>> {
         let positions = self.0.lock();
         (!positions.is_empty()).then_some(PositionsGuard(positions))
     }
 
-    /// Has the positions of another from now on.
+    /// Replaces all positions with those of `other`.
     pub fn replace(&self, other: Self) {
         *self.0.lock() = other.0.into_inner();
     }
 }
 
 impl PositionsGuard<'_> {
-    /// Samples of a tenant that are not newer than this have to be noted.
+    /// Returns the timestamp up to which a tenant's samples must be recorded as late.
     pub fn watermark(&self, tenant: &TenantId) -> TimestampMs {
         let of_tenant = self.0.iter().filter(|(recipient, _)| recipient.tenant == *tenant);
         of_tenant.map(|(_, position)| position.watermark_ms).max().unwrap_or(TimestampMs::MIN)

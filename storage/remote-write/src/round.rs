@@ -1,4 +1,4 @@
-//! What is to be done next for one recipient in one partition.
+//! Decides the next step for one recipient in one partition.
 
 use pharos_model::TimestampMs;
 
@@ -7,24 +7,24 @@ use crate::position::{Change, Position};
 /// The next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Nothing came.
+    /// There is nothing new to send.
     Wait,
-    /// The round under way is to be sent, for the first time or once more.
+    /// The round in progress must be sent or resent.
     Send,
-    /// Something is to be agreed on first.
+    /// This change must be committed to the Raft log first.
     Write(Change),
 }
 
-/// What is known beside the position.
+/// The inputs to the decision other than the position.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PartitionProgress {
-    /// The round that this node has sent as a whole.
+    /// The last round that this node has sent completely.
     pub sent_round: Option<u64>,
-    /// The time of the newest sample.
+    /// The timestamp of the newest sample.
     pub newest_ms: Option<TimestampMs>,
-    /// Samples up to this time are expected to be there.
+    /// The time up to which all samples are expected to have arrived.
     pub settled_ms: TimestampMs,
-    /// Longest time that one round covers.
+    /// The maximum time that one round covers.
     pub step_ms: i64,
 }
 
@@ -38,7 +38,8 @@ pub(crate) fn next_step(position: Option<&Position>, seen: PartitionProgress) ->
         true => seen.settled_ms.min(position.watermark_ms.saturating_add(seen.step_ms)).max(position.watermark_ms),
         false => position.watermark_ms,
     };
-    // What was sent is told even if nothing else came, or the next leader sends it again.
+    // A completed round is committed even if nothing new has arrived, because the next leader would otherwise resend
+    // it.
     let is_told = position.is_empty() && position.behind.is_empty() && watermark_ms == position.watermark_ms;
     if is_told { Step::Wait } else { Step::Write(Change::Next { sent_round: position.round, watermark_ms }) }
 }
@@ -58,18 +59,18 @@ mod tests {
         };
         let next = |sent_round, watermark_ms| Step::Write(Change::Next { sent_round, watermark_ms });
         for (sent_ms, watermark_ms, resend, behind, sent_round, newest_ms, expected) in [
-            // Nothing under way.
+            // No round is in progress.
             (100, 100, none(), none(), None, None, Step::Wait),
             (100, 100, none(), none(), None, Some(100), Step::Wait),
             (100, 100, none(), none(), None, Some(101), next(7, 150)),
             (100, 100, none(), some(), None, Some(100), next(7, 100)),
-            // Samples of the future wait.
+            // Samples with future timestamps must wait.
             (200, 200, none(), none(), None, Some(900), Step::Wait),
-            // Under way.
+            // A round is in progress.
             (100, 150, none(), none(), None, Some(900), Step::Send),
             (100, 100, some(), none(), None, Some(900), Step::Send),
             (100, 150, none(), none(), Some(6), Some(900), Step::Send),
-            // Sent.
+            // The round has been sent.
             (100, 120, none(), none(), Some(7), Some(110), next(7, 120)),
             (100, 120, none(), none(), Some(7), Some(900), next(7, 170)),
         ] {

@@ -1,4 +1,4 @@
-//! Brings batches to a destination: tries again until it has them, or does not want them.
+//! Delivers batches to a destination, retrying until it accepts or permanently rejects them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -23,34 +23,35 @@ use crate::metrics::{DestinationMetrics, DropReason};
 
 const VERSION: HeaderName = HeaderName::from_static("x-prometheus-remote-write-version");
 const RETRY_ATTEMPT: HeaderName = HeaderName::from_static("retry-attempt");
-/// Bytes of an answer that go to the log.
+/// The maximum number of bytes of a response body that are logged.
 const ANSWER_BYTES_MAX: usize = 1024;
-/// Between two lines in the log about the same thing.
+/// The minimum interval between repeated log messages.
 const LOG_PAUSE: Duration = Duration::from_secs(10);
-/// A destination that did not know version 2.0 is asked again after this.
+/// How long to use version 1.0 before trying 2.0 again on a destination that did not support it.
 const FALLBACK: Duration = Duration::from_secs(3600);
-/// After so many refusals without a success, batches are no longer sent in parts: the destination wants none of them.
+/// After this many rejections without a success, batches are no longer split, because the destination evidently rejects
+/// every part.
 const REFUSALS_MAX: u32 = 64;
-/// What Prometheus says of a sample that it has, unless it is the newest of its series.
+/// Prometheus' error messages for a sample that it already has, unless that sample is the newest in its series.
 const KNOWN_SAMPLE: [&str; 3] = ["out of order sample", "out of bounds", "too old sample"];
 
-/// Sends for all shards of a destination.
+/// The sender that all shards of a destination share.
 #[derive(Debug)]
 pub(crate) struct Sender {
     pub destination: Destination,
     pub metrics: DestinationMetrics,
     clock: Arc<dyn Clock>,
-    /// Until when version 1.0 is sent instead of 2.0.
+    /// The time until which version 1.0 is sent instead of 2.0.
     fallback_until: Mutex<Option<Instant>>,
     refusals: AtomicU32,
     logged: Mutex<Option<Instant>>,
-    /// Of requests that succeeded, in microseconds.
+    /// The total duration of successful requests, in microseconds.
     busy: AtomicU64,
     failures: AtomicU64,
     metadata: Mutex<Arc<MetadataByName>>,
 }
 
-/// What came of one request.
+/// The result of sending one batch.
 enum Outcome {
     Done,
     Split { reason: String },
@@ -71,19 +72,20 @@ impl Sender {
         }
     }
 
-    /// The message that the destination gets now.
+    /// Returns the protobuf message type that is currently sent to the destination.
     pub(crate) fn message(&self) -> WriteMessage {
         let falls_back = self.fallback_until.lock().is_some_and(|until| Instant::now() < until);
         if falls_back { WriteMessage::V1 } else { self.destination.config.protobuf_message }
     }
 
-    /// How long requests took since the last call, and how many failed.
+    /// Returns the total duration of successful requests and the number of failed requests since the last call.
     pub(crate) fn take_load(&self) -> (Duration, u64) {
         let busy = Duration::from_micros(self.busy.swap(0, Ordering::Relaxed));
         (busy, self.failures.swap(0, Ordering::Relaxed))
     }
 
-    /// Returns once the destination has the batch, or has refused it for good. `is_repeated`: it may have a part of it.
+    /// Returns once the destination has accepted or permanently rejected the batch. `is_repeated` means that the
+    /// destination may already have part of it.
     pub(crate) async fn deliver(&self, batch: Batch, is_repeated: bool) {
         let mut parts = vec![batch];
         while let Some(mut part) = parts.pop() {
@@ -91,9 +93,9 @@ impl Sender {
             let outcome = self.send(&mut part).await;
             self.metrics.change_pending(before, -1);
             let Outcome::Split { reason } = outcome else { continue };
-            // What is sent in parts goes without them: they are not worth more requests.
+            // Drop the exemplars of a batch that is split, because they are not worth additional requests.
             self.metrics.count_failed(part.take_exemplars());
-            // A repeated round may have any number of those before, and beside, the samples that are new.
+            // A repeated round may have any number of already delivered samples before and among the new ones.
             let is_expected = is_repeated && KNOWN_SAMPLE.iter().any(|words| reason.contains(words));
             let is_worth_it =
                 is_expected || self.refusals.fetch_add(1, Ordering::Relaxed) < self.refusals_max(is_repeated);
@@ -107,13 +109,14 @@ impl Sender {
         }
     }
 
-    /// Of a batch that was sent before, each sample may be refused, alone and with others, before one comes that is new.
+    /// Returns the number of rejections after which batches are no longer split. In a resent batch, each sample may be
+    /// rejected both alone and together with others before a new sample is reached.
     fn refusals_max(&self, is_repeated: bool) -> u32 {
         let of_batch = u32::try_from(2 * self.destination.batch_max()).unwrap_or(u32::MAX);
         if is_repeated { of_batch.max(REFUSALS_MAX) } else { REFUSALS_MAX }
     }
 
-    /// Sends until there is an answer that counts.
+    /// Sends a batch, retrying until there is a final response.
     async fn send(&self, batch: &mut Batch) -> Outcome {
         let mut attempt = 0;
         let mut encoded: Option<(WriteMessage, Bytes)> = None;
@@ -178,7 +181,7 @@ impl Sender {
         }
     }
 
-    /// The body of a request. Made by other threads, for it takes long.
+    /// Encodes and compresses the body of a request. This is slow, so it runs on a blocking thread.
     async fn encode(&self, message: WriteMessage, batch: &mut Batch) -> Bytes {
         let (metadata, own) = (Arc::clone(&self.metadata.lock()), std::mem::take(batch));
         let encoded = tokio::task::spawn_blocking(move || (compress(&encode(message, &own, &metadata)), own));
@@ -187,12 +190,12 @@ impl Sender {
         body
     }
 
-    /// What version 2.0 tells of metrics from now on.
+    /// Sets the metadata that subsequent version 2.0 requests include.
     pub(crate) fn set_metadata(&self, metadata: MetadataByName) {
         *self.metadata.lock() = Arc::new(metadata);
     }
 
-    /// Takes samples out that the destination is to have in time only. Whether there were any.
+    /// Removes the samples that are older than `sample_age_limit`. Returns whether there were any.
     fn drop_old(&self, batch: &mut Batch) -> bool {
         let limit = self.destination.config.queue_config.sample_age_limit.0;
         if limit <= 0 {
@@ -203,7 +206,7 @@ impl Sender {
         dropped.samples() > 0
     }
 
-    /// The destination does not know version 2.0: it gets 1.0 for a while.
+    /// Falls back to version 1.0 for a while, because the destination does not support 2.0.
     fn fall_back(&self) {
         let mut until = self.fallback_until.lock();
         let now = Instant::now();
@@ -212,7 +215,7 @@ impl Sender {
             warn!(
                 remote_name,
                 url = shown_url,
-                "the destination does not take remote write 2.0, it gets 1.0 for the next hour"
+                "the destination does not support remote write 2.0, falling back to 1.0 for one hour"
             );
             *until = Some(now + FALLBACK);
         }
@@ -243,7 +246,7 @@ impl Sender {
         may
     }
 
-    /// One request. An error is one of the way there.
+    /// Sends one request. An error means that no response was received.
     async fn request(&self, message: WriteMessage, body: Bytes, attempt: u32) -> Result<Answer, String> {
         let mut headers = self.headers(message, attempt);
         let Destination { client, url, config, credentials, .. } = &self.destination;
@@ -259,7 +262,7 @@ impl Sender {
             }
             let mut answer = Answer { status, headers, text: Vec::new() };
             let mut response = response;
-            // To the end, so that the connection can be used again.
+            // Read the body to its end, so that the connection can be reused.
             while let Ok(Some(piece)) = response.chunk().await {
                 let room = ANSWER_BYTES_MAX.saturating_sub(answer.text.len());
                 answer.text.extend_from_slice(&piece[..piece.len().min(room)]);
@@ -267,7 +270,7 @@ impl Sender {
             Ok(answer)
         };
         let limit = config.remote_timeout.as_std();
-        timeout(limit, answer).await.unwrap_or_else(|_| Err(format!("no answer within {limit:?}")))
+        timeout(limit, answer).await.unwrap_or_else(|_| Err(format!("no response within {limit:?}")))
     }
 
     fn headers(&self, message: WriteMessage, attempt: u32) -> HeaderMap {
@@ -285,7 +288,7 @@ impl Sender {
         headers
     }
 
-    /// Sends one request of metadata, as often as it takes a few times.
+    /// Sends one metadata request, with a limited number of retries.
     pub(crate) async fn deliver_metadata(&self, entries: usize, request: &[u8]) {
         let body = compress(request);
         for attempt in 0..METADATA_ATTEMPTS_MAX {
@@ -316,13 +319,13 @@ impl Sender {
     }
 }
 
-/// It comes again anyway.
+/// The maximum number of attempts for a metadata request. It is small because metadata is resent periodically anyway.
 const METADATA_ATTEMPTS_MAX: u32 = 3;
 
 struct Answer {
     status: StatusCode,
     headers: HeaderMap,
-    /// Its beginning.
+    /// The beginning of the response body.
     text: Vec<u8>,
 }
 
@@ -330,14 +333,14 @@ impl Answer {
     fn reason(&self) -> String {
         let text = String::from_utf8_lossy(&self.text);
         let hint = match self.status {
-            StatusCode::TOO_MANY_REQUESTS => " (with queue_config.retry_on_http_429 they are sent again)",
+            StatusCode::TOO_MANY_REQUESTS => " (set queue_config.retry_on_http_429 to retry such requests)",
             _ => "",
         };
         format!("server returned HTTP status {}: {}{hint}", self.status, text.trim())
     }
 }
 
-/// Snappy's block format.
+/// Compresses bytes in Snappy's block format.
 fn compress(bytes: &[u8]) -> Bytes {
     let compressed = snap::raw::Encoder::new().compress_vec(bytes);
     compressed.expect("a request is shorter than 4 GiB").into()

@@ -1,4 +1,4 @@
-//! Where samples come from, and where it is kept what destinations have: the port to the node's partitions.
+//! The interface to the node's partitions, which provide the samples and store the destinations' positions.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +9,7 @@ use pharos_model::{Exemplar, FloatHistogram, PartitionId, TenantId, TimeRange, T
 
 use crate::position::{Behind, Position, Recipient, Record, Verdict};
 
-/// Why a partition has to wait.
+/// An error that prevents a partition from being sent for the time being.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct SourceError(pub String);
@@ -17,30 +17,32 @@ pub struct SourceError(pub String);
 /// The partitions that this node leads. Implemented by the node, and by tests in memory.
 #[async_trait]
 pub trait Source: fmt::Debug + Send + Sync {
-    /// Whether every node knows records of this crate.
+    /// Returns whether every node supports this crate's Raft log records.
     fn is_in_force(&self) -> bool;
 
     fn led(&self) -> BTreeSet<PartitionId>;
 
-    /// What a recipient has. Everything that was acknowledged before the call is applied, and can be selected.
+    /// Returns a recipient's position. On return, everything that was acknowledged before the call has been applied and
+    /// can be selected.
     async fn position(&self, partition: PartitionId, of: &Recipient) -> Result<Option<Position>, SourceError>;
 
-    /// Recipients that the partition knows.
+    /// Returns the recipients that have a position in the partition.
     fn recipients(&self, partition: PartitionId) -> Vec<Recipient>;
 
-    /// What came too late for the recipient's round under way, as of now.
+    /// Returns the samples that have so far been late for the recipient's round in progress.
     fn behind(&self, partition: PartitionId, of: &Recipient) -> Behind;
 
-    /// The time of the tenant's newest sample.
+    /// Returns the timestamp of the tenant's newest sample.
     fn newest_ms(&self, partition: PartitionId, tenant: &TenantId) -> Option<TimestampMs>;
 
-    /// The tenant's newest exemplars.
+    /// Returns the tenant's newest exemplars.
     async fn exemplars(&self, partition: PartitionId, tenant: &TenantId) -> Vec<SeriesExemplars>;
 
-    /// Has a record agreed on.
+    /// Commits a record to the partition's Raft log.
     async fn write(&self, partition: PartitionId, record: Record) -> Result<Verdict, SourceError>;
 
-    /// The tenant's samples in a range, those of each series together. Of the metrics with these names alone, if any are named.
+    /// Selects the tenant's samples in a range, grouped by series. If `metrics` is not empty, only metrics with those
+    /// names are selected.
     async fn select(
         &self,
         partition: PartitionId,
@@ -50,35 +52,36 @@ pub trait Source: fmt::Debug + Send + Sync {
     ) -> Result<Box<dyn Selection>, SourceError>;
 }
 
-/// Exemplars of one series, each later than the one before.
+/// The exemplars of one series, in strictly ascending time order.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SeriesExemplars {
-    /// Canonical.
+    /// The labels in their canonical encoding.
     pub labels: Vec<u8>,
     pub exemplars: Vec<Exemplar>,
 }
 
-/// Samples of a partition at one moment.
+/// A point-in-time view of a partition's samples.
 #[async_trait]
 pub trait Selection: Send {
-    /// The next series; `None` at the end. IO happens here.
+    /// Returns the next batch of series, or `None` at the end. This is where IO happens.
     async fn next(&mut self) -> Result<Option<Box<dyn SeriesBatch>>, SourceError>;
 }
 
-/// Some series with their samples.
+/// A batch of series with their samples.
 pub trait SeriesBatch: Send {
     fn len(&self) -> usize;
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
-    /// Series `i`. CPU work, no IO.
+    /// Decodes series `i`. This is CPU-bound and does no IO.
     fn series(&mut self, i: usize) -> Result<SeriesSamples<'_>, SourceError>;
 }
 
-/// A series, with its samples in order of time. No time is there twice. Start timestamps are missing, or there is one for each sample.
+/// A series with its samples in time order, without duplicate timestamps. There are either no start timestamps or one
+/// for each sample.
 #[derive(Clone, Copy, Debug)]
 pub struct SeriesSamples<'a> {
-    /// Canonical.
+    /// The labels in their canonical encoding.
     pub labels: &'a [u8],
     pub ts: &'a [TimestampMs],
     pub values: &'a [f64],

@@ -1,4 +1,4 @@
-//! Partitions in memory, and a destination that takes samples as Prometheus does.
+//! Test doubles: in-memory partitions, and a destination that accepts and rejects samples as Prometheus does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::destination::Destination;
 use crate::position::{Behind, Position, Positions, Recipient, Record, Verdict};
 use crate::source::{Selection, SeriesBatch, SeriesExemplars, SeriesSamples, Source, SourceError};
 
-/// Samples of each series, by canonical labels.
+/// The samples of each series, keyed by canonical labels.
 pub(crate) type Samples = BTreeMap<Vec<u8>, BTreeMap<TimestampMs, u64>>;
 
 #[derive(Debug, Default)]
@@ -29,7 +29,7 @@ struct Partition {
     positions: Positions,
 }
 
-/// As replicas that agree on everything.
+/// In-memory partitions that behave like replicas that are always in sync.
 #[derive(Debug)]
 pub(crate) struct Memory {
     partitions: Vec<Mutex<Partition>>,
@@ -46,7 +46,7 @@ impl Memory {
         &self.partitions[usize::from(id.0)]
     }
 
-    /// Takes a sample as a node does.
+    /// Appends a sample as a node does.
     pub(crate) fn take(&self, partition: u16, name: &str, ts: TimestampMs, value: f64) {
         let mut labels = Vec::new();
         push_label(&mut labels, "__name__", name);
@@ -159,13 +159,14 @@ pub(crate) fn clients(clock: &Arc<ManualClock>) -> Clients {
     Clients { context, clouds: Clouds::default() }
 }
 
-/// The entries of `remote_write` in a list.
+/// Builds the destinations for a list of `remote_write` entries.
 pub(crate) fn destinations(entries: &str, clock: &Arc<ManualClock>) -> Vec<Destination> {
     let config: Config = parse(&format!("remote_write: [{entries}]")).unwrap().unwrap();
     Destination::all(&config, &clients(clock)).unwrap()
 }
 
-/// What a destination has. It refuses whole requests for one sample that is older than the newest of its series, as Prometheus does.
+/// The samples that a destination has stored. Like Prometheus, it rejects a whole request if one sample is older than
+/// the newest of its series.
 #[derive(Debug, Default)]
 pub(crate) struct Receiver {
     pub samples: Samples,
@@ -173,7 +174,7 @@ pub(crate) struct Receiver {
 }
 
 impl Receiver {
-    /// Returns the status of the answer.
+    /// Handles a request body and returns the response status.
     pub(crate) fn take(&mut self, body: &[u8]) -> u16 {
         let request = snap::raw::Decoder::new().decompress_vec(body).unwrap();
         let series: Vec<_> = fields(&request).into_iter().map(|(_, series)| decode(series)).collect();
@@ -203,7 +204,7 @@ fn decode(series: &[u8]) -> (Vec<u8>, Vec<(TimestampMs, u64)>) {
                     fields(bytes).into_iter().map(|(_, text)| std::str::from_utf8(text).unwrap()).collect();
                 push_label(&mut labels, texts[0], texts[1]);
             }
-            // A value of 0 is left out.
+            // A value of 0 is omitted from the encoding.
             2 if bytes[0] == 9 => {
                 samples.push((varint(&mut &bytes[10..]) as i64, u64::from_le_bytes(bytes[1..9].try_into().unwrap())))
             }
@@ -214,7 +215,7 @@ fn decode(series: &[u8]) -> (Vec<u8>, Vec<(TimestampMs, u64)>) {
     (labels, samples)
 }
 
-/// Fields of a message that has only such with a length.
+/// Splits a protobuf message that has only length-delimited fields.
 fn fields(mut bytes: &[u8]) -> Vec<(u64, &[u8])> {
     let mut fields = Vec::new();
     while !bytes.is_empty() {

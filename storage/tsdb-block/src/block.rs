@@ -1,4 +1,4 @@
-//! A block's folder.
+//! Opens the directory of a block.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,11 +11,11 @@ use crate::{BlockError, Index, Meta, Reason, Segments, Tombstones};
 pub struct Block {
     pub path: PathBuf,
     pub meta: Meta,
-    /// Of its files, tombstones left out.
+    /// The total size of the index and chunk files, in bytes.
     pub bytes: u64,
 }
 
-/// What is read of a block.
+/// The index and the tombstones of a block.
 #[derive(Debug)]
 pub struct BlockFiles {
     pub index: Index<File>,
@@ -23,7 +23,7 @@ pub struct BlockFiles {
 }
 
 impl Block {
-    /// Reads no more than `meta.json`.
+    /// Opens a block, reading only `meta.json`.
     pub fn open(path: &Path) -> Result<Self, BlockError> {
         let file = path.join("meta.json");
         let text = fs::read(&file).map_err(|error| Reason::from(error).at(&file, 0))?;
@@ -39,14 +39,14 @@ impl Block {
         let tombstones = self.path.join("tombstones");
         let tombstones = match fs::read(&tombstones) {
             Ok(bytes) => Tombstones::decode(&bytes).map_err(|reason| reason.at(&tombstones, 0))?,
-            // Thanos' have none.
+            // Blocks written by Thanos have no tombstones file.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Tombstones::default(),
             Err(error) => return Err(Reason::from(error).at(&tombstones, 0)),
         };
         Ok(BlockFiles { index, tombstones })
     }
 
-    /// Its chunks, for one reader.
+    /// Opens the block's chunk files for use by one reader.
     pub fn segments(&self) -> Result<Segments<File>, BlockError> {
         let files = chunk_files(&self.path)?;
         Segments::open(files.into_iter().map(|path| Ok((path.clone(), open(&path)?))).collect::<Result<_, _>>()?)
@@ -57,7 +57,7 @@ fn open(path: &Path) -> Result<File, BlockError> {
     File::open(path).map_err(|error| Reason::from(error).at(path, 0))
 }
 
-/// Named by numbers, of as many digits.
+/// Returns the chunk files in order. Their names are numbers of equal length, so sorting by name is sufficient.
 fn chunk_files(path: &Path) -> Result<Vec<PathBuf>, BlockError> {
     let is_number = |name: &Path| {
         name.file_name()
@@ -67,7 +67,7 @@ fn chunk_files(path: &Path) -> Result<Vec<PathBuf>, BlockError> {
     Ok(entries(&path.join("chunks"))?.into_iter().filter(|path| is_number(path)).collect())
 }
 
-/// What a folder has, sorted by name.
+/// Returns the entries of a directory, sorted by name.
 fn entries(folder: &Path) -> Result<Vec<PathBuf>, BlockError> {
     let fail = |error: io::Error| Reason::from(error).at(folder, 0);
     let mut entries = Vec::new();
@@ -78,8 +78,9 @@ fn entries(folder: &Path) -> Result<Vec<PathBuf>, BlockError> {
     Ok(entries)
 }
 
-/// The folders of blocks: the given one, or those right below it, as a data folder of Prometheus has them. What a compaction or a deletion has
-/// left there, with an ending behind its name, is no block, nor what Thanos or Mimir are about to delete: longer blocks have it.
+/// Returns the block directories at a path: the directory itself if it is a block, or else its direct subdirectories,
+/// as in a Prometheus data directory. Leftovers of a compaction or deletion, whose names have a suffix, are skipped. So
+/// are blocks that Thanos or Mimir have marked for deletion, because larger blocks contain their data.
 pub fn blocks_below(folder: &Path) -> Result<Vec<PathBuf>, BlockError> {
     let is_block = |path: &Path| path.join("meta.json").is_file() && !path.join("deletion-mark.json").exists();
     if is_block(folder) {

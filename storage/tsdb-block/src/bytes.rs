@@ -1,4 +1,4 @@
-//! Numbers and texts as Prometheus' files have them: big-endian, and Go's varints.
+//! Decodes numbers and strings as they appear in Prometheus' files: big-endian integers and Go's varints.
 
 use pharos_model::binary::{Reader, unzigzag};
 
@@ -6,11 +6,11 @@ use crate::Reason;
 
 const VARINT_BYTES_MAX: usize = 10;
 
-/// Reads a slice from its front.
+/// A cursor that reads a slice from its start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cursor<'a> {
     pub(crate) rest: &'a [u8],
-    /// What this is a part of, for errors.
+    /// The name of the structure that is being read, for error messages.
     what: &'static str,
 }
 
@@ -51,7 +51,7 @@ impl<'a> Cursor<'a> {
         self.uvarint().map(unzigzag)
     }
 
-    /// Bytes with their length before them.
+    /// Reads a byte string with a varint length prefix.
     pub(crate) fn prefixed(&mut self) -> Result<&'a [u8], Reason> {
         let bytes = self.uvarint()?;
         self.take(usize::try_from(bytes).unwrap_or(usize::MAX))

@@ -1,4 +1,5 @@
-//! Samples of chunks: read in every encoding that Prometheus 3.16 has, written in those that earlier ones read too.
+//! Decodes and encodes chunks. Every encoding of Prometheus 3.16 can be decoded, but only those that earlier versions
+//! also read are written.
 
 mod encode;
 pub use encode::{EncodedChunk, Encoding, SeriesSamples, encode};
@@ -18,23 +19,24 @@ use bits::{BitReader, Damaged};
 pub struct ChunkSample {
     pub ts: TimestampMs,
     pub value: Value,
-    /// When its counter began, 0 where that is not known.
+    /// The start timestamp of the counter, or 0 if it is unknown.
     pub start_ms: TimestampMs,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
     Float(f64),
-    /// Not validated. That there was no reset is said of those behind the first of a chunk only.
+    /// A histogram, which has not been validated. Only samples after the first in a chunk can have the hint
+    /// `NotCounterReset`.
     Histogram(FloatHistogram),
 }
 
-/// Why there are no samples, or no more.
+/// The reason why a chunk cannot be decoded, or not completely.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChunkError {
-    #[error("encoding {0} is not known")]
+    #[error("unknown encoding {0}")]
     Encoding(u8),
-    #[error("it ends too early, or has numbers that no writer writes")]
+    #[error("the chunk is truncated or corrupt")]
     Damaged,
 }
 
@@ -44,7 +46,7 @@ impl From<Damaged> for ChunkError {
     }
 }
 
-/// Hands over all samples in the order of time.
+/// Decodes a chunk and passes each sample to `take`, in time order.
 pub fn decode(encoding: u8, data: &[u8], mut take: impl FnMut(ChunkSample)) -> Result<(), ChunkError> {
     let whole_counts = matches!(encoding, 2 | 5);
     match encoding {
@@ -57,7 +59,7 @@ pub fn decode(encoding: u8, data: &[u8], mut take: impl FnMut(ChunkSample)) -> R
     Ok(())
 }
 
-/// Whether samples of a chunk may have start timestamps.
+/// Returns whether the samples of a chunk may have start timestamps.
 pub fn has_starts(encoding: u8, data: &[u8]) -> bool {
     matches!(encoding, 4..=6) && data.get(2).is_some_and(|header| *header != 0)
 }

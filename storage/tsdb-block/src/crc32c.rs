@@ -1,4 +1,4 @@
-//! CRC-32 with Castagnoli's polynomial, eight bytes at a time.
+//! CRC-32 with the Castagnoli polynomial, computed eight bytes at a time.
 
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
@@ -29,7 +29,7 @@ const fn tables() -> [[u32; 256]; 8] {
     tables
 }
 
-/// The checksum of bytes that come in pieces.
+/// An incremental checksum.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Crc32c(u32);
 
@@ -55,7 +55,7 @@ impl Crc32c {
     }
 }
 
-/// The checksum of bytes.
+/// Returns the checksum of the bytes.
 pub fn of(bytes: &[u8]) -> u32 {
     let mut crc = Crc32c::new();
     crc.update(bytes);

@@ -1,11 +1,11 @@
-//! What is wrong with a block, and where.
+//! Errors in reading a block, with their file and offset.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use pharos_model::LabelsError;
 
-/// A file of a block that cannot be read, or is not what it should be.
+/// The error for a block file that is unreadable or corrupt.
 #[derive(Debug, thiserror::Error)]
 #[error("{}, at byte {offset}", file.display())]
 pub struct BlockError {
@@ -21,11 +21,11 @@ pub enum Reason {
     Io(#[from] io::Error),
     #[error("the file ends in the middle of {0}")]
     Truncated(&'static str),
-    #[error("this is no {0}")]
+    #[error("invalid magic number for {0}")]
     Magic(&'static str),
-    #[error("{what} has version {found}, which is not known")]
+    #[error("{what} has unsupported version {found}")]
     Version { what: &'static str, found: u32 },
-    #[error("{0} has another checksum than it should")]
+    #[error("checksum mismatch in {0}")]
     Checksum(&'static str),
     #[error("{0}")]
     Malformed(&'static str),

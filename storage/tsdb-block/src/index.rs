@@ -1,4 +1,4 @@
-//! The file `index`: labels of all series, and where their chunks are.
+//! Reads the `index` file, which holds the labels of all series and the locations of their chunks.
 
 use std::path::{Path, PathBuf};
 
@@ -12,26 +12,26 @@ use crate::{BlockError, Reason, crc32c};
 pub(crate) const MAGIC: u32 = 0xbaaa_d700;
 const HEADER_BYTES: usize = 5;
 const CONTENTS_BYTES: usize = 52;
-/// Since version 2, series begin at multiples of this, and are named by them.
+/// Since version 2, series entries are aligned to this many bytes, and a series reference is the offset divided by it.
 pub(crate) const ALIGNMENT: u64 = 16;
-/// Read at once: many series.
+/// The read-ahead size, which covers many series.
 const READ_BYTES: u64 = 1 << 18;
 const CHECKSUM_BYTES: u64 = 4;
-/// Longest entry of one series: some millions of chunks.
+/// The maximum size of one series entry, which allows millions of chunks.
 const ENTRY_BYTES_MAX: u64 = 1 << 28;
 const WHAT: &str = "a series";
 
-/// A series as tombstones name it. They ascend as the labels do.
+/// A reference to a series, as used by tombstones. References ascend in label order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SeriesRef(pub u64);
 
-/// Where a chunk is, and when.
+/// The location and time range of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChunkMeta {
-    /// First and last sample.
+    /// The timestamps of the first and the last sample.
     pub min_ts: TimestampMs,
     pub max_ts: TimestampMs,
-    /// The number of the file in the upper half, the place in it in the lower.
+    /// The index of the chunk file in the upper 32 bits, and the offset within that file in the lower 32 bits.
     pub reference: u64,
 }
 
@@ -39,23 +39,23 @@ pub struct ChunkMeta {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Series {
     pub labels: LabelSet,
-    /// In the order of time.
+    /// The chunks, in time order.
     pub chunks: Vec<ChunkMeta>,
 }
 
-/// An open index. What it keeps in memory is in [`crate`].
+/// An open index. The [`crate`] documentation describes what it keeps in memory.
 #[derive(Debug)]
 pub struct Index<R> {
     file: R,
     path: PathBuf,
     symbols: Symbols,
-    /// 1 where series are named by their place.
+    /// The alignment of series entries. It is 1 in version 1, where a series reference is the offset itself.
     alignment: u64,
     series: (u64, u64),
 }
 
 impl<R: ReadAt> Index<R> {
-    /// `path` is for errors.
+    /// Opens an index. `path` is used only in errors.
     pub fn open(file: R, path: &Path) -> Result<Self, BlockError> {
         let fail = |(reason, offset): (Reason, u64)| reason.at(path, offset);
         let size = file.size().map_err(|error| fail((error.into(), 0)))?;
@@ -75,7 +75,7 @@ impl<R: ReadAt> Index<R> {
         Ok(Self { file, path: path.to_owned(), symbols, alignment, series })
     }
 
-    /// From the first series on.
+    /// Returns a reader that starts at the first series.
     pub fn series(&self) -> SeriesReader<'_, R> {
         SeriesReader { index: self, at: self.series.0, buffer: Vec::new(), buffer_at: 0 }
     }
@@ -92,10 +92,10 @@ impl<R: ReadAt> Index<R> {
             let mut text = || {
                 let symbol = u32::try_from(cursor.uvarint()?);
                 self.symbols
-                    .get(&self.file, symbol.map_err(|_| Reason::Malformed("a series names a text that is not there"))?)
+                    .get(&self.file, symbol.map_err(|_| Reason::Malformed("a series refers to a symbol that does not exist"))?)
             };
             let (name, value) = (text()?, text()?);
-            // An empty value means that the label is not there.
+            // An empty value means that the label is absent.
             if !value.is_empty() {
                 pharos_model::labels::push_label(&mut bytes, &name, &value);
             }
@@ -107,10 +107,10 @@ impl<R: ReadAt> Index<R> {
 fn version(header: &[u8]) -> Result<u8, Reason> {
     let mut header = Cursor::new(header, "its header");
     if header.u32()? != MAGIC {
-        return Err(Reason::Magic("index of a block"));
+        return Err(Reason::Magic("a block index"));
     }
     match header.byte()? {
-        // The third differs in nothing that is read here.
+        // Version 3 does not differ from version 2 in anything that is read here.
         version @ 1..=3 => Ok(version),
         other => Err(Reason::Version { what: "the index", found: other.into() }),
     }
@@ -130,18 +130,18 @@ fn chunks(cursor: &mut Cursor<'_>) -> Result<Vec<ChunkMeta>, Reason> {
             Some(before) => before.reference.wrapping_add_signed(cursor.varint()?),
         };
         if max_ts < min_ts || (i > 0 && before.is_some_and(|before| min_ts < before.min_ts)) {
-            return Err(Reason::Malformed("chunks of a series are not in the order of time"));
+            return Err(Reason::Malformed("chunks of a series are not in time order"));
         }
         chunks.push(ChunkMeta { min_ts, max_ts, reference });
     }
     Ok(chunks)
 }
 
-/// Where the parts of an index begin.
+/// The table of contents, which holds the offsets of the sections of an index.
 struct Contents {
     symbols: u64,
     series: u64,
-    /// Where the part behind the series begins.
+    /// The offset of the section that follows the series.
     series_end: Option<u64>,
 }
 
@@ -158,30 +158,30 @@ impl Contents {
         while !cursor.rest.is_empty() {
             others.push(cursor.u64()?);
         }
-        // Parts that are missing begin at 0.
+        // Missing sections have the offset 0.
         let series_end = others.into_iter().filter(|start| *start >= series && *start > 0).min();
         Ok(Self { symbols, series, series_end })
     }
 }
 
-/// Reads all series in the order of their labels, or one after another by their references: quickly where these ascend.
+/// Reads all series in label order, or individual series by reference. Lookups are fast if the references ascend.
 #[derive(Debug)]
 pub struct SeriesReader<'a, R> {
     index: &'a Index<R>,
-    /// Where the next series is looked for.
+    /// The offset at which to look for the next series.
     at: u64,
     buffer: Vec<u8>,
     buffer_at: u64,
 }
 
 impl<R: ReadAt> SeriesReader<'_, R> {
-    /// The series that was once found under this reference.
+    /// Reads the series with a reference that an earlier iteration returned.
     pub fn get(&mut self, series: SeriesRef) -> Result<Series, BlockError> {
         self.at = series.0.saturating_mul(self.index.alignment);
         self.read()
     }
 
-    /// The series that begins at the current place.
+    /// Reads the series at the current offset.
     fn read(&mut self) -> Result<Series, BlockError> {
         let (index, at) = (self.index, self.at);
         let fail = |reason: Reason| reason.at(&index.path, at);
@@ -191,7 +191,7 @@ impl<R: ReadAt> SeriesReader<'_, R> {
         decoded
     }
 
-    /// Goes to the bytes of the entry that begins here, and says how many they are.
+    /// Verifies the entry at the current offset, advances past its length prefix, and returns its length.
     fn entry_bytes(&mut self) -> Result<u64, Reason> {
         let left = self.index.series.1.saturating_sub(self.at);
         let head = self.bytes(left.min(10))?;
@@ -209,7 +209,7 @@ impl<R: ReadAt> SeriesReader<'_, R> {
         Ok(length)
     }
 
-    /// Bytes from the current place on, which are there.
+    /// Returns `bytes` bytes from the current offset. The caller must ensure that they exist.
     fn bytes(&mut self, bytes: u64) -> Result<&[u8], Reason> {
         let held = self.buffer_at..self.buffer_at + self.buffer.len() as u64;
         if self.at < held.start || self.at + bytes > held.end {
@@ -222,7 +222,7 @@ impl<R: ReadAt> SeriesReader<'_, R> {
         Ok(&self.buffer[from..from + bytes as usize])
     }
 
-    /// Goes to the next entry. Between two parts of the file there may be zeros.
+    /// Advances to the next entry, skipping any zero padding between sections. Returns whether there is one.
     fn find(&mut self) -> Result<bool, BlockError> {
         let (index, end) = (self.index, self.index.series.1);
         loop {
@@ -242,7 +242,7 @@ impl<R: ReadAt> SeriesReader<'_, R> {
 impl<R: ReadAt> Iterator for SeriesReader<'_, R> {
     type Item = Result<(SeriesRef, Series), BlockError>;
 
-    /// Ends after the first error.
+    /// Returns the next series. Iteration ends after the first error.
     fn next(&mut self) -> Option<Self::Item> {
         let found = self.find().and_then(|found| {
             let series = SeriesRef(self.at / self.index.alignment);

@@ -1,9 +1,12 @@
-//! Reads and writes blocks of Prometheus' time-series database, which Thanos and Mimir have too: `meta.json`, the index, chunk files and tombstones.
+//! Reads and writes Prometheus TSDB blocks, which Thanos and Mimir also use: `meta.json`, the index, chunk files and
+//! tombstones.
 //!
-//! Decoders are pure and work on slices; files are read in ranges through [`ReadAt`], so that a block of any size takes little memory: the
-//! places of every 32nd text of the index, and one series. Posting lists are written and not read: whoever wants a whole block needs none.
+//! Decoders are pure functions on slices. Files are read in ranges through [`ReadAt`], so a block of any size needs
+//! little memory: the offset of every 32nd symbol in the index, and one series. Postings lists are written but never
+//! read, because reading a whole block does not need them.
 //!
-//! Invariant: what is read has the checksum that the block says, or it is a [`BlockError`] that names the file and the place.
+//! Invariant: all data that is read matches the block's checksums. Otherwise the result is a [`BlockError`] that names
+//! the file and the offset.
 
 mod block;
 pub use block::{Block, BlockFiles, blocks_below};

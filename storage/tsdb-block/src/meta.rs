@@ -1,4 +1,4 @@
-//! `meta.json`: which block it is, and from when to when.
+//! Parses `meta.json`, which holds the ID and the time range of a block.
 
 use std::collections::BTreeMap;
 
@@ -7,13 +7,13 @@ use serde::Deserialize;
 
 use crate::Reason;
 
-/// Of Prometheus' file, with what Thanos adds.
+/// The contents of Prometheus' `meta.json`, with the fields that Thanos adds.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Meta {
-    /// 26 letters and digits, another one for each block that was ever written.
+    /// The block's unique ID, which consists of 26 letters and digits.
     pub ulid: String,
-    /// Start in, end out.
+    /// The time range of the block. `min_time` is inclusive and `max_time` is exclusive.
     pub min_time: TimestampMs,
     pub max_time: TimestampMs,
     #[serde(default)]
@@ -35,7 +35,7 @@ pub struct Stats {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 struct Thanos {
-    /// Mimir writes `null`.
+    /// The external labels. Mimir writes `null` here.
     labels: Option<BTreeMap<String, String>>,
     downsample: Downsample,
 }
@@ -53,20 +53,21 @@ impl Meta {
             return Err(Reason::Version { what: "meta.json", found: meta.version });
         }
         if meta.ulid.len() != 26 || !meta.ulid.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase()) {
-            return Err(Reason::Malformed("the field `ulid` is no ULID"));
+            return Err(Reason::Malformed("the field `ulid` is not a valid ULID"));
         }
         Ok(meta)
     }
 
-    /// Labels that all series of a block of Thanos have, besides those in its index. Mimir's own, whose names begin and end with two
-    /// underscores, say how it has divided its blocks and belong to no series.
+    /// Returns the external labels of a Thanos block, which all its series have in addition to those in the index.
+    /// Mimir's internal labels, whose names begin and end with two underscores, are omitted: they describe how Mimir
+    /// split its blocks and belong to no series.
     pub fn external_labels(&self) -> impl Iterator<Item = (&str, &str)> {
         let labels = self.thanos.labels.iter().flatten();
         let is_mimirs = |name: &str| name.starts_with("__") && name.ends_with("__");
         labels.map(|(name, value)| (name.as_str(), value.as_str())).filter(move |(name, _)| !is_mimirs(name))
     }
 
-    /// Between the samples of a block that Thanos has downsampled, in milliseconds; 0 for samples as they were scraped.
+    /// Returns the resolution of a block that Thanos has downsampled, in milliseconds, or 0 for raw samples.
     pub fn resolution_ms(&self) -> i64 {
         self.thanos.downsample.resolution
     }
@@ -96,7 +97,7 @@ mod tests {
             Meta::decode(text.as_bytes()).map(|meta| meta.ulid).map_err(|reason| reason.to_string())
         };
         assert_eq!(decode(ULID, 1).unwrap(), ULID);
-        assert_eq!(decode(ULID, 2).unwrap_err(), "meta.json has version 2, which is not known");
-        assert_eq!(decode("../../x", 1).unwrap_err(), "the field `ulid` is no ULID");
+        assert_eq!(decode(ULID, 2).unwrap_err(), "meta.json has unsupported version 2");
+        assert_eq!(decode("../../x", 1).unwrap_err(), "the field `ulid` is not a valid ULID");
     }
 }

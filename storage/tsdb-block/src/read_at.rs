@@ -1,12 +1,12 @@
-//! How files are read.
+//! Positional reads from files.
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-/// Bytes that can be read at any place. Implementations: files; bytes in memory, for tests.
+/// A source of bytes that can be read at any offset. It is implemented for files and, for tests, for bytes in memory.
 pub trait ReadAt {
-    /// Fills the buffer, or fails.
+    /// Fills the whole buffer from `offset`, or fails.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
     fn size(&self) -> io::Result<u64>;
 }

@@ -1,4 +1,4 @@
-//! The files of the folder `chunks`.
+//! Reads the segment files in the `chunks` directory.
 
 use std::path::{Path, PathBuf};
 
@@ -9,10 +9,10 @@ use crate::{BlockError, ChunkMeta, Reason, crc32c};
 pub(crate) const MAGIC: u32 = 0x85bd_40dd;
 pub(crate) const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 8;
-/// Longest length of a chunk, with the chunk's encoding.
+/// The maximum size of a chunk's prefix, which holds its length and its encoding.
 const PREFIX_BYTES: usize = 6;
 const CHECKSUM_BYTES: usize = 4;
-/// Chunks are about a kilobyte. Read with the next ones, which are those of the same series.
+/// The read-ahead size. A chunk is about a kilobyte, and the chunks that follow it belong to the same series.
 const READ_BYTES: u64 = 1 << 18;
 const WHAT: &str = "a chunk";
 
@@ -23,17 +23,17 @@ pub struct RawChunk<'a> {
     pub data: &'a [u8],
 }
 
-/// The chunk files of a block, and what was read last of them.
+/// The chunk files of a block, with a read-ahead buffer.
 #[derive(Debug)]
 pub struct Segments<R> {
     files: Vec<(PathBuf, R, u64)>,
     buffer: Vec<u8>,
-    /// The file that it is of, and the place.
+    /// The file index and the offset of the buffered data.
     buffer_at: (usize, u64),
 }
 
 impl<R: ReadAt> Segments<R> {
-    /// `files` with their paths, the first one first.
+    /// Opens the chunk files, which must be given in order with their paths.
     pub fn open(files: Vec<(PathBuf, R)>) -> Result<Self, BlockError> {
         let open = |(path, file): (PathBuf, R)| {
             let size = check(&file).map_err(|reason| reason.at(&path, 0))?;
@@ -47,7 +47,7 @@ impl<R: ReadAt> Segments<R> {
         let (file, at) = ((chunk.reference >> 32) as usize, chunk.reference & u64::from(u32::MAX));
         let Some(path) = self.files.get(file).map(|(path, ..)| path.clone()) else {
             let folder = self.files.first().and_then(|(path, ..)| path.parent()).unwrap_or(Path::new("chunks"));
-            return Err(Reason::Malformed("the index names a chunk file that is not there").at(folder, chunk.reference));
+            return Err(Reason::Malformed("the index refers to a chunk file that does not exist").at(folder, chunk.reference));
         };
         self.read_at(file, at).map_err(|reason| reason.at(&path, at))
     }
@@ -70,7 +70,7 @@ impl<R: ReadAt> Segments<R> {
         Ok(RawChunk { encoding: checked[0], data: &checked[1..] })
     }
 
-    /// Bytes that are there.
+    /// Returns `bytes` bytes of a file from the offset `at`. The caller must ensure that they exist.
     fn bytes(&mut self, file: usize, at: u64, bytes: u64) -> Result<&[u8], Reason> {
         let (held_file, start) = self.buffer_at;
         if held_file != file || at < start || at + bytes > start + self.buffer.len() as u64 {
@@ -84,7 +84,7 @@ impl<R: ReadAt> Segments<R> {
     }
 }
 
-/// The size of a file that begins as it should.
+/// Validates the header of a chunk file and returns the file's size.
 fn check(file: &impl ReadAt) -> Result<u64, Reason> {
     let size = file.size()?;
     if size < HEADER_BYTES as u64 {
@@ -94,7 +94,7 @@ fn check(file: &impl ReadAt) -> Result<u64, Reason> {
     file.read_exact_at(&mut header, 0)?;
     let mut header = Cursor::new(&header, "its header");
     if header.u32()? != MAGIC {
-        return Err(Reason::Magic("file of chunks"));
+        return Err(Reason::Magic("a chunk file"));
     }
     match header.byte()? {
         VERSION => Ok(size),

@@ -1,4 +1,4 @@
-//! The texts of an index, which series name by number.
+//! The symbol table of an index, which holds the strings that series refer to by number.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,28 +8,30 @@ use crate::bytes::Cursor;
 use crate::crc32c::Crc32c;
 use crate::read_at::ReadAt;
 
-/// The place of every so many-th text is kept; the others are found from there.
+/// The interval at which symbol offsets are kept in memory. Other symbols are found by scanning from the preceding
+/// offset.
 const STRIDE: usize = 32;
-/// Texts that are kept. When there are more, all are forgotten: neighbouring series have nearly the same.
+/// The maximum number of cached symbols. The cache is simply cleared when it is full, because adjacent series use
+/// nearly the same symbols.
 const CACHED_MAX: usize = 1 << 16;
 const READ_BYTES: usize = 1 << 20;
-/// Longest text that a label set can have, with its length before it.
+/// The maximum size of a symbol: the longest label name or value, plus its length prefix.
 const TEXT_BYTES_MAX: usize = pharos_model::labels::LABEL_BYTES_MAX + 10;
-const WHAT: &str = "the table of symbols";
+const WHAT: &str = "the symbol table";
 
-/// Where texts are in the index.
+/// The locations of the symbols in an index.
 #[derive(Debug)]
 pub(crate) struct Symbols {
-    /// In version 1 of an index, series name texts by their place.
+    /// Whether series refer to symbols by file offset, as in version 1 of the index.
     by_position: bool,
     len: usize,
-    /// The place of each [`STRIDE`]th text, and of the end.
+    /// The offset of every [`STRIDE`]th symbol, followed by the end offset of the table.
     positions: Vec<u64>,
     cached: Mutex<HashMap<u32, Arc<str>>>,
 }
 
 impl Symbols {
-    /// Reads the table once, from its start to its end, and checks it.
+    /// Scans the whole table once and verifies its checksum.
     pub(crate) fn open(index: &impl ReadAt, table: u64, by_position: bool) -> Result<Self, (Reason, u64)> {
         let mut reader = Scanner { index, at: table, buffer: Vec::new(), used: 0, left: 8, crc: Crc32c::new() };
         let head = reader.ensure(8)?;
@@ -37,7 +39,7 @@ impl Symbols {
         let (bytes, len) =
             (head.u32().map_err(|reason| (reason, table))?, head.u32().map_err(|reason| (reason, table))?);
         reader.skip(8);
-        // The number of texts is a part of the table, its length is not.
+        // The checksum covers the symbol count, but not the table's length.
         reader.crc.update(&len.to_be_bytes());
         reader.left = u64::from(bytes).checked_sub(4).ok_or((Reason::Truncated(WHAT), table))?;
         let mut positions = Vec::new();
@@ -74,7 +76,7 @@ impl Symbols {
     fn by_number(&self, index: &impl ReadAt, symbol: u32) -> Result<Arc<str>, Reason> {
         let number = symbol as usize;
         if number >= self.len {
-            return Err(Reason::Malformed("a series names a text that is not there"));
+            return Err(Reason::Malformed("a series refers to a symbol that does not exist"));
         }
         let (start, end) = (self.positions[number / STRIDE], self.positions[number / STRIDE + 1]);
         let mut bytes = vec![0; (end - start) as usize];
@@ -89,7 +91,7 @@ impl Symbols {
     fn at_position(&self, index: &impl ReadAt, position: u32) -> Result<Arc<str>, Reason> {
         let (start, end) = (self.positions[0], *self.positions.last().expect("a table has an end"));
         if !(start..end).contains(&u64::from(position)) {
-            return Err(Reason::Malformed("a series names a text that is not there"));
+            return Err(Reason::Malformed("a series refers to a symbol that does not exist"));
         }
         let mut bytes = vec![0; (end - u64::from(position)).min(10) as usize];
         index.read_exact_at(&mut bytes, position.into())?;
@@ -106,23 +108,23 @@ impl Symbols {
 }
 
 fn text(bytes: &[u8]) -> Result<Arc<str>, Reason> {
-    std::str::from_utf8(bytes).map(Arc::from).map_err(|_| Reason::Malformed("a text is not UTF-8"))
+    std::str::from_utf8(bytes).map(Arc::from).map_err(|_| Reason::Malformed("a symbol is not valid UTF-8"))
 }
 
-/// Reads a table piece by piece.
+/// A buffered sequential reader for the symbol table.
 struct Scanner<'a, R> {
     index: &'a R,
-    /// The place of the next byte that was not looked at.
+    /// The offset of the next unread byte.
     at: u64,
     buffer: Vec<u8>,
     used: usize,
-    /// Bytes of the table that were not looked at.
+    /// The number of unread bytes in the table.
     left: u64,
     crc: Crc32c,
 }
 
 impl<R: ReadAt> Scanner<'_, R> {
-    /// The next bytes: as many as asked for, or all that are left.
+    /// Returns the next buffered bytes: at least `bytes` of them, or all that remain.
     fn ensure(&mut self, bytes: usize) -> Result<&[u8], (Reason, u64)> {
         let wanted = (bytes as u64).min(self.left) as usize;
         if self.buffer.len() - self.used < wanted {
@@ -148,7 +150,7 @@ impl<R: ReadAt> Scanner<'_, R> {
         let prefix = before - cursor.rest.len();
         let whole = usize::try_from(length).unwrap_or(usize::MAX).saturating_add(prefix);
         if whole > TEXT_BYTES_MAX || whole as u64 > self.left {
-            return Err((Reason::Malformed("a text is longer than its table, or than a label may be"), at));
+            return Err((Reason::Malformed("a symbol exceeds the symbol table or the maximum label length"), at));
         }
         self.ensure(whole)?;
         self.crc.update(&self.buffer[self.used..self.used + whole]);
@@ -156,7 +158,7 @@ impl<R: ReadAt> Scanner<'_, R> {
         Ok(())
     }
 
-    /// The checksum of the whole table.
+    /// Reads the rest of the table and returns the checksum of all of it.
     fn finish(mut self) -> Result<u32, (Reason, u64)> {
         while self.left > 0 {
             let rest = self.ensure(1)?.to_vec();

@@ -1,4 +1,5 @@
-//! The kept block of `testdata/encodings`, which Prometheus 3.16 has written (`testdata/make.go`): read as it reads it, whole and damaged.
+//! Tests on the fixture block in `testdata/encodings`, which Prometheus 3.16 wrote (`testdata/make.go`). The block is
+//! read intact, to compare with what Prometheus reads, and corrupted.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -52,7 +53,7 @@ fn put(text: &mut String, sample: &ChunkSample) {
     writeln!(text, "{} {start} {value}", sample.ts - START_MS).unwrap();
 }
 
-/// All that an index and a chunk file say.
+/// Reads everything in an index and a chunk file.
 fn read(index: Vec<u8>, chunks: Vec<u8>) -> Result<String, String> {
     let index = Index::open(index, Path::new("index")).map_err(|error| error.to_string())?;
     let segments = Segments::open(vec![(PathBuf::from("000001"), chunks)]);
@@ -139,7 +140,7 @@ fn an_error_names_the_file_and_the_place() {
     assert_eq!(error, "000001, at byte 8");
 }
 
-/// Chunks whose checksum is right and whose data is not.
+/// Covers chunks that have a valid checksum but corrupt data.
 #[test]
 fn no_data_makes_a_decoder_panic() {
     let index = Index::open(file("index"), Path::new("index")).unwrap();
@@ -160,7 +161,7 @@ fn no_data_makes_a_decoder_panic() {
     assert_eq!(chunk::decode(9, &[0; 10], drop), Err(chunk::ChunkError::Encoding(9)));
 }
 
-/// The first version names texts and series by their places.
+/// Version 1 refers to symbols and series by their file offsets.
 #[test]
 fn an_index_of_the_first_version_is_read() {
     let mut index = vec![0xba, 0xaa, 0xd7, 0, 1];
@@ -179,7 +180,7 @@ fn an_index_of_the_first_version_is_read() {
     let references = texts.map(|text| {
         table.push(text.len() as u8);
         table.extend(text.as_bytes());
-        // Behind the header and the length.
+        // The symbols start after the header and the table's length.
         (5 + 4 + table.len() - text.len() - 1) as u8
     });
     let symbols = put_part(&table, true);

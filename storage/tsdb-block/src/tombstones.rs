@@ -1,4 +1,4 @@
-//! The file `tombstones`: samples that were deleted and are in the block yet.
+//! Reads the `tombstones` file, which lists samples that have been deleted but are still in the block.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ const MAGIC: u32 = 0x0130_ba30;
 const VERSION: u8 = 1;
 const CHECKSUM_BYTES: usize = 4;
 
-/// Deleted times of some series.
+/// The deleted time ranges of each series.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tombstones(BTreeMap<SeriesRef, Vec<TimeRange>>);
 
@@ -21,13 +21,13 @@ impl Tombstones {
         let (body, checksum) = bytes.split_last_chunk::<CHECKSUM_BYTES>().ok_or(Reason::Truncated(WHAT))?;
         let mut cursor = Cursor::new(body, WHAT);
         if cursor.u32()? != MAGIC {
-            return Err(Reason::Magic("file of tombstones"));
+            return Err(Reason::Magic("a tombstones file"));
         }
         let version = cursor.byte()?;
         if version != VERSION {
             return Err(Reason::Version { what: WHAT, found: version.into() });
         }
-        // The checksum leaves out what is before.
+        // The checksum does not cover the magic number and the version.
         if crc32c::of(cursor.rest) != u32::from_be_bytes(*checksum) {
             return Err(Reason::Checksum("the list of tombstones"));
         }
@@ -40,7 +40,7 @@ impl Tombstones {
         Ok(Self(ranges))
     }
 
-    /// Both ends of a range are in it. They may overlap.
+    /// Returns the deleted ranges of a series. Both ends are inclusive, and ranges may overlap.
     pub fn of(&self, series: SeriesRef) -> &[TimeRange] {
         self.0.get(&series).map_or(&[], Vec::as_slice)
     }

@@ -1,7 +1,9 @@
-//! Writes a block: series one after another, in the order of their labels.
+//! Writes a block, one series at a time in label order.
 //!
-//! Memory is what the index needs of all series: their texts once, and four bytes for each label. Samples are written as they come.
-//! Invariant: a folder with the name of a block has all of it, on disk.
+//! Samples are written as they arrive. Memory holds only what the index needs for all series: each symbol once, and
+//! four bytes per label.
+//!
+//! Invariant: a directory with a block's final name is complete and durable.
 
 mod file;
 mod index;
@@ -20,10 +22,10 @@ use crate::{ChunkMeta, Stats};
 use index::IndexWriter;
 use segments::SegmentWriter;
 
-/// Behind the name of a block that is not complete. Prometheus deletes folders that end so when it starts.
+/// The name suffix of an incomplete block. Prometheus deletes directories with this suffix at startup.
 const UNFINISHED: &str = "tmp-for-creation";
 
-/// A block was not written.
+/// An error in writing a block.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     #[error("cannot write {}", file.display())]
@@ -42,7 +44,7 @@ impl WriteError {
     }
 }
 
-/// A block in the making.
+/// A writer for one block.
 #[derive(Debug)]
 pub struct BlockWriter {
     folder: PathBuf,
@@ -51,24 +53,25 @@ pub struct BlockWriter {
     index: IndexWriter,
     segments: SegmentWriter,
     written: WrittenBlock,
-    /// Of the last series.
+    /// The chunks of the most recent series.
     chunks: Vec<ChunkMeta>,
 }
 
-/// What a block has.
+/// The statistics and the time range of a written block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WrittenBlock {
     pub stats: Stats,
-    /// First and last sample; the first is after the last where there are none.
+    /// The timestamps of the first and the last sample. If there are no samples, `min_ts` is greater than `max_ts`.
     pub min_ts: TimestampMs,
     pub max_ts: TimestampMs,
 }
 
 impl BlockWriter {
-    /// Begins the block `ulid` in a folder. `texts` are the names and values of all labels that series will have; further ones do no harm.
+    /// Starts the block `ulid` in a directory. `texts` must contain the names and values of all labels that its series
+    /// will have. Extra strings are harmless.
     pub fn create(folder: &Path, ulid: String, texts: BTreeSet<String>) -> Result<Self, WriteError> {
         let unfinished = folder.join(format!("{ulid}.{UNFINISHED}"));
-        // Of an attempt that was cut off.
+        // Remove the leftovers of an interrupted attempt.
         match fs::remove_dir_all(&unfinished) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(WriteError::of(&unfinished)(error)),
             _ => {}
@@ -86,7 +89,7 @@ impl BlockWriter {
         })
     }
 
-    /// Writes the next series. One without samples is left out.
+    /// Writes the next series. A series without samples is skipped.
     pub fn append(&mut self, labels: &LabelSet, samples: SeriesSamples<'_>) -> Result<(), WriteError> {
         self.chunks.clear();
         for chunk in chunk::encode(samples) {
@@ -102,7 +105,7 @@ impl BlockWriter {
         self.index.append(labels, &self.chunks)
     }
 
-    /// Puts the block in its place. Without samples there is none.
+    /// Completes the block and renames it to its final name. No block is created if there are no samples.
     pub fn finish(self) -> Result<WrittenBlock, WriteError> {
         let Self { folder, unfinished, ulid, index, segments, written, .. } = self;
         if written.stats.num_series == 0 {

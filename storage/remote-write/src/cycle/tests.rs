@@ -16,7 +16,7 @@ struct World {
     clock: Arc<ManualClock>,
     receiver: Arc<Mutex<Receiver>>,
     server: TestServer,
-    /// Status of answers until the next one that is real, by number of requests.
+    /// Status codes to return instead of handling requests, one per request.
     failures: Arc<Mutex<Vec<u16>>>,
 }
 
@@ -34,7 +34,7 @@ impl World {
         Self { source, clock, receiver, server, failures }
     }
 
-    /// As a node that has just become the leader.
+    /// Returns a fresh runner, as on a node that has just become the leader.
     fn runner(&self, options: &str) -> Runner {
         let queue = "min_backoff: 1ms, max_backoff: 2ms, batch_send_deadline: 1s";
         let entry = format!("{{url: '{}', queue_config: {{{queue}{options}}}}}", self.server.url("/write"));
@@ -56,7 +56,7 @@ impl World {
     }
 }
 
-/// Sends until nothing is left.
+/// Runs cycles until the backlog is empty.
 async fn settle(world: &World, runner: &mut Runner) {
     world.pass(120);
     for _ in 0..20 {
@@ -77,7 +77,7 @@ async fn every_sample_arrives_though_leaders_change_and_requests_fail() {
     for step in 0..150 {
         world.pass(1 + draw(9));
         for series in 0..12 {
-            // Each comes with a delay of its own; some stay behind every round.
+            // Each series has its own delay, and some are late for every round.
             let ts = world.clock.now_ms() - series * 700;
             world.source.take((series % 3) as u16, &format!("m{series}"), ts, step as f64);
         }
@@ -107,7 +107,7 @@ async fn a_day_without_the_destination_is_caught_up() {
     let mut cycles = 0;
     while runner.cycle().await {
         cycles += 1;
-        // The node that sent dies now and then.
+        // Simulate an occasional crash of the sending node.
         if cycles % 8 == 0 {
             runner = world.runner("");
         }
@@ -152,7 +152,7 @@ async fn a_destination_that_refuses_everything_is_not_asked_about_each_sample() 
     }
     world.pass(10);
     world.failures.lock().extend(vec![400; 1_000_000]);
-    // The round is under way when another node leads.
+    // The round is already in progress when another node becomes the leader.
     let recipient = runner.recipient.clone();
     let change = Change::Next { sent_round: 0, watermark_ms: world.clock.now_ms() };
     world.source.write(PartitionId(0), Record { recipient, change }).await.unwrap();
@@ -172,7 +172,7 @@ async fn what_is_new_in_a_repeated_round_arrives_however_much_is_refused_before(
     world.pass(10);
     let change = Change::Next { sent_round: 0, watermark_ms: world.clock.now_ms() };
     world.source.write(PartitionId(0), Record { recipient: runner.recipient.clone(), change }).await.unwrap();
-    // The last leader has sent three batches and a half of this one's.
+    // The previous leader has already sent as much as three and a half of this leader's batches.
     for (labels, mut samples) in world.source.all() {
         samples.retain(|ts, _| *ts < START_MS + 175);
         world.receiver.lock().samples.insert(labels, samples);

@@ -1,4 +1,4 @@
-//! Native histograms, which are the same in both versions but for their start timestamps.
+//! Encodes native histograms. The encoding is the same in both protocol versions, except for start timestamps.
 
 use pharos_model::binary::{put_varint, zigzag};
 use pharos_model::histogram::Span;
@@ -7,14 +7,15 @@ use pharos_model::{CounterResetHint, FloatHistogram};
 use super::protobuf::{put_bytes, put_double, put_doubles, put_integer, put_integers, put_signed, put_tag};
 use crate::batch::HistogramSample;
 
-/// Whole numbers above this are not told apart from their neighbours.
+/// Above this value, a float cannot distinguish adjacent integers.
 const WHOLE_MAX: f64 = (1_u64 << 53) as f64;
 
-/// The fields of a histogram. One with whole counts goes as targets expose it, others with counts that are floats.
+/// Appends the fields of a histogram. If all counts are integers, it is encoded as an integer histogram, as targets
+/// expose it. Otherwise it is encoded with float counts.
 pub(super) fn put(out: &mut Vec<u8>, sample: &HistogramSample) {
     let histogram = &*sample.histogram;
     let is_whole = is_whole(histogram);
-    // Says which of the two it is, so it is there even if it is 0.
+    // The count field identifies the kind of histogram, so it is written even if it is 0.
     if is_whole {
         put_tag(out, 1, 0);
         put_varint(out, histogram.count as u64);
@@ -48,7 +49,8 @@ pub(super) fn put(out: &mut Vec<u8>, sample: &HistogramSample) {
     put_doubles(out, 16, &histogram.custom_values);
 }
 
-/// Spans, then differences of whole counts or the counts themselves, in three fields.
+/// Appends one side of a histogram, using three consecutive field numbers: the spans, the integer deltas and the float
+/// counts.
 fn put_side(out: &mut Vec<u8>, field: u32, spans: &[Span], buckets: &[f64], is_whole: bool) {
     let mut bytes = Vec::new();
     for span in spans {

@@ -1,4 +1,5 @@
-//! The few forms of fields that remote write has. Fields with their default value are left out, as protobuf 3 does.
+//! Encoders for the few protobuf field types that remote write uses. As in proto3, fields with their default value are
+//! omitted.
 
 use pharos_model::binary::{put_varint, varint_len, zigzag};
 
@@ -19,7 +20,7 @@ pub(super) fn put_signed(out: &mut Vec<u8>, field: u32, value: i64) {
     put_integer(out, field, zigzag(value));
 }
 
-/// Left out only if all its bits are 0, which -0 has not.
+/// Appends a double. It is omitted only if all its bits are 0, so -0 is written.
 #[inline]
 pub(super) fn put_double(out: &mut Vec<u8>, field: u32, value: f64) {
     if value.to_bits() != 0 {

@@ -1,4 +1,5 @@
-//! Against bytes written out by hand. That Pharos' receiver reads them back, and Prometheus', whole nodes show.
+//! Tests the encoders against explicit expected bytes. Tests with complete nodes check that the receivers of Pharos and
+//! Prometheus can decode the output.
 
 use std::sync::Arc;
 
@@ -73,6 +74,6 @@ fn metadata_goes_alone() {
 fn the_second_version_tells_of_metrics_with_their_series() {
     let metadata = Metadata { metric_type: MetricType::Gauge, help: "h".to_owned(), unit: String::new() };
     let request = encode(WriteMessage::V2, &batch(), &MetadataByName::new(vec![("up".to_owned(), metadata)]));
-    // The help text comes after the three of the labels; the unit is the empty text.
+    // The help string follows the three symbols of the labels, and the unit is the empty string.
     assert!(request.ends_with(&[42, 4, 8, 2, 24, 4]), "{request:?}");
 }

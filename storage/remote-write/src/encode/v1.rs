@@ -9,7 +9,7 @@ use super::protobuf::{put_bytes, put_double, put_integer, put_tag};
 use super::type_number;
 use crate::batch::{Batch, FloatSample};
 
-/// With its share of labels.
+/// The typical encoded size of a sample, including its share of the labels.
 const SAMPLE_BYTES_USUAL: usize = 64;
 
 pub(super) fn encode(batch: &Batch) -> Vec<u8> {
@@ -36,7 +36,7 @@ pub(super) fn encode(batch: &Batch) -> Vec<u8> {
     out
 }
 
-/// Field 2 of series, written where it stays: its length is one byte.
+/// Appends a sample as field 2 of a series. It is written in place, because its length always fits in one byte.
 fn put_sample(out: &mut Vec<u8>, sample: &FloatSample) {
     put_tag(out, 2, 2);
     let length_at = out.len();
@@ -46,7 +46,7 @@ fn put_sample(out: &mut Vec<u8>, sample: &FloatSample) {
     out[length_at] = (out.len() - length_at - 1) as u8;
 }
 
-/// Field 1 of series and exemplars.
+/// Appends labels as field 1 of a series or an exemplar.
 fn put_labels(out: &mut Vec<u8>, labels: &[u8]) {
     for label in iter_encoded(labels) {
         let length = |text: &[u8]| 1 + varint_len(text.len() as u64) + text.len();
@@ -57,7 +57,7 @@ fn put_labels(out: &mut Vec<u8>, labels: &[u8]) {
     }
 }
 
-/// A request with metadata alone: names of metrics and what is known of them.
+/// Encodes a request that contains only metadata, given as metric names with their metadata.
 pub(crate) fn encode_metadata(metadata: &[(String, Metadata)]) -> Vec<u8> {
     let (mut out, mut bytes) = (Vec::new(), Vec::new());
     for (family, Metadata { metric_type, help, unit }) in metadata {

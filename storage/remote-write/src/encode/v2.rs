@@ -1,4 +1,5 @@
-//! `io.prometheus.write.v2.Request`, the message of remote write 2.0: texts are there once, series refer to them.
+//! `io.prometheus.write.v2.Request`, the message of remote write 2.0. Each string is stored once in a symbol table,
+//! which the series refer to.
 
 use std::collections::HashMap;
 
@@ -11,7 +12,7 @@ use super::type_number;
 use crate::batch::Batch;
 use crate::metadata_by_name::MetadataByName;
 
-/// The texts of a request, numbered as they come.
+/// The symbol table of a request. Strings are numbered in order of first use.
 struct Symbols<'a> {
     numbers: HashMap<&'a str, u64>,
     out: Vec<u8>,
@@ -20,7 +21,7 @@ struct Symbols<'a> {
 impl<'a> Symbols<'a> {
     fn new() -> Self {
         let mut symbols = Self { numbers: HashMap::new(), out: Vec::new() };
-        // Number 0 has to be the empty text.
+        // Symbol 0 must be the empty string.
         symbols.number("");
         symbols
     }
@@ -33,7 +34,7 @@ impl<'a> Symbols<'a> {
         })
     }
 
-    /// Field 1 of series and exemplars.
+    /// Appends label references as field 1 of a series or an exemplar.
     fn put_labels(&mut self, out: &mut Vec<u8>, labels: &'a [u8]) {
         let texts = iter_canonical(labels).flat_map(|label| [label.name, label.value]);
         let numbers: Vec<u64> = texts.map(|text| self.number(text)).collect();

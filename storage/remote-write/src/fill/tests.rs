@@ -41,7 +41,7 @@ fn series() -> One {
     One { labels, ts: (1..8).collect(), histogram_ts: vec![8, 9], histograms: vec![exponential, custom] }
 }
 
-/// The times in each batch that the series is sent in.
+/// Returns the timestamps in each batch in which the series is sent.
 fn sent(options: &str, sent_ms: i64, again: &[i64], late: &[i64]) -> (Vec<Vec<i64>>, SkippedSamples) {
     let destination = destinations(&format!("{{url: 'http://h'{options}}}"), &Arc::new(ManualClock::at(0))).remove(0);
     let mut filler = Filler::new(&destination);

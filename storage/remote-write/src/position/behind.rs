@@ -1,22 +1,22 @@
-//! Samples that came too late for a round: which series, and between which times.
+//! Tracks samples that were late for a round, as a time range for each series.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::labels::{METRIC_NAME, iter_canonical};
 use pharos_model::{TimeRange, TimestampMs};
 
-/// Of the labels of the series that are noted one by one. All replicas note alike: another value needs another version of the protocol
-/// between nodes.
+/// The maximum total size of the series that are tracked individually, in bytes. All replicas must record late samples
+/// identically, so changing this value requires a new version of the protocol between nodes.
 const BYTES_MAX: usize = 1 << 20;
-/// What a series takes beside its labels.
+/// The size of a tracked series in bytes, excluding its labels.
 const SERIES_BYTES: usize = 64;
 
-/// A set of samples, not larger than need be: whoever sends it may repeat some, and leaves none out.
+/// A compact superset of the late samples. Sending it may repeat some samples, but skips none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Behind {
-    /// By canonical labels.
+    /// The time range of each series' late samples, keyed by canonical labels.
     pub(super) series: BTreeMap<Box<[u8]>, TimeRange>,
-    /// Beyond a number of series: between which times they are in any series.
+    /// A single time range that applies to all series. It replaces `series` once there are too many to track.
     pub(super) any: Option<TimeRange>,
     bytes: usize,
 }
@@ -26,27 +26,28 @@ impl Behind {
         self.series.is_empty() && self.any.is_none()
     }
 
-    /// Series that are noted one by one.
+    /// Returns the number of series that are tracked individually.
     pub fn series_count(&self) -> usize {
         self.series.len()
     }
 
-    /// Whether there were more series than are noted one by one.
+    /// Returns whether there were too many series to track individually.
     pub fn has_overflown(&self) -> bool {
         self.any.is_some()
     }
 
-    /// The times among which all of them are.
+    /// Returns the time range that covers all late samples.
     pub fn range(&self) -> Option<TimeRange> {
         self.series.values().copied().chain(self.any).reduce(TimeRange::union)
     }
 
-    /// Between which times a series may have some.
+    /// Returns the time range in which a series may have late samples.
     pub fn of_series(&self, labels: &[u8]) -> Option<TimeRange> {
         self.any.or_else(|| self.series.get(labels).copied())
     }
 
-    /// The metrics of all series that are noted, if there are few.
+    /// Returns the metric names of all tracked series, or `None` if there are more than `max` or they are not all
+    /// known.
     pub fn metrics(&self, max: usize) -> Option<Vec<String>> {
         if self.any.is_some() {
             return None;

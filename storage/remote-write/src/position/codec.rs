@@ -1,4 +1,5 @@
-//! Records and positions as bytes. Integers are LEB128 varints, signed ones are zigzag coded first.
+//! The binary encoding of records and positions. Integers are LEB128 varints, and signed integers are zigzag-encoded
+//! first.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use pharos_model::{TenantId, TimeRange};
 
 use super::{Behind, Change, Position, Positions, Recipient, Record};
 
-/// First byte of a record. Commands with samples have smaller ones, rule groups 128.
+/// The first byte of a record. Sample commands use smaller values, and rule groups use 128.
 pub const RECORD_KIND: u8 = 129;
 
 const BEGIN: u8 = 0;
@@ -63,7 +64,7 @@ impl Recipient {
 }
 
 impl Positions {
-    /// All of them; nothing where there is none.
+    /// Encodes all positions. The result is empty if there are none.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (recipient, position) in &*self.0.lock() {
@@ -118,7 +119,7 @@ impl Behind {
     }
 }
 
-/// The start, and how much later the end is.
+/// Appends a range as its start and the distance from the start to its end.
 fn put_range(out: &mut Vec<u8>, range: TimeRange) {
     put_signed(out, range.start_ms);
     put_signed(out, range.end_ms.wrapping_sub(range.start_ms));

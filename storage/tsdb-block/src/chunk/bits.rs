@@ -1,6 +1,6 @@
-//! Numbers of some bits, the highest first.
+//! A bit stream reader, most significant bit first.
 
-/// A chunk ends in the middle of a number, or a number makes no sense.
+/// The error for a chunk that is truncated or contains an invalid value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Damaged;
 
@@ -10,7 +10,7 @@ pub(super) struct BitReader<'a> {
     at: usize,
 }
 
-/// Bits behind each prefix of a short number: as many ones as its place in the list says.
+/// The payload size in bits of a varbit number, indexed by the number of ones in its prefix.
 const VARBIT_SIZES: [u32; 9] = [0, 3, 6, 9, 12, 18, 25, 56, 64];
 
 impl<'a> BitReader<'a> {
@@ -22,7 +22,7 @@ impl<'a> BitReader<'a> {
         self.data.len() * 8 - self.at
     }
 
-    /// At most 64 bits.
+    /// Reads `count` bits, at most 64.
     pub(super) fn bits(&mut self, count: u32) -> Result<u64, Damaged> {
         if count as usize > self.left() {
             return Err(Damaged);
@@ -37,7 +37,7 @@ impl<'a> BitReader<'a> {
             None => self.data[byte..].iter().chain(&[0; 8]).take(8).fold(0, |word, byte| word << 8 | u64::from(*byte)),
         };
         let high = (word << shift) >> (64 - count);
-        // The ninth byte has the rest.
+        // An unaligned read may need its last bits from a ninth byte.
         match (count + shift).checked_sub(64) {
             None | Some(0) => Ok(high),
             Some(missing) => Ok(high | u64::from(self.data[byte + 8]) >> (8 - missing)),
@@ -56,7 +56,7 @@ impl<'a> BitReader<'a> {
         Ok(f64::from_bits(self.bits(64)?))
     }
 
-    /// How many ones come next, up to `max`. The zero behind fewer is read too.
+    /// Reads up to `max` one bits and returns their count. If there are fewer, the terminating zero is also consumed.
     pub(super) fn ones(&mut self, max: u32) -> Result<u32, Damaged> {
         for ones in 0..max {
             if !self.bit()? {
@@ -66,7 +66,7 @@ impl<'a> BitReader<'a> {
         Ok(max)
     }
 
-    /// Go's varints, which need not begin at a byte.
+    /// Reads a Go varint, which need not be byte-aligned.
     pub(super) fn uvarint(&mut self) -> Result<u64, Damaged> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {
@@ -84,7 +84,7 @@ impl<'a> BitReader<'a> {
         Ok((number >> 1) as i64 ^ -((number & 1) as i64))
     }
 
-    /// A short form of numbers that are mostly near zero.
+    /// Reads an unsigned varbit number, an encoding that is short for values near zero.
     pub(super) fn uvarbit(&mut self) -> Result<u64, Damaged> {
         let size = self.ones(8)?;
         self.bits(VARBIT_SIZES[size as usize])
@@ -97,21 +97,23 @@ impl<'a> BitReader<'a> {
     }
 }
 
-/// A signed number of some bits. The bit pattern in the middle is positive here, as Prometheus has it in all places but [`signed`]'s.
+/// Interprets `size` bits as a signed number. Unlike in two's complement, the pattern with only the top bit set is
+/// positive. Prometheus uses this form everywhere except where [`signed`] is used.
 pub(super) fn signed_high(bits: u64, size: u32) -> i64 {
     if size == 0 || size == 64 || bits <= 1 << (size - 1) { bits as i64 } else { bits.wrapping_sub(1 << size) as i64 }
 }
 
-/// A signed number of some bits in two's complement.
+/// Interprets `size` bits as a two's complement number.
 pub(super) fn signed(bits: u64, size: u32) -> i64 {
     (bits << (64 - size)) as i64 >> (64 - size)
 }
 
-/// A float that is written as what differs from the one before: the bits between zeros at both ends.
+/// The decoder state for Gorilla XOR floats. Each value is stored as its XOR with the previous value, without the
+/// leading and trailing zeros.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct XorFloat {
     pub(super) value: f64,
-    /// Zeros before and behind.
+    /// The number of leading and trailing zeros in the current window.
     leading: u32,
     trailing: u32,
 }
@@ -137,7 +139,7 @@ impl XorFloat {
 
     pub(super) fn read_new_window(&mut self, bits: &mut BitReader<'_>) -> Result<f64, Damaged> {
         self.leading = bits.bits(5)? as u32;
-        // All 64 do not fit, and none is never written.
+        // A length of 64 does not fit in six bits and is stored as 0, which never occurs otherwise.
         let size = match bits.bits(6)? as u32 {
             0 => 64,
             size => size,

@@ -1,6 +1,6 @@
-//! Samples as chunks that every Prometheus reads: floats, and native histograms with float counts.
+//! Encodes samples into chunks that every Prometheus can read: floats, and native histograms with float counts.
 //!
-//! Chunks of newer encodings, with start timestamps, are never written: older readers do not know them.
+//! The newer encodings with start timestamps are never written, because older readers do not support them.
 
 mod bits;
 mod floats;
@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use pharos_model::{FloatHistogram, TimestampMs};
 
-/// Samples of a chunk; Thanos reckons with about so many.
+/// The maximum number of samples in a chunk. Thanos assumes roughly this many.
 const SAMPLES_MAX: usize = 120;
 
-/// The number that stands before a chunk's data.
+/// The encoding byte that precedes a chunk's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
     Xor = 1,
@@ -22,14 +22,14 @@ pub enum Encoding {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EncodedChunk {
-    /// First and last sample.
+    /// The timestamps of the first and the last sample.
     pub min_ts: TimestampMs,
     pub max_ts: TimestampMs,
     pub encoding: Encoding,
     pub data: Vec<u8>,
 }
 
-/// The samples of one series, both kinds ascending by time.
+/// The float and histogram samples of one series, each in ascending time order.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SeriesSamples<'a> {
     pub ts: &'a [TimestampMs],
@@ -38,7 +38,7 @@ pub struct SeriesSamples<'a> {
     pub histograms: &'a [Arc<FloatHistogram>],
 }
 
-/// The chunks of a series, in the order of time.
+/// Encodes a series into chunks, in time order.
 pub fn encode(mut rest: SeriesSamples<'_>) -> impl Iterator<Item = EncodedChunk> + '_ {
     std::iter::from_fn(move || {
         let (float, histogram) = (rest.ts.first().copied(), rest.histogram_ts.first().copied());
@@ -50,7 +50,7 @@ pub fn encode(mut rest: SeriesSamples<'_>) -> impl Iterator<Item = EncodedChunk>
         }
         histogram?;
         let before = rest.histogram_ts.iter().take(SAMPLES_MAX).take_while(|ts| is_before(**ts, float)).count();
-        // With a float at the same time neither is before the other.
+        // Take at least one histogram, because if a float has the same timestamp, neither is before the other.
         let run = histograms::run(&rest.histograms[..before.max(1)]);
         let (ts, histograms) = (split_off(&mut rest.histogram_ts, run), split_off(&mut rest.histograms, run));
         Some(EncodedChunk::new(Encoding::FloatHistogram, ts, histograms::encode(ts, histograms)))

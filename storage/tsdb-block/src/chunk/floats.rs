@@ -1,9 +1,9 @@
-//! Floats as Prometheus 2 and 3 write them.
+//! Decodes the XOR float chunks that Prometheus 2 and 3 write.
 
 use super::bits::{BitReader, Damaged, XorFloat, signed_high};
 use super::{ChunkSample, Value};
 
-/// Bits of a change of the step in time, by the ones before it.
+/// The size in bits of a timestamp's delta-of-delta, indexed by the number of ones in its prefix.
 const STEP_SIZES: [u32; 5] = [0, 14, 17, 20, 64];
 
 pub(super) fn decode(mut bits: BitReader<'_>, mut take: impl FnMut(ChunkSample)) -> Result<(), Damaged> {

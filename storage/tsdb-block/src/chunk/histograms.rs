@@ -1,4 +1,5 @@
-//! Native histograms, with whole and with float counts. All of a chunk have the same buckets.
+//! Decodes chunks of native histograms with integer or float counts. All histograms in a chunk have the same bucket
+//! layout.
 
 use pharos_model::histogram::{CUSTOM_BUCKETS_SCHEMA, Span};
 use pharos_model::sample::is_stale;
@@ -8,7 +9,7 @@ use super::bits::{BitReader, Damaged, XorFloat};
 use super::start_timestamps::StartTimestamps;
 use super::{ChunkSample, Value};
 
-/// Of the two bits that say what was before the chunk.
+/// The value of the two counter reset header bits that marks a gauge histogram.
 const GAUGE: u64 = 0b11;
 
 pub(super) fn decode(
@@ -17,7 +18,7 @@ pub(super) fn decode(
     whole_counts: bool,
     take: &mut dyn FnMut(ChunkSample),
 ) -> Result<(), Damaged> {
-    // Where there are start timestamps, these two bits have moved into the count's.
+    // In encodings with start timestamps, the two counter reset bits are the top bits of the sample count.
     let (count, reset, mut starts) = if has_starts {
         let (reset, count) = (bits.bits(2)?, bits.bits(14)?);
         (count, reset, StartTimestamps::new(bits.byte()?))
@@ -31,7 +32,7 @@ pub(super) fn decode(
     }
     let layout = layout(&mut bits)?;
     let buckets = (buckets_of(&layout.positive_spans), buckets_of(&layout.negative_spans));
-    // Each takes a bit at least, so that no damaged number asks for more memory than there may be need of.
+    // Each bucket takes at least one bit, which keeps a corrupt count from causing an excessive allocation.
     if buckets.0 + buckets.1 > bits.left() as u64 {
         return Err(Damaged);
     }
@@ -53,7 +54,7 @@ pub(super) fn decode(
         let start_ms = starts.read(&mut bits, i, ts, before)?;
         let hint = match (reset, i) {
             (GAUGE, _) => CounterResetHint::Gauge,
-            // What is known of the chunk before this one may be of one that is no longer there.
+            // The header's hint refers to the previous chunk, which may no longer exist.
             (_, 0) => CounterResetHint::Unknown,
             _ => CounterResetHint::NotCounterReset,
         };
@@ -68,7 +69,7 @@ pub(super) fn decode(
     Ok(())
 }
 
-/// A whole number: the first as it is, then by how much it changes more than it did before.
+/// The decoder state for an integer sequence. The first value is absolute, and the others are delta-of-delta encoded.
 #[derive(Clone, Copy, Debug, Default)]
 struct Steps {
     value: i64,
@@ -88,14 +89,14 @@ impl Steps {
     }
 }
 
-/// Counts of the last histogram that was read: of all observations, of the zero bucket, and of the others.
+/// The counts of the last decoded histogram: the total count, the zero count and the buckets.
 enum Numbers {
     Whole {
         totals: [Steps; 2],
         sum: XorFloat,
         buckets: Vec<Steps>,
     },
-    /// The sum is the third of the totals.
+    /// `totals` holds the count, the zero count and the sum.
     Float {
         totals: [XorFloat; 3],
         buckets: Vec<XorFloat>,
@@ -103,7 +104,8 @@ enum Numbers {
 }
 
 impl Numbers {
-    /// Reads the next ones, and says the sum. A staleness marker has no buckets, unless it is the first.
+    /// Decodes the counts of the next histogram and returns its sum. A staleness marker has no buckets, unless it is
+    /// the first sample.
     fn read(&mut self, bits: &mut BitReader<'_>, i: u64) -> Result<f64, Damaged> {
         match self {
             Self::Whole { totals, sum, buckets } => {
@@ -131,7 +133,7 @@ impl Numbers {
         }
     }
 
-    /// Puts the counts into a histogram that has everything else.
+    /// Fills the counts into a histogram whose other fields are already set.
     fn fill(&self, mut histogram: FloatHistogram, positive: usize) -> FloatHistogram {
         let counts: Vec<f64> = match self {
             Self::Whole { totals, buckets, .. } => {
@@ -150,7 +152,7 @@ impl Numbers {
     }
 }
 
-/// Each bucket is how much it differs from the one before.
+/// Converts bucket deltas into absolute counts.
 fn running_sums(buckets: &[Steps]) -> impl Iterator<Item = f64> {
     buckets.iter().scan(0i64, |count, bucket| {
         *count = count.wrapping_add(bucket.value);
@@ -171,12 +173,12 @@ fn buckets_of(spans: &[Span]) -> u64 {
     spans.iter().map(|span| u64::from(span.length)).sum()
 }
 
-/// Everything that all histograms of the chunk share.
+/// Decodes the layout that all histograms in the chunk share.
 fn layout(bits: &mut BitReader<'_>) -> Result<FloatHistogram, Damaged> {
     let zero_threshold = match bits.byte()? {
         0 => 0.0,
         255 => bits.float()?,
-        // A power of two.
+        // Any other byte encodes a power of two.
         exponent => 2f64.powi(i32::from(exponent) - 244),
     };
     let schema = i32::try_from(bits.varbit()?).map_err(|_| Damaged)?;
@@ -200,7 +202,7 @@ fn spans(bits: &mut BitReader<'_>) -> Result<Vec<Span>, Damaged> {
     })
 }
 
-/// Thousandths and one more, or a float behind a zero.
+/// Decodes a custom bound. It is stored either in thousandths plus one, or as a zero followed by a float.
 fn bound(bits: &mut BitReader<'_>) -> Result<f64, Damaged> {
     match bits.uvarbit()? {
         0 => bits.float(),

@@ -1,14 +1,14 @@
-//! Start timestamps, which chunks of newer encodings have behind their samples.
+//! Decodes start timestamps, which the newer chunk encodings store after each sample.
 
 use super::bits::{BitReader, Damaged};
 
-/// Reads the start of one sample after another.
+/// The decoder state for the start timestamps of consecutive samples.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StartTimestamps {
     has_first: bool,
-    /// The first sample behind the first one that has a start of its own; 0 for none.
+    /// The index of the first sample after sample 0 that stores its own start timestamp, or 0 if there is none.
     change_at: u64,
-    /// From the start to the sample before.
+    /// The distance from the start timestamp to the previous sample's timestamp.
     distance: i64,
     start_ms: i64,
 }
@@ -18,7 +18,7 @@ impl StartTimestamps {
         Self { has_first: header & 0x80 != 0, change_at: u64::from(header & 0x7f), ..Self::default() }
     }
 
-    /// The start of sample `i`, whose own time and that of the one before are known.
+    /// Decodes the start timestamp of sample `i`, given its timestamp and that of the previous sample.
     pub(super) fn read(&mut self, bits: &mut BitReader<'_>, i: u64, ts: i64, before: i64) -> Result<i64, Damaged> {
         if i == 0 {
             if self.has_first {

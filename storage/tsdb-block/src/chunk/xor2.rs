@@ -1,4 +1,4 @@
-//! Floats with start timestamps, as newer versions of Prometheus write them where these are kept.
+//! Decodes XOR2 chunks: floats with start timestamps, which newer versions of Prometheus write when they store those.
 
 use pharos_model::sample::{is_stale, stale_nan};
 
@@ -9,7 +9,7 @@ use super::{ChunkSample, Value};
 pub(super) fn decode(mut bits: BitReader<'_>, mut take: impl FnMut(ChunkSample)) -> Result<(), Damaged> {
     let count = bits.bits(16)?;
     let mut starts = StartTimestamps::new(bits.byte()?);
-    // Staleness markers stand apart: the next value is what differs from the last one that is none.
+    // Staleness markers are encoded separately. Each XOR is relative to the last value that was not a staleness marker.
     let (mut ts, mut step, mut known) = (0i64, 0i64, XorFloat::default());
     for i in 0..count {
         let before = ts;

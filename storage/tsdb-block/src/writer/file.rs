@@ -1,4 +1,4 @@
-//! A file that is written from its start to its end.
+//! A buffered writer for a file that is written sequentially.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -12,7 +12,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 pub(super) struct FileWriter {
     pub(super) path: PathBuf,
     out: BufWriter<File>,
-    /// Where the next byte goes.
+    /// The offset of the next byte to write.
     pub(super) at: u64,
 }
 
@@ -27,13 +27,13 @@ impl FileWriter {
         self.out.write_all(bytes).map_err(WriteError::of(&self.path))
     }
 
-    /// Zeros up to the next multiple of a small number.
+    /// Pads with zeros to the next multiple of `alignment`, which must be at most 16.
     pub(super) fn align(&mut self, alignment: u64) -> Result<(), WriteError> {
         let missing = self.at.next_multiple_of(alignment) - self.at;
         self.put(&[0; 16][..missing as usize])
     }
 
-    /// To the disk.
+    /// Flushes the file and syncs it to disk.
     pub(super) fn finish(self) -> Result<(), WriteError> {
         let file = self.out.into_inner().map_err(io::IntoInnerError::into_error);
         file.and_then(|file| file.sync_all()).map_err(WriteError::of(&self.path))

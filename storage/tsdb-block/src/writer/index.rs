@@ -1,4 +1,4 @@
-//! The file `index`, in its second version: texts, series, and which series have which label.
+//! Writes version 2 of the `index` file: symbols, series and postings.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -13,18 +13,19 @@ use crate::index::{ALIGNMENT, MAGIC};
 use crate::{ChunkMeta, crc32c};
 
 const VERSION: u8 = 2;
-/// Lists of series begin at multiples of this.
+/// The alignment of postings lists, in bytes.
 const POSTINGS_ALIGNMENT: u64 = 4;
 
 #[derive(Debug)]
 pub(super) struct IndexWriter {
     out: FileWriter,
-    /// By number, ascending.
+    /// The symbols in ascending order, indexed by symbol number.
     texts: Vec<Arc<str>>,
     numbers: HashMap<Arc<str>, u32>,
     symbols_at: u64,
     series_at: u64,
-    /// All series, and those with a label, by the numbers of its name and value.
+    /// The postings list of all series. `postings` holds the list for each label, keyed by the symbol numbers of its
+    /// name and value.
     all: Vec<u32>,
     postings: HashMap<(u32, u32), Vec<u32>>,
     last: Option<LabelSet>,
@@ -83,7 +84,7 @@ impl IndexWriter {
         }
         let table_at = self.out.at;
         put_part(&mut self.out, &table)?;
-        // Between series and postings there were values by label, which no reader needs any more.
+        // The label indices between the series and the postings are omitted, because no reader needs them any more.
         let parts = [self.symbols_at, self.series_at, series_end, table_at, postings_at, table_at];
         let contents: Vec<u8> = parts.into_iter().flat_map(u64::to_be_bytes).collect();
         self.out.put(&contents)?;
@@ -91,7 +92,7 @@ impl IndexWriter {
         self.out.finish()
     }
 
-    /// Writes the series that have a label, and notes in the table where they are.
+    /// Writes the postings list of a label, and records its offset in the table.
     fn put_postings(
         &mut self,
         (name, value): (&str, &str),
@@ -109,7 +110,7 @@ impl IndexWriter {
     }
 }
 
-/// A part with its length before it and its checksum behind it.
+/// Writes a section with a length prefix and a trailing checksum.
 fn put_part(out: &mut FileWriter, part: &[u8]) -> Result<(), WriteError> {
     let length = u32::try_from(part.len()).map_err(|_| WriteError::TooLarge { file: out.path.clone() })?;
     out.put(&length.to_be_bytes())?;

@@ -1,4 +1,4 @@
-//! The files of the folder `chunks`.
+//! Writes the segment files in the `chunks` directory.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use crate::chunk::EncodedChunk;
 use crate::crc32c;
 use crate::segments::{MAGIC, VERSION};
 
-/// Prometheus' own size. A place in a file has 32 bits.
+/// The maximum size of a segment file, the same as in Prometheus. An offset within a file must fit in 32 bits.
 const SEGMENT_BYTES_MAX: u64 = 512 << 20;
 
 #[derive(Debug)]
@@ -26,7 +26,7 @@ impl SegmentWriter {
         Self { folder, files: 0, open: None, buffer: Vec::new() }
     }
 
-    /// Says the chunk's place as [`crate::ChunkMeta`] has it.
+    /// Appends a chunk and returns its reference, in the format of [`crate::ChunkMeta`].
     pub(super) fn append(&mut self, chunk: &EncodedChunk) -> Result<u64, WriteError> {
         self.buffer.clear();
         put_varint(&mut self.buffer, chunk.data.len() as u64);

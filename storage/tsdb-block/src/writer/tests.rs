@@ -1,4 +1,4 @@
-//! What is written is read again, by the reader that is compared with Prometheus.
+//! Tests that read written blocks back, using the reader that is itself tested against Prometheus.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ impl Columns {
     }
 }
 
-/// All series of a block.
+/// Reads all series of a block.
 fn read(folder: &Path) -> Vec<(LabelSet, Columns)> {
     let block = Block::open(folder).unwrap();
     let (files, mut segments) = (block.files().unwrap(), block.segments().unwrap());
@@ -59,7 +59,8 @@ fn write(folder: &Path, series: &[(LabelSet, Columns)]) -> (PathBuf, WrittenBloc
     (folder.join(name), writer.finish().unwrap())
 }
 
-/// Bits, and without hints, of which a reader only trusts those within a chunk.
+/// Formats series for comparison. Values are shown as bits, and hints are omitted because a reader trusts them only
+/// within a chunk.
 fn text(series: &[(LabelSet, Columns)]) -> Vec<String> {
     let text = |(labels, columns): &(LabelSet, Columns)| {
         let values: Vec<_> = columns.values.iter().map(|value| value.to_bits()).collect();
@@ -85,7 +86,7 @@ fn a_block_comes_back() {
     assert_eq!(written.stats.num_series, kept.len() as u64);
 }
 
-/// Readers find series by these lists.
+/// Checks the postings lists, which readers use to find series.
 #[test]
 fn each_label_has_its_series() {
     let folder = tempfile::tempdir().unwrap();
@@ -104,7 +105,7 @@ fn each_label_has_its_series() {
     };
     let block = Block::open(&path).unwrap().files().unwrap();
     let references: Vec<u64> = block.index.series().map(|series| series.unwrap().0.0).collect();
-    // The last of six places, before the checksum.
+    // The table's offset is the last of the six entries in the table of contents, just before the checksum.
     let mut table = Cursor::new(part(number(index.len() - 12)), "the table");
     let mut found = Vec::new();
     for _ in 0..table.u32().unwrap() {

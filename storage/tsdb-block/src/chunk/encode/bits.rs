@@ -1,15 +1,15 @@
-//! Bits one after the other, the highest of a number first.
+//! A bit stream writer, most significant bit first.
 
-/// What is written so far. The last byte is filled up with zeros.
+/// A buffer of written bits. The last byte is padded with zeros.
 #[derive(Debug, Default)]
 pub(super) struct BitWriter {
     bytes: Vec<u8>,
-    /// Bits of the last byte that are not used yet.
+    /// The number of unused bits in the last byte.
     free: u32,
 }
 
 impl BitWriter {
-    /// Begins behind a header of whole bytes.
+    /// Creates a writer that appends to a byte-aligned header.
     pub(super) fn behind(header: &[u8]) -> Self {
         Self { bytes: header.to_vec(), free: 0 }
     }
@@ -33,7 +33,7 @@ impl BitWriter {
         }
     }
 
-    /// In bytes of seven bits, the lowest first.
+    /// Writes a LEB128 varint.
     pub(super) fn put_uvarint(&mut self, mut number: u64) {
         while number >= 0x80 {
             self.put(number | 0x80, 8);
@@ -50,12 +50,13 @@ impl BitWriter {
         self.put(value.to_bits(), 64);
     }
 
-    /// Small numbers in few bits: as many ones as there are smaller sizes, a zero, then the number.
+    /// Writes a signed varbit number, which is short for small values. It consists of one 1 bit for each smaller size
+    /// class, a zero, and the number.
     pub(super) fn put_varbit(&mut self, number: i64) {
         self.put_sized(number as u64, |bits| is_within(number, bits));
     }
 
-    /// The same for numbers that are never negative.
+    /// Writes an unsigned varbit number.
     pub(super) fn put_uvarbit(&mut self, number: u64) {
         self.put_sized(number, |bits| number >> bits == 0);
     }
@@ -69,28 +70,29 @@ impl BitWriter {
             self.put(0xff, 8);
             return self.put(number, 64);
         };
-        // `size + 1` ones and a zero.
+        // The prefix is `size + 1` ones and a zero.
         self.put((1 << (size + 2)) - 2, size as u32 + 2);
         self.put(number, SIZES[size]);
     }
 }
 
-/// Whether readers get a signed number back from so many bits: the largest positive one is in, the negative one beside it is not.
+/// Returns whether a signed number can be decoded from `bits` bits. The range includes `2^(bits-1)` but not its
+/// negation.
 pub(super) fn is_within(number: i64, bits: u32) -> bool {
     let max = 1i64 << (bits - 1);
     -max < number && number <= max
 }
 
-/// A float that is written as its difference to the one before.
+/// The encoder state for Gorilla XOR floats, which stores each value as its XOR with the previous value.
 #[derive(Debug)]
 pub(super) struct XorFloat {
     before: u64,
-    /// Zeros around the difference that was written last in full.
+    /// The leading and trailing zero counts of the last window that was written.
     window: Option<(u32, u32)>,
 }
 
 impl XorFloat {
-    /// After a first value, which was written as it is.
+    /// Creates the state after a first value that was written uncompressed.
     pub(super) fn after(first: f64) -> Self {
         Self { before: first.to_bits(), window: None }
     }
@@ -101,7 +103,7 @@ impl XorFloat {
             return out.put(0, 1);
         }
         out.put(1, 1);
-        // Five bits have room for no more.
+        // The count of leading zeros is capped, because it is stored in five bits.
         let (leading, trailing) = (difference.leading_zeros().min(31), difference.trailing_zeros());
         if let Some((before, behind)) = self.window.filter(|(before, behind)| leading >= *before && trailing >= *behind)
         {
@@ -112,7 +114,7 @@ impl XorFloat {
         let length = 64 - leading - trailing;
         out.put(1, 1);
         out.put(leading.into(), 5);
-        // 64 is written as 0: there is no difference without bits.
+        // A length of 64 is written as 0, which is unambiguous because a non-zero XOR has at least one bit.
         out.put(length.into(), 6);
         out.put(difference >> trailing, length);
     }

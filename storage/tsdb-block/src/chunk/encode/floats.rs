@@ -1,13 +1,13 @@
-//! Chunks of floats: Gorilla's encoding with milliseconds.
+//! Encodes float chunks in the Gorilla format, with millisecond timestamps.
 
 use pharos_model::TimestampMs;
 
 use super::bits::{BitWriter, XorFloat, is_within};
 
-/// Bits for how much a step in time differs from the one before, and what stands before them.
+/// The size classes of a timestamp's delta-of-delta: the payload bits, the prefix, and the prefix's length in bits.
 const SIZES: [(u32, u64, u32); 3] = [(14, 0b10, 2), (17, 0b110, 3), (20, 0b1110, 4)];
 
-/// At least one sample, and fewer than 65,536, in the order of time.
+/// Encodes a chunk. There must be between 1 and 65,535 samples, in time order.
 pub(super) fn encode(ts: &[TimestampMs], values: &[f64]) -> Vec<u8> {
     let mut out = BitWriter::behind(&(ts.len() as u16).to_be_bytes());
     let (mut before, mut step) = (ts[0], 0);

@@ -1,4 +1,5 @@
-//! Chunks of native histograms with float counts. All histograms of a chunk have the same buckets, and none begins anew.
+//! Encodes chunks of native histograms with float counts. All histograms in a chunk have the same bucket layout, and
+//! there is no counter reset between them.
 
 use std::sync::Arc;
 
@@ -8,12 +9,12 @@ use pharos_model::{CounterResetHint, FloatHistogram, TimestampMs};
 
 use super::bits::{BitWriter, XorFloat};
 
-/// Exponents of zero thresholds that take one byte.
+/// The exponents of the zero thresholds that are encoded in one byte.
 const EXPONENTS: std::ops::RangeInclusive<i32> = -242..=11;
-/// Bounds that are whole thousandths up to here take few bits.
+/// The largest bound, in thousandths, that has a short encoding. Only whole multiples of 0.001 qualify.
 const SHORT_BOUND_MAX: f64 = 33_554_430.0;
 
-/// How many of the first histograms fit into one chunk.
+/// Returns how many histograms from the start of the slice can share one chunk.
 pub(super) fn run(histograms: &[Arc<FloatHistogram>]) -> usize {
     let follows = histograms.windows(2).take_while(|pair| goes_on(&pair[0], &pair[1])).count();
     histograms.len().min(follows + 1)
@@ -36,7 +37,7 @@ fn goes_on(before: &FloatHistogram, next: &FloatHistogram) -> bool {
         && before.custom_values == next.custom_values
 }
 
-/// At least one histogram, of one run.
+/// Encodes a chunk. There must be at least one histogram, and all must belong to one `run`.
 pub(super) fn encode(ts: &[TimestampMs], histograms: &[Arc<FloatHistogram>]) -> Vec<u8> {
     let first = &*histograms[0];
     let marker = is_stale(first.sum).then(|| FloatHistogram { sum: first.sum, ..FloatHistogram::default() });
@@ -57,7 +58,7 @@ pub(super) fn encode(ts: &[TimestampMs], histograms: &[Arc<FloatHistogram>]) -> 
     out.finish()
 }
 
-/// What is known of the time before the chunk.
+/// Returns the header byte, which records whether a counter reset preceded the chunk.
 fn header(hint: CounterResetHint) -> u8 {
     match hint {
         CounterResetHint::Unknown => 0,
@@ -67,7 +68,7 @@ fn header(hint: CounterResetHint) -> u8 {
     }
 }
 
-/// All counts, in the order in which they are written.
+/// Returns the counts and the sum, in the order in which they are written.
 fn numbers(histogram: &FloatHistogram) -> impl Iterator<Item = f64> + '_ {
     let totals = [histogram.count, histogram.zero_count, histogram.sum];
     totals.into_iter().chain(histogram.positive_buckets.iter().chain(&histogram.negative_buckets).copied())
@@ -92,13 +93,13 @@ fn put_spans(out: &mut BitWriter, spans: &[Span]) {
     }
 }
 
-/// Powers of two take a byte, others nine.
+/// Writes a zero threshold. Powers of two take one byte, and other values take nine.
 fn put_zero_threshold(out: &mut BitWriter, threshold: f64) {
     const MANTISSA_BITS: u32 = f64::MANTISSA_DIGITS - 1;
     if threshold == 0.0 {
         return out.put(0, 8);
     }
-    // The exponent of a fraction from a half to one, as C's `frexp` has it.
+    // This is the exponent for a mantissa between 0.5 and 1, as C's `frexp` returns it.
     let exponent = (threshold.to_bits() >> MANTISSA_BITS) as i32 - 1022;
     let is_power = threshold.to_bits() << (64 - MANTISSA_BITS) == 0;
     if is_power && EXPONENTS.contains(&exponent) {

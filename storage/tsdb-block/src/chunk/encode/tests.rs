@@ -20,7 +20,7 @@ fn floats<'a>(ts: &'a [TimestampMs], values: &'a [f64]) -> SeriesSamples<'a> {
 
 #[test]
 fn floats_come_back_bit_by_bit() {
-    // Steps in time on both sides of each size, and values that need every form.
+    // The time deltas lie on both sides of each size class boundary, and the values cover every XOR case.
     let steps =
         [1, 1, 0, 15_000, 15_000, 15_001, 8_192 + 15_001, 15_001, 23_193, 100_000, 34_464, 1, 600_000, 0, 1 << 40, 5];
     let values = [0.0, 1.0, 1.0, -1.0, 0.1, 0.3, f64::INFINITY, stale_nan(), f64::MIN_POSITIVE, 1e300, 12.5, 12.25];
@@ -42,7 +42,8 @@ fn floats_come_back_bit_by_bit() {
     assert_eq!(samples.iter().flatten().map(bits).collect::<Vec<_>>(), written.collect::<Vec<_>>());
 }
 
-/// The bytes that Prometheus has for them: a count, then time and value of the first, its step, and bits from there.
+/// The expected bytes are Prometheus' encoding: the count, the first timestamp and value, the first delta, and then the
+/// bit stream.
 #[test]
 fn a_steady_series_takes_two_bits_a_sample() {
     let ts: Vec<_> = (0..10).map(|at| at * 1000).collect();
@@ -88,7 +89,7 @@ fn histograms_share_a_chunk_while_their_buckets_are_the_same() {
     let list = [&first, &next, &next, &reset, &custom, &custom];
     let histograms = list.map(|histogram| Arc::new(histogram.clone()));
     let histogram_ts: Vec<_> = (0..6).map(|at| at * 15_000).collect();
-    // A float among them, and one behind at the time of a histogram.
+    // One float lies between the histograms, and another has the same timestamp as the last histogram.
     let samples = SeriesSamples {
         ts: &[20_000, 75_000],
         values: &[1.0, stale_nan()],
@@ -109,11 +110,11 @@ fn histograms_share_a_chunk_while_their_buckets_are_the_same() {
     ];
     assert_eq!(times, expected);
     let of_histograms = || chunks.iter().filter(|chunk| chunk.encoding == histogram);
-    // What is said of the time before a chunk stands in its head.
+    // A chunk's header records the counter reset hint of its first sample.
     assert_eq!(of_histograms().map(|chunk| chunk.data[2] >> 6).collect::<Vec<_>>(), [0b00, 0b01, 0b10, 0b11, 0b11]);
     let found: Vec<_> = of_histograms().flat_map(read).map(|sample| (sample.ts, sample.value)).collect();
     let expected = histogram_ts.iter().zip(list).enumerate().map(|(at, (ts, histogram))| {
-        // A reader does not trust it for the first of a chunk, unless it is a gauge.
+        // A reader ignores the hint of the first sample in a chunk, unless it is a gauge.
         let is_first = matches!(at, 0 | 2 | 3);
         let hint = if is_first { CounterResetHint::Unknown } else { histogram.counter_reset_hint };
         (*ts, Value::Histogram(FloatHistogram { counter_reset_hint: hint, ..histogram.clone() }))
@@ -121,7 +122,7 @@ fn histograms_share_a_chunk_while_their_buckets_are_the_same() {
     assert_eq!(found, expected.collect::<Vec<_>>());
 }
 
-/// The answer of Prometheus 2.42 to remote read of the same samples.
+/// The expected bytes come from a remote-read response of Prometheus 2.42 for the same samples.
 #[test]
 fn chunks_are_those_of_prometheus() {
     const START: i64 = 1_798_092_000_000;

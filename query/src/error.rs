@@ -46,11 +46,11 @@ pub enum QueryError {
 pub enum MemoryError {
     /// The request exceeds the limit for a single request, so waiting cannot help.
     #[error(
-        "the request needs more than {limit_bytes} bytes of memory, which is what one may have: half of --query.max-total-memory"
+        "the request needs more than {limit_bytes} bytes of memory, the limit for a single request (half of --query.max-total-memory)"
     )]
     TooMuch { limit_bytes: usize },
     /// Other requests are currently using the memory.
-    #[error("the memory for queries is in use: {limit_bytes} bytes (--query.max-total-memory); try again later")]
+    #[error("the query memory budget of {limit_bytes} bytes is exhausted (--query.max-total-memory); try again later")]
     Busy { limit_bytes: usize },
 }
 

@@ -11,7 +11,7 @@ pub struct WorkerId(Arc<str>);
 
 /// An invalid worker name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not a worker's name: letters, digits, `.`, `-` and `_` are")]
+#[error("invalid worker name `{0}`: only letters, digits, `.`, `-` and `_` are allowed")]
 pub struct WorkerIdError(String);
 
 /// A worker's share: the partitions that it reads for a query.
@@ -31,7 +31,7 @@ pub struct PlacementSnapshot {
 
 /// The error for a partition that has no reachable replica.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no node that answers has a replica of partition {partition}")]
+#[error("no reachable node has a replica of partition {partition}")]
 pub struct NoReplica {
     pub partition: usize,
 }

@@ -13,13 +13,13 @@ mod plan;
 /// The error for bytes that are not a valid output of `WireFormat::encode`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum WireError {
-    #[error("the bytes end within {0}")]
+    #[error("unexpected end of input while reading {0}")]
     Short(&'static str),
-    #[error("{tag} does not name a {kind}")]
+    #[error("unknown {kind}: {tag}")]
     Tag { kind: &'static str, tag: u64 },
     #[error("{kind}: {reason}")]
     Invalid { kind: &'static str, reason: String },
-    #[error("{0} bytes are left over")]
+    #[error("{0} trailing bytes")]
     Rest(usize),
 }
 
@@ -144,7 +144,7 @@ impl WireFormat for u64 {
                 return Ok(value);
             }
         }
-        Err(WireError::Invalid { kind: "integer", reason: "it has more than 64 bits".into() })
+        Err(WireError::Invalid { kind: "integer", reason: "longer than 64 bits".into() })
     }
 }
 

@@ -78,7 +78,7 @@ fn encode_floats(values: &[f64], out: &mut Vec<u8>) {
 /// Decodes the output of [`encode`], given a bitmap of `words` words.
 pub(super) fn decode(bytes: &[u8], words: usize) -> Result<HistogramSteps> {
     decode_steps(&mut Reader::new(bytes), words)
-        .map_err(|error| internal_datafusion_err!("not the native histograms of a row: {error}"))
+        .map_err(|error| internal_datafusion_err!("invalid histogram column in a row: {error}"))
 }
 
 fn decode_steps(bytes: &mut Reader<'_>, words: usize) -> Result<HistogramSteps, Malformed> {

@@ -192,7 +192,7 @@ pub(crate) fn shares_below(plan: &Arc<dyn ExecutionPlan>) -> Result<Vec<WorkerPa
         Ok(TreeNodeRecursion::Stop)
     })?;
     if shares.is_empty() {
-        Err(internal_datafusion_err!("a part of a plan has no leaf on workers"))
+        Err(internal_datafusion_err!("plan fragment has no distributed leaf"))
     } else {
         Ok(shares)
     }

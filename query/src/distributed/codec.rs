@@ -103,7 +103,7 @@ impl PhysicalExtensionCodec for PlanCodec {
                 (settings, resolution) => Node::DownsampledFragment(settings, resolution),
             }
         } else {
-            return internal_err!("{} is not a node of a query", node.name());
+            return internal_err!("{} is not a PromQL plan node", node.name());
         };
         out.extend(node.to_versioned_bytes());
         Ok(())
@@ -117,7 +117,7 @@ fn fragment(
 ) -> Result<Arc<dyn ExecutionPlan>> {
     match inputs {
         [input] => Ok(Arc::new(FragmentExec::new(Arc::clone(input), settings, resolution))),
-        _ => internal_err!("a fragment with {} inputs", inputs.len()),
+        _ => internal_err!("a plan fragment must have one input, but has {}", inputs.len()),
     }
 }
 
@@ -132,7 +132,7 @@ impl Node {
 pub(super) fn decode(mut bytes: &[u8]) -> Result<Node, WireError> {
     match u8::decode(&mut bytes)? {
         VERSION => Node::from_bytes(bytes),
-        tag => Err(WireError::Tag { kind: "version of plans", tag: u64::from(tag) }),
+        tag => Err(WireError::Tag { kind: "plan version", tag: u64::from(tag) }),
     }
 }
 
@@ -141,22 +141,22 @@ fn check(operator: &Operator, inputs: &[Arc<dyn ExecutionPlan>]) -> Result<()> {
     let Operator { op, grid, partitions, .. } = operator;
     // Check the grid first, because `steps` multiplies its length for rows of aggregation states.
     if grid.n > STEPS_MAX || operator.steps() > STEPS_MAX || !(1..=PARTITIONS_MAX).contains(partitions) {
-        return internal_err!("{op} for {} steps in {partitions} partitions", grid.n);
+        return internal_err!("invalid plan: {op} with {} steps in {partitions} partitions is out of range", grid.n);
     }
     if let Some(input) = inputs.iter().find(|input| steps_of(&input.schema()).is_none()) {
-        return internal_err!("{op} over {}, which has no rows of series", input.name());
+        return internal_err!("invalid plan: {op} has the input {}, which does not produce series rows", input.name());
     }
     if matches!(&**op, Op::Values(values) if values.len() != grid.n) {
-        return internal_err!("{op} for {} steps", grid.n);
+        return internal_err!("invalid plan: {op} does not match a grid of {} steps", grid.n);
     }
     if inputs.len() < least_inputs(op) || params(op).any(|input| input >= inputs.len()) {
-        return internal_err!("{op} with {} inputs", inputs.len());
+        return internal_err!("invalid plan: {op} has only {} inputs", inputs.len());
     }
     let own = match &**op {
         Op::Scan(_) | Op::Raw { .. } => *partitions,
         _ => inputs.first().map_or(1, |input| input.output_partitioning().partition_count()),
     };
-    if own == *partitions { Ok(()) } else { internal_err!("{op} in {partitions} partitions over {own}") }
+    if own == *partitions { Ok(()) } else { internal_err!("invalid plan: {op} has {partitions} partitions, but its input has {own}") }
 }
 
 /// Returns the number of inputs that an operator needs, not counting its parameters.

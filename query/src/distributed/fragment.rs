@@ -259,13 +259,13 @@ impl ExecutionPlan for FragmentExec {
     fn with_new_children(self: Arc<Self>, mut inputs: Vec<Arc<dyn ExecutionPlan>>) -> Result<Arc<dyn ExecutionPlan>> {
         match (inputs.pop(), inputs.is_empty()) {
             (Some(input), true) => Ok(Arc::new(Self::new(input, self.settings.clone(), self.resolution))),
-            _ => internal_err!("a fragment has one input"),
+            _ => internal_err!("a plan fragment must have exactly one input"),
         }
     }
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let running = self.running(&task)?;
-        let steps = steps_of(&self.schema()).ok_or_else(|| fail(QueryError::Internal("not rows of series".into())))?;
+        let steps = steps_of(&self.schema()).ok_or_else(|| fail(QueryError::Internal("the plan fragment does not produce series rows".into())))?;
         // An error at startup is reported as the trailer of an empty stream.
         let rows = rows(&self.input, partition, &running.task, &running.query)
             .unwrap_or_else(|error| futures::stream::once(std::future::ready(Err(error))).boxed());

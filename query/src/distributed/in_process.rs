@@ -34,7 +34,7 @@ impl InProcess {
     }
 
     fn worker(&self, worker: &WorkerId) -> Result<Worker> {
-        let unknown = || fail(QueryError::Internal("it is not a worker of this process".into()));
+        let unknown = || fail(QueryError::Internal("no such worker in this process".into()));
         self.workers.get(worker).cloned().ok_or_else(unknown)
     }
 }

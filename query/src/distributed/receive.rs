@@ -73,7 +73,7 @@ impl Received {
     async fn next(&mut self) -> Result<Option<RecordBatch>> {
         let Some(records) = &mut self.records else { return Ok(None) };
         let Some(record) = records.try_next().await? else {
-            return Err(self.lost("its answer ended before its trailer".into()));
+            return Err(self.lost("the response stream ended without a trailer".into()));
         };
         let batch = RowBatch::new(record)?;
         let Some(word) = batch.as_trailer() else {
@@ -129,7 +129,7 @@ impl ExecutionPlan for ReceiveExec {
                 let (shares, figures) = (Arc::clone(&self.shares), Arc::clone(&self.figures));
                 Ok(Arc::new(Self { input, shares, figures }))
             }
-            _ => internal_err!("a boundary has one input"),
+            _ => internal_err!("a network boundary must have exactly one input"),
         }
     }
 

@@ -87,11 +87,11 @@ impl WorkerChannel for RemoteChannel {
         task: &Arc<TaskContext>,
     ) -> Result<BoxStream<'static, Result<WorkerToCoordinatorMsg>>> {
         if !request.work_unit_feed_declarations.is_empty() {
-            return exec_err!("a part of a query that is fed by its coordinator");
+            return exec_err!("plan fragments that are fed by the coordinator are not supported");
         }
         let request = Request::Plan(PlanRequest::new(&headers, request, task)?);
         let mut pieces = self.transport.stream(&self.worker, request.to_bytes()).await.map_err(to_text)?;
-        pieces.try_next().await.map_err(to_text)?.ok_or_else(|| exec_datafusion_err!("it did not take the plan"))?;
+        pieces.try_next().await.map_err(to_text)?.ok_or_else(|| exec_datafusion_err!("the worker did not acknowledge the plan"))?;
         // This task ends when the query finishes or is dropped, because the sender of `messages` is then dropped.
         tokio::spawn(async move {
             messages.for_each(|_| future::ready(())).await;
@@ -108,7 +108,7 @@ impl WorkerChannel for RemoteChannel {
         _task: &Arc<TaskContext>,
     ) -> Result<Vec<BoxStream<'static, Result<RecordBatch>>>> {
         if !matches!(request.producer_head, ProducerHead::None) {
-            return exec_err!("a part of a query that is dealt out again");
+            return exec_err!("redistributing the output of a plan fragment is not supported");
         }
         let partitions = request.target_partition_start..request.target_partition_end;
         let tasks = partitions.map(|partition| Request::Task(TaskRequest::new(&request, partition)).to_bytes());
@@ -119,7 +119,7 @@ impl WorkerChannel for RemoteChannel {
     }
 
     async fn get_worker_info(&mut self, _request: GetWorkerInfoRequest) -> Result<GetWorkerInfoResponse> {
-        exec_err!("its version is not asked for")
+        exec_err!("requesting the version of a remote worker is not supported")
     }
 }
 
@@ -154,7 +154,7 @@ impl Worker {
 
     async fn run_task(&self, request: TaskRequest) -> Result<ByteStream> {
         let (streams, _) = self.inner.execute_task(request.into()).await?;
-        let Some(batches) = streams.into_iter().next() else { return exec_err!("a task without a partition") };
+        let Some(batches) = streams.into_iter().next() else { return exec_err!("the task has no partition") };
         Ok(rows::write(batches).boxed())
     }
 }

@@ -329,7 +329,7 @@ fn what_reads_no_series_needs_no_worker() {
     let sum = block_on(engine.instant(&TenantId::anonymous(), "1 + time()", 1_000, QueryOptions::default())).unwrap();
     assert_eq!(sum.value, Value::Scalar(Sample { ts: 1_000, value: 2.0 }));
     let error = range(&engine, "m").unwrap_err();
-    assert_eq!(error.to_string(), "worker nobody: it is not a worker of this process");
+    assert_eq!(error.to_string(), "worker nobody: no such worker in this process");
     // A node that holds all partitions itself does not contact workers either.
     let own = FixedPlacement { replicas: vec![vec![worker("own")]; 6], local_worker: Some(worker("own")) };
     let engine = alone(series(2), EngineOptions::default());

@@ -92,7 +92,7 @@ pub(super) fn encode(value: &impl WireFormat) -> Vec<u8> {
 pub(super) fn decode<T: WireFormat>(mut bytes: &[u8]) -> Result<T, WireError> {
     match u8::decode(&mut bytes)? {
         VERSION => T::from_bytes(bytes),
-        tag => Err(WireError::Tag { kind: "version of questions", tag: u64::from(tag) }),
+        tag => Err(WireError::Tag { kind: "worker request version", tag: u64::from(tag) }),
     }
 }
 
@@ -126,7 +126,7 @@ pub(crate) async fn estimate_on_worker(
 
 /// Returns the error for a response that does not match the request.
 pub(super) fn unexpected_response(worker: &WorkerId) -> QueryError {
-    QueryError::Worker { worker: worker.clone(), reason: "it answers what it was not asked".into() }
+    QueryError::Worker { worker: worker.clone(), reason: "the response does not match the request".into() }
 }
 
 #[cfg(test)]

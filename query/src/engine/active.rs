@@ -154,7 +154,7 @@ impl Entry {
         }
         let mut query = self.seen(number, now);
         query.query.truncate(query.query.floor_char_boundary(SLOW_QUERY_BYTES_MAX));
-        let outcome = self.outcome.lock().take().unwrap_or_else(|| Err("the client has left".to_owned()));
+        let outcome = self.outcome.lock().take().unwrap_or_else(|| Err("the client disconnected".to_owned()));
         query.samples = *outcome.as_ref().unwrap_or(&query.samples);
         Some(SlowQuery { query, ended_ms: self.clock.now_ms(), error: outcome.err() })
     }
@@ -225,7 +225,7 @@ mod tests {
         run("left", SLOW_QUERY_MIN, None);
         let slow = all.slow();
         assert_eq!(slow.len(), SLOW_QUERIES_MAX);
-        assert_eq!((slow[0].query.query.as_str(), slow[0].error.as_deref()), ("left", Some("the client has left")));
+        assert_eq!((slow[0].query.query.as_str(), slow[0].error.as_deref()), ("left", Some("the client disconnected")));
         assert_eq!((slow[1].query.took, slow[1].query.samples, &slow[1].error), (2 * SLOW_QUERY_MIN, 7, &None));
     }
 }

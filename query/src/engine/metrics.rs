@@ -73,7 +73,7 @@ impl Metrics {
             .expect(VALID),
             usage_evictions: IntCounter::new(
                 "pharos_query_metric_usage_evictions_total",
-                "Pairs of metric and client that were forgotten, because 20,000 are kept of who asks for what.",
+                "Pairs of metric and client evicted from metric usage tracking, which holds at most 20,000.",
             )
             .expect(VALID),
             durations: SummaryVec::new(
@@ -86,7 +86,7 @@ impl Metrics {
             shared_scans: IntCounterVec::new(
                 Opts::new(
                     "pharos_query_shared_scans_total",
-                    "Selectors of queries that are asked together, by whether one before had read the same (hit) or not (miss).",
+                    "Selectors of queries that share scans, by whether an earlier query had already read the same data (hit) or not (miss).",
                 ),
                 &["outcome"],
             )

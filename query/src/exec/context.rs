@@ -225,8 +225,8 @@ impl QueryContext {
         }
         let selector: Vec<String> = matchers.iter().map(ToString::to_string).collect();
         Err(fail(QueryError::Execution(format!(
-            "the query reads more than {limit} bytes from the object store (--query.max-store-bytes), the last for {{{}}}: ask for a shorter \
-             time, or for fewer series with more labels in the selector, or for a longer step with resolution=step",
+            "the query reads more than {limit} bytes from the object store (--query.max-store-bytes), most recently \
+             for {{{}}}: use a shorter time range, a more specific selector, or a longer step with resolution=step",
             selector.join(",")
         ))))
     }

@@ -50,10 +50,10 @@ impl OperatorContext {
         if read.is_past_raw {
             let text = match may_downsample {
                 true => format!(
-                    "PromQL warning: some samples are out of retention, and read at a resolution of {}",
+                    "PromQL warning: some raw samples are past retention, so downsampled data was read at a resolution of {}",
                     duration::format_ms(read.coarsest_ms)
                 ),
-                false => "PromQL warning: some samples are out of retention, and their downsampled copies do not have what is asked for".into(),
+                false => "PromQL warning: some raw samples are past retention, and the downsampled data cannot serve this query".into(),
             };
             self.query.annotations.warn(text, self.span);
         }

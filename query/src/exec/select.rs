@@ -61,7 +61,7 @@ pub(super) fn selections(
 /// Returns the warning for lost samples, so that an incomplete result is never returned silently.
 fn missing(lost: &LostSamples) -> String {
     let (from, to) = (rfc3339(lost.min_ts), rfc3339(lost.max_ts));
-    format!("PromQL warning: the answer may be incomplete: samples between {from} and {to} were lost with a data file")
+    format!("PromQL warning: the result may be incomplete: a data file with samples between {from} and {to} was lost")
 }
 
 /// Returns the number of threads available to each execution partition that has something to read.
@@ -88,7 +88,7 @@ fn readable(call: &OperatorContext, request: &SelectRequest) -> Result<Vec<usize
 
 /// Returns the error for a share that names a partition that the source does not have.
 pub fn unknown_partition(unknown: usize, count: usize) -> QueryError {
-    QueryError::Internal(format!("partition {unknown} is not among the {count} there are"))
+    QueryError::Internal(format!("partition {unknown} does not exist: there are {count} partitions"))
 }
 
 impl Selected {

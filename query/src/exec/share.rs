@@ -76,7 +76,7 @@ pub(super) fn run(call: OperatorContext, shared: Option<Arc<SharedRows>>) -> Res
     let read = async move {
         let Op::Share(share) = *call.op else { unreachable!("planned as a share") };
         // A deserialized plan has no shared state, but fragments sent to workers contain no share nodes.
-        let shared = shared.ok_or_else(|| internal_datafusion_err!("a consumer of nothing that is shared"))?;
+        let shared = shared.ok_or_else(|| internal_datafusion_err!("a share node has no shared state"))?;
         let partition = shared.partition(&call);
         if !partition.backlog.lock().begin(share.consumer as usize) {
             // Count no samples here, because the shared evaluation already counts them for this consumer.

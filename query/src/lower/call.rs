@@ -198,7 +198,7 @@ impl Lowering<'_> {
             let what = match (i, call.function.id) {
                 (1, _) => "destination label name",
                 (3.., FunctionId::LabelJoin) => "source label name",
-                _ => "text, which has to be UTF-8,",
+                _ => "UTF-8 string",
             };
             reject_invalid_text(call, arg, what)?;
         }

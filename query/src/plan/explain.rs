@@ -46,7 +46,7 @@ impl Op {
         match self {
             Self::Time | Self::Empty | Self::ScalarOf | Self::VectorOf | Self::Info(_) | Self::Repeat => String::new(),
             Self::Constant(value) => value.to_string(),
-            Self::Values(values) => format!("{} known before", values.len()),
+            Self::Values(values) => format!("{} precomputed", values.len()),
             Self::Scan(scan) => scan.to_string(),
             Self::Raw { selector, range } => format!("[{}]{}", format_ms(range.range_ms), selector.shift),
             Self::RangeOverSubquery { window, call, .. } => {
@@ -73,7 +73,7 @@ impl Op {
             }
             Self::Histogram { call, .. } => snake(call),
             Self::Absent { labels } => labels.to_string(),
-            Self::Share(share) => format!("#{} place {} of {}", share.id, share.consumer + 1, share.consumers),
+            Self::Share(share) => format!("#{} consumer {} of {}", share.id, share.consumer + 1, share.consumers),
             Self::Sort(SortBy::Value { descending }) => format!("by value{}", down(*descending)),
             Self::Sort(SortBy::Labels { names, descending }) => format!("by {}{}", names.join(", "), down(*descending)),
         }

@@ -457,7 +457,7 @@ async fn where_all_samples_are_out_of_retention_copies_are_read_and_the_answer_s
     let after = store.ask("rate(requests_total[1h15s])", (HOUR_MS, 0), Resolution::Auto).await;
     assert_eq!((bits(&after.value), after.warnings.len()), (bits(&rate_before.value), 1));
     let lacks = store.ask("deriv(requests_total[1h])", (HOUR_MS, 0), Resolution::Auto).await;
-    assert!(lacks.warnings[0].contains("do not have what is asked for"), "{:?}", lacks.warnings);
+    assert!(lacks.warnings[0].contains("cannot serve this query"), "{:?}", lacks.warnings);
 }
 
 #[test]

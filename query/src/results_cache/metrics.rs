@@ -43,12 +43,12 @@ impl Default for Metrics {
         Self {
             requests: by(
                 "pharos_query_results_cache_requests_total",
-                "Range queries by what the results cache did for them.",
+                "Range queries by results cache outcome.",
                 "outcome",
             ),
             steps: by(
                 "pharos_query_results_cache_steps_total",
-                "Steps of range queries that the results cache was asked for, by their source.",
+                "Steps of cacheable range queries, by whether they came from the cache or from the engine.",
                 "from",
             ),
             evictions: IntCounter::new(

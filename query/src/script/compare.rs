@@ -78,8 +78,8 @@ pub(super) fn vector(expected: &[ExpectedSeries], elements: &[VectorElement], or
         };
         if ordered && series.position != index {
             return Err(Difference::new(
-                format!("{} at place {}", series.labels, series.position),
-                format!("it at place {index}"),
+                format!("{} at position {}", series.labels, series.position),
+                format!("the series at position {index}"),
             ));
         }
         // A missing value means 0, as in Prometheus' runner.

@@ -49,7 +49,7 @@ impl SeriesSource for GatheredSource {
     }
 
     async fn track_changes(&self, _: &TrackedRange, _: Option<&Revision>) -> Result<ChangesSince, ReadError> {
-        Err(ReadError::Stopped("changes of other stores are not known".into()))
+        Err(ReadError::Stopped("changes in remote stores cannot be tracked".into()))
     }
 }
 

@@ -63,7 +63,7 @@ fn take_frame(came: &mut BytesMut) -> Result<Option<Bytes>> {
     let [length @ .., _, _, _, _, _, _, _, _] = header;
     let length = u32::from_le_bytes(*length) as usize;
     if length > FRAME_BYTES_MAX - HEADER_BYTES {
-        return exec_err!("a frame of {length} bytes");
+        return exec_err!("a frame of {length} bytes exceeds the size limit");
     }
     if content.len() < length {
         return Ok(None);
@@ -72,7 +72,7 @@ fn take_frame(came: &mut BytesMut) -> Result<Option<Bytes>> {
     let content = frame.slice(HEADER_BYTES..);
     match XxHash3_64::oneshot(&content).to_le_bytes() == frame[HEADER_BYTES - 8..HEADER_BYTES] {
         true => Ok(Some(content)),
-        false => exec_err!("a frame was changed on its way"),
+        false => exec_err!("frame checksum mismatch"),
     }
 }
 
@@ -106,7 +106,7 @@ impl Reader {
                 Some(Ok(piece)) => self.came.extend_from_slice(&piece),
                 Some(Err(reason)) => return exec_err!("{reason}"),
                 None if self.came.is_empty() && self.decoder.finish().is_ok() => return Ok(None),
-                None => return exec_err!("it stopped within a batch"),
+                None => return exec_err!("the stream stopped within a batch"),
             }
         }
     }

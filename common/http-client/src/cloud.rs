@@ -67,12 +67,12 @@ const VARIABLES: &[&str] = &[
 ];
 
 /// The maximum size of a response from a credential or token service, in bytes.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// The timeout for a request to a credential or token service.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the instance metadata service. It is short because the service is either local or, outside a cloud,
 /// never responds.
-const METADATA_TIME_MAX: Duration = Duration::from_secs(2);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The endpoints of cloud services, and the environment variables that configure this process's credentials.
 #[derive(Clone, Debug, Default)]
@@ -120,7 +120,7 @@ impl Clouds {
         let invalid = || CloudError::Url(known.to_owned());
         let url = Url::parse(known).map_err(|_| invalid())?;
         match &self.location {
-            _ if is_own_machine(&url) => Ok(url),
+            _ if is_loopback(&url) => Ok(url),
             MetadataLocation::Nowhere => Err(CloudError::Nowhere(known.to_owned())),
             MetadataLocation::Public => Ok(url),
             MetadataLocation::Server(server) => {
@@ -144,7 +144,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-fn is_own_machine(url: &Url) -> bool {
+fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
     matches!(host, "localhost" | "[::1]") || host.starts_with("127.")
 }
@@ -210,8 +210,8 @@ impl TokenClient {
             let broken = |problem| CloudError::Broken { issuer, problem };
             while let Some(chunk) = response.chunk().await.map_err(|error| broken(body_problem(&error)))? {
                 read.extend_from_slice(&chunk);
-                if read.len() > ANSWER_BYTES_MAX {
-                    return Err(broken(format!("the body exceeds {ANSWER_BYTES_MAX} bytes")));
+                if read.len() > RESPONSE_BYTES_MAX {
+                    return Err(broken(format!("the body exceeds {RESPONSE_BYTES_MAX} bytes")));
                 }
             }
             let (status, text) = (response.status(), String::from_utf8_lossy(&read).trim().to_owned());
@@ -234,7 +234,7 @@ struct TokenRequest<'a> {
 
 impl<'a> TokenRequest<'a> {
     fn get(url: &'a Url) -> Self {
-        Self { method: Method::GET, url, headers: HeaderMap::new(), body: Bytes::new(), time_max: ANSWER_TIME_MAX }
+        Self { method: Method::GET, url, headers: HeaderMap::new(), body: Bytes::new(), time_max: RESPONSE_TIMEOUT }
     }
 
     /// Creates a POST request with a URL-encoded form body.
@@ -245,10 +245,10 @@ impl<'a> TokenRequest<'a> {
         let mut headers = HeaderMap::new();
         let form = HeaderValue::from_static("application/x-www-form-urlencoded");
         headers.insert(http::header::CONTENT_TYPE, form);
-        Self { method: Method::POST, url, headers, body, time_max: ANSWER_TIME_MAX }
+        Self { method: Method::POST, url, headers, body, time_max: RESPONSE_TIMEOUT }
     }
 
     fn of_metadata(self) -> Self {
-        Self { time_max: METADATA_TIME_MAX, ..self }
+        Self { time_max: METADATA_TIMEOUT, ..self }
     }
 }

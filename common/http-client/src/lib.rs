@@ -50,9 +50,9 @@ pub use tls::tls_client;
 /// How long an idle connection stays open. This is longer than any reasonable scrape interval.
 const IDLE_CONNECTION_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a server may be silent during a response before the client sends it an HTTP/2 ping.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// How long the server has to acknowledge the ping.
-const PING_ANSWER_MAX: Duration = Duration::from_secs(15);
+const PING_TIMEOUT: Duration = Duration::from_secs(15);
 /// The maximum number of idle connections to one host.
 const IDLE_CONNECTIONS_PER_HOST_MAX: usize = 1000;
 
@@ -247,8 +247,8 @@ impl Transport {
             .redirect(reqwest::redirect::Policy::none())
             .referer(false)
             .use_preconfigured_tls(tls.client_config(self.enable_http2)?)
-            .http2_keep_alive_interval(SILENCE_MAX)
-            .http2_keep_alive_timeout(PING_ANSWER_MAX)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .http2_keep_alive_timeout(PING_TIMEOUT)
             .pool_idle_timeout(IDLE_CONNECTION_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_HOST_MAX);
         if !self.enable_http2 {

@@ -19,7 +19,7 @@ use super::{ClientContext, ClientError, Connections, Transport};
 /// How long before its expiry a token is refreshed.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(10);
 /// The maximum size of a token server's response, in bytes.
-const TOKEN_ANSWER_BYTES_MAX: usize = 1 << 20;
+const TOKEN_RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct TokenSource {
@@ -175,8 +175,8 @@ impl TokenSource {
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|e| unreachable(&e))? {
             body.extend_from_slice(&chunk);
-            if body.len() > TOKEN_ANSWER_BYTES_MAX {
-                let text = format!("the response is longer than {TOKEN_ANSWER_BYTES_MAX} bytes");
+            if body.len() > TOKEN_RESPONSE_BYTES_MAX {
+                let text = format!("the response is longer than {TOKEN_RESPONSE_BYTES_MAX} bytes");
                 return Err(ClientError::Token(text));
             }
         }

@@ -179,7 +179,7 @@ impl Store {
         if content_type.starts_with("application/x-protobuf") {
             self.metrics.answered("sampled", seconds);
             self.metrics.ended("sampled", &code);
-            return in_one_message(response, query, memory).await;
+            return read_sampled(response, query, memory).await;
         }
         self.metrics.answered("unsupported", seconds);
         self.metrics.ended("unsupported", &code);
@@ -242,7 +242,7 @@ async fn streamed(
 
 /// Reads a response that consists of one message. The message is charged to the memory budget until it has been
 /// decoded.
-async fn in_one_message(
+async fn read_sampled(
     mut response: Response,
     query: &StoreQuery,
     memory: &dyn Memory,

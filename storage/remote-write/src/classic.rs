@@ -13,7 +13,7 @@ use twox_hash::XxHash3_64;
 use crate::batch::{FloatSample, HistogramSample};
 
 /// The maximum number of series whose bounds are cached. Beyond it, buckets that disappear get no staleness marker.
-const REMEMBERED_MAX: usize = 1 << 20;
+const CACHED_SERIES_MAX: usize = 1 << 20;
 
 /// The bounds of each series' newest sample, keyed by the hash of its labels. They are used to send staleness markers
 /// for buckets that disappear.
@@ -84,7 +84,7 @@ impl ClassicLayouts {
         if is_over {
             self.0.remove(&key);
         } else {
-            if self.0.len() >= REMEMBERED_MAX && !self.0.contains_key(&key) {
+            if self.0.len() >= CACHED_SERIES_MAX && !self.0.contains_key(&key) {
                 self.0.clear();
             }
             self.0.insert(key, bounds);

@@ -89,11 +89,11 @@ impl Runner {
             }
         }
         // Commit the completed rounds, so that the next leader does not resend them.
-        let told = join_all(self.sent.iter().map(|(partition, round)| self.tell_sent(*partition, *round)));
+        let told = join_all(self.sent.iter().map(|(partition, round)| self.commit_sent_round(*partition, *round)));
         let _ = tokio::time::timeout(FINISH_MAX, told).await;
     }
 
-    async fn tell_sent(&self, partition: PartitionId, sent_round: u64) {
+    async fn commit_sent_round(&self, partition: PartitionId, sent_round: u64) {
         if let Ok(Some(position)) = self.source.position(partition, &self.recipient).await
             && position.round == sent_round
             && !position.is_empty()

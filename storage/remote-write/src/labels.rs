@@ -10,7 +10,7 @@ use pharos_model::labels::iter_encoded;
 use twox_hash::XxHash3_128;
 
 /// The maximum size of the cache of relabelling results, in bytes. The cache is cleared when it would exceed this size.
-const REMEMBERED_BYTES_MAX: usize = 64 << 20;
+const CACHE_BYTES_MAX: usize = 64 << 20;
 /// The size of a cache entry in bytes, excluding its labels.
 const ENTRY_BYTES: usize = 64;
 
@@ -55,7 +55,7 @@ impl Relabeller {
         if !self.remembered.contains_key(&hash) {
             let relabelled = apply(&self.rules, self.validation, labels);
             let bytes = ENTRY_BYTES + if let Relabelled::Changed(labels) = &relabelled { labels.len() } else { 0 };
-            if self.remembered_bytes + bytes > REMEMBERED_BYTES_MAX {
+            if self.remembered_bytes + bytes > CACHE_BYTES_MAX {
                 self.remembered.clear();
                 self.remembered_bytes = 0;
             }

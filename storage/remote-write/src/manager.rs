@@ -27,9 +27,9 @@ use crate::source::Source;
 /// How long a destination's position is kept after the destination is removed from the configuration. A destination
 /// that is added back receives what it missed, and a node whose configuration differs from the others' does not
 /// immediately erase their positions.
-const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
+const POSITION_RETENTION: Duration = Duration::from_secs(24 * 3600);
 /// How often to check for positions that can be deleted.
-const FORGET_PAUSE: Duration = Duration::from_secs(600);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The header that identifies the sending cluster. A cluster rejects its own samples, which would otherwise loop
 /// forever.
@@ -155,11 +155,12 @@ impl Shared {
     }
 }
 
-/// Periodically deletes the partitions' positions of destinations that have not been configured for `REMEMBERED`.
+/// Periodically deletes the partitions' positions of destinations that have not been configured for
+/// `POSITION_RETENTION`.
 async fn forget(shared: Arc<Shared>) {
     let mut missing: BTreeMap<(PartitionId, Recipient), Instant> = BTreeMap::new();
     loop {
-        sleep(FORGET_PAUSE).await;
+        sleep(CLEANUP_INTERVAL).await;
         let configured = shared.configured.lock().clone();
         let known = shared.source.led().into_iter().flat_map(|partition| {
             shared.source.recipients(partition).into_iter().map(move |recipient| (partition, recipient))
@@ -172,7 +173,7 @@ async fn forget(shared: Arc<Shared>) {
         missing.retain(|key, _| unknown.contains(key));
         for (partition, recipient) in unknown {
             let since = *missing.entry((partition, recipient.clone())).or_insert_with(Instant::now);
-            if since.elapsed() >= REMEMBERED {
+            if since.elapsed() >= POSITION_RETENTION {
                 let record = Record { recipient, change: Change::End };
                 if let Err(error) = shared.source.write(partition, record).await {
                     warn!(%partition, %error, "cannot delete the position of a removed remote write destination, will retry");

@@ -15,7 +15,7 @@ use crate::sender::Sender;
 use crate::source::Source;
 
 /// How often to check whether the sending of samples has been enabled.
-const FORCE_PAUSE: Duration = Duration::from_secs(5);
+const ENABLED_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A callback that returns the metadata of all metrics that this node knows, with their names.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ pub(crate) async fn send_metadata(sender: Arc<Sender>, source: Arc<dyn Source>, 
     let config = Arc::clone(&sender.destination.config);
     let metadata_config = &config.metadata_config;
     while !source.is_in_force() {
-        sleep(FORCE_PAUSE).await;
+        sleep(ENABLED_POLL_INTERVAL).await;
     }
     loop {
         let metadata = (known.0)();

@@ -24,7 +24,7 @@ use crate::metrics::{DestinationMetrics, DropReason};
 const VERSION: HeaderName = HeaderName::from_static("x-prometheus-remote-write-version");
 const RETRY_ATTEMPT: HeaderName = HeaderName::from_static("retry-attempt");
 /// The maximum number of bytes of a response body that are logged.
-const ANSWER_BYTES_MAX: usize = 1024;
+const LOGGED_RESPONSE_BYTES_MAX: usize = 1024;
 /// The minimum interval between repeated log messages.
 const LOG_PAUSE: Duration = Duration::from_secs(10);
 /// How long to use version 1.0 before trying 2.0 again on a destination that did not support it.
@@ -264,7 +264,7 @@ impl Sender {
             let mut response = response;
             // Read the body to its end, so that the connection can be reused.
             while let Ok(Some(piece)) = response.chunk().await {
-                let room = ANSWER_BYTES_MAX.saturating_sub(answer.text.len());
+                let room = LOGGED_RESPONSE_BYTES_MAX.saturating_sub(answer.text.len());
                 answer.text.extend_from_slice(&piece[..piece.len().min(room)]);
             }
             Ok(answer)

@@ -173,7 +173,7 @@ impl File for SimFile {
             *left -= growth;
         }
         node.write(bytes, offset as usize);
-        if dark { Err(state.go_dark()) } else { Ok(()) }
+        if dark { Err(state.lose_power()) } else { Ok(()) }
     }
 
     fn sync_data(&self) -> io::Result<()> {

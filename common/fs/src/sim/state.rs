@@ -87,12 +87,12 @@ impl State {
 
     pub(super) fn operate_whole(&mut self) -> io::Result<()> {
         if self.operate()? {
-            return Err(self.go_dark());
+            return Err(self.lose_power());
         }
         Ok(())
     }
 
-    pub(super) fn go_dark(&mut self) -> io::Error {
+    pub(super) fn lose_power(&mut self) -> io::Error {
         let random = self.faults.power.map_or(Random(0), |(_, random)| random);
         self.image = Some(self.after_power_loss(random));
         io::Error::other("the power went")

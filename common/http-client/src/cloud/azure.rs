@@ -17,10 +17,10 @@ use tokio::sync::Mutex;
 use super::super::assertion::sign_with_header;
 use super::super::auth::typed;
 use super::super::{ClientContext, ClientError};
-use super::token::{Token, TokenAnswer};
+use super::token::{Token, TokenResponse};
 use super::{CloudError, Clouds, TokenClient, TokenRequest, issued_now};
 
-const MACHINES: &str = "http://169.254.169.254/metadata/identity/oauth2/token";
+const INSTANCE_METADATA_URL: &str = "http://169.254.169.254/metadata/identity/oauth2/token";
 const METADATA: HeaderName = HeaderName::from_static("metadata");
 const ASSERTION: &str = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer";
 
@@ -113,7 +113,7 @@ impl AzureTokens {
         *self.token.lock().await = None;
     }
 
-    async fn fetch(&self, identity: &AzureIdentity) -> Result<TokenAnswer, CloudError> {
+    async fn fetch(&self, identity: &AzureIdentity) -> Result<TokenResponse, CloudError> {
         let variable = |name: &str| self.clouds.variable(name).to_owned();
         let or = |own: &str, name: &str| if own.is_empty() { variable(name) } else { own.to_owned() };
         match identity {
@@ -176,7 +176,7 @@ impl AzureTokens {
         Ok(sign_with_header(&header, &claims, &key)?)
     }
 
-    async fn log_in(&self, tenant: &str, client: &str, proof: &[(&str, &str)]) -> Result<TokenAnswer, CloudError> {
+    async fn log_in(&self, tenant: &str, client: &str, proof: &[(&str, &str)]) -> Result<TokenResponse, CloudError> {
         let path = format!("{tenant}/oauth2/v2.0/token");
         let url = match self.clouds.variable("AZURE_AUTHORITY_HOST") {
             "" => self.clouds.url(&format!("{}/{path}", self.authority))?,
@@ -186,17 +186,17 @@ impl AzureTokens {
         let scope = format!("{}/.default", self.resource);
         let form = [("grant_type", "client_credentials"), ("client_id", client), ("scope", &scope)];
         let form = form.into_iter().chain(proof.iter().copied());
-        TokenAnswer::ask(&self.client, "Azure", TokenRequest::form(&url, form)).await
+        TokenResponse::ask(&self.client, "Azure", TokenRequest::form(&url, form)).await
     }
 
-    async fn of_machine(&self, client: &str) -> Result<TokenAnswer, CloudError> {
-        let mut url = self.clouds.url(MACHINES)?;
+    async fn of_machine(&self, client: &str) -> Result<TokenResponse, CloudError> {
+        let mut url = self.clouds.url(INSTANCE_METADATA_URL)?;
         url.query_pairs_mut().append_pair("api-version", "2018-02-01").append_pair("resource", &self.resource);
         if !client.is_empty() {
             url.query_pairs_mut().append_pair("client_id", client);
         }
         let mut request = TokenRequest::get(&url).of_metadata();
         request.headers.insert(METADATA, HeaderValue::from_static("true"));
-        TokenAnswer::ask(&self.near, "Azure metadata", request).await
+        TokenResponse::ask(&self.near, "Azure metadata", request).await
     }
 }

@@ -13,11 +13,11 @@ use tokio::sync::Mutex;
 
 use super::super::auth::typed;
 use super::super::{ClientContext, ClientError};
-use super::token::{Token, TokenAnswer};
+use super::token::{Token, TokenResponse};
 use super::{CloudError, Clouds, TokenClient, TokenRequest, signed_statement};
 
 const TOKENS: &str = "https://oauth2.googleapis.com/token";
-const MACHINES: &str = "http://metadata.google.internal";
+const INSTANCE_METADATA_URL: &str = "http://metadata.google.internal";
 const FLAVOR: HeaderName = HeaderName::from_static("metadata-flavor");
 const JWT_BEARER: &str = "urn:ietf:params:oauth:grant-type:jwt-bearer";
 
@@ -83,7 +83,7 @@ impl GoogleTokens {
         *self.token.lock().await = None;
     }
 
-    async fn fetch(&self) -> Result<TokenAnswer, CloudError> {
+    async fn fetch(&self) -> Result<TokenResponse, CloudError> {
         let Some((path, text)) = self.read()? else { return self.of_machine().await };
         let failed = |problem: &str| CloudError::Credentials(format!("Google credentials in {path}: {problem}"));
         // The parser's error is discarded because it could quote a key.
@@ -100,7 +100,7 @@ impl GoogleTokens {
                 let signed = signed_statement(claims, ("RS256", &private_key_id, &private_key), &self.context)?;
                 let url = url(token_uri)?;
                 let form = [("grant_type", JWT_BEARER), ("assertion", &signed)];
-                TokenAnswer::ask(&self.client, "Google", TokenRequest::form(&url, form)).await
+                TokenResponse::ask(&self.client, "Google", TokenRequest::form(&url, form)).await
             }
             Credentials::AuthorizedUser { client_id, client_secret, refresh_token, token_uri } => {
                 let url = url(token_uri)?;
@@ -110,7 +110,7 @@ impl GoogleTokens {
                     ("client_secret", client_secret.expose()),
                     ("refresh_token", refresh_token.expose()),
                 ];
-                TokenAnswer::ask(&self.client, "Google", TokenRequest::form(&url, form)).await
+                TokenResponse::ask(&self.client, "Google", TokenRequest::form(&url, form)).await
             }
             Credentials::Other => Err(failed("only service_account and authorized_user are supported")),
         }
@@ -134,17 +134,17 @@ impl GoogleTokens {
         }
     }
 
-    async fn of_machine(&self) -> Result<TokenAnswer, CloudError> {
+    async fn of_machine(&self) -> Result<TokenResponse, CloudError> {
         let host = self.clouds.variable("GCE_METADATA_HOST");
         let path = "/computeMetadata/v1/instance/service-accounts/default/token";
         let mut url = match host {
-            "" => self.clouds.url(&format!("{MACHINES}{path}"))?,
+            "" => self.clouds.url(&format!("{INSTANCE_METADATA_URL}{path}"))?,
             host => format!("http://{host}{path}").parse().map_err(|_| CloudError::Url(host.to_owned()))?,
         };
         url.query_pairs_mut().append_pair("scopes", self.scope);
         let mut request = TokenRequest::get(&url).of_metadata();
         request.headers.insert(FLAVOR, HeaderValue::from_static("Google"));
-        TokenAnswer::ask(&self.near, "Google metadata", request).await.map_err(|error| {
+        TokenResponse::ask(&self.near, "Google metadata", request).await.map_err(|error| {
             let text = "no Google credentials found in a file or on the metadata server";
             CloudError::Credentials(format!("{text}: {error}"))
         })

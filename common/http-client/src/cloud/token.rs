@@ -24,13 +24,13 @@ impl Token {
 
 /// The response of a token service.
 #[derive(Deserialize)]
-pub(super) struct TokenAnswer {
+pub(super) struct TokenResponse {
     access_token: Secret,
     /// The lifetime in seconds, as a JSON number or a string.
     expires_in: serde_json::Value,
 }
 
-impl TokenAnswer {
+impl TokenResponse {
     pub(super) async fn ask(
         client: &TokenClient,
         issuer: &'static str,

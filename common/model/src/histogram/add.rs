@@ -64,7 +64,7 @@ impl FloatHistogram {
     /// Panics if `lost` does not come from additions to `self` and therefore has different buckets.
     pub fn kahan_add(&mut self, other: &Self, lost: &mut Option<Self>) -> Result<Adjustments, IncompatibleSchemas> {
         let hints_collided = self.combine_hints(other)?;
-        let lost = lost.get_or_insert_with(|| self.nothing_lost());
+        let lost = lost.get_or_insert_with(|| self.zero_compensation());
         add_float(&mut self.count, &mut lost.count, other.count);
         add_float(&mut self.sum, &mut lost.sum, other.sum);
         if !self.has_layout_of(other) {
@@ -112,7 +112,7 @@ impl FloatHistogram {
     }
 
     /// Returns an all-zero compensation term with this histogram's layout.
-    fn nothing_lost(&self) -> Self {
+    fn zero_compensation(&self) -> Self {
         Self {
             zero_count: 0.0,
             count: 0.0,

@@ -25,7 +25,7 @@ impl FloatHistogram {
 
     /// Clips a bucket that spans zero at zero if the histogram has buckets on only one side, because the other side can
     /// then have no observations.
-    pub(super) fn on_its_side(&self, bucket: Bucket) -> Bucket {
+    pub(super) fn clipped_at_zero(&self, bucket: Bucket) -> Bucket {
         match (self.negative_buckets.is_empty(), self.positive_buckets.is_empty()) {
             (true, false) => Bucket { lower: 0.0, ..bucket },
             (false, true) => Bucket { upper: 0.0, ..bucket },

@@ -50,7 +50,7 @@ impl FloatHistogram {
             // The lowest custom bucket starts at zero if its upper bound is positive. Other custom buckets keep their
             // bounds.
             true if bucket.lower == f64::NEG_INFINITY && bucket.upper > 0.0 => Bucket { lower: 0.0, ..bucket },
-            false if bucket.lower <= 0.0 && bucket.upper >= 0.0 => self.on_its_side(bucket),
+            false if bucket.lower <= 0.0 && bucket.upper >= 0.0 => self.clipped_at_zero(bucket),
             _ => bucket,
         };
         if bucket.lower >= value {

@@ -76,7 +76,7 @@ impl FloatHistogram {
     fn bounded(&self, bucket: Bucket) -> Result<Bucket, f64> {
         if !self.uses_custom_buckets() {
             let is_around_zero = bucket.lower < 0.0 && bucket.upper > 0.0;
-            return Ok(if is_around_zero { self.on_its_side(bucket) } else { bucket });
+            return Ok(if is_around_zero { self.clipped_at_zero(bucket) } else { bucket });
         }
         if bucket.lower == f64::NEG_INFINITY {
             return if bucket.upper <= 0.0 { Err(bucket.upper) } else { Ok(Bucket { lower: 0.0, ..bucket }) };

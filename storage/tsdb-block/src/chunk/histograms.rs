@@ -39,14 +39,14 @@ pub(super) fn decode(
     let (positive, negative) = (buckets.0 as usize, buckets.1 as usize);
     let mut numbers = if whole_counts {
         Numbers::Whole {
-            totals: [Steps::default(); 2],
+            totals: [DeltaOfDelta::default(); 2],
             sum: XorFloat::default(),
-            buckets: vec![Steps::default(); positive + negative],
+            buckets: vec![DeltaOfDelta::default(); positive + negative],
         }
     } else {
         Numbers::Float { totals: [XorFloat::default(); 3], buckets: vec![XorFloat::default(); positive + negative] }
     };
-    let mut time = Steps::default();
+    let mut time = DeltaOfDelta::default();
     for i in 0..count {
         let before = time.value;
         let ts = time.read(&mut bits, i)?;
@@ -71,12 +71,12 @@ pub(super) fn decode(
 
 /// The decoder state for an integer sequence. The first value is absolute, and the others are delta-of-delta encoded.
 #[derive(Clone, Copy, Debug, Default)]
-struct Steps {
+struct DeltaOfDelta {
     value: i64,
     step: i64,
 }
 
-impl Steps {
+impl DeltaOfDelta {
     fn read(&mut self, bits: &mut BitReader<'_>, i: u64) -> Result<i64, Damaged> {
         let read = bits.varbit()?;
         if i == 0 {
@@ -92,9 +92,9 @@ impl Steps {
 /// The counts of the last decoded histogram: the total count, the zero count and the buckets.
 enum Numbers {
     Whole {
-        totals: [Steps; 2],
+        totals: [DeltaOfDelta; 2],
         sum: XorFloat,
-        buckets: Vec<Steps>,
+        buckets: Vec<DeltaOfDelta>,
     },
     /// `totals` holds the count, the zero count and the sum.
     Float {
@@ -153,7 +153,7 @@ impl Numbers {
 }
 
 /// Converts bucket deltas into absolute counts.
-fn running_sums(buckets: &[Steps]) -> impl Iterator<Item = f64> {
+fn running_sums(buckets: &[DeltaOfDelta]) -> impl Iterator<Item = f64> {
     buckets.iter().scan(0i64, |count, bucket| {
         *count = count.wrapping_add(bucket.value);
         Some(*count as f64)

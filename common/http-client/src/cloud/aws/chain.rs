@@ -11,15 +11,15 @@ use reqwest::Url;
 use serde::Deserialize;
 use tokio::process::Command;
 
-use super::super::{CloudError, TokenRequest, is_own_machine, secret_header};
+use super::super::{CloudError, TokenRequest, is_loopback, secret_header};
 use super::profile::Profile;
 use super::{Keys, Scope, Signer, endpoint, sign};
 
 /// The metadata endpoints at which containers and instances on AWS get their credentials.
-const CONTAINERS: &str = "http://169.254.170.2";
-const MACHINES: &str = "http://169.254.169.254";
+const CONTAINER_METADATA_URL: &str = "http://169.254.170.2";
+const INSTANCE_METADATA_URL: &str = "http://169.254.169.254";
 /// The hosts other than loopback that may serve credentials without TLS.
-const NEAR: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
+const PLAIN_HTTP_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec2::23]"];
 const METADATA_TTL: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token-ttl-seconds");
 const METADATA_TOKEN: HeaderName = HeaderName::from_static("x-aws-ec2-metadata-token");
 /// The maximum length of a chain of `source_profile` references.
@@ -90,13 +90,13 @@ impl Signer {
         let identity = &self.identity;
         let variable = |name: &str| self.clouds.variable(name);
         if !identity.access_key.is_empty() && !identity.secret_key.is_empty() {
-            return Ok(lasting(identity.access_key.expose(), identity.secret_key.expose(), ""));
+            return Ok(static_keys(identity.access_key.expose(), identity.secret_key.expose(), ""));
         }
         if identity.profile.is_empty() {
             let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
             let [id, secret, token] = names.map(variable);
             if !id.is_empty() && !secret.is_empty() {
-                return Ok(lasting(id, secret, token));
+                return Ok(static_keys(id, secret, token));
             }
             let (role, file) = (variable("AWS_ROLE_ARN"), variable("AWS_WEB_IDENTITY_TOKEN_FILE"));
             if !role.is_empty() && !file.is_empty() {
@@ -117,7 +117,7 @@ impl Signer {
         let Some(profile) = Profile::read(name, &self.clouds, &*self.context.fs)? else { return Ok(None) };
         let [id, secret] = ["aws_access_key_id", "aws_secret_access_key"].map(|key| profile.get(key));
         let (role, source) = (profile.get("role_arn"), profile.get("source_profile"));
-        let own = || lasting(id, secret, profile.get("aws_session_token"));
+        let own = || static_keys(id, secret, profile.get("aws_session_token"));
         let has_own = !id.is_empty() && !secret.is_empty();
         if !profile.get("web_identity_token_file").is_empty() && !role.is_empty() {
             let (session, file) = (profile.get("role_session_name"), profile.get("web_identity_token_file"));
@@ -136,7 +136,7 @@ impl Signer {
                 "Environment" => {
                     let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
                     let [id, secret, token] = names.map(|name| self.clouds.variable(name));
-                    lasting(id, secret, token)
+                    static_keys(id, secret, token)
                 }
                 "EcsContainer" | "Ec2InstanceMetadata" => self.keys_of_host().await?,
                 _ => return Err(failed("has an unknown credential_source")),
@@ -178,12 +178,12 @@ impl Signer {
         let (relative, full) =
             (variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), variable("AWS_CONTAINER_CREDENTIALS_FULL_URI"));
         if !relative.is_empty() {
-            return self.container_keys(&self.clouds.url(&format!("{CONTAINERS}{relative}"))?).await;
+            return self.container_keys(&self.clouds.url(&format!("{CONTAINER_METADATA_URL}{relative}"))?).await;
         }
         if !full.is_empty() {
             let url = Url::parse(full).map_err(|_| CloudError::Url(full.to_owned()))?;
             let host = url.host_str().unwrap_or_default();
-            if url.scheme() != "https" && !is_own_machine(&url) && !NEAR.contains(&host) {
+            if url.scheme() != "https" && !is_loopback(&url) && !PLAIN_HTTP_HOSTS.contains(&host) {
                 return Err(CloudError::Credentials(format!("refusing to fetch AWS credentials without TLS from {host}")));
             }
             return self.container_keys(&url).await;
@@ -225,7 +225,7 @@ impl Signer {
             return Err(CloudError::Credentials("AWS_EC2_METADATA_DISABLED is set".into()));
         }
         let url = |path: &str| match self.clouds.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
-            "" => self.clouds.url(&format!("{MACHINES}{path}")),
+            "" => self.clouds.url(&format!("{INSTANCE_METADATA_URL}{path}")),
             own => {
                 Url::parse(&format!("{}{path}", own.trim_end_matches('/'))).map_err(|_| CloudError::Url(own.to_owned()))
             }
@@ -272,7 +272,7 @@ impl Signer {
         let field = |name: &str| answer.split(&format!("<{name}>")).nth(1)?.split('<').next();
         let found = || {
             let expires_at = DateTime::parse_from_rfc3339(field("Expiration")?).ok()?.timestamp_millis();
-            let found = lasting(field("AccessKeyId")?, field("SecretAccessKey")?, field("SessionToken")?);
+            let found = static_keys(field("AccessKeyId")?, field("SecretAccessKey")?, field("SessionToken")?);
             Some(Keys { expires_at: Some(expires_at), ..found })
         };
         found().ok_or_else(|| CloudError::Broken { issuer: "AWS STS", problem: "no credentials found".into() })
@@ -280,7 +280,7 @@ impl Signer {
 }
 
 /// Returns credentials that do not expire.
-fn lasting(id: &str, secret: &str, token: &str) -> Keys {
+fn static_keys(id: &str, secret: &str, token: &str) -> Keys {
     Keys { id: id.to_owned(), secret: Secret::new(secret), token: Secret::new(token), expires_at: None }
 }
 

@@ -16,11 +16,11 @@ const SHORT_BOUND_MAX: f64 = 33_554_430.0;
 
 /// Returns how many histograms from the start of the slice can share one chunk.
 pub(super) fn run(histograms: &[Arc<FloatHistogram>]) -> usize {
-    let follows = histograms.windows(2).take_while(|pair| goes_on(&pair[0], &pair[1])).count();
+    let follows = histograms.windows(2).take_while(|pair| can_share_chunk(&pair[0], &pair[1])).count();
     histograms.len().min(follows + 1)
 }
 
-fn goes_on(before: &FloatHistogram, next: &FloatHistogram) -> bool {
+fn can_share_chunk(before: &FloatHistogram, next: &FloatHistogram) -> bool {
     let is_gauge = |histogram: &FloatHistogram| histogram.counter_reset_hint == CounterResetHint::Gauge;
     let counts_on = match next.counter_reset_hint {
         CounterResetHint::Gauge => is_gauge(before),

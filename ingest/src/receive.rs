@@ -1,11 +1,12 @@
-//! What all protocols that push samples have in common: permits, limits, the cache of known series, the way to the store, metrics.
+//! The shared pipeline of all push protocols: admission, limits, the series cache, appending to the store, and metrics.
 //!
-//! A protocol implements [`Decode`], takes a [`RequestPermit`] from the [`Receiver`] and writes through it. [`Decoder`] is the synchronous
-//! part: walk the series, look them up by the hash of their raw label bytes, build the batch. Only labels that the cache does not know are
-//! parsed. Leaves HTTP, tenants and storing to others.
+//! A protocol implements [`Decode`], obtains a [`RequestPermit`] from the [`Receiver`] and writes through it.
+//! [`Decoder`] is the synchronous part. It walks the series, looks them up by the hash of their raw label bytes, and
+//! builds the batch. Labels are parsed only on a cache miss. HTTP handling, tenant resolution and storage are done
+//! elsewhere.
 //!
-//! Invariant: a request is either refused as a whole (headers, compression, protobuf, size) before anything is stored,
-//! or each of its samples is stored or refused on its own.
+//! Invariant: either a request is rejected as a whole (headers, compression, protobuf, size) before anything is stored,
+//! or each of its samples is stored or rejected individually.
 
 mod decode;
 mod decoder;

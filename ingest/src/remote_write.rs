@@ -1,4 +1,5 @@
-//! Receives Prometheus remote write 1.0 and 2.0: its headers and messages. The rest is [`crate::receive`]'s.
+//! Receives Prometheus remote write 1.0 and 2.0. This module handles the headers and message formats, and
+//! [`crate::receive`] does the rest.
 
 mod body;
 mod headers;

@@ -1,13 +1,17 @@
-//! Scraping: one task for each target reads it at its interval and hands what it exposes to the [`Sink`].
+//! Scraping: one task per target fetches it at its interval and appends the exposed samples to the [`Sink`].
 //!
-//! [`ScrapeManager`] turns discovered groups into targets ([`target`]), keeps one loop for each ([`scrape_loop`]) and
-//! tells what became of them ([`status`], and [`target_report`] for other nodes). In a cluster it scrapes what it owns ([`ownership`]).
-//! A loop fetches ([`fetch`]), reads the body against the series it knows
-//! ([`parse_body`]) and appends ([`append`]) together with the target's own series ([`report`]).
+//! [`ScrapeManager`] turns discovered groups into targets ([`target`]), runs one loop for each ([`scrape_loop`]) and
+//! reports their state ([`status`], and [`target_report`] for other nodes). In a cluster, it scrapes only the targets
+//! that it owns ([`ownership`]). A loop fetches the body ([`fetch`]), parses it against the cached series
+//! ([`parse_body`]) and appends the samples ([`append`]) together with the target's report series ([`report`]).
 //!
-//! Invariants: a target whose labels and configuration did not change keeps its loop, its phase and its series through
-//! every reload and every discovery; a loop has one scrape under way at most; when a target ends, its series get
-//! staleness markers, but not when the process ends or another node takes the target, because they will be scraped on.
+//! Invariants:
+//!
+//! - A target whose labels and configuration did not change keeps its loop, its phase and its series across reloads and
+//!   discovery updates.
+//! - A loop has at most one scrape in flight.
+//! - When a target is removed, its series get staleness markers. They get none when the process shuts down or the
+//!   target moves to another node, because scraping will continue.
 
 pub mod check;
 pub mod manager;
@@ -51,52 +55,54 @@ use crate::exposition::ParseError;
 use crate::exposition::negotiation::FormatError;
 use crate::series_hash::SeriesHasher;
 
-/// Uncompressed bytes of a body where no `body_size_limit` is configured. No honest target comes near it.
+/// The limit on the uncompressed body size, in bytes, if no `body_size_limit` is configured. No legitimate target comes
+/// near it.
 pub const BODY_BYTES_MAX_DEFAULT: u64 = 256 << 20;
-/// Samples of a body where no `sample_limit` is configured. No honest target comes near it either.
+/// The limit on the samples in a body if no `sample_limit` is configured. No legitimate target comes near it.
 pub const SAMPLES_MAX_DEFAULT: usize = 5_000_000;
-/// A scrape's time may be corrected to the exact interval by this much, so that timestamps compress well.
+/// How far a scrape's timestamp may be adjusted to align with the interval, so that timestamps compress well.
 pub const TIMESTAMP_TOLERANCE: Duration = Duration::from_millis(2);
-/// A sample may be this far ahead of the clock; later ones are refused.
+/// How far a sample's timestamp may be ahead of the clock. Later samples are rejected.
 pub const AHEAD_MAX: Duration = Duration::from_secs(600);
-/// Least time between two looks at what discovery has found.
+/// Minimum time between two syncs of the targets with service discovery.
 pub const SYNC_PAUSE_DEFAULT: Duration = Duration::from_secs(5);
 
-/// What scraping is given by who runs it.
+/// The dependencies and settings that the caller provides for scraping.
 #[derive(Clone, Debug)]
 pub struct ScrapeOptions {
     pub context: ClientContext,
     pub sink: Arc<dyn Sink>,
     /// The tenant that all targets belong to.
     pub tenant: TenantId,
-    /// Which targets are scraped here. The others are only known.
+    /// Decides which targets this node scrapes. The others are tracked but not scraped.
     pub ownership: Arc<dyn Ownership>,
-    /// Shifts the phase of all targets, so that two clusters do not scrape a target at the same moment. Keep it stable
-    /// over restarts and the same on all nodes of a cluster, and targets are scraped in the same phase as before.
+    /// Shifts the phase of all targets, so that two clusters do not scrape a target at the same moment. Targets keep
+    /// their phase as long as the seed is stable across restarts and the same on all nodes of a cluster.
     pub offset_seed: u64,
     pub hasher: SeriesHasher,
     pub metrics: ScrapeMetrics,
-    /// [`SYNC_PAUSE_DEFAULT`] unless a test is in a hurry.
+    /// The minimum time between target syncs. This is [`SYNC_PAUSE_DEFAULT`] except in tests.
     pub sync_pause: Duration,
-    /// Least time that a target has to answer, whatever its timeout. Zero unless a test scrapes every few milliseconds.
+    /// A lower bound on the scrape timeout of all targets. Zero, except in tests that scrape every few milliseconds.
     pub timeout_min: Duration,
-    /// The runtimes that targets are dealt over, at least one. A scrape stays on its own from the request to the store.
+    /// The runtimes over which targets are distributed. There must be at least one. A scrape stays on its runtime from
+    /// the request to the append.
     pub runtimes: Arc<[Handle]>,
     pub features: ScrapeFeatures,
 }
 
-/// What targets expose and is left out unless it is asked for.
+/// Optional scrape features, which are off unless enabled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ScrapeFeatures {
-    /// When counters began. The `_created` lines of OpenMetrics are no samples then.
+    /// Whether start timestamps are ingested. OpenMetrics `_created` lines are then not stored as samples.
     pub start_timestamps: bool,
-    /// Type and unit of a series, as labels of it.
+    /// Whether the type and unit are added to series as labels.
     pub type_and_unit_labels: bool,
-    /// Bodies in OpenMetrics 2.0.
+    /// Whether OpenMetrics 2.0 bodies are accepted.
     pub openmetrics2: bool,
 }
 
-/// Why a scrape failed. Texts are Prometheus' and become the target's `lastError`.
+/// The reason why a scrape failed. The error texts are those of Prometheus and become the target's `lastError`.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ScrapeError {
     #[error("target_limit exceeded (number of targets: {targets}, limit: {limit})")]

@@ -1,35 +1,40 @@
-//! Which series the raw label bytes of a remote-write sender mean, for a million series at about 35 bytes each.
+//! A cache from the raw label bytes of remote write requests to series handles. It is designed for a million series, at
+//! about 35 bytes each.
 //!
-//! Keeps the keyed hash of the bytes and the store's handle, nothing else: a hit costs one probe and no label parsing.
-//! Leaves hashing to [`crate::series_hash`]. A handle may be stale; the store says so, and a later
+//! It stores only the keyed hash of the bytes and the store's handle, so a hit costs one probe and no label parsing.
+//! Hashing is left to [`crate::series_hash`]. A handle may be stale. The store then reports that, and a later
 //! [`SeriesCache::insert`] replaces it.
 //!
-//! A batch is resolved shard by shard under a read lock, in a loop that does nothing but probe, so that the memory
-//! accesses of neighbouring probes overlap: at a million series each of them misses the CPU's caches.
+//! A batch is resolved shard by shard under a read lock, in a loop that does nothing but probe. This lets the memory
+//! accesses of consecutive probes overlap, which matters because at a million series each of them misses the CPU
+//! caches.
 //!
-//! Invariants: a slot with generation 0 is empty; a shard's table is never full, so every probe ends.
+//! Invariants:
+//!
+//! - A slot with generation 0 is empty.
+//! - A shard's table is never full, so every probe terminates.
 
 use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use parking_lot::RwLock;
 use pharos_append::SeriesHandle;
 
-/// Shards of a cache; a batch takes each lock once.
+/// Number of shards. A batch takes each shard's lock once.
 const SHARDS: usize = 16;
-/// Slots of a shard that has seen its first series.
+/// Initial number of slots in a shard, allocated for its first series.
 const SLOTS_MIN: usize = 64;
-/// Bits of a slot's first word that hold the generation; the hash keeps 120 of its 128.
+/// Number of bits in a slot's first word that hold the generation. The hash keeps 120 of its 128 bits.
 const GENERATION_BITS: u32 = 8;
 const GENERATION_MASK: u64 = (1 << GENERATION_BITS) - 1;
 
-/// The table of all senders of a node. Keys have to mix in the tenant.
+/// The series cache that all senders on a node share. Callers must mix the tenant into the keys.
 #[derive(Debug)]
 pub struct SeriesCache {
     shards: Box<[RwLock<Shard>]>,
     slots_per_shard_max: usize,
-    /// 1..=255, then 1 again.
+    /// The current generation. It counts from 1 to 255 and then wraps to 1.
     generation: AtomicU8,
-    /// The shard that [`Self::maintain`] looks at next.
+    /// The shard that [`Self::maintain`] checks next.
     next_to_sweep: AtomicU32,
 }
 
@@ -37,20 +42,20 @@ pub struct SeriesCache {
 struct Shard {
     slots: Box<[Slot]>,
     used: usize,
-    /// The generation in which entries were last swept out.
+    /// The generation in which the shard was last swept.
     swept_in: u8,
 }
 
 #[derive(Debug, Default)]
 struct Slot {
-    /// The upper part of the key's high half and the generation of the last use.
+    /// The upper bits of the key's high half, and the generation in which the entry was last used.
     tag_and_generation: AtomicU64,
     low: u64,
     handle: u64,
 }
 
 impl SeriesCache {
-    /// Holds at most `bytes_max`; series that find no room are sent with their labels each time.
+    /// Creates a cache of at most `bytes_max`. Series that do not fit are appended by their labels every time.
     pub fn new(bytes_max: usize) -> Self {
         Self {
             shards: (0..SHARDS).map(|_| RwLock::default()).collect(),
@@ -60,7 +65,7 @@ impl SeriesCache {
         }
     }
 
-    /// Looks up a batch: `handles[i]` becomes what `keys[i]` means. Entries that are found count as used.
+    /// Looks up a batch, setting `handles[i]` to the handle for `keys[i]`. Entries that are found are marked as used.
     pub fn resolve(&self, keys: &[u128], handles: &mut Vec<Option<SeriesHandle>>) {
         handles.clear();
         handles.resize(keys.len(), None);
@@ -76,7 +81,7 @@ impl SeriesCache {
         }
     }
 
-    /// Remembers what keys mean from now on.
+    /// Inserts or replaces the handles for the given keys.
     pub fn insert(&self, entries: &[(u128, SeriesHandle)]) {
         let generation = self.generation.load(Ordering::Relaxed);
         let keys: Vec<u128> = entries.iter().map(|(key, _)| *key).collect();
@@ -94,7 +99,7 @@ impl SeriesCache {
         }
     }
 
-    /// Begins a new generation. What has not been used in the one before is swept out by [`Self::maintain`].
+    /// Starts a new generation. [`Self::maintain`] then evicts the entries that were not used in the previous one.
     pub fn advance_generation(&self) {
         let next = |generation: u8| Some(generation.checked_add(1).unwrap_or(1));
         self.generation.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).expect("the closure always answers");
@@ -109,7 +114,7 @@ impl SeriesCache {
         }
     }
 
-    /// Number of remembered series.
+    /// Returns the number of cached series.
     pub fn len(&self) -> usize {
         self.shards.iter().map(|shard| shard.read().used).sum()
     }
@@ -118,20 +123,20 @@ impl SeriesCache {
         self.len() == 0
     }
 
-    /// Heap bytes held.
+    /// Returns the cache's heap usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         self.shards.iter().map(|shard| shard.read().slots.len() * size_of::<Slot>()).sum()
     }
 }
 
-/// Places of a batch in the order of their shards.
+/// The indexes of a batch's keys, grouped by shard.
 struct Order {
     positions: Vec<u32>,
-    /// Where the places of each shard end.
+    /// The end of each shard's range in `positions`.
     ends: [usize; SHARDS],
 }
 
-/// The low bits choose the shard, the low half from the top the place in its table.
+/// Returns the shard for a key, from its lowest bits. The top bits of the low half select the slot within the shard.
 fn shard_of(key: u128) -> usize {
     key as usize % SHARDS
 }
@@ -191,12 +196,12 @@ impl Shard {
         self.used += usize::from(self.insert_slot(slot));
     }
 
-    /// Four fifths full: then a lookup takes three probes on average.
+    /// Returns whether `used` exceeds a load factor of 4/5, at which a lookup takes three probes on average.
     fn is_too_full(&self, used: usize) -> bool {
         used * 5 > self.slots.len() * 4
     }
 
-    /// Puts a slot where its key belongs; true if the key is new.
+    /// Inserts or replaces a slot. Returns `true` if the key is new.
     fn insert_slot(&mut self, slot: Slot) -> bool {
         let tag = slot.tag_and_generation.load(Ordering::Relaxed) & !GENERATION_MASK;
         let mut at = first_slot(slot.low, self.slots.len());
@@ -224,7 +229,7 @@ impl Shard {
         }
     }
 
-    /// Keeps what was used in this generation or the one before, and gives back the room of the rest.
+    /// Evicts the entries that were not used in this generation or the previous one, and shrinks the table.
     fn sweep(&mut self, generation: u8) {
         let before = if generation == 1 { u8::MAX } else { generation - 1 };
         let is_recent = |used_in: u8| used_in == generation || used_in == before;
@@ -238,12 +243,12 @@ impl Shard {
     }
 }
 
-/// The part of the high half that a slot keeps, and the low half.
+/// Splits a key into the part of the high half that a slot stores, and the low half.
 fn split(key: u128) -> (u64, u64) {
     ((key >> 64) as u64 & !GENERATION_MASK, key as u64)
 }
 
-/// Spreads the low half over any number of slots without a division.
+/// Maps the low half of a key to a slot index, for any number of slots and without a division.
 fn first_slot(low: u64, slots: usize) -> usize {
     ((u128::from(low) * slots as u128) >> 64) as usize
 }

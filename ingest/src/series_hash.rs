@@ -1,23 +1,24 @@
-//! The keyed hash under which raw series bytes are remembered.
+//! The keyed hash that the caches use for raw series bytes.
 //!
-//! Two lanes of folded 64 by 64 bit multiplications over secrets of the process, each lane over all bytes and with half of
-//! the result. Written for strings of 20 to 300 bytes in a hot loop, where it takes a tenth of the time of the library hash
-//! (XXH3-128 with a secret) that was here first.
+//! It has two lanes of folded 64 by 64 bit multiplications, keyed with per-process secrets. Each lane covers all bytes
+//! and yields half of the result. It is designed for strings of 20 to 300 bytes in a hot loop, where it takes a tenth
+//! of the time of XXH3-128 with a secret.
 //!
-//! Invariant: nobody outside the process knows the secrets, so nobody can make two series collide on purpose; by
-//! accident two of 10^9 series do with probability 10^-20.
+//! Invariant: the secrets never leave the process, so a client cannot craft colliding series. The probability of an
+//! accidental collision among 10^9 series is 10^-20.
 
-/// Bytes taken in one step.
+/// Number of bytes consumed per step.
 const STRIDE: usize = 32;
 
-/// A keyed hash. Equal within one process only: never store its output.
+/// A keyed hasher. Its output is only comparable within one process and must never be persisted.
 #[derive(Clone)]
 pub struct SeriesHasher {
     high: Lane,
     low: Lane,
 }
 
-/// Secrets of one lane: where its two chains start, what is mixed into their words, how they end.
+/// The secrets of one lane: the initial values of its two chains, the values mixed into their input words, and the
+/// values for finalization.
 #[derive(Clone)]
 struct Lane {
     start: [u64; 2],
@@ -26,10 +27,10 @@ struct Lane {
 }
 
 impl SeriesHasher {
-    /// `seed` has to be random and private; equal seeds give equal hashes.
+    /// Creates a hasher. `seed` must be random and secret. Equal seeds give equal hashes.
     pub fn new(seed: u128) -> Self {
         let (mut low, mut high) = (seed as u64, (seed >> 64) as u64);
-        // Turned, because halves that are swapped have to give other secrets.
+        // Rotate, so that a seed with swapped halves gives different secrets.
         let mut secret = || split_mix(&mut low) ^ split_mix(&mut high).rotate_left(32);
         let mut lane = || Lane { start: [secret(), secret()], words: [secret(), secret()], end: [secret(), secret()] };
         Self { high: lane(), low: lane() }
@@ -48,7 +49,7 @@ impl SeriesHasher {
         u128::from(self.high.finish(high, length)) << 64 | u128::from(self.low.finish(low, length))
     }
 
-    /// Whole strides, then the last one again from the end, so that no byte is left.
+    /// Hashes all whole strides, and then covers any remainder with one more stride aligned to the end.
     #[inline]
     fn long(&self, bytes: &[u8]) -> ([u64; 2], [u64; 2]) {
         let (mut high, mut low) = (self.high.start, self.low.start);
@@ -78,14 +79,14 @@ impl Lane {
     }
 }
 
-/// Both halves of the product.
+/// Returns the XOR of both halves of the 128-bit product.
 #[inline]
 fn fold(a: u64, b: u64) -> u64 {
     let product = u128::from(a) * u128::from(b);
     (product >> 64) as u64 ^ product as u64
 }
 
-/// The lanes see the words of a pair in different roles.
+/// Swaps the words of each pair, so that the two lanes use them in different roles.
 #[inline]
 fn swapped(words: [u64; 4]) -> [u64; 4] {
     [words[1], words[0], words[3], words[2]]
@@ -93,7 +94,7 @@ fn swapped(words: [u64; 4]) -> [u64; 4] {
 
 #[inline]
 fn stride_words(stride: &[u8; STRIDE]) -> [u64; 4] {
-    // Spelt out: `array::map` is not inlined here.
+    // Written out by hand, because `array::map` is not inlined here.
     let (words, _) = stride.as_chunks::<8>();
     [
         u64::from_le_bytes(words[0]),
@@ -103,7 +104,8 @@ fn stride_words(stride: &[u8; STRIDE]) -> [u64; 4] {
     ]
 }
 
-/// At most 32 bytes as four words that differ for any two strings of the same length; ends may overlap.
+/// Packs at most 32 bytes into four words, which differ for any two strings of the same length. The reads from the two
+/// ends may overlap.
 #[inline]
 fn short_words(bytes: &[u8]) -> [u64; 4] {
     if let (Some(first), Some(last)) = (bytes.first_chunk::<16>(), bytes.last_chunk::<16>()) {
@@ -127,7 +129,7 @@ fn split_mix(state: &mut u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// The secrets stay out of logs.
+/// Omits the secrets, to keep them out of logs.
 impl std::fmt::Debug for SeriesHasher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SeriesHasher").finish_non_exhaustive()

@@ -1,12 +1,12 @@
-//! Reads protobuf's wire format in place, and writes a little of it, for the two messages that arrive in bulk: remote-write requests and
-//! delimited metric families.
+//! A zero-copy reader and a minimal writer for the protobuf wire format. They serve the two messages that arrive in
+//! bulk: remote write requests and delimited metric families.
 //!
-//! Knows no message. Never recurses and never allocates: a nested message is a [`Reader`] over part of the same body.
-//! Groups, which no sender of these messages has used since proto2, are refused.
+//! The module knows no message schema. The reader never recurses or allocates: a nested message is a [`Reader`] over a
+//! part of the same body. Groups are rejected, because no sender of these messages has used them since proto2.
 
 use pharos_model::binary;
 
-/// Why bytes are not the message they claim to be. Positions count from the start of the decompressed body.
+/// A protobuf decoding error. Positions are relative to the start of the decompressed body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
     #[error("protobuf: unexpected end of data at byte {at}")]
@@ -26,12 +26,12 @@ pub(crate) const FIXED64: u8 = 1;
 pub(crate) const BYTES: u8 = 2;
 const FIXED32: u8 = 5;
 
-/// A field's number and wire type, before its value.
+/// A field's number and wire type, which precede its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tag {
     pub field: u32,
     pub wire_type: u8,
-    /// Where the tag starts in the body.
+    /// The offset of the tag in the body.
     pub at: usize,
 }
 
@@ -40,17 +40,17 @@ pub(crate) struct Tag {
 pub(crate) struct Reader<'a> {
     body: &'a [u8],
     pos: usize,
-    /// Where the message ends; at most the length of the body.
+    /// The end offset of the message. It never exceeds the length of the body.
     end: usize,
 }
 
 impl<'a> Reader<'a> {
-    /// The whole body as one message.
+    /// Creates a reader over the whole body as one message.
     pub(crate) fn new(body: &'a [u8]) -> Self {
         Self { body, pos: 0, end: body.len() }
     }
 
-    /// The message at a place that an earlier walk found.
+    /// Creates a reader over a range that an earlier pass found.
     pub(crate) fn within(body: &'a [u8], start: usize, end: usize) -> Self {
         Self { body, pos: start, end }
     }
@@ -67,12 +67,12 @@ impl<'a> Reader<'a> {
         self.pos >= self.end
     }
 
-    /// Bytes of the body between two positions.
+    /// Returns the bytes of the body between two positions.
     pub(crate) fn slice(&self, start: usize, end: usize) -> &'a [u8] {
         &self.body[start..end]
     }
 
-    /// The next tag, `None` at the end of the message.
+    /// Reads the next tag, or returns `None` at the end of the message.
     #[inline]
     pub(crate) fn tag(&mut self) -> Result<Option<Tag>, WireError> {
         if self.is_at_end() {
@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
         for (i, byte) in self.body[at..self.end].iter().enumerate().take(10) {
             value |= u64::from(byte & 0x7f) << (7 * i);
             if byte & 0x80 == 0 {
-                // The tenth byte has room for one bit.
+                // The tenth byte can contribute only one bit.
                 if i == 9 && *byte > 1 {
                     return Err(WireError::Varint { at });
                 }
@@ -131,7 +131,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The value of a length-delimited field as a message of its own.
+    /// Reads the value of a length-delimited field as a nested message.
     #[inline]
     pub(crate) fn message(&mut self, field: u32) -> Result<Reader<'a>, WireError> {
         let length = self.varint()?;
@@ -144,7 +144,7 @@ impl<'a> Reader<'a> {
         Ok(Reader { body: self.body, pos: start, end })
     }
 
-    /// The next message under this field number. What stands before it is passed over.
+    /// Reads the next message with field number `field`, skipping all other fields before it.
     pub(crate) fn next_message(&mut self, field: u32) -> Result<Option<Reader<'a>>, WireError> {
         while let Some(tag) = self.tag()? {
             if tag.field == field {
@@ -156,14 +156,14 @@ impl<'a> Reader<'a> {
         Ok(None)
     }
 
-    /// The value of a length-delimited field.
+    /// Reads the value of a length-delimited field.
     #[inline]
     pub(crate) fn bytes(&mut self, field: u32) -> Result<&'a [u8], WireError> {
         let message = self.message(field)?;
         Ok(&self.body[message.pos..message.end])
     }
 
-    /// Passes over length-delimited fields while they have this field number, at most 15.
+    /// Skips consecutive length-delimited fields with the number `field`, which must be at most 15.
     #[inline]
     pub(crate) fn skip_run(&mut self, field: u32) -> Result<(), WireError> {
         debug_assert!(field <= 15, "the tag is one byte");
@@ -175,7 +175,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Passes over the value of a field that is of no interest.
+    /// Skips the value of a field.
     pub(crate) fn skip(&mut self, tag: Tag) -> Result<(), WireError> {
         match tag.wire_type {
             VARINT => self.varint().map(drop),
@@ -192,7 +192,7 @@ impl<'a> Reader<'a> {
 }
 
 impl Tag {
-    /// Refuses a known field that comes with the wrong wire type.
+    /// Fails if a known field has the wrong wire type.
     #[inline]
     pub(crate) fn expect(self, expected: u8) -> Result<(), WireError> {
         if self.wire_type == expected {
@@ -203,7 +203,7 @@ impl Tag {
     }
 }
 
-/// Name and value of a label, whose message is the same in remote write and in scrapes. Neither is checked.
+/// Reads the name and value of a label without validating them. The message is the same in remote write and in scrapes.
 #[inline]
 pub(crate) fn label_pair(mut fields: Reader<'_>) -> Result<(&[u8], &[u8]), WireError> {
     let (mut name, mut value) = (&b""[..], &b""[..]);
@@ -220,20 +220,20 @@ pub(crate) fn label_pair(mut fields: Reader<'_>) -> Result<(&[u8], &[u8]), WireE
     Ok((name, value))
 }
 
-/// Appends a field of bytes.
+/// Appends a length-delimited field.
 pub(crate) fn put_bytes(out: &mut Vec<u8>, field: u32, bytes: &[u8]) {
     binary::put_varint(out, u64::from(field) << 3 | u64::from(BYTES));
     binary::put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// Appends a field that is a number.
+/// Appends a varint field.
 pub(crate) fn put_varint(out: &mut Vec<u8>, field: u32, number: u64) {
     binary::put_varint(out, u64::from(field) << 3 | u64::from(VARINT));
     binary::put_varint(out, number);
 }
 
-/// Appends a field of eight bytes.
+/// Appends a fixed64 field.
 pub(crate) fn put_fixed64(out: &mut Vec<u8>, field: u32, bits: u64) {
     binary::put_varint(out, u64::from(field) << 3 | u64::from(FIXED64));
     out.extend_from_slice(&bits.to_le_bytes());

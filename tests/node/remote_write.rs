@@ -75,7 +75,7 @@ fn a_node_does_not_take_its_own_samples() {
         write(&node, &mut times);
         node.get("/metrics").1.contains("pharos_remote_write_refused_requests_total{code=\"508\"}")
     });
-    node.wait_for_log("the url that it is configured with leads back here");
+    node.wait_for_log("its configured url points back to this cluster");
     assert_eq!(node.number("count({__name__=~\"sentx+\"})", None), None);
     // Into another tenant they may go.
     node.reconfigure(&config(&node, ", headers: {X-Scope-OrgID: copy}"));

@@ -1,4 +1,4 @@
-//! The messages of a metric and of its points, in place.
+//! Zero-copy readers for the OTLP messages of a metric and its points.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use super::attributes::{self, Attribute};
 use crate::native_histogram::{read_floats, signed};
 use crate::wire::{BYTES, FIXED64, Reader, Tag, VARINT, WireError};
 
-/// The types of metrics.
+/// The OTLP metric types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Gauge,
@@ -18,17 +18,17 @@ pub(super) enum Kind {
     Summary,
 }
 
-/// What the values of a metric are counted from.
+/// The aggregation temporality of a metric.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Temporality {
     #[default]
     Unspecified,
-    /// Since the point before.
+    /// Each point counts since the previous point.
     Delta,
     Cumulative,
 }
 
-/// A metric, its points not yet read.
+/// A metric whose points have not been read yet.
 #[derive(Debug, Default)]
 pub(super) struct Metric<'a> {
     pub(super) name: Cow<'a, str>,
@@ -42,7 +42,7 @@ pub(super) struct Data<'a> {
     pub(super) kind: Kind,
     pub(super) temporality: Temporality,
     pub(super) is_monotonic: bool,
-    /// A message with the points under field 1.
+    /// The message that holds the points in field 1.
     pub(super) points: Reader<'a>,
 }
 
@@ -103,7 +103,7 @@ impl<'a> Data<'a> {
         Ok(data)
     }
 
-    /// What Prometheus calls it. It has no name for counts since the point before.
+    /// Returns the Prometheus metric type. Prometheus has no type for delta metrics, so they are `Unknown`.
     pub(super) fn metric_type(&self) -> MetricType {
         let has_temporality = !matches!(self.kind, Kind::Gauge | Kind::Summary);
         match self.kind {
@@ -116,7 +116,7 @@ impl<'a> Data<'a> {
     }
 }
 
-/// A point of any kind; what its kind does not have is empty.
+/// A data point of any metric type. Fields that its type does not have are empty.
 #[derive(Debug, Default)]
 pub(super) struct Point<'a> {
     pub(super) start_ns: u64,
@@ -124,30 +124,30 @@ pub(super) struct Point<'a> {
     flags: u64,
     pub(super) attributes: Vec<Attribute<'a>>,
     pub(super) exemplars: Vec<Reader<'a>>,
-    /// Of gauges and sums.
+    /// The value of a gauge or sum.
     pub(super) value: f64,
     pub(super) count: u64,
     pub(super) sum: Option<f64>,
-    /// Of histograms: one more than bounds.
+    /// The bucket counts of a histogram. There is one more count than there are bounds.
     pub(super) counts: Vec<u64>,
     pub(super) bounds: Vec<f64>,
-    /// Of summaries: quantile and value.
+    /// The quantiles of a summary, as pairs of quantile and value.
     pub(super) quantiles: Vec<(f64, f64)>,
-    /// Of exponential histograms.
+    /// The scale of an exponential histogram. The fields below also belong to exponential histograms.
     pub(super) scale: i32,
     pub(super) zero_count: u64,
     pub(super) positive: Buckets,
     pub(super) negative: Buckets,
 }
 
-/// One side of an exponential histogram.
+/// The positive or negative buckets of an exponential histogram.
 #[derive(Debug, Default)]
 pub(super) struct Buckets {
     pub(super) offset: i32,
     pub(super) counts: Vec<u64>,
 }
 
-/// The fields of points, which have other numbers in each kind.
+/// The fields of a point. Their numbers differ between metric types.
 enum Part {
     Attribute,
     Start,
@@ -192,7 +192,7 @@ fn part(kind: Kind, field: u32) -> Part {
 }
 
 impl<'a> Point<'a> {
-    /// Takes in a point in place of the one before.
+    /// Reads a point, overwriting the previous one.
     pub(super) fn read(&mut self, kind: Kind, mut fields: Reader<'a>) -> Result<(), WireError> {
         self.clear();
         while let Some(tag) = fields.tag()? {
@@ -246,7 +246,7 @@ impl<'a> Point<'a> {
         self.negative.clear();
     }
 
-    /// Whether it says that its series has ended.
+    /// Returns whether the point is flagged as having no recorded value, which marks its series as stale.
     pub(super) fn is_marker(&self) -> bool {
         self.flags & 1 != 0
     }
@@ -308,7 +308,7 @@ fn read_quantile(mut fields: Reader<'_>) -> Result<(f64, f64), WireError> {
     Ok((quantile, value))
 }
 
-/// Nanoseconds as Prometheus cuts them.
+/// Converts nanoseconds to milliseconds, truncating as Prometheus does.
 pub(super) fn to_ms(ns: u64) -> TimestampMs {
     ns as i64 / 1_000_000
 }

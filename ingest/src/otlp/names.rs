@@ -1,4 +1,4 @@
-//! What metrics and labels are called: the four translation strategies.
+//! Translates OTLP metric and attribute names according to the four translation strategies.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use pharos_model::labels::quote;
 
 use super::units::UnitWords;
 
-/// Why there is no name. Texts are Prometheus'.
+/// The reason why a name cannot be translated. The error texts are those of Prometheus.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum NameError {
     #[error("label name is empty")]
@@ -22,26 +22,26 @@ pub(super) enum NameError {
     Metric(String, String),
 }
 
-/// What the name of a metric says about its kind.
+/// The class of a metric that determines its name's type suffix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Suffix {
-    /// Monotonic sums.
+    /// A monotonic sum, which gets `_total`.
     Total,
-    /// Gauges, of which those without unit are ratios.
+    /// A gauge, which gets `_ratio` if its unit is `1`.
     Gauge,
     Other,
 }
 
-/// How names are made.
+/// The rules for translating names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Namer {
-    /// Only what a name could have before UTF-8 was allowed.
+    /// Whether names are restricted to the legacy (pre-UTF-8) character set.
     pub(super) escapes: bool,
-    /// Unit and kind stand at the end of a metric's name.
+    /// Whether unit and type suffixes are appended to metric names.
     pub(super) adds_suffixes: bool,
-    /// A label that begins with one underscore gets `key` before it.
+    /// Whether a label name that starts with a single underscore is prefixed with `key`.
     pub(super) marks_underscore: bool,
-    /// Else several underscores in a row become one.
+    /// Whether consecutive underscores are preserved instead of being collapsed into one.
     pub(super) keeps_underscores: bool,
 }
 
@@ -74,7 +74,7 @@ impl Namer {
         }
     }
 
-    /// The name of a label that is named by whoever runs Prometheus, or that comes with a point.
+    /// Translates an attribute name, from the configuration or from a point, to a label name.
     pub(super) fn label<'n>(&self, name: &'n str) -> Result<Cow<'n, str>, NameError> {
         if name.is_empty() {
             return Err(NameError::EmptyLabel);
@@ -99,7 +99,7 @@ impl Namer {
     }
 
     fn escaped_label(&self, name: &str) -> String {
-        // The underscores around a reserved name are its own.
+        // The double underscores around a reserved name are preserved.
         let reserved = name.strip_prefix("__").and_then(|name| name.strip_suffix("__"));
         let mut made = String::with_capacity(name.len() + 4);
         for char in reserved.unwrap_or(name).chars() {
@@ -125,7 +125,7 @@ fn is_underscores(name: &str) -> bool {
     name.bytes().all(|byte| byte == b'_')
 }
 
-/// Parts with underscores between; no digit stands at the front.
+/// Joins `parts` with underscores. A leading digit is prefixed with an underscore.
 fn underscored<'p>(parts: impl Iterator<Item = &'p str>) -> String {
     let mut name = String::new();
     for part in parts {
@@ -137,7 +137,7 @@ fn underscored<'p>(parts: impl Iterator<Item = &'p str>) -> String {
     name
 }
 
-/// The words of a name, of its unit and kind, none of these twice.
+/// Splits a name into words and appends the unit and type words, without duplicating them.
 fn words(name: &str, unit: &str, suffix: Suffix) -> Vec<String> {
     let mut words: Vec<String> =
         name.split(|char: char| !is_metric_char(char)).filter(is_any).map(str::to_owned).collect();
@@ -162,7 +162,8 @@ fn words(name: &str, unit: &str, suffix: Suffix) -> Vec<String> {
     words
 }
 
-/// A name that is kept as it is, with unit and kind behind it, which move there if they stand at its end already.
+/// Appends the unit and type suffixes to an unescaped name. Suffixes that the name already ends with are moved rather
+/// than duplicated.
 fn with_suffixes(name: &str, unit: &str, suffix: Suffix) -> String {
     let UnitWords { main, per } = UnitWords::of(unit);
     let kind = match suffix {
@@ -179,7 +180,7 @@ fn with_suffixes(name: &str, unit: &str, suffix: Suffix) -> String {
     made
 }
 
-/// Without a word at its end and whatever character stands before it.
+/// Strips `word` and the character before it from the end of `name`.
 fn without_end<'n>(name: &'n str, word: &str) -> &'n str {
     let before = if word.is_empty() { None } else { name.strip_suffix(word) };
     let mut chars = before.unwrap_or_default().chars();
@@ -198,7 +199,7 @@ mod tests {
         TranslationStrategy::NoTranslation,
     ];
 
-    /// Expected names are those that Prometheus' rules give, strategy by strategy.
+    /// The expected names follow from Prometheus' rules for each strategy.
     #[test]
     fn each_strategy_names_metrics_in_its_way() {
         use Suffix::{Gauge, Other, Total};

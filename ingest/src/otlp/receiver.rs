@@ -1,4 +1,4 @@
-//! One export request from its headers to its answer.
+//! Handles one OTLP export request, from its headers to the response.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,33 +16,33 @@ use crate::receive::{
     Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, Receiver, RequestPermit, WriteError, WriteSummary, defer,
 };
 
-/// Series that are stored at once, in bytes of remote write.
+/// The size of the parts in which a request is stored, in bytes of remote write encoding.
 const PART_BYTES: usize = 8 << 20;
-/// The reason in metrics for points that no series can be made of.
+/// The `reason` label in metrics for points that cannot be translated to series.
 const UNTRANSLATED: &str = "untranslated";
 
-/// Header values of an export request; `None` for headers that are missing.
+/// The header values of an export request. Missing headers are `None`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ExportHeaders<'h> {
     pub content_type: Option<&'h str>,
     pub content_encoding: Option<&'h str>,
 }
 
-/// In what form a request comes, and its answer goes.
+/// The format of a request and of its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     Protobuf,
     Json,
 }
 
-/// Why a request did not succeed as a whole. Texts are Prometheus' where it has them.
+/// The reason why a request did not fully succeed. The error texts are those of Prometheus, where it has an equivalent.
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     #[error("{0}")]
     Header(String),
     #[error("json: {0}")]
     Json(serde_json::Error),
-    /// No series can be made of some points; the others are stored.
+    /// Some points could not be translated to series. The others were stored.
     #[error("{first} ({refused} of {points} data points refused, the others are stored)")]
     Untranslated { first: String, refused: usize, points: usize },
     #[error(transparent)]
@@ -50,24 +50,24 @@ pub enum ExportError {
 }
 
 impl ExportError {
-    /// Senders repeat a request after 503 alone.
+    /// Returns the HTTP status. Of the statuses used here, senders retry only on 503.
     pub fn status(&self) -> StatusCode {
         match self {
             Self::Header(_) | Self::Json(_) => StatusCode::BAD_REQUEST,
-            // Prometheus answers so; its users know it from there.
+            // Prometheus responds with this status, so its users expect it.
             Self::Untranslated { .. } => StatusCode::INTERNAL_SERVER_ERROR,
             Self::Write(error) => error.status(),
         }
     }
 
-    /// How long the sender should wait. `None` where it should not come again.
+    /// Returns how long the sender should wait before retrying, or `None` if it should not retry.
     pub fn retry_after(&self) -> Option<Duration> {
         if let Self::Write(error) = self { error.retry_after() } else { None }
     }
 }
 
 impl ExportHeaders<'_> {
-    /// Parameters of the type and the case of letters do not matter.
+    /// Validates the headers. Media type parameters and letter case are ignored.
     fn check(&self) -> Result<(Format, Encoding), ExportError> {
         let content_type = self.content_type.unwrap_or_default();
         let media_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
@@ -91,7 +91,7 @@ impl ExportHeaders<'_> {
     }
 }
 
-/// An export request that is served.
+/// An export request that has been admitted.
 #[derive(Debug)]
 pub struct Admission {
     permit: RequestPermit,
@@ -101,7 +101,7 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Decides by the headers, and by how many requests are under way, whether a body is worth reading.
+    /// Admits or rejects a request before its body is read, based on the headers and the number of requests in flight.
     pub fn new(
         receiver: &Arc<Receiver>,
         headers: ExportHeaders<'_>,
@@ -115,7 +115,7 @@ impl Admission {
         self.format
     }
 
-    /// Stores the request's points. What is promised is what [`crate::remote_write::Admission::write`] promises.
+    /// Stores the request's points, with the same guarantees as [`crate::remote_write::Admission::write`].
     #[tracing::instrument(level = "debug", name = "otlp", skip_all, fields(%tenant, bytes = body.len()))]
     pub async fn write(self, tenant: &TenantId, body: Bytes) -> Result<WriteSummary, ExportError> {
         let receiver = self.permit.receiver();
@@ -146,7 +146,7 @@ impl Admission {
     }
 }
 
-/// An export request as the pipeline decodes it.
+/// Adapts an export request to the pipeline's `Decode` trait.
 struct Export {
     translation: Translation,
     is_long: bool,
@@ -167,7 +167,7 @@ impl Decode for Export {
         buffer.clear();
         let is_first = !self.has_more;
         self.has_more = self.translation.next(buffer)?;
-        // Nothing is stored of a request that cannot be read to its end.
+        // Validate the rest first, so that nothing is stored from a request that is malformed further on.
         if self.has_more && is_first {
             self.translation.check()?;
         }
@@ -183,7 +183,7 @@ impl Decode for Export {
     }
 }
 
-/// The request as protobuf.
+/// Decompresses the body and converts it to protobuf, if necessary.
 fn unpack(body: Bytes, format: Format, encoding: Encoding, limits: BodyLimits) -> Result<Bytes, ExportError> {
     let body = match encoding {
         Encoding::Identity => body,

@@ -1,4 +1,5 @@
-//! Writes series as a `prometheus.WriteRequest` has them, with the start timestamps that [`crate::receive`] takes beside.
+//! Encodes series as in a `prometheus.WriteRequest`, extended with the start timestamps that [`crate::receive`]
+//! accepts.
 
 use pharos_model::binary::{self, varint_len};
 
@@ -6,10 +7,10 @@ use pharos_model::TimestampMs;
 
 use crate::wire::{put_bytes, put_fixed64, put_varint};
 
-/// Room for the value of a sample in its message: behind the field's tag and length, and the value's own tag.
+/// The offset of the value in an encoded sample field. It follows the field's tag and length, and the value's own tag.
 const VALUE_AT: usize = 3;
 
-/// Appends the field of one label.
+/// Appends one label field.
 pub(super) fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     let field = |text: &[u8]| 1 + varint_len(text.len() as u64) + text.len();
     out.push(1 << 3 | 2);
@@ -18,7 +19,7 @@ pub(super) fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     put_bytes(out, 2, value);
 }
 
-/// Appends a series: label fields in several pieces, then what it has.
+/// Appends a series, given as several slices of label fields and its remaining fields.
 pub(super) fn put_series(out: &mut Vec<u8>, labels: &[&[u8]], content: &[u8]) {
     out.push(1 << 3 | 2);
     binary::put_varint(out, (labels.iter().map(|labels| labels.len()).sum::<usize>() + content.len()) as u64);
@@ -30,7 +31,7 @@ pub(super) fn put_double(out: &mut Vec<u8>, field: u32, value: f64) {
     put_fixed64(out, field, value.to_bits());
 }
 
-/// The field of a sample whose times are those of a point, which may have many samples.
+/// An encoded sample field that holds the timestamps of one point. It is reused for all samples of that point.
 #[derive(Debug, Default)]
 pub(super) struct SampleField(Vec<u8>);
 

@@ -1,4 +1,5 @@
-//! How OTLP metrics become series: the section `otlp` of the configuration, and what flags add to it.
+//! The settings for translating OTLP metrics to series: the `otlp` section of the configuration, plus command-line
+//! flags.
 
 use std::time::Duration;
 
@@ -6,15 +7,15 @@ use pharos_config::server::{OtlpConfig, TranslationStrategy};
 
 use super::names::Namer;
 
-/// Fixed for one request.
+/// The translation settings, which are fixed for the duration of a request.
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub(super) config: OtlpConfig,
-    /// How far back a query looks for a sample: `target_info` is written twice as often.
+    /// The query lookback delta. `target_info` is written at half this interval.
     pub(super) lookback: Duration,
-    /// Series get their type and unit as labels.
+    /// Whether the type and unit are added to series as labels.
     pub(super) metadata_labels: bool,
-    /// Counts since the point before are stored as they are; else the store adds them up.
+    /// Whether delta points are stored as they are. Otherwise the store accumulates them.
     pub(super) takes_deltas: bool,
 }
 
@@ -23,7 +24,7 @@ impl Settings {
         Self { config, lookback, metadata_labels: false, takes_deltas: false }
     }
 
-    /// What `--enable-feature` has for `type-and-unit-labels` and `otlp-native-delta-ingestion`.
+    /// Sets the `--enable-feature` options `type-and-unit-labels` and `otlp-native-delta-ingestion`.
     pub fn with_features(mut self, metadata_labels: bool, takes_deltas: bool) -> Self {
         (self.metadata_labels, self.takes_deltas) = (metadata_labels, takes_deltas);
         self
@@ -34,12 +35,12 @@ impl Settings {
         Namer {
             marks_underscore: self.config.label_name_underscore_sanitization,
             keeps_underscores: self.config.label_name_preserve_multiple_underscores,
-            // A blank one in the file is taken so by Prometheus.
+            // Prometheus treats an empty strategy in the configuration file as `NoTranslation`.
             ..Namer::new(strategy.unwrap_or(TranslationStrategy::NoTranslation))
         }
     }
 
-    /// Whether a resource attribute becomes a label of all series of the resource.
+    /// Returns whether a resource attribute is promoted to a label on all series of the resource.
     pub(super) fn promotes(&self, key: &[u8]) -> bool {
         let is_in = |keys: &[String]| keys.iter().any(|name| name.as_bytes() == key);
         if self.config.promote_all_resource_attributes {

@@ -1,4 +1,5 @@
-//! `target_info`: a series for each resource with the attributes that are not on its other series, to be joined with them.
+//! The `target_info` metric: one series per resource that carries the resource attributes, for joining with the
+//! resource's other series.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -9,10 +10,11 @@ use super::message::to_ms;
 
 pub(super) const NAME: &str = "target_info";
 pub(super) const HELP: &str = "Target metadata";
-/// Samples for one resource of a request; the newest are written. Enough for two days at Prometheus' usual lookback.
+/// Maximum number of samples per resource and request. The newest ones are written. This covers two days at the default
+/// lookback of Prometheus.
 const SAMPLES_MAX: u64 = 1_200;
 
-/// The times of a resource's points, in nanoseconds.
+/// The time range of a resource's points, in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Span {
     earliest: u64,
@@ -31,7 +33,8 @@ impl Span {
         self.latest = self.latest.max(time_ns);
     }
 
-    /// When the series has to have a sample, so that a query finds one at any time of the span.
+    /// Returns the timestamps at which `target_info` needs a sample, so that a query finds one at any time in the
+    /// range.
     pub(super) fn times(self, lookback: Duration) -> Vec<TimestampMs> {
         if self.earliest == u64::MAX {
             return Vec::new();
@@ -45,12 +48,12 @@ impl Span {
     }
 }
 
-/// What was written in a request: several resources may be one target.
+/// The `target_info` samples already written in a request. Several resources may map to the same target.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Written(HashSet<(Vec<u8>, TimestampMs)>);
 
 impl Written {
-    /// Whether this sample of the series with these label fields is new.
+    /// Records the sample at `ts` of the series with these label fields, and returns whether it is new.
     pub(super) fn insert(&mut self, labels: &[u8], ts: TimestampMs) -> bool {
         self.0.insert((labels.to_vec(), ts))
     }

@@ -1,4 +1,5 @@
-//! Requests through the receiver into a store that remembers. What is expected follows from the rules of Prometheus' receiver.
+//! Sends requests through the receiver into a recording store. The expectations follow from the rules of Prometheus'
+//! OTLP receiver.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -17,12 +18,13 @@ use super::translation::Translation;
 use super::*;
 use crate::receive::{MetadataStore, Metrics, Receiver, ReceiverConfig, WriteSummary};
 
-/// One request with every kind of metric, by OpenTelemetry's own messages: see `tests/request.py`.
+/// A request with every metric type, generated from OpenTelemetry's own message definitions by `tests/request.py`.
 const PROTOBUF: &[u8] = include_bytes!("tests/request.pb");
 const JSON: &str = include_str!("tests/request.json");
 const NOW_MS: i64 = 1_700_000_000_000;
 
-/// Gives out handles, keeps a line for each sample and exemplar, and refuses samples of one value.
+/// A mock store that assigns handles, records a line for each sample and exemplar, and rejects samples with one
+/// particular value.
 #[derive(Debug, Default)]
 struct Store(Mutex<State>);
 
@@ -71,7 +73,7 @@ impl Sink for Store {
     }
 }
 
-/// The histogram of a sample, and when its counter began.
+/// Formats the histogram and start timestamp of a sample.
 fn beside(batch: &SampleBatch, position: SamplePosition) -> String {
     let (histograms, start_timestamps, at) = match position {
         SamplePosition::Known(at) => (&batch.histograms.known, &batch.start_timestamps.known, at),
@@ -114,7 +116,7 @@ impl Bench {
         self.send(("application/json", ""), body).await
     }
 
-    /// What was stored since the last call.
+    /// Returns the lines stored since the last call.
     fn stored(&self) -> Vec<String> {
         let mut lines = std::mem::take(&mut self.store.0.lock().lines);
         lines.sort();
@@ -122,14 +124,14 @@ impl Bench {
     }
 }
 
-/// A request with these metrics.
+/// Builds a JSON request that contains `metrics`.
 fn with(metrics: &str) -> String {
     format!(r#"{{"resourceMetrics": [{{"scopeMetrics": [{{"metrics": [{metrics}]}}]}}]}}"#)
 }
 
 const TIME: &str = r#""timeUnixNano": "1700000000000000000""#;
 
-/// A gauge with one point.
+/// Builds a gauge with one point.
 fn gauge(name: &str, attributes: &str, value: &str) -> String {
     format!(r#"{{"name": "{name}", "gauge": {{"dataPoints": [{{{TIME}, "attributes": [{attributes}], {value}}}]}}}}"#)
 }
@@ -155,7 +157,7 @@ async fn every_kind_of_metric_becomes_series() {
         format!(r#"{{__name__="rpc_seconds", {target}, quantile="0.99"}} 2 @0"#),
         format!(r#"{{__name__="rpc_seconds_count", {target}}} 3 @0"#),
         format!(r#"{{__name__="rpc_seconds_sum", {target}}} 4.5 @0"#),
-        // The bounds of a bucket are powers of the square root of 2, the upper one in.
+        // The bucket bounds are powers of the square root of 2, and the upper bound is inclusive.
         format!(r#"{{__name__="size_bytes", {target}}} 0 Unknown {{count:7, sum:12, [-4,-2.82842712474619):1, [-1e-128,1e-128]:1, (0.7071067811865475,1]:2, (1.414213562373095,2]:3}} @0"#),
         format!(r#"{{__name__="target_info", cpus="8", host_name="h1", {target}, tags="[1,-2]"}} 1 @0"#),
     ];
@@ -178,7 +180,7 @@ async fn json_and_protobuf_are_the_same_request() {
     assert_eq!(stored.iter().filter(|line| line.contains(scope)).count(), 13, "{stored:?}");
     bench.json(JSON).await.unwrap();
     assert_eq!(bench.stored(), stored);
-    // In snake case, and with numbers as numbers.
+    // The same request in snake case, with JSON numbers instead of strings.
     let snake =
         JSON.replace("timeUnixNano", "time_unix_nano").replace("dataPoints", "data_points").replace("\"6\"", "6");
     assert_ne!(snake, JSON);
@@ -328,14 +330,14 @@ async fn differences_are_for_the_store_to_add_up() {
         r#"{__name__="h_sum", job="s"} +9 @0"#,
         r#"{__name__="target_info", host="h", job="s"} 1 @0"#,
     ];
-    // Once with labels, then with handles.
+    // The first round appends by labels and the second by handles.
     for _ in 0..2 {
         assert_eq!(bench.json(&body).await.unwrap().samples, 9);
         assert_eq!(bench.stored(), expected);
     }
     let metadata = bench.receiver.metadata().get(&TenantId::anonymous(), "a_total").unwrap();
     assert_eq!(metadata.metric_type.as_str(), "counter");
-    // A request may have nothing else, and target_info all the same.
+    // `target_info` is written even if the request yields no other series.
     let alone = body.replace(&metrics[1], "{}").replace(&metrics[4], "{}");
     bench.json(&alone).await.unwrap_err();
     assert_eq!(bench.stored().len(), 7);
@@ -382,7 +384,7 @@ async fn bad_requests_are_refused_before_anything_is_stored() {
     assert_eq!(bench.send((protobuf, ""), "").await.unwrap(), WriteSummary::default());
 }
 
-/// Parts end between points; together they are what one part is.
+/// Parts are split between points, and together they equal the unsplit translation.
 #[test]
 fn a_large_request_is_translated_in_parts() {
     let settings = Arc::new(Settings::new(OtlpConfig::default(), Duration::from_secs(300)));

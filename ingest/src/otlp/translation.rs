@@ -1,7 +1,7 @@
-//! From an `ExportMetricsServiceRequest` to series, in parts of bounded size.
+//! Translates an `ExportMetricsServiceRequest` to series, in parts of bounded size.
 //!
-//! A part ends between two points. The next one goes on behind what is done: messages that end before that place are passed over.
-//! Parts of differences, which the store adds up, follow those of all the rest.
+//! A part ends between two points. The next part resumes at that offset and skips the messages that end before it.
+//! Delta points, which the store accumulates, go into separate parts after all other points.
 
 mod points;
 
@@ -35,37 +35,38 @@ pub(super) struct Translation {
 
 #[derive(Clone, Debug, Default)]
 struct State {
-    /// Whether only differences are left.
+    /// Whether only delta points remain.
     is_delta: bool,
-    /// Whether there are some for the store to add up.
+    /// Whether the request has delta points for the store to accumulate.
     has_deltas: bool,
-    /// What ends before is done.
+    /// The offset to resume from. Messages that end before it have been translated.
     from: usize,
-    /// The times of the resource at that place.
+    /// The time range so far of the resource at that offset.
     span: Span,
     targets: Written,
-    /// What all parts have taken, about.
+    /// The approximate total size of all parts so far, in bytes.
     bytes: usize,
     points: usize,
     refused: RejectedPoints,
 }
 
-/// What all parts of a request may take: labels of a resource are written with each of its series, so that little can become much.
+/// Maximum total size of all parts of a request. Resource labels are repeated in each series, so a small request can
+/// expand greatly.
 const BYTES_MAX: usize = 1 << 30;
-/// What a series takes besides its labels.
+/// The estimated size of a series, excluding its labels.
 const SERIES_BYTES: usize = 64;
 
-/// Points that no series can be made of.
+/// The points that could not be translated to series.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct RejectedPoints {
     pub(super) points: usize,
     pub(super) first: Option<String>,
 }
 
-/// Why a part ends before the request does.
+/// The reason why a part ends before the end of the request.
 enum Stop {
     Failed(WriteError),
-    /// It is full; the next one begins here.
+    /// The part is full. The next one starts at this offset.
     Full(usize),
 }
 
@@ -76,12 +77,12 @@ impl From<WireError> for Stop {
 }
 
 impl Translation {
-    /// A part ends when it has `part_bytes`, or somewhat more.
+    /// Starts a translation. Each part ends once it has reached `part_bytes`, so it may be slightly larger.
     pub(super) fn new(body: Bytes, settings: Arc<Settings>, part_bytes: usize) -> Self {
         Self { settings, body, part_bytes, state: State::default() }
     }
 
-    /// Appends the next part. Answers whether there is another one.
+    /// Appends the next part to `out`, and returns whether another one follows.
     pub(super) fn next(&mut self, out: &mut Vec<u8>) -> Result<bool, WriteError> {
         let Self { settings, body, part_bytes, state } = self;
         let (namer, full_at) = (settings.namer(), out.len().saturating_add(*part_bytes));
@@ -101,28 +102,28 @@ impl Translation {
         }
     }
 
-    /// Whether the samples of the next part are differences.
+    /// Returns whether the samples of the next part are deltas.
     pub(super) fn is_delta(&self) -> bool {
         self.state.is_delta
     }
 
-    /// Whether everything that is left can be read.
+    /// Checks that the rest of the request can be decoded.
     pub(super) fn check(&self) -> Result<(), WriteError> {
         let (mut rest, mut out) = (self.clone(), Vec::new());
-        // Differences were read with the rest.
+        // The delta points are already decoded during the first pass.
         while !rest.is_delta() && rest.next(&mut out)? {
             out.clear();
         }
         Ok(())
     }
 
-    /// Points so far, and those that were refused.
+    /// Returns the number of points so far, and the rejected points.
     pub(super) fn counts(&self) -> (usize, &RejectedPoints) {
         (self.state.points, &self.state.refused)
     }
 }
 
-/// One pass.
+/// The state for translating one part.
 struct Part<'a, 't> {
     settings: &'t Settings,
     namer: Namer,
@@ -133,7 +134,7 @@ struct Part<'a, 't> {
     buffers: Buffers<'a>,
 }
 
-/// Used again for each point.
+/// Buffers that are reused for each point.
 #[derive(Default)]
 struct Buffers<'a> {
     labels: PointLabels<'a>,
@@ -152,7 +153,7 @@ impl<'a> Part<'a, '_> {
         Ok(())
     }
 
-    /// A `ResourceMetrics`.
+    /// Translates a `ResourceMetrics`.
     fn resource(&mut self, message: Reader<'a>) -> Result<(), Stop> {
         let (mut fields, mut attributes) = (message, Vec::new());
         while let Some(resource) = fields.next_message(1)? {
@@ -175,7 +176,7 @@ impl<'a> Part<'a, '_> {
         self.target_info(&mut attributes, &target, span)
     }
 
-    /// A `ScopeMetrics`.
+    /// Translates a `ScopeMetrics`.
     fn scope(&mut self, message: Reader<'a>, shared: &Result<Shared, NameError>) -> Result<(), Stop> {
         let with_scope = match shared {
             Ok(shared) if self.settings.config.promote_scope_metadata => {
@@ -219,7 +220,7 @@ impl<'a> Part<'a, '_> {
             return self.refuse(0, format!("could not get aggregation temporality for {} {why}", metric.name));
         };
         match (self.state.is_delta, data.temporality == Temporality::Delta && !self.settings.takes_deltas) {
-            // What they are added up to.
+            // The store accumulates the deltas, so the stored series are cumulative.
             (true, true) => data.temporality = Temporality::Cumulative,
             (true, false) => return Ok(()),
             (false, true) => {
@@ -264,7 +265,7 @@ impl<'a> Part<'a, '_> {
         self.each_point(&data, |part, point| part.point(&family, point))
     }
 
-    /// The name of a metric that can be taken.
+    /// Returns the translated name of a metric, or the reason why the metric is rejected.
     fn name_of(&self, metric: &Metric<'_>, data: &Data<'_>) -> Result<String, String> {
         let is_counted = !matches!(data.kind, Kind::Gauge | Kind::Summary);
         let is_taken = match data.temporality {
@@ -300,7 +301,7 @@ impl<'a> Part<'a, '_> {
         put_bytes(self.out, 3, &entry);
     }
 
-    /// Reads the points that are not done yet.
+    /// Calls `take` for each point that has not been translated yet.
     fn each_point(
         &mut self,
         data: &Data<'a>,
@@ -317,7 +318,7 @@ impl<'a> Part<'a, '_> {
             if message.end() <= self.state.from {
                 continue;
             }
-            // Each part has one point at least, whatever the texts of its metric take.
+            // Every part gets at least one point, even if the metric's metadata alone fills it.
             if self.has_points && self.out.len() >= self.full_at {
                 return Err(Stop::Full(tag.at));
             }
@@ -339,10 +340,10 @@ impl<'a> Part<'a, '_> {
         Ok(())
     }
 
-    /// Before something is written or copied.
+    /// Counts `bytes` against the request's size limit. Must be called before writing or copying.
     fn spend(&mut self, bytes: usize) -> Result<(), Stop> {
         self.state.bytes = self.state.bytes.saturating_add(bytes);
-        let (what, max) = ("bytes with its labels written out", BYTES_MAX);
+        let (what, max) = ("bytes after expanding its labels", BYTES_MAX);
         if self.state.bytes > max { Err(Stop::Failed(WriteError::TooMany { what, max })) } else { Ok(()) }
     }
 
@@ -354,7 +355,7 @@ impl<'a> Part<'a, '_> {
     ) -> Result<(), Stop> {
         let times = span.times(self.settings.lookback);
         let has_key = |key: &&str| attributes.iter().any(|(name, _)| *name == key.as_bytes());
-        // What says only which target it is says nothing that the other series do not.
+        // With only identifying attributes, `target_info` would add nothing to the other series.
         if times.is_empty() || attributes.len() == IDENTIFYING.iter().filter(|key| has_key(key)).count() {
             return Ok(());
         }

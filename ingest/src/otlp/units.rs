@@ -1,10 +1,10 @@
-//! Units of UCUM, which OpenTelemetry has, as the words that stand in Prometheus' metric names.
+//! Translates the UCUM units of OpenTelemetry to the words used in Prometheus metric names.
 
-/// The unit of a metric in two parts, each empty if there is nothing to say.
+/// A metric's unit, split into the main unit and the "per" unit. Either may be empty.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct UnitWords {
     pub(super) main: String,
-    /// Begins with `per_`.
+    /// The denominator, which starts with `per_`.
     pub(super) per: String,
 }
 
@@ -40,19 +40,19 @@ const PER: &[(&str, &str)] =
     &[("s", "second"), ("m", "minute"), ("h", "hour"), ("d", "day"), ("w", "week"), ("mo", "month"), ("y", "year")];
 
 impl UnitWords {
-    /// An unknown unit is its own word; what stands in braces is a remark and no unit.
+    /// Translates a unit. An unknown unit is kept as it is, and an annotation in braces is not a unit.
     pub(super) fn of(unit: &str) -> Self {
         let (main, per) = unit.split_once('/').unwrap_or((unit, ""));
         let per = word(per, PER);
         Self { main: word(main, MAIN), per: if per.is_empty() { per } else { format!("per_{per}") } }
     }
 
-    /// With nothing but letters, digits, colons and single underscores.
+    /// Restricts the words to letters, digits, colons and single underscores.
     pub(super) fn escaped(self) -> Self {
         Self { main: escape(&self.main), per: escape(&self.per) }
     }
 
-    /// As metadata and the label `__unit__` have it.
+    /// Returns the unit as it appears in metadata and in the `__unit__` label.
     pub(super) fn joined(&self) -> String {
         let text = match (self.main.as_str(), self.per.as_str()) {
             ("", per) => per.to_owned(),

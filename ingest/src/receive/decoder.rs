@@ -1,7 +1,8 @@
-//! From a request to one batch, without waiting for anything.
+//! Decodes a request into one batch, synchronously.
 //!
-//! Three passes: walk the request and hash each series' label bytes; look all hashes up; build the batch, parsing the
-//! labels of what was not found. A request that is broken anywhere yields nothing.
+//! There are three passes. The first walks the request and hashes the label bytes of each series. The second looks up
+//! all hashes. The third builds the batch, parsing the labels of the series that were not found. A request that is
+//! malformed anywhere yields no batch.
 
 mod build_batch;
 
@@ -22,24 +23,24 @@ use crate::series_hash::SeriesHasher;
 use crate::wire::WireError;
 use build_batch::BatchBuilder;
 
-/// How much one request may bring.
+/// The limits on a single request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestLimits {
     pub body: BodyLimits,
     pub labels: LabelLimits,
-    /// Series of a request.
+    /// Maximum number of series.
     pub series_max: usize,
-    /// Samples of a request.
+    /// Maximum number of samples.
     pub samples_max: usize,
-    /// Exemplars of a request.
+    /// Maximum number of exemplars.
     pub exemplars_max: usize,
-    /// Counts in all histograms of a request, which take 8 bytes each.
+    /// Maximum total number of counts in all histograms. Each takes 8 bytes.
     pub histogram_counts_max: usize,
 }
 
 impl Default for RequestLimits {
-    /// 32 MiB compressed and 64 MiB decompressed, 500,000 series, a million samples, 100,000 exemplars,
-    /// four million counts in histograms, [`LabelLimits::CEILING`].
+    /// Returns the default limits: 32 MiB compressed, 64 MiB decompressed, 500,000 series, one million samples, 100,000
+    /// exemplars, four million histogram counts, and [`LabelLimits::CEILING`].
     fn default() -> Self {
         Self {
             body: BodyLimits { compressed_bytes_max: 32 << 20, decompressed_bytes_max: 64 << 20 },
@@ -52,7 +53,7 @@ impl Default for RequestLimits {
     }
 }
 
-/// Decodes requests. Cheap to share; the cache is the only state.
+/// Decodes requests. It is cheap to share, because the cache is its only state.
 #[derive(Debug)]
 pub struct Decoder {
     cache: Arc<SeriesCache>,
@@ -61,38 +62,38 @@ pub struct Decoder {
     metadata_labels: bool,
 }
 
-/// Buffers of one decoding, to be used again. Holds the decompressed body until the answer is known.
+/// Reusable buffers for decoding. They hold the decompressed body until the outcome of the append is known.
 #[derive(Debug, Default)]
 pub struct Scratch {
     body: Vec<u8>,
     series: Vec<SeriesPosition>,
-    /// Floats, then histograms of each series.
+    /// The samples of each series: floats first, then histograms.
     samples: Vec<Sample>,
     histograms: Histograms,
-    /// When the counters of samples began, by their places, ascending; of those alone that say so.
+    /// Start timestamps by sample index, in ascending order. Only samples that have one are listed.
     start_timestamps: Vec<(u32, TimestampMs)>,
     keys: Vec<u128>,
     handles: Vec<Option<SeriesHandle>>,
 }
 
-/// A series between the passes.
+/// The position of a series, as recorded by the first pass.
 #[derive(Clone, Copy, Debug)]
 struct SeriesPosition {
-    /// Where it starts in the body.
+    /// The offset of the series in the body.
     at: u32,
-    /// Where its samples end among all samples.
+    /// The end index of the series' samples in `Scratch::samples`.
     samples_end: u32,
     has_exemplars: bool,
 }
 
-/// Which series and which sample of the request a sample of a batch is.
+/// The series and sample in the request that a sample of a batch came from.
 #[derive(Clone, Copy, Debug)]
 struct Origin {
     series: u32,
     sample: u32,
 }
 
-/// Where the samples of a batch come from, by their places in it.
+/// The origins of a batch's samples, indexed by their positions in the batch.
 #[derive(Debug, Default)]
 pub(super) struct SampleOrigins {
     tenant: TenantId,
@@ -100,18 +101,18 @@ pub(super) struct SampleOrigins {
     fresh: Vec<Origin>,
 }
 
-/// A request as a batch.
+/// A request decoded into a batch.
 #[derive(Debug, Default)]
 pub struct Decoded {
-    /// What is to be appended.
+    /// The batch to append.
     pub batch: SampleBatch,
-    /// What the request says about metrics.
+    /// The metric metadata in the request.
     pub metadata: Vec<(String, Metadata)>,
-    /// Samples of the request, refused ones and histograms included.
+    /// The number of samples in the request, including histograms and rejected samples.
     pub samples: usize,
-    /// Histograms that may be stored.
+    /// The number of valid histograms.
     pub histograms: usize,
-    /// Series whose labels had to be parsed because their bytes were not known.
+    /// The number of series whose labels had to be parsed because they were not in the cache.
     pub fresh_series: usize,
     pub(super) rejections: Rejections,
     pub(super) sent: SampleOrigins,
@@ -127,7 +128,7 @@ impl SampleOrigins {
 }
 
 impl Scratch {
-    /// Heap bytes held.
+    /// Returns the heap usage of the buffers, in bytes.
     pub fn capacity_bytes(&self) -> usize {
         self.body.capacity()
             + self.series.capacity() * size_of::<SeriesPosition>()
@@ -137,7 +138,7 @@ impl Scratch {
             + self.handles.capacity() * size_of::<Option<SeriesHandle>>()
     }
 
-    /// When the counter of a sample began, if it is said.
+    /// Returns the start timestamp of a sample, if it has one.
     #[inline]
     fn start_at(&self, sample: u32) -> Option<TimestampMs> {
         if self.start_timestamps.is_empty() {
@@ -153,13 +154,13 @@ impl Scratch {
 }
 
 impl Decoder {
-    /// The decompressed size is held under 4 GiB whatever the limit says.
+    /// Creates a decoder. The decompressed size is capped below 4 GiB regardless of `limits`.
     pub fn new(cache: Arc<SeriesCache>, hasher: SeriesHasher, mut limits: RequestLimits) -> Self {
         limits.body.decompressed_bytes_max = limits.body.decompressed_bytes_max.min(u32::MAX as usize);
         Self { cache, hasher, limits, metadata_labels: false }
     }
 
-    /// Gives series of version 2.0 what is known of their type and unit as labels.
+    /// Sets whether the known type and unit of remote write 2.0 series are added as labels.
     pub fn with_metadata_labels(mut self, metadata_labels: bool) -> Self {
         self.metadata_labels = metadata_labels;
         self
@@ -169,7 +170,7 @@ impl Decoder {
         self.limits.body
     }
 
-    /// Decodes the next part of a request. Samples later than `ts_max` are refused.
+    /// Decodes the next part of a request. Samples with a timestamp after `ts_max` are rejected.
     pub fn decode(
         &self,
         tenant: &TenantId,
@@ -188,7 +189,8 @@ impl Decoder {
         Ok(decoded)
     }
 
-    /// Decodes a body of version 1.0, of which something may have been refused before.
+    /// Decodes a body in remote write 1.0 encoding. `rejections` holds the samples that were rejected while producing
+    /// it.
     fn decode_body(
         &self,
         tenant: &TenantId,
@@ -207,7 +209,8 @@ impl Decoder {
         BatchBuilder { body, limits: &self.limits.labels, ts_max, scratch, decoded }.build()
     }
 
-    /// First pass: finds series and samples, hashes label bytes. Histograms that are refused are left out.
+    /// Runs the first pass: locates the series and samples and hashes the label bytes. Invalid histograms are rejected
+    /// here.
     fn scan_request(
         &self,
         tenant: &TenantId,
@@ -257,7 +260,7 @@ impl Decoder {
         Ok(metadata)
     }
 
-    /// Reads the histograms of a series and puts them behind its floats.
+    /// Reads the histograms of a series and appends them after its float samples.
     fn take_histograms(
         &self,
         series: &Series<'_>,
@@ -289,8 +292,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// Takes in what the store said about a batch of this request: learns handles, counts refusals. Returns the samples whose
-    /// handles are stale as one more batch, this time with labels; an empty one if there are none.
+    /// Processes the store's outcome for a batch of this request: caches the new handles and counts the rejections.
+    /// Returns a follow-up batch, possibly empty, that resends the samples with stale handles by their labels.
     pub(super) fn map_results(
         &self,
         sent: &SampleOrigins,
@@ -310,7 +313,8 @@ impl Decoder {
         self.send_again(sent, outcome, rejections, scratch)
     }
 
-    /// The samples whose handles are stale, with labels. Those of one series stand together, so its labels are parsed once.
+    /// Builds a batch with labels for the samples whose handles are stale. The samples of a series are contiguous, so
+    /// its labels are parsed only once.
     fn send_again(
         &self,
         sent: &SampleOrigins,
@@ -353,7 +357,7 @@ impl Decoder {
     }
 }
 
-/// Reads once more a series that the first pass found.
+/// Rereads a series that the first pass found.
 fn series_at<T>(body: &[u8], at: u32, read: impl FnOnce(Series<'_>) -> T) -> Result<T, WireError> {
     match RequestReader::series_at(body, at as usize).next()? {
         Some(RequestField::Series(series)) => Ok(read(series)),

@@ -1,4 +1,4 @@
-//! A `prometheus.Histogram` of a request, and all those of a request between the passes over it.
+//! Reads the `prometheus.Histogram` messages of a request and holds them between the decoding passes.
 
 use std::ops::Range;
 
@@ -9,17 +9,17 @@ use pharos_model::{CounterResetHint, Sample, TimestampMs};
 use crate::native_histogram::{Native, NativeParts, read_floats, signed};
 use crate::wire::{FIXED64, Reader, Tag, VARINT, WireError};
 
-/// One histogram, before it is judged.
+/// One histogram, not yet validated.
 #[derive(Debug, Default)]
 pub struct RequestHistogram {
     pub ts: TimestampMs,
-    /// When it began to count, 0 where it is not said.
+    /// The start timestamp, or 0 if there is none.
     pub start: TimestampMs,
     parts: NativeParts,
     is_float: bool,
 }
 
-/// What is stored of a histogram: the sample at its place, and the histogram unless it is a staleness marker.
+/// The stored form of a histogram: a placeholder sample, and the histogram unless it is a staleness marker.
 pub(super) type StoredSample = (Sample, Option<PackedHistogram>);
 
 impl RequestHistogram {
@@ -56,7 +56,7 @@ impl RequestHistogram {
         Ok(())
     }
 
-    /// Judges it, and makes it what is stored.
+    /// Validates the histogram and converts it to its stored form.
     pub(super) fn into_stored(self) -> Result<StoredSample, PackError> {
         Ok(match self.parts.finish(self.is_float)? {
             Native::StalenessMarker => (Sample { ts: self.ts, value: stale_nan() }, None),
@@ -67,7 +67,7 @@ impl RequestHistogram {
     }
 }
 
-/// The histograms of a request, by the places of their samples among all its samples, ascending.
+/// The histograms of a request, keyed by the index of their sample in ascending order.
 #[derive(Debug, Default)]
 pub(super) struct Histograms {
     by_sample: Vec<(u32, PackedHistogram)>,
@@ -85,12 +85,12 @@ impl Histograms {
         self.by_sample.push((sample as u32, histogram));
     }
 
-    /// Counts of all of them: what they take in memory.
+    /// Returns the total number of counts in all histograms, as a measure of their memory use.
     pub(super) fn numbers(&self) -> usize {
         self.numbers
     }
 
-    /// How many of the samples of a range are histograms.
+    /// Returns how many of the samples in a range are histograms.
     pub(super) fn count_in(&self, samples: Range<u32>) -> usize {
         let before = |end: u32| self.by_sample.partition_point(|(sample, _)| *sample < end);
         before(samples.end) - before(samples.start)
@@ -120,7 +120,7 @@ fn double(fields: &mut Reader<'_>, tag: Tag) -> Result<f64, WireError> {
     fields.fixed64().map(f64::from_bits)
 }
 
-/// `prometheus.Histogram.ResetHint`; numbers to come are unknown.
+/// Decodes a `prometheus.Histogram.ResetHint`. Unrecognized values map to `Unknown`.
 fn reset_hint(number: u64) -> CounterResetHint {
     match number {
         1 => CounterResetHint::CounterReset,

@@ -1,7 +1,7 @@
-//! The label fields of a series or exemplar as a label set.
+//! Converts the label fields of a series or exemplar to a label set.
 //!
-//! Senders have to sort labels and to send each name once. Unsorted ones are sorted here, as Prometheus does; a name that
-//! comes twice is refused. Empty values mean that the label is absent.
+//! Senders are required to sort labels and to send each name only once. Unsorted labels are sorted here, as in
+//! Prometheus, but a duplicate name is rejected. An empty value means that the label is absent.
 
 use pharos_config::label_limits::{LabelLimitError, LabelLimits};
 use pharos_model::LabelSet;
@@ -9,7 +9,8 @@ use pharos_model::labels::{METRIC_NAME, is_legacy_label_name, push_label, quote}
 
 use crate::wire::{BYTES, Reader, WireError, label_pair};
 
-/// Why a series is refused whatever its samples are. Texts are Prometheus' where it has them.
+/// The reason why a series is rejected regardless of its samples. The error texts are those of Prometheus, where it has
+/// an equivalent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SeriesError {
     #[error("invalid metric name or labels, got {0}")]
@@ -20,7 +21,7 @@ pub enum SeriesError {
     Limit(#[from] LabelLimitError),
 }
 
-/// Why label fields are no label set: the bytes are broken, or what they say is refused.
+/// The reason why label fields do not form a label set: the encoding is malformed, or the labels are invalid.
 #[derive(Debug)]
 pub(crate) enum LabelsError {
     Wire(WireError),
@@ -33,14 +34,14 @@ impl From<WireError> for LabelsError {
     }
 }
 
-/// Longest piece of a label set that an error repeats, in characters.
+/// Maximum length of the label set excerpt in an error, in characters.
 const EXCERPT_CHARS_MAX: usize = 512;
-/// Labels that an error looks at to name a series; more than fit into its excerpt.
+/// Maximum number of labels that are considered for an error's excerpt. This is more than can fit in it.
 const EXCERPT_LABELS_MAX: usize = EXCERPT_CHARS_MAX / 4;
-/// Room for the labels of an ordinary series.
+/// Initial capacity for the labels of a typical series.
 const LABELS_EXPECTED: usize = 16;
 
-/// The labels of a series: there has to be a metric name, every name has to be non-empty UTF-8.
+/// Builds the labels of a series. A metric name is required, and every label name must be non-empty UTF-8.
 pub(crate) fn of_series(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet, LabelsError> {
     let set = build(fields, limits)?;
     match set.metric_name() {
@@ -49,12 +50,12 @@ pub(crate) fn of_series(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet,
     }
 }
 
-/// The labels of an exemplar, which has no metric name.
+/// Builds the labels of an exemplar, which needs no metric name.
 pub(crate) fn of_exemplar(fields: &[u8]) -> Result<LabelSet, LabelsError> {
     build(fields, &LabelLimits::EXEMPLAR)
 }
 
-/// How an error names the series of these label fields: by its first labels, if there are too many to print.
+/// Formats a series' label fields for an error message. A long label set is truncated.
 pub(crate) fn series_name(fields: &[u8]) -> String {
     let mut labels = Vec::new();
     let read = each(fields, |name, value| {
@@ -72,7 +73,7 @@ pub(crate) fn series_name(fields: &[u8]) -> String {
 fn build(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet, LabelsError> {
     let mut labels: Vec<(&str, &str)> = Vec::with_capacity(LABELS_EXPECTED);
     let (mut count, mut are_valid) = (0, true);
-    // All are read, also after one that is refused: damage behind it makes the whole request worthless.
+    // Keep reading after an invalid label, because malformed protobuf further on must fail the whole request.
     each(fields, |name, value| {
         let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else {
             are_valid = false;
@@ -80,7 +81,7 @@ fn build(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet, LabelsError> {
         };
         are_valid &= !name.is_empty();
         count += 1;
-        // What is beyond the limit is counted for the error and not kept: a label takes two bytes, its place here 32.
+        // Labels beyond the limit are counted for the error but not stored, because a 2-byte label takes 32 bytes here.
         if limits.allows_labels(count) {
             labels.push((name, value));
         }
@@ -105,12 +106,12 @@ fn build(fields: &[u8], limits: &LabelLimits) -> Result<LabelSet, LabelsError> {
     Ok(LabelSet::from_canonical_trusted(&canonical))
 }
 
-/// The piece of a name or value that an error can show.
+/// Truncates a name or value to the length that an error can show.
 fn truncated_labels(bytes: &[u8]) -> &[u8] {
     &bytes[..bytes.len().min(EXCERPT_CHARS_MAX)]
 }
 
-/// Hands out the name and value of each label as they were sent.
+/// Calls `take` with the raw name and value of each label.
 fn each<'a>(fields: &'a [u8], mut take: impl FnMut(&'a [u8], &'a [u8])) -> Result<(), WireError> {
     let mut reader = Reader::new(fields);
     while let Some(tag) = reader.tag()? {
@@ -125,7 +126,7 @@ fn each<'a>(fields: &'a [u8], mut take: impl FnMut(&'a [u8], &'a [u8])) -> Resul
     Ok(())
 }
 
-/// As Prometheus prints a label set, for labels that may be none.
+/// Formats labels as Prometheus prints a label set, even if they are invalid.
 fn describe(labels: &[(&[u8], &[u8])]) -> String {
     let mut out = String::from("{");
     for (i, (name, value)) in labels.iter().enumerate() {

@@ -1,4 +1,5 @@
-//! What senders say about their metrics, for the metadata API. Lost on restart: senders repeat it each minute.
+//! Stores the metric metadata from senders, for the metadata API. It is not persisted, because senders resend it every
+//! minute.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,23 +7,23 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use pharos_model::{Metadata, TenantId};
 
-/// Longest metric name, help text or unit that is kept, in bytes; longer ones are left out.
+/// Maximum length of a metric name, help text or unit, in bytes. Metadata with a longer one is dropped.
 const TEXT_BYTES_MAX: usize = 16 << 10;
 
-/// Names and texts of one tenant that are kept, in bytes.
+/// Maximum total size of one tenant's metadata, in bytes.
 const BYTES_PER_TENANT_MAX: usize = 16 << 20;
-/// Tenants whose metadata is kept.
+/// Maximum number of tenants whose metadata is stored.
 const TENANTS_MAX: usize = 1_000;
 
-/// Metadata of one tenant by metric name.
+/// The metadata of one tenant, by metric name.
 #[derive(Debug, Default)]
 struct Metrics {
     by_name: BTreeMap<Arc<str>, Arc<Metadata>>,
-    /// Of names and texts.
+    /// The total size of the names, help texts and units.
     bytes: usize,
 }
 
-/// The last metadata of each metric, bounded for each tenant and in tenants.
+/// The latest metadata of each metric. Both the size per tenant and the number of tenants are bounded.
 #[derive(Debug)]
 pub struct MetadataStore {
     metrics_per_tenant_max: usize,
@@ -30,7 +31,7 @@ pub struct MetadataStore {
 }
 
 impl Metrics {
-    /// Leaves out what has no room.
+    /// Stores a metric's metadata, unless that would exceed a limit.
     fn put(&mut self, name: String, metadata: Metadata, metrics_max: usize) {
         let longest = name.len().max(metadata.help.len()).max(metadata.unit.len());
         let old_bytes = self.by_name.get(name.as_str()).map(|old| bytes_of(&name, old));
@@ -48,12 +49,12 @@ fn bytes_of(name: &str, metadata: &Metadata) -> usize {
 }
 
 impl MetadataStore {
-    /// Metrics beyond `metrics_per_tenant_max` are left out.
+    /// Creates an empty store. A tenant's metrics beyond `metrics_per_tenant_max` are dropped.
     pub fn new(metrics_per_tenant_max: usize) -> Self {
         Self { metrics_per_tenant_max, tenants: RwLock::default() }
     }
 
-    /// Keeps the newest metadata of some metrics.
+    /// Stores metadata, replacing earlier metadata of the same metrics.
     pub fn put(&self, tenant: &TenantId, metadata: impl IntoIterator<Item = (String, Metadata)>) {
         let mut metadata = metadata.into_iter().peekable();
         if metadata.peek().is_none() {
@@ -73,7 +74,7 @@ impl MetadataStore {
         self.tenants.read().get(tenant)?.by_name.get(metric).cloned()
     }
 
-    /// All metrics of a tenant by name.
+    /// Returns the metadata of all metrics of a tenant, sorted by name.
     pub fn list(&self, tenant: &TenantId) -> Vec<(Arc<str>, Arc<Metadata>)> {
         let tenants = self.tenants.read();
         let Some(metrics) = tenants.get(tenant) else { return Vec::new() };
@@ -108,7 +109,7 @@ mod tests {
         store.put(&tenant(0), (0..2_000).map(|i| (i.to_string(), helped(&long))));
         let kept = store.list(&tenant(0)).len();
         assert_eq!(kept, (BYTES_PER_TENANT_MAX - 4_000) / TEXT_BYTES_MAX);
-        // What shrinks makes room.
+        // Shrinking an entry frees up space.
         store.put(&tenant(0), [("0".into(), helped("short")), ("new".into(), helped("fits"))]);
         assert_eq!(store.list(&tenant(0)).len(), kept + 1);
         (1..=TENANTS_MAX).for_each(|i| store.put(&tenant(i), [("a".into(), helped("a"))]));

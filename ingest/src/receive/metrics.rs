@@ -1,9 +1,9 @@
-//! What the receiver counts about itself.
+//! The receiver's own metrics.
 
 use pharos_model::metrics;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Registry};
 
-/// Registered once for each node.
+/// The receiver metrics, which are registered once per node.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     pub(super) samples: IntCounter,
@@ -18,7 +18,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Fails when the registry has metrics of these names already.
+    /// Creates and registers the metrics. Fails if they are already registered.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         let counter = |name: &str, help: &str| metrics::counter(registry, name, help);
         let by = |name: &str, help: &str, label: &str| metrics::counters(registry, name, help, &[label]);
@@ -30,16 +30,16 @@ impl Metrics {
             )?,
             duplicates: counter(
                 "pharos_remote_write_duplicate_samples_total",
-                "Samples received by remote write or OTLP that were stored before.",
+                "Samples received by remote write or OTLP that were already stored.",
             )?,
             refused: by(
                 "pharos_remote_write_refused_samples_total",
-                "Samples received by remote write or OTLP that can never be stored.",
+                "Samples received by remote write or OTLP that were permanently rejected.",
                 "reason",
             )?,
             refused_requests: by(
                 "pharos_remote_write_refused_requests_total",
-                "Remote-write and OTLP requests that were refused as a whole, by the status that was answered.",
+                "Remote-write and OTLP requests that were rejected as a whole, by HTTP status code.",
                 "code",
             )?,
             invalid_labels: counter(
@@ -49,11 +49,11 @@ impl Metrics {
             )?,
             fresh: counter(
                 "pharos_remote_write_parsed_series_total",
-                "Series whose labels had to be parsed because their raw bytes were not known.",
+                "Series whose labels had to be parsed because they were not in the series cache.",
             )?,
             stale: counter(
                 "pharos_remote_write_stale_handles_total",
-                "Samples sent to the store twice because it did not know the series by its handle any more.",
+                "Samples resent to the store with labels because their series handle was stale.",
             )?,
             in_flight: gauge(
                 "pharos_remote_write_in_flight_requests",
@@ -61,7 +61,7 @@ impl Metrics {
             )?,
             cache_bytes: gauge(
                 "pharos_remote_write_series_cache_bytes",
-                "Memory of the cache from raw label bytes to series.",
+                "Memory used by the cache that maps raw label bytes to series handles.",
             )?,
         })
     }

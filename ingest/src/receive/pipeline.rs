@@ -1,7 +1,7 @@
-//! One request of any protocol from its permit to its answer.
+//! Processes one request of any protocol, from admission to the response.
 //!
-//! Decodes, appends, caches the handles of the outcome, and sends samples whose handles had gone stale once more with their labels.
-//! Bodies that take long to decode do so away from the async threads.
+//! It decodes the request, appends the batch, caches the returned handles, and resends the samples with stale handles
+//! by their labels. Large bodies are decoded off the async threads.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,32 +22,34 @@ use crate::compression::BodyLimits;
 use crate::series_cache::SeriesCache;
 use crate::series_hash::SeriesHasher;
 
-/// Samples of a batch whose outcome is taken in where the request is served; that of larger ones by a task of its own.
+/// An append outcome with up to this many samples is processed inline. Larger ones are processed on a blocking thread.
 const INLINE_SAMPLES_MAX: usize = 3_000;
-/// Sets of buffers that are kept for the next requests, and the largest that is worth keeping.
+/// Maximum number of pooled buffer sets, and the maximum size of a set that is returned to the pool.
 const SCRATCHES_MAX: usize = 16;
 const SCRATCH_BYTES_MAX: usize = 4 << 20;
-/// A series that is not written for one to two of these has to be sent with its labels again.
+/// The length of a cache generation. A series that is not written for one to two generations is evicted, and its next
+/// sample is appended by labels.
 const CACHE_GENERATION: Duration = Duration::from_secs(15 * 60);
 
-/// What a receiver may use, and how it behaves.
+/// The limits and settings of a receiver.
 #[derive(Clone, Copy, Debug)]
 pub struct ReceiverConfig {
     pub limits: RequestLimits,
-    /// Memory for the cache from raw label bytes to series; about 35 bytes a series.
+    /// Memory limit of the cache from raw label bytes to series handles. Each series takes about 35 bytes.
     pub cache_bytes_max: usize,
-    /// Requests that are served at once; further ones are told to come again.
+    /// Maximum number of concurrent requests. Further requests are rejected with a retryable error.
     pub requests_in_flight_max: usize,
-    /// Samples further in the future than this are refused.
+    /// Samples further in the future than this are rejected.
     pub ahead_max: Duration,
-    /// Random and private, see [`SeriesHasher`].
+    /// The hash seed, which must be random and secret. See [`SeriesHasher`].
     pub seed: u128,
-    /// Series of version 2.0 get what is known of their type and unit as labels.
+    /// Whether the known type and unit of remote write 2.0 series are added as labels.
     pub metadata_labels: bool,
 }
 
 impl ReceiverConfig {
-    /// Limits of [`RequestLimits::default`], 256 MiB of cache (seven million series), 256 requests at once, 10 minutes ahead.
+    /// Returns the default configuration: [`RequestLimits::default`], a 256 MiB cache (seven million series), 256
+    /// concurrent requests, and samples up to 10 minutes in the future.
     pub fn new(seed: u128) -> Self {
         Self {
             limits: RequestLimits::default(),
@@ -60,7 +62,7 @@ impl ReceiverConfig {
     }
 }
 
-/// Receives write requests of all tenants.
+/// Receives the write requests of all tenants.
 pub struct Receiver {
     decoder: Decoder,
     cache: Arc<SeriesCache>,
@@ -73,7 +75,7 @@ pub struct Receiver {
     ahead_ms: TimestampMs,
     senders: Senders,
     scratches: Mutex<Vec<Scratch>>,
-    /// When the cache's generation ends, in milliseconds of the monotonic clock.
+    /// The end of the current cache generation, in milliseconds on the monotonic clock.
     generation_ends_ms: AtomicU64,
 }
 
@@ -104,12 +106,12 @@ impl Receiver {
         })
     }
 
-    /// What senders said about their metrics.
+    /// Returns the metric metadata that senders have reported.
     pub fn metadata(&self) -> &Arc<MetadataStore> {
         &self.metadata
     }
 
-    /// Largest body, as it is sent, that is not refused for its size.
+    /// Returns the maximum accepted body size on the wire, in bytes.
     pub fn body_bytes_max(&self) -> usize {
         self.body_limits().compressed_bytes_max
     }
@@ -118,7 +120,7 @@ impl Receiver {
         self.decoder.body_limits()
     }
 
-    /// Lets a request in unless too many are served.
+    /// Admits a request, unless too many are in flight.
     pub(crate) fn permit(self: &Arc<Self>) -> Result<RequestPermit, WriteError> {
         let permit = self.in_flight.clone().try_acquire_owned();
         let permit = permit.map_err(|_| WriteError::Busy { max: self.in_flight_max });
@@ -127,14 +129,14 @@ impl Receiver {
         Ok(RequestPermit { receiver: self.clone(), _permit: permit })
     }
 
-    /// Counts a request that was refused as a whole.
+    /// Counts a request that was rejected as a whole.
     pub fn count_refused(&self, error: &WriteError) {
         if !matches!(error, WriteError::PartlyRejected { .. }) {
             self.metrics.refused_requests.with_label_values(&[error.status().as_str()]).inc();
         }
     }
 
-    /// Counts samples of which there are only points of another format.
+    /// Counts rejected points of another format that were never translated to samples.
     pub(crate) fn count_refused_samples(&self, reason: &str, samples: usize) {
         self.metrics.refused.with_label_values(&[reason]).inc_by(samples as u64);
     }
@@ -192,7 +194,7 @@ impl Receiver {
         let brought = SampleTimes { current: self.is_current(&batch), ahead: rejections.count(ahead) > 0 };
         let must_wait = self.senders.must_wait(brought, &*self.clock);
         let mut waiting = PendingAppend { sent, rejections, scratch };
-        // A second time only for what comes back as stale; what is sent with labels never does.
+        // The loop repeats only for samples with stale handles. They are resent by labels, which cannot be stale.
         while !(batch.known.is_empty() && batch.fresh.is_empty() && batch.exemplars.is_empty()) {
             let outcome = self.sink.append(Arc::new(batch)).await?;
             summary.duplicates += outcome.duplicates;
@@ -207,13 +209,13 @@ impl Receiver {
         self.answer(summary, waiting.rejections)
     }
 
-    /// Whether a request brings samples of now, by its last one.
+    /// Returns whether a batch contains current samples, judging by its last sample.
     fn is_current(&self, batch: &SampleBatch) -> bool {
         let last = batch.known.last().map(|known| known.ts).or(batch.fresh.last().map(|fresh| fresh.sample.ts));
         last.is_some_and(|ts| ts >= self.clock.now_ms().saturating_sub(self.ahead_ms))
     }
 
-    /// Takes in an outcome; answers what is to be sent once more.
+    /// Processes the outcome of an append, and returns the batch of samples to resend.
     async fn finish_append(
         self: &Arc<Self>,
         outcome: AppendOutcome,
@@ -260,7 +262,7 @@ impl Receiver {
         }
     }
 
-    /// Lets series go that nobody writes any more, a part of the cache for each request.
+    /// Evicts series that are no longer written. Each request sweeps a part of the cache.
     fn maintain_cache(&self) {
         let now_ms = self.clock.monotonic().as_millis() as u64;
         let ends_ms = self.generation_ends_ms.load(Ordering::Relaxed);
@@ -278,14 +280,14 @@ impl Receiver {
     }
 }
 
-/// What the outcome of an append is taken in with.
+/// The state that is needed to process the outcome of an append.
 struct PendingAppend {
     sent: SampleOrigins,
     rejections: Rejections,
     scratch: Scratch,
 }
 
-/// Does long work away from the async threads.
+/// Runs long CPU-bound work off the async threads.
 pub(crate) async fn defer<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, WriteError> {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => Ok(done),
@@ -303,7 +305,7 @@ impl fmt::Debug for Receiver {
     }
 }
 
-/// A request that is served. Counts as in flight until it is dropped.
+/// The permit of an admitted request. The request counts as in flight until the permit is dropped.
 #[derive(Debug)]
 pub(crate) struct RequestPermit {
     receiver: Arc<Receiver>,
@@ -315,7 +317,8 @@ impl RequestPermit {
         &self.receiver
     }
 
-    /// Stores a request part by part, and gives it back with what became of its samples. An error is one of the whole request, and counted.
+    /// Stores a request part by part, and returns it together with the totals for its samples. An error applies to the
+    /// whole request and is counted in the metrics.
     pub(crate) async fn write<D: Decode + Send + 'static>(
         &self,
         tenant: &TenantId,

@@ -1,4 +1,4 @@
-//! The samples of a request that can never be stored: how many for which reason, and the text for the sender.
+//! Tracks the permanently rejected samples of a request: their number by reason, and the error text for the sender.
 
 use std::collections::BTreeMap;
 
@@ -8,26 +8,26 @@ use pharos_model::Sample;
 use super::labels::{self, SeriesError};
 use crate::wire::WireError;
 
-/// Samples that can never be stored.
+/// The permanently rejected samples of a request.
 #[derive(Debug, Default)]
 pub struct Rejections {
-    /// Why the first of them was refused, for the answer.
+    /// The reason for the first rejection, which goes into the response.
     pub first: Option<String>,
-    /// Series with invalid labels are no reason to refuse a request: version 1.0 only leaves them out.
+    /// Whether series with invalid labels are skipped without failing the request, as in remote write 1.0.
     pub tolerates_invalid_labels: bool,
-    /// What is wrong with the first series that was left out for that.
+    /// The error of the first series that was skipped for invalid labels.
     pub left_out: Option<String>,
     pub samples: usize,
-    /// Those of them that are histograms, but for those that are none.
+    /// The number of rejected samples that are histograms, excluding those that were rejected as invalid histograms.
     pub histograms: usize,
-    /// Samples by the reason that metrics give.
+    /// The number of rejected samples by the `reason` label used in metrics.
     pub by_reason: BTreeMap<&'static str, usize>,
 }
 
-/// Reasons beside those of [`RejectReason::reason`].
+/// Reasons in addition to those of [`RejectReason::reason`].
 pub(crate) const INVALID_LABELS: &str = "invalid_labels";
 pub(crate) const HISTOGRAM: &str = "histogram";
-/// Of series that have none: counts no samples.
+/// The reason for a series without samples. Its count is always 0.
 pub(crate) const NO_SAMPLES: &str = "no_samples";
 
 impl Rejections {
@@ -37,7 +37,7 @@ impl Rejections {
         self.first.get_or_insert_with(text);
     }
 
-    /// Adds the samples of a series whose labels are refused.
+    /// Adds the samples of a series whose labels are rejected.
     pub(crate) fn add_series(&mut self, error: &SeriesError, samples: usize) {
         if self.tolerates_invalid_labels && !matches!(error, SeriesError::Limit(_)) {
             self.samples += samples;
@@ -48,7 +48,8 @@ impl Rejections {
         }
     }
 
-    /// Adds one sample. Its series is looked up for the first text alone: that reads the series, which may be the whole request.
+    /// Adds one rejected sample. `label_fields` is called only for the first rejection, because it rereads the series,
+    /// which may be as large as the whole request.
     pub(crate) fn add_one(
         &mut self,
         rejection: RejectReason,
@@ -60,7 +61,7 @@ impl Rejections {
         Ok(())
     }
 
-    /// Samples refused for this reason.
+    /// Returns the number of samples rejected for `reason`.
     pub(crate) fn count(&self, reason: &str) -> usize {
         self.by_reason.get(reason).copied().unwrap_or_default()
     }

@@ -1,7 +1,7 @@
-//! Walks a `prometheus.WriteRequest` in place. Samples may have the start timestamps of version 2.0.
+//! A zero-copy reader for `prometheus.WriteRequest`. Samples may also carry the start timestamps of version 2.0.
 //!
-//! Reads samples and finds out where labels stand; leaves labels to [`super::labels`]. What it hands out borrows from the
-//! body and from buffers that the next call reuses.
+//! It reads the samples and locates the labels, but leaves parsing them to [`super::labels`]. The returned items borrow
+//! from the body and from buffers that the next call reuses.
 
 use pharos_model::{MetricType, Sample, TimestampMs};
 
@@ -13,9 +13,9 @@ use crate::wire::{BYTES, FIXED64, Reader, Tag, VARINT, WireError};
 pub struct RequestReader<'a> {
     fields: Reader<'a>,
     samples: Vec<Sample>,
-    /// Empty when no sample of the series has one.
+    /// The start timestamps of the current series. Empty if none of its samples has one.
     start_timestamps: Vec<TimestampMs>,
-    /// The labels of a series whose label fields do not stand together.
+    /// The concatenated label fields of a series whose labels are not contiguous.
     joined_labels: Vec<u8>,
 }
 
@@ -29,17 +29,17 @@ pub enum RequestField<'w> {
 /// A `prometheus.TimeSeries`.
 #[derive(Clone, Copy, Debug)]
 pub struct Series<'w> {
-    /// Where its field starts in the body; [`RequestReader::series_at`] finds it again there.
+    /// The offset of the series' field in the body, for use with [`RequestReader::series_at`].
     pub at: usize,
-    /// The label fields as they were sent, tags included. Not checked: see [`super::labels`].
+    /// The raw label fields, including their tags. They are not validated (see [`super::labels`]).
     pub labels: &'w [u8],
-    /// In time order, whatever order they were sent in.
+    /// The float samples, sorted by timestamp regardless of the order in which they were sent.
     pub samples: &'w [Sample],
-    /// When the counter of each sample began, 0 where it is not said; empty where none is.
+    /// The start timestamp of each sample, or 0 if it has none. Empty if no sample has one.
     pub start_timestamps: &'w [TimestampMs],
-    /// Number of exemplars; [`Series::exemplars`] reads them.
+    /// The number of exemplars. [`Series::exemplars`] reads them.
     pub exemplars: usize,
-    /// Number of histograms; [`Series::histograms`] reads them.
+    /// The number of histograms. [`Series::histograms`] reads them.
     pub histograms: usize,
     message: Reader<'w>,
 }
@@ -47,7 +47,7 @@ pub struct Series<'w> {
 /// A `prometheus.Exemplar`.
 #[derive(Clone, Copy, Debug)]
 pub struct Exemplar<'w> {
-    /// As [`Series::labels`].
+    /// The raw label fields, as in [`Series::labels`].
     pub labels: &'w [u8],
     pub value: f64,
     pub ts: TimestampMs,
@@ -62,10 +62,10 @@ pub struct RequestMetadata<'w> {
     pub unit: &'w [u8],
 }
 
-/// Fields of a request.
+/// The field numbers of a request.
 const TIMESERIES: u32 = 1;
 const METADATA: u32 = 3;
-/// A label of a series.
+/// The field number of a series' labels.
 const LABELS: u32 = 1;
 
 type Result<T> = std::result::Result<T, WireError>;
@@ -75,12 +75,12 @@ impl<'a> RequestReader<'a> {
         Self { fields: Reader::new(body), samples: Vec::new(), start_timestamps: Vec::new(), joined_labels: Vec::new() }
     }
 
-    /// Goes to a series that was found before, by its [`Series::at`].
+    /// Creates a reader at a previously found series, given its [`Series::at`].
     pub fn series_at(body: &'a [u8], at: usize) -> Self {
         Self { fields: Reader::within(body, at, body.len()), ..Self::new(body) }
     }
 
-    /// The next series or metadata, `None` at the end of the request.
+    /// Returns the next series or metadata entry, or `None` at the end of the request.
     #[expect(
         clippy::should_implement_trait,
         reason = "an item borrows the walker's buffers, which Iterator cannot say"
@@ -111,7 +111,7 @@ impl<'a> RequestReader<'a> {
         self.start_timestamps.clear();
         self.joined_labels.clear();
         let mut fields = message;
-        // Nearly every series is its labels, then one sample.
+        // Nearly every series consists of its labels followed by one sample.
         fields.skip_run(LABELS)?;
         let mut labels = message.position()..fields.position();
         let (mut exemplars, mut histograms) = (0, 0);
@@ -177,12 +177,12 @@ impl<'a> RequestReader<'a> {
 }
 
 impl<'w> Series<'w> {
-    /// Floats and histograms.
+    /// Returns the number of float and histogram samples.
     pub fn sample_count(&self) -> usize {
         self.samples.len() + self.histograms
     }
 
-    /// Reads the histograms, in time order.
+    /// Reads the histograms, sorted by timestamp.
     pub fn histograms(&self) -> Result<Vec<RequestHistogram>> {
         let (mut histograms, mut fields) = (Vec::with_capacity(self.histograms), self.message);
         while let Some(tag) = fields.tag()? {
@@ -210,7 +210,7 @@ impl<'w> Series<'w> {
     }
 }
 
-/// A sample, and when its counter began.
+/// Reads a sample and its start timestamp.
 #[inline]
 fn sample(mut fields: Reader<'_>) -> Result<(Sample, TimestampMs)> {
     let (mut sample, mut start) = (Sample { ts: 0, value: 0.0 }, 0);
@@ -225,7 +225,7 @@ fn sample(mut fields: Reader<'_>) -> Result<(Sample, TimestampMs)> {
     Ok((sample, start))
 }
 
-/// The labels are the part of the message that holds them: nearly always all but the scalars behind.
+/// Reads an exemplar. Its `labels` span the whole message, because the label reader skips the scalar fields.
 fn exemplar(message: Reader<'_>) -> Result<Exemplar<'_>> {
     let mut fields = message;
     let mut exemplar = Exemplar { labels: message.slice(message.position(), message.end()), value: 0.0, ts: 0 };
@@ -274,7 +274,8 @@ fn timestamp(fields: &mut Reader<'_>, tag: Tag) -> Result<TimestampMs> {
     fields.varint().map(|bits| bits as TimestampMs)
 }
 
-/// `prometheus.MetricMetadata.MetricType`, the same in version 2.0; numbers to come are unknown.
+/// Decodes a `prometheus.MetricMetadata.MetricType`, which is the same in version 2.0. Unrecognized values map to
+/// `Unknown`.
 pub(crate) fn metric_type(number: u64) -> MetricType {
     match number {
         1 => MetricType::Counter,

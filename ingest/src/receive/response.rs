@@ -1,4 +1,4 @@
-//! What a sender is told: stored, do not send again, or send again later.
+//! The outcomes of a write request: stored, rejected permanently, or to be retried later.
 
 use std::time::Duration;
 
@@ -8,19 +8,19 @@ use pharos_append::AppendError;
 use crate::compression::BodyError;
 use crate::wire::WireError;
 
-/// What became of a request. With HTTP 204 it succeeded as a whole.
+/// The counts for a request. With HTTP 204, the whole request succeeded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteSummary {
-    /// Samples that are durable now.
+    /// The number of samples that are durable.
     pub samples: usize,
-    /// Those of them that are native histograms.
+    /// How many of `samples` are native histograms.
     pub histograms: usize,
-    /// Those of them that were there before with the same value.
+    /// How many of `samples` were already stored with the same value.
     pub duplicates: usize,
     pub exemplars: usize,
 }
 
-/// What has become of the parts of a request so far.
+/// The running totals over the parts of a request.
 #[derive(Debug, Default)]
 pub(crate) struct Total {
     summary: WriteSummary,
@@ -30,7 +30,7 @@ pub(crate) struct Total {
 }
 
 impl Total {
-    /// Takes in a part. An error is one of the whole request.
+    /// Adds the result of one part. A returned error applies to the whole request.
     pub(super) fn add(&mut self, written: Result<WriteSummary, WriteError>) -> Result<(), WriteError> {
         let stored = match written {
             Ok(summary) => {
@@ -63,10 +63,10 @@ impl Total {
     }
 }
 
-/// Why a request did not succeed as a whole.
+/// The reason why a request did not fully succeed.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// Not the format that is spoken here.
+    /// The content type or encoding is not supported.
     #[error("{0}")]
     MediaType(String),
     #[error(transparent)]
@@ -75,35 +75,37 @@ pub enum WriteError {
     Protobuf(#[from] WireError),
     #[error("request has more than {max} {what}, the limit of one request")]
     TooMany { what: &'static str, max: usize },
-    /// Some samples can never be stored; the others are.
+    /// Some samples were rejected permanently. The others were stored.
     #[error("{first} ({refused} of {samples} samples refused, the others are stored)")]
     PartlyRejected { first: String, refused: usize, samples: usize, stored: WriteSummary },
-    /// Some samples are of the future, if this node's clock is right, which it may not be. The others are stored.
+    /// Some samples are in the future according to this node's clock, which may be wrong. The others were stored.
     #[error(
         "{ahead} of {samples} samples are too far in the future for this node's clock, which may be behind: send them again"
     )]
     Ahead { ahead: usize, samples: usize },
-    /// Taken, it would be sent once more, and come again.
+    /// The request came from this cluster's own `remote_write`. Accepting it would forward the samples in an endless
+    /// loop.
     #[error(
-        "this request comes from remote_write of this very cluster: the url that it is configured with leads back here"
+        "this request comes from this cluster's own remote_write: its configured url points back to this cluster"
     )]
     OwnSender,
-    /// The limit of concurrent requests.
+    /// The limit on concurrent requests has been reached.
     #[error("too many write requests at once ({max})")]
     Busy { max: usize },
     #[error(transparent)]
     Append(#[from] AppendError),
 }
 
-/// Asked of senders that have to come again where nothing better is known.
+/// The default retry delay.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Asked of senders while somebody puts a clock right.
+/// The retry delay while a clock needs to be corrected.
 const CLOCK_RETRY_AFTER: Duration = Duration::from_secs(5);
-/// The same of a configuration.
+/// The retry delay while the configuration needs to be corrected.
 const CONFIG_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 impl WriteError {
-    /// The answer's status: 4xx makes a sender drop the request (429 too, unless it is told otherwise), 503 makes it come again.
+    /// Returns the HTTP status. A 4xx makes the sender drop the request (including 429, unless it is configured
+    /// otherwise), and 503 makes it retry.
     pub fn status(&self) -> StatusCode {
         match self {
             Self::MediaType(_) => StatusCode::UNSUPPORTED_MEDIA_TYPE,
@@ -113,13 +115,14 @@ impl WriteError {
             | Self::Protobuf(_)
             | Self::PartlyRejected { .. }
             | Self::Append(AppendError::TooLarge { .. }) => StatusCode::BAD_REQUEST,
-            // The samples stay where they are until somebody puts the configuration right.
+            // A 5xx keeps the samples queued at the sender until an operator fixes the configuration.
             Self::OwnSender => StatusCode::LOOP_DETECTED,
             Self::Busy { .. } | Self::Ahead { .. } | Self::Append(_) => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
-    /// How long the sender should wait; whole seconds, at least one. `None` where it should not come again.
+    /// Returns how long the sender should wait before retrying, in whole seconds and at least one. Returns `None` if it
+    /// should not retry.
     pub fn retry_after(&self) -> Option<Duration> {
         let wait = match self {
             Self::Busy { .. } | Self::Append(AppendError::Timeout(_) | AppendError::TooManyTenants { .. }) => {

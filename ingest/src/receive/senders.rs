@@ -1,5 +1,7 @@
-//! Whether samples of the future are the sender's mistake, or the node's clock is behind. A sender that is told of its mistake drops
-//! them; one that is told to come again keeps them, and waits with all that follow.
+//! Decides whether future timestamps are the sender's error or a sign that this node's clock is behind.
+//!
+//! A sender that gets a permanent error drops the samples. A sender that gets a retryable error keeps them, but all its
+//! later samples are held up too.
 
 use std::time::Duration;
 
@@ -7,37 +9,39 @@ use parking_lot::Mutex;
 use pharos_model::clock::Certainty;
 use pharos_model::{Clock, TimestampMs};
 
-/// A sender of samples of now speaks for the clock for so long.
+/// How long a request with current samples counts as evidence that the clock is right.
 const SPEAKS_FOR: Duration = Duration::from_secs(300);
-/// How long senders that are all ahead have to wait if nothing else speaks against the clock: longer, and they would lose what they keep.
+/// Maximum time for which senders are made to retry when all of them are ahead and there is no other evidence against
+/// the clock. Any longer, and they would lose their buffered samples.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
-/// A clock that is off by more against the monotonic one was set: what senders showed before says nothing about it.
+/// If the wall clock shifts by more than this relative to the monotonic clock, it has been reset, and earlier evidence
+/// from senders is discarded.
 const ADJUSTMENT_MAX_MS: u64 = 60_000;
 
-/// What the samples of a request say about the clock.
+/// The evidence about the clock in a request's timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SampleTimes {
-    /// Some are of now.
+    /// Whether some samples are current.
     pub current: bool,
-    /// Some are of the future.
+    /// Whether some samples are too far in the future.
     pub ahead: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Senders(Mutex<SenderClocks>);
 
-/// What senders have shown since the clock was set last. Times are those of the monotonic clock.
+/// The evidence from senders since the clock was last reset. Times are on the monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
 struct SenderClocks {
-    /// What the clock showed when the monotonic clock began.
+    /// The wall clock time at which the monotonic clock was zero.
     clock_start_ms: TimestampMs,
     current_at: Option<Duration>,
-    /// Since when all are ahead.
+    /// The time since which all senders have been ahead.
     ahead_since: Option<Duration>,
 }
 
 impl Senders {
-    /// Takes in what a request brought. Answers whether its sender has to come again with what is ahead.
+    /// Records the evidence from a request, and returns whether the sender must retry its future samples later.
     pub(super) fn must_wait(&self, brought: SampleTimes, clock: &dyn Clock) -> bool {
         let now = clock.monotonic();
         let clock_start_ms = clock.now_ms().saturating_sub(now.as_millis() as TimestampMs);

@@ -1,4 +1,4 @@
-//! The body of a write request, as the pipeline decodes it.
+//! Adapts the body of a write request to the pipeline's `Decode` trait.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::compression::snappy_block;
 use crate::receive::rejections::Rejections;
 use crate::receive::{Decode, DecodeOptions, INLINE_BODY_BYTES_MAX, WriteError};
 
-/// A message as it was sent, compressed with snappy.
+/// A snappy-compressed message, as it was sent.
 #[derive(Clone, Debug)]
 pub struct RequestBody {
     pub version: Version,

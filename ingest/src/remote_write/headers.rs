@@ -1,15 +1,15 @@
-//! What a sender has to say about its body, and what it may leave out.
+//! Validates the headers of a write request and applies the defaults for missing ones.
 
 use crate::receive::WriteError;
 
 /// The media type of both versions of remote write.
 const MEDIA_TYPE: &str = "application/x-protobuf";
-/// The message of version 1.0, also meant when none is named.
+/// The message name of version 1.0, which is the default if none is given.
 const V1: &str = "prometheus.WriteRequest";
-/// The message of version 2.0.
+/// The message name of version 2.0.
 const V2: &str = "io.prometheus.write.v2.Request";
 
-/// Header values of a write request; `None` for headers that are missing.
+/// The header values of a write request. Missing headers are `None`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RequestHeaders<'h> {
     pub content_type: Option<&'h str>,
@@ -24,7 +24,8 @@ pub enum Version {
 }
 
 impl RequestHeaders<'_> {
-    /// Refuses what is not compressed with snappy. Version 1.0 and snappy are assumed where a header is missing.
+    /// Returns the protocol version, and rejects any encoding other than snappy. Missing headers default to version 1.0
+    /// and snappy.
     pub fn check(&self) -> Result<Version, WriteError> {
         let version = match self.content_type.map(str::trim).filter(|value| !value.is_empty()) {
             Some(content_type) if message_name(content_type)? == V2 => Version::Two,

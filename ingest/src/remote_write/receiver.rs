@@ -1,4 +1,4 @@
-//! One write request from its headers to its answer.
+//! Handles one remote write request, from its headers to the response.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use pharos_model::TenantId;
 use super::{RequestBody, RequestHeaders, Version};
 use crate::receive::{Receiver, RequestPermit, WriteError, WriteSummary};
 
-/// A write request that is served.
+/// A write request that has been admitted.
 #[derive(Debug)]
 pub struct Admission {
     permit: RequestPermit,
@@ -16,7 +16,7 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Decides by the headers, and by how many requests are under way, whether a body is worth reading.
+    /// Admits or rejects a request before its body is read, based on the headers and the number of requests in flight.
     pub fn new(receiver: &Arc<Receiver>, headers: RequestHeaders<'_>) -> Result<Self, WriteError> {
         let version = headers.check().inspect_err(|error| receiver.count_refused(error))?;
         Ok(Self { permit: receiver.permit()?, version })
@@ -26,8 +26,10 @@ impl Admission {
         self.version
     }
 
-    /// Stores the request's samples. `Ok` says that every one is durable. After an error that asks the sender to come again
-    /// some may be; sending them again is safe. When the future is dropped the append may or may not happen.
+    /// Stores the request's samples. `Ok` means that all of them are durable.
+    ///
+    /// After a retryable error, some samples may have been stored, and resending them is safe. If the future is
+    /// dropped, the append may or may not happen.
     #[tracing::instrument(level = "debug", name = "remote_write", skip_all, fields(%tenant, bytes = body.len()))]
     pub async fn write(self, tenant: &TenantId, body: Bytes) -> Result<WriteSummary, WriteError> {
         let (_, total) = self.permit.write(tenant, RequestBody { version: self.version, compressed: body }).await?;

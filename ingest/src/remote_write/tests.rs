@@ -1,4 +1,4 @@
-//! The receiver against a store that remembers, and the walker against prost.
+//! Tests the receiver against a recording store, and the request reader against prost.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,10 +25,10 @@ mod walker;
 
 use proto::{BucketSpan, Exemplar, Histogram, Label, MetricMetadata, Sample, TimeSeries, WriteRequest};
 
-/// The time of day of these tests: well after 1970.
+/// The wall clock time in these tests, well after 1970.
 const NOW_MS: i64 = 1_700_000_000_000;
 
-/// A store that gives out handles, remembers samples and does what a test tells it to.
+/// A mock store that assigns handles, records samples, and fails as a test configures it to.
 #[derive(Debug, Default)]
 struct Store(Mutex<StoreState>);
 
@@ -37,11 +37,11 @@ struct StoreState {
     series: Vec<LabelSet>,
     samples: BTreeMap<(String, i64), f64>,
     exemplars: Vec<String>,
-    /// Samples of each append: known, fresh.
+    /// The number of known and fresh samples in each append.
     appends: Vec<(usize, usize)>,
-    /// Handles below are stale.
+    /// Handles below this value are stale.
     stale_below: u64,
-    /// Samples with this value are refused.
+    /// Samples with this value are rejected for this reason.
     refuse: Option<(f64, RejectReason)>,
     fail: Option<AppendError>,
 }
@@ -83,13 +83,13 @@ impl Sink for Store {
     }
 }
 
-/// The histogram at a place, if there is one.
+/// Formats the histogram at index `at`, if there is one.
 fn text_at(histograms: &[(usize, PackedHistogram)], at: usize) -> String {
     let found = histograms.iter().find(|(position, _)| *position == at);
     found.map(|(_, histogram)| format!(" {:?} {}", histogram.hint, histogram.to_float())).unwrap_or_default()
 }
 
-/// The start timestamp at a place, if there is one.
+/// Formats the start timestamp at index `at`, if there is one.
 fn start_at(start_timestamps: &[(usize, i64)], at: usize) -> String {
     let found = start_timestamps.iter().find(|(position, _)| *position == at);
     found.map(|(_, start)| format!(" since {start}")).unwrap_or_default()
@@ -153,13 +153,13 @@ impl Bench {
         Admission::new(&self.receiver, headers)?.write(&tenant, Bytes::from(body)).await
     }
 
-    /// Everything that is stored, one line for each sample.
+    /// Returns all stored samples, one per line.
     fn stored(&self) -> Vec<String> {
         let state = self.store.0.lock();
         state.samples.iter().map(|((series, ts), value)| format!("{series} {value} @{ts}")).collect()
     }
 
-    /// The lines of `/metrics` that begin so.
+    /// Returns the lines of `/metrics` that start with `name`.
     fn counted(&self, name: &str) -> Vec<String> {
         let text = prometheus::TextEncoder::new().encode_to_string(&self.registry.gather()).unwrap();
         text.lines().filter(|line| line.starts_with(name)).map(str::to_owned).collect()
@@ -181,7 +181,7 @@ fn series(labels: &[(&str, &str)], samples: &[(i64, f64)]) -> TimeSeries {
     }
 }
 
-/// So many labels, the metric's name `0` among them.
+/// Returns `count` labels, including the metric name `0`.
 fn numbered(count: usize) -> Vec<Label> {
     let name = |i: usize| if i == 0 { "__name__".into() } else { i.to_string() };
     (0..count).map(|i| Label { name: name(i).into(), value: i.to_string().into() }).collect()
@@ -242,7 +242,7 @@ async fn samples_of_stale_handles_are_sent_once_more_with_labels() {
     bench.store.0.lock().stale_below = 3;
     assert_eq!(bench.send(&round(20)).await.unwrap().samples, 4);
     assert_eq!(bench.send(&round(30)).await.unwrap().samples, 4);
-    // `a` has handle 0, both samples of `b` gave it handles 1 and 2 and the last one counts, `c` has handle 3.
+    // `a` has handle 0 and `c` has handle 3. The two samples of `b` got handles 1 and 2, and the last one wins.
     assert_eq!(bench.appends(), [(0, 4), (4, 0), (0, 3), (4, 0)]);
     assert_eq!(bench.stored().len(), 12);
 }
@@ -283,7 +283,7 @@ async fn good_samples_of_a_request_with_bad_ones_are_kept() {
     }
 }
 
-/// As Prometheus answers version 1.0.
+/// This matches how Prometheus responds to version 1.0.
 #[tokio::test]
 async fn series_with_invalid_labels_are_left_out_and_counted() {
     let good = || series(&[("__name__", "good")], &[(NOW_MS, 1.0)]);
@@ -383,7 +383,7 @@ async fn refused_samples_are_counted_by_reason() {
     );
 }
 
-/// Work that grew with the square of the samples would take hours here.
+/// Work that is quadratic in the number of samples would take hours here.
 #[tokio::test]
 async fn a_series_of_many_samples_is_refused_or_sent_again_in_one_pass() {
     let many = |value: f64| {
@@ -391,7 +391,7 @@ async fn a_series_of_many_samples_is_refused_or_sent_again_in_one_pass() {
         request(vec![series(&[("__name__", "a")], &samples)])
     };
     let bench = Bench::new();
-    // A sample of now: the clock is right.
+    // A current sample confirms that the clock is right.
     bench.send(&request(vec![series(&[("__name__", "b")], &[(NOW_MS, 1.0)])])).await.unwrap();
     bench.store.0.lock().refuse = Some((7.0, RejectReason::TooOld));
     let late: Vec<_> = (1..=50_000).map(|ms| (NOW_MS + 600_000 + ms, 1.0)).collect();
@@ -466,7 +466,7 @@ async fn a_broken_request_stores_nothing() {
         let counted = format!("pharos_remote_write_refused_requests_total{{code=\"{status}\"}} 1");
         assert_eq!(bench.counted("pharos_remote_write_refused_requests_total"), [counted]);
     }
-    // The labels of a series without samples are never looked at.
+    // The labels of a series without samples are never parsed.
     assert!(Bench::new().send_body("anonymous", compress(&whole_label_field)).await.is_ok());
 }
 
@@ -487,7 +487,7 @@ async fn old_timestamps_pass_untouched() {
     }
     let stored = bench.stored();
     assert!([0, -1, i64::MIN].iter().all(|ts| stored.iter().any(|line| line.ends_with(&format!("@{ts}")))));
-    // The year 57,000.
+    // This timestamp is around the year 57,000.
     let far = request(vec![series(&[("__name__", "a")], &[(1_736_000_000_000_000, 1.0)])]);
     assert!(bench.send(&far).await.unwrap_err().to_string().starts_with("out of bounds: series {__name__=\"a\"}"));
 }
@@ -540,11 +540,11 @@ async fn a_large_body_is_served_like_a_small_one() {
     assert_eq!(bench.appends(), [(0, 5_000), (5_000, 0)]);
 }
 
-/// Long queues of a sender make such bodies, and 413 would lose them.
+/// A sender with a long queue produces bodies this large, and would drop them on a 413.
 #[tokio::test]
 async fn a_body_of_30_mib_is_taken() {
     let mut body = request(vec![series(&[("__name__", "a")], &[(1, 1.0)])]).encode_to_vec();
-    // A field that nobody knows, with bytes that cannot be compressed.
+    // An unknown field with incompressible content.
     body.push(15 << 3 | 2);
     prost::encoding::encode_varint(30 << 20, &mut body);
     let noise = |i: u64| i.wrapping_mul(0x9e37_79b9_7f4a_7c15).swap_bytes().wrapping_mul(i | 1).to_le_bytes();
@@ -616,7 +616,7 @@ async fn native_histograms_are_stored_beside_floats() {
     let bench = Bench::new();
     assert_eq!(bench.send(&sent).await.unwrap().samples, 5);
     assert_eq!(bench.stored(), expected);
-    // By handle, and then with labels once more, because the handles are stale.
+    // Append by handle, and then by labels again because the handles are stale.
     assert_eq!(bench.send(&sent).await.unwrap().duplicates, 5);
     bench.store.0.lock().stale_below = u64::MAX;
     assert_eq!(bench.send(&sent).await.unwrap().duplicates, 5);

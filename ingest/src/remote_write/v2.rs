@@ -1,8 +1,8 @@
-//! A request of version 2.0 as one of version 1.0, so that everything behind it knows one message.
+//! Rewrites a remote write 2.0 request as version 1.0, so that later stages handle only one message type.
 //!
-//! The messages differ in three things: labels and texts are numbers in a table of symbols, metadata comes with each
-//! series, and samples say when their counters began. Symbols are written out, metadata becomes entries of its own;
-//! start timestamps stay in their messages, which [`crate::receive::request`] reads.
+//! Version 2.0 differs in three ways: labels and strings are references into a symbol table, metadata comes with each
+//! series, and samples have start timestamps. Symbols are expanded and metadata becomes separate entries. Start
+//! timestamps stay in their sample messages, where [`crate::receive::request`] reads them.
 
 use std::fmt;
 
@@ -16,31 +16,32 @@ use crate::receive::request::metric_type;
 use crate::receive::{WriteError, labels};
 use crate::wire::{BYTES, Reader, Tag, VARINT, WireError, put_bytes, put_varint};
 
-/// Symbols of a request: an empty one takes two bytes of it and 16 here.
+/// Maximum number of symbols in a request. An empty symbol takes 2 bytes on the wire but 16 bytes here.
 const SYMBOLS_MAX: usize = 1_000_000;
-/// References to symbols that are kept of one label set: more labels than a series may have, so that it is refused.
+/// Maximum number of symbol references that are kept for one label set. It allows one label more than a series may
+/// have, so that an oversized series is still rejected.
 const REFS_MAX: usize = 2 * (LabelLimits::CEILING.labels_max + 1);
-/// References that an error repeats.
+/// Maximum number of references that an error quotes.
 const REFS_SHOWN_MAX: usize = 64;
 
-/// Fields of a request of version 2.0.
+/// The field numbers of a version 2.0 request.
 const SYMBOLS: u32 = 4;
 const TIMESERIES: u32 = 5;
 
-/// How a request is rewritten.
+/// The options for rewriting a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct V2Options {
-    /// Largest message that may come of it: a symbol is written as often as it is named.
+    /// Maximum size of the rewritten message. Each symbol is copied once per reference.
     pub bytes_max: usize,
-    /// Series get what is known of their type and unit as labels, in place of labels of the same names.
+    /// Whether a series' known type and unit are added as labels, replacing labels of the same names.
     pub metadata_labels: bool,
 }
 
-/// A series of version 2.0, taken apart.
+/// The fields of a version 2.0 series.
 #[derive(Default)]
 struct Parts<'a> {
     labels: Vec<u32>,
-    /// The messages as they were sent.
+    /// The raw sample messages.
     samples: Vec<&'a [u8]>,
     histograms: Vec<&'a [u8]>,
     exemplars: Vec<Reader<'a>>,
@@ -54,13 +55,13 @@ struct RawMetadata {
     unit: u32,
 }
 
-/// The symbols of a request.
+/// The symbol table of a request.
 struct Symbols<'a>(Vec<&'a [u8]>);
 
-/// Name and value.
+/// A label's name and value.
 type Label<'a> = (&'a [u8], &'a [u8]);
 
-/// References that stand for nothing. Texts are Prometheus'.
+/// An invalid symbol reference. The error texts are those of Prometheus.
 #[derive(Debug, thiserror::Error)]
 enum RefError {
     #[error("invalid labelRefs length {0}")]
@@ -72,7 +73,7 @@ enum RefError {
 }
 
 impl V2Options {
-    /// Appends the request as version 1.0 has it to `out`, but for what is refused.
+    /// Appends the request to `out` in version 1.0 encoding, omitting what is rejected.
     pub(super) fn to_v1(self, body: &[u8], out: &mut Vec<u8>, rejections: &mut Rejections) -> Result<(), WriteError> {
         let symbols = Symbols::read(body)?;
         let mut fields = Reader::new(body);
@@ -106,7 +107,7 @@ impl V2Options {
     }
 
     fn check_size(self, out: &[u8]) -> Result<(), WriteError> {
-        let (what, max) = ("bytes with its symbols written out", self.bytes_max);
+        let (what, max) = ("bytes after expanding its symbols", self.bytes_max);
         if out.len() > max { Err(WriteError::TooMany { what, max }) } else { Ok(()) }
     }
 
@@ -135,7 +136,8 @@ impl V2Options {
         Ok(())
     }
 
-    /// `out` has the series' labels. An exemplar that is refused takes no sample with it.
+    /// Appends a series' samples, histograms and exemplars to `out`, which already holds its labels. A rejected
+    /// exemplar does not affect the samples.
     fn put_samples(
         self,
         parts: &Parts<'_>,
@@ -215,12 +217,13 @@ impl<'a> Parts<'a> {
         Ok(())
     }
 
-    /// Floats and histograms.
+    /// Returns the number of float and histogram samples.
     fn sample_count(&self) -> usize {
         self.samples.len() + self.histograms.len()
     }
 
-    /// Puts the labels into `out`; else says what cannot be read, and why.
+    /// Resolves the labels into `out` and checks the metadata references. An error names the invalid part and the
+    /// reason.
     fn resolve<'s>(&self, symbols: &Symbols<'s>, out: &mut Vec<Label<'s>>) -> Result<(), (&'static str, RefError)> {
         symbols.labels(&self.labels, out).map_err(|error| ("labels", error))?;
         for (what, at) in [("helpRef", self.metadata.help), ("unitRef", self.metadata.unit)] {
@@ -251,18 +254,18 @@ impl<'a> Symbols<'a> {
         self.0.get(at as usize).copied()
     }
 
-    /// Nothing said is nothing missing.
+    /// Checks a help or unit reference. Reference 0 means unset and is always valid.
     fn check_text(&self, what: &'static str, at: u32) -> Result<(), RefError> {
         let size = self.0.len();
         if at == 0 || self.get(at).is_some() { Ok(()) } else { Err(RefError::Text { what, at, size }) }
     }
 
-    /// A text that was checked.
+    /// Returns the symbol for a reference that has been checked.
     fn text(&self, at: u32) -> &'a [u8] {
         self.get(at).unwrap_or_default()
     }
 
-    /// The labels that references stand for, in place of those in `out`.
+    /// Resolves label references, replacing the contents of `out`.
     fn labels(&self, refs: &[u32], out: &mut Vec<Label<'a>>) -> Result<(), RefError> {
         out.clear();
         let (pairs, []) = refs.as_chunks::<2>() else { return Err(RefError::Odd(refs.len())) };
@@ -274,7 +277,7 @@ impl<'a> Symbols<'a> {
     }
 }
 
-/// References as Prometheus prints them, the first ones if there are many.
+/// Formats references as Prometheus does. A long list is truncated.
 struct Refs<'a>(&'a [u32]);
 
 impl fmt::Debug for Refs<'_> {
@@ -285,7 +288,7 @@ impl fmt::Debug for Refs<'_> {
     }
 }
 
-/// Numbers that are packed into one field, or one of them.
+/// Reads a field of symbol references, packed or unpacked.
 fn read_refs(fields: &mut Reader<'_>, tag: Tag, refs: &mut Vec<u32>) -> Result<(), WireError> {
     let mut push = |number: u64| {
         if refs.len() < REFS_MAX {
@@ -331,7 +334,8 @@ fn put_label(out: &mut Vec<u8>, name: &[u8], value: &[u8]) {
     put_bytes(out, 1, &label);
 }
 
-/// Adds what a series says of its metric, unless the series before said it: those of one metric mostly stand together.
+/// Appends the metadata of a series, unless the previous series had the same. The series of one metric are usually
+/// contiguous.
 fn put_metadata(
     parts: &Parts<'_>,
     labels: &[Label<'_>],
@@ -358,7 +362,7 @@ fn put_metadata(
     put_bytes(out, 3, &entry);
 }
 
-/// The name that metadata goes by: that of the whole histogram or summary.
+/// Returns the family name under which metadata is stored. For a part of a histogram or summary, this is the base name.
 fn family_of(name: &str, metric_type: MetricType) -> &str {
     let has_parts = matches!(metric_type, MetricType::Histogram | MetricType::GaugeHistogram | MetricType::Summary);
     ClassicPart::of_name(name).filter(|_| has_parts).map_or(name, |(_, family)| family)

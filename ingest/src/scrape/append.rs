@@ -1,8 +1,10 @@
-//! Brings one scrape to the store: samples and the target's own series, then staleness markers of what vanished.
+//! Appends one scrape to the store: first the samples and the target's report series, then staleness markers for the
+//! series that disappeared.
 //!
-//! The store answers with handles for series it had not seen and names handles that it no longer takes; both happen
-//! here within the scrape. Markers go after the samples, in a batch of their own that takes no late sample, because a
-//! series may have gone on in another target's scrape; and they need the handles of everything that is exposed now.
+//! The store returns handles for new series and reports the handles that it no longer accepts. Both are handled here,
+//! within the same scrape. The markers follow in a separate batch that does not allow out-of-order samples, because a
+//! series may have continued in another target's scrape. They also come last because they need the handles of all
+//! currently exposed series.
 
 mod dropped_samples;
 
@@ -23,13 +25,14 @@ use super::report::{TargetSeries, Values};
 use super::target::Target;
 use crate::exposition::cache::{LineCache, Slot};
 
-/// Shortest wait before a batch is offered to the store again.
+/// Minimum delay before an append is retried.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(100);
-/// Longest time that a scrape waits for others to share its commit: it takes as many wake-ups and one sync for one scrape as for
-/// a hundred. A query sees the scrape that much later, and a crash can take that much more of what nobody was promised.
+/// Maximum time that a scrape waits to share its commit with others. A commit costs the same wake-ups and one sync for
+/// one scrape as for a hundred. In return, queries see the scrape this much later, and a crash can lose this much more
+/// unacknowledged data.
 const LINGER_MAX: Duration = Duration::from_millis(100);
 
-/// The series of one target and the way to the store.
+/// Tracks the series of one target and appends its scrapes to the store.
 #[derive(Debug)]
 pub(super) struct Appender {
     pub(super) sink: Arc<dyn Sink>,
@@ -37,13 +40,13 @@ pub(super) struct Appender {
     pub(super) metrics: ScrapeMetrics,
     pub(super) cache: LineCache,
     pub(super) report: TargetSeries,
-    /// Series that end with the next scrape that is stored, unless it exposes them again: those of rules that no longer
-    /// hold, and those whose markers the store could not take.
+    /// Series that get a staleness marker with the next stored scrape, unless it exposes them again. These are the
+    /// series produced under replaced rules, and those whose markers could not be appended.
     pub(super) ending: Vec<SeriesHandle>,
     pub(super) rival: DuplicateScraper,
 }
 
-/// What one scrape brings. `body` is absent when the scrape failed; `reading` then holds no samples.
+/// The result of one scrape. If the scrape failed, `body` is `None` and `reading` holds no samples.
 pub(super) struct Scrape<'a> {
     pub(super) target: &'a Target,
     pub(super) pool: &'a str,
@@ -52,12 +55,12 @@ pub(super) struct Scrape<'a> {
     pub(super) report: Values,
     pub(super) with_extra: bool,
     pub(super) at: TimestampMs,
-    /// Until when a batch that the store cannot take now is offered again.
+    /// The deadline for retrying a batch that the store cannot accept yet.
     pub(super) deadline: Instant,
 }
 
 impl Appender {
-    /// Stores a scrape. If the store takes nothing until the deadline, the next scrape is compared with the last one
+    /// Stores a scrape. If the store accepts nothing before the deadline, the next scrape is compared with the last one
     /// that was stored.
     pub(super) async fn append(&mut self, scrape: Scrape<'_>) -> Result<(), AppendError> {
         let (at, deadline) = (scrape.at, scrape.deadline);
@@ -111,7 +114,7 @@ impl Appender {
         }
     }
 
-    /// Sends what the store no longer knew by handle, now with labels.
+    /// Resends, by labels, the samples whose handles the store no longer knew.
     async fn send_again(
         &mut self,
         again: RetryBatch<'_>,
@@ -142,7 +145,7 @@ impl Appender {
         Ok(())
     }
 
-    /// Ends the series that are to end and that nothing exposes any more.
+    /// Appends staleness markers for the series in `ending` that are no longer exposed.
     async fn mark_disappeared_stale(&mut self, at: TimestampMs, deadline: Instant) -> Result<(), AppendError> {
         if self.ending.is_empty() {
             return Ok(());
@@ -157,7 +160,7 @@ impl Appender {
         Ok(())
     }
 
-    /// Ends every series of the target.
+    /// Appends staleness markers for every series of the target.
     pub(super) async fn mark_all_stale(&mut self, at: TimestampMs, deadline: Instant) -> Result<(), AppendError> {
         let mut all = self.cache.current();
         all.extend(&self.ending);
@@ -167,7 +170,8 @@ impl Appender {
         Ok(())
     }
 
-    /// The rules that make series have changed: what exists now was made by the old ones.
+    /// Resets the series after the rules that produce them have changed. All existing series came from the old rules
+    /// and are scheduled to end.
     pub(super) fn inherit(&mut self, report: TargetSeries) {
         self.ending.extend(self.cache.current());
         self.ending.extend(self.report.handles());
@@ -175,7 +179,8 @@ impl Appender {
         self.report = report;
     }
 
-    /// Markers that the store refuses are no loss: their series went on elsewhere, or is gone already.
+    /// Appends staleness markers. A rejected marker is harmless, because its series has continued elsewhere or is
+    /// already gone.
     async fn send_markers(
         &self,
         handles: &[SeriesHandle],
@@ -195,7 +200,7 @@ impl Appender {
         self.send(batch, deadline).await.map(drop)
     }
 
-    /// Offers the batch until the store takes it or the deadline would pass. Sending again is always safe.
+    /// Appends the batch, retrying until the store accepts it or the deadline would pass. Retrying is always safe.
     async fn send(&self, mut batch: SampleBatch, deadline: Instant) -> Result<AppendOutcome, AppendError> {
         batch.linger = linger_for(deadline.saturating_duration_since(Instant::now()));
         let batch = Arc::new(batch);
@@ -220,12 +225,13 @@ impl Appender {
     }
 }
 
-/// How long a scrape may wait for others to share its commit. Nobody waits for its answer but the target's next scrape.
+/// Returns how long a scrape may wait to share its commit with others. Only the target's next scrape waits for the
+/// result.
 fn linger_for(until_next_scrape: Duration) -> Duration {
     LINGER_MAX.min(until_next_scrape / 10)
 }
 
-/// What is to be sent once more.
+/// The parts of a scrape that must be resent.
 struct RetryBatch<'a> {
     body: Option<(SampleRules<'a>, Body<'a>)>,
     report: Option<(Values, bool)>,

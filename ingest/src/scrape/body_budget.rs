@@ -1,7 +1,7 @@
-//! The memory that the bodies of all targets may take together.
+//! The memory budget that the scraped bodies of all targets share.
 //!
-//! A body takes its share as it grows and gives it back when it is dropped. When nothing is left a scrape waits for another one
-//! to end, at most until its own timeout. Bounds each body on its own too.
+//! A body reserves memory as it grows and releases it when it is dropped. When the budget is exhausted, a scrape waits
+//! for another one to finish, at most until its own timeout. The size of each individual body is limited too.
 
 use std::io::{self, Write};
 use std::ops::Deref;
@@ -10,33 +10,33 @@ use std::sync::Arc;
 use prometheus::IntGauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Bytes of bodies that a node holds at once.
+/// Maximum total size of the bodies that a node holds at once, in bytes.
 pub const BODIES_BYTES_MAX: usize = 512 << 20;
 
-/// What is left for bodies. Clones share it.
+/// The memory budget for bodies. Clones share the same budget.
 #[derive(Clone, Debug)]
 pub(super) struct BodyBudget {
     left: Arc<Semaphore>,
     bytes_max: usize,
-    /// What is taken.
+    /// The gauge of reserved bytes.
     taken: IntGauge,
 }
 
 impl BodyBudget {
-    /// At most 4 GiB.
+    /// Creates a budget of `bytes_max`, which is capped at 4 GiB.
     pub(super) fn new(bytes_max: usize, taken: IntGauge) -> Self {
         let bytes_max = bytes_max.min(u32::MAX as usize);
         Self { left: Arc::new(Semaphore::new(bytes_max)), bytes_max, taken }
     }
 
-    /// An empty body with room for `bytes_expected`, that refuses to reach `bytes_max`.
+    /// Returns an empty body with `bytes_expected` reserved. Writes fail if the body would reach `bytes_max`.
     pub(super) async fn body(&self, bytes_expected: usize, bytes_max: usize) -> BudgetedBody {
         let expected = bytes_expected.min(bytes_max);
         let share = self.take(expected).await;
         BudgetedBody { bytes: Vec::with_capacity(expected), bytes_max, share, budget: self.clone() }
     }
 
-    /// Waits for a share. One body may be larger than the whole: it then waits for all of it.
+    /// Waits until `bytes` can be reserved. A body larger than the whole budget waits for all of it.
     async fn take(&self, bytes: usize) -> OwnedSemaphorePermit {
         let share = self.left.clone().acquire_many_owned(bytes.min(self.bytes_max) as u32).await;
         let share = share.expect("the semaphore is never closed");
@@ -45,7 +45,7 @@ impl BodyBudget {
     }
 }
 
-/// A body and its share of the budget.
+/// A body and its reservation in the budget.
 #[derive(Debug)]
 pub(super) struct BudgetedBody {
     bytes: Vec<u8>,
@@ -55,7 +55,7 @@ pub(super) struct BudgetedBody {
 }
 
 impl BudgetedBody {
-    /// Takes the share of what has been written. Call it after each small piece.
+    /// Grows the reservation to cover the bytes written so far. Call this after each small write.
     pub(super) async fn shrink_to_fit(&mut self) {
         let due = self.bytes.len().min(self.budget.bytes_max).saturating_sub(self.share.num_permits());
         if due > 0 {
@@ -79,7 +79,7 @@ impl Deref for BudgetedBody {
     }
 }
 
-/// Refuses to reach the limit, as Prometheus does: a body of exactly the limit is too long.
+/// Fails when the limit is reached. As in Prometheus, a body of exactly the limit is too long.
 impl Write for BudgetedBody {
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
         if self.bytes.len() + piece.len() >= self.bytes_max {

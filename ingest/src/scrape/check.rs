@@ -1,5 +1,5 @@
-//! What can be told of the files that a configuration names, and of the targets that are known without asking anybody, before it is in
-//! force. Says what `promtool check config` says.
+//! Validates the files that a configuration references, and the targets that are known without querying any service,
+//! before the configuration is applied. The messages match those of `promtool check config`.
 
 use pharos_config::discovery::{FileSdConfig, TargetGroup};
 use pharos_config::error::Invalid;
@@ -11,7 +11,7 @@ use pharos_model::labels::quote;
 
 use super::target::{discovered_labels, keep, targets_of};
 
-/// Fails where a file or a target cannot be used; texts are of what is odd but holds.
+/// Checks the referenced files and their targets. Fails if one is unusable, and otherwise returns warnings.
 pub fn check_files(loaded: &Loaded, fs: &dyn ConfigFiles) -> Result<Vec<String>, Invalid> {
     let mut odd = Vec::new();
     for pattern in loaded.config.rule_files.iter().filter(|pattern| !pattern.contains('*')) {
@@ -63,12 +63,12 @@ fn check_targets(groups: &[TargetGroup], job: &ScrapeConfig) -> Result<(), Inval
 #[derive(Clone, Debug, PartialEq)]
 pub struct Relabelled {
     pub discovered: LabelSet,
-    /// None where it is dropped or cannot be a target.
+    /// The labels after relabelling. Empty if the target is dropped or invalid.
     pub labels: LabelSet,
     pub error: Option<Invalid>,
 }
 
-/// What a job makes of a group, each result once.
+/// Relabels the targets of a group according to a job, and returns the distinct results.
 pub fn relabelled(group: &TargetGroup, job: &ScrapeConfig) -> Vec<Relabelled> {
     let mut all: Vec<Relabelled> = Vec::new();
     for found in group.label_sets() {

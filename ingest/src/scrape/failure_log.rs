@@ -1,4 +1,4 @@
-//! `scrape_failure_log_file`: one line of JSON for each scrape that failed.
+//! Writes `scrape_failure_log_file`, which has one JSON line for each failed scrape.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ struct Line<'a> {
     target: &'a str,
 }
 
-/// A failure to be written down.
+/// A failed scrape to be logged.
 pub(super) struct Failure<'a> {
     pub(super) at: TimestampMs,
     pub(super) error: &'a str,
@@ -23,7 +23,7 @@ pub(super) struct Failure<'a> {
     pub(super) target: &'a str,
 }
 
-/// Appends the line. That it cannot be written is logged and otherwise ignored: scraping goes on.
+/// Appends one line to the file. A write error is logged and otherwise ignored, so that scraping continues.
 pub(super) fn write(fs: &dyn ConfigFiles, path: &str, failure: &Failure<'_>) {
     let line = Line {
         time: rfc3339(failure.at),
@@ -39,10 +39,10 @@ pub(super) fn write(fs: &dyn ConfigFiles, path: &str, failure: &Failure<'_>) {
     }
 }
 
-/// `2006-01-02T15:04:05.000Z`
+/// Formats a timestamp like `2006-01-02T15:04:05.000Z`.
 fn rfc3339(at: TimestampMs) -> String {
     let (days, ms) = (at.div_euclid(86_400_000), at.rem_euclid(86_400_000));
-    // Days are counted from 0000-03-01, so that a leap day ends its year.
+    // Days are counted from 0000-03-01, so that a leap day is the last day of its year.
     let days = days + 719_468;
     let (era, day_of_era) = (days.div_euclid(146_097), days.rem_euclid(146_097));
     let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;

@@ -1,6 +1,7 @@
-//! Reads one body over HTTP within the time and size that a target is allowed.
-//! The size is that of the uncompressed body and is watched while it streams in, so a bomb or an endless body costs no
-//! more memory than the limit, and all bodies together no more than their budget.
+//! Fetches one scrape body over HTTP, within the target's timeout and size limit.
+//!
+//! The limit applies to the uncompressed size and is enforced while the body streams in. A decompression bomb or an
+//! endless body therefore uses no more memory than the limit, and all bodies together no more than the shared budget.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -18,20 +19,20 @@ use super::{BODY_BYTES_MAX_DEFAULT, ScrapeError};
 use crate::exposition::negotiation::accept_header;
 
 const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("x-prometheus-scrape-timeout-seconds");
-/// Compressed bytes that are unpacked before other tasks get their turn; they become 4 MiB at worst.
+/// Number of compressed bytes that are decompressed before yielding to other tasks. They expand to at most 4 MiB.
 const UNPACK_STEP_BYTES: usize = 4 << 10;
 
-/// A body gets room for a sixteenth more than the last one had.
+/// A body's buffer is allocated this fraction (1/16) larger than the previous body.
 const BODY_SPARE_PART: usize = 16;
 
-/// A body and what the target says it is.
+/// A fetched body and its declared content type.
 #[derive(Debug)]
 pub(super) struct Fetched {
     pub(super) body: BudgetedBody,
     pub(super) content_type: Option<String>,
 }
 
-/// How a target is asked.
+/// The settings of a target's scrape request.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     headers: HeaderMap,
@@ -54,7 +55,7 @@ impl Request {
         Self { headers, timeout, body_bytes_max: usize::try_from(limit).unwrap_or(usize::MAX), budget }
     }
 
-    /// Asks the target. `expected_bytes` is the size of the last body.
+    /// Sends the scrape request and reads the body. `expected_bytes` is the size of the previous body.
     pub(super) async fn send(
         &self,
         client: &HttpClient,
@@ -72,7 +73,7 @@ impl Request {
         let content_type = header(CONTENT_TYPE);
         let is_gzip = header(CONTENT_ENCODING).is_some_and(|encoding| encoding == "gzip");
         let read = async {
-            // Numbers come and go; a body that outgrows its room is copied whole.
+            // The size varies with the values, and a body that outgrows its buffer has to be copied.
             let room = expected_bytes + expected_bytes / BODY_SPARE_PART;
             let body = self.budget.body(room, self.body_bytes_max).await;
             match is_gzip {

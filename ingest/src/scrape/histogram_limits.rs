@@ -1,4 +1,4 @@
-//! What a job allows native histograms to be: coarser ones are made of those with more buckets.
+//! Enforces a job's limits on native histograms by reducing their resolution.
 
 use pharos_config::ScrapeConfig;
 use pharos_model::FloatHistogram;
@@ -7,13 +7,13 @@ use super::ScrapeError;
 
 const SCHEMA_MIN: i32 = -4;
 const SCHEMA_MAX: i32 = 8;
-/// The factor from one bucket to the next of the finest schema.
+/// The growth factor between adjacent buckets in the finest schema.
 const FINEST_FACTOR: f64 = 1.00271;
 
 /// `native_histogram_bucket_limit` and `native_histogram_min_bucket_factor` of a job.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HistogramLimits {
-    /// Buckets of both sides; 0 for any number.
+    /// Maximum number of positive and negative buckets together. 0 means no limit.
     buckets_max: u64,
     schema_max: i32,
 }
@@ -26,7 +26,8 @@ impl HistogramLimits {
         }
     }
 
-    /// Reduces the resolution until the histogram is within the limits; custom buckets have none to reduce.
+    /// Reduces the resolution until the histogram is within the limits. The resolution of custom buckets cannot be
+    /// reduced.
     pub(super) fn apply(self, histogram: &mut FloatHistogram) -> Result<(), ScrapeError> {
         if !histogram.uses_custom_buckets() && histogram.schema > self.schema_max {
             coarsen(histogram, self.schema_max);
@@ -49,7 +50,7 @@ fn coarsen(histogram: &mut FloatHistogram, schema: i32) {
     histogram.reduce_resolution(schema).expect("the schema is exponential, and finer");
 }
 
-/// The finest schema whose buckets grow at least by this factor. Any is allowed up to a factor of 1.
+/// Returns the finest schema whose buckets grow by at least `factor`. A factor of 1 or less allows any schema.
 fn schema_of_factor(factor: f64) -> i32 {
     let factor = if factor <= 1.0 { FINEST_FACTOR } else { factor };
     let schema = (-factor.log2().log2()).floor();

@@ -1,8 +1,8 @@
-//! Keeps the pools of all jobs in step with the configuration and with what discovery finds.
+//! Keeps the scrape pools of all jobs in sync with the configuration and with service discovery.
 //!
-//! One task owns the pools. It takes the newest state of discovery, at most once in a pause, and changes of ownership at once, and
-//! publishes what there is to see. Dropping the handle ends all scraping at once, without staleness markers, as for a restart;
-//! [`ScrapeManager::finish`] waits for scrapes that are under way.
+//! One task owns the pools and publishes their status. It applies the latest discovery state at most once per sync
+//! pause, and ownership changes immediately. Dropping the handle stops all scraping at once and without staleness
+//! markers, as for a restart. [`ScrapeManager::finish`] instead waits for the scrapes in flight.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use super::body_budget::{BODIES_BYTES_MAX, BodyBudget};
 use super::pool::{ScrapePool, StoppingLoops};
 use super::status::{Pools, ScrapeStatus};
 
-/// Commands that wait for the task.
+/// Capacity of the task's command queue.
 const COMMANDS_MAX: usize = 16;
-/// How often the gauges of metadata are brought up to date.
+/// How often the metadata gauges are updated.
 const METADATA_GAUGES_EVERY: Duration = Duration::from_secs(15);
 
-/// A handle to the running task.
+/// A handle to the scrape manager's task.
 #[derive(Debug)]
 pub struct ScrapeManager {
     commands: mpsc::Sender<Command>,
@@ -39,7 +39,7 @@ struct Command {
     done: oneshot::Sender<Vec<PoolError>>,
 }
 
-/// A job whose new configuration could not be applied; it goes on with its old one, if it has one.
+/// The error of a job whose new configuration could not be applied. The job keeps its old configuration, if it has one.
 #[derive(Debug, thiserror::Error)]
 #[error("job {job:?}: {source}")]
 pub struct PoolError {
@@ -48,7 +48,7 @@ pub struct PoolError {
 }
 
 impl ScrapeManager {
-    /// Starts without any job. `targets` is [`pharos_discovery::Discovery::targets`].
+    /// Starts the manager with no jobs. `targets` comes from [`pharos_discovery::Discovery::targets`].
     pub fn start(options: ScrapeOptions, targets: watch::Receiver<Arc<TargetSets>>) -> Self {
         let (commands, queue) = mpsc::channel(COMMANDS_MAX);
         let (publish, status) = watch::channel(Arc::default());
@@ -60,23 +60,26 @@ impl ScrapeManager {
         Self { commands, status, task }
     }
 
-    /// Takes a new set of jobs; call it after [`pharos_discovery::Discovery::apply`]. When it returns, loops run for
-    /// all targets that discovery knows and this node owns. Jobs that could not be applied are logged and returned.
+    /// Replaces the set of jobs. Call this after [`pharos_discovery::Discovery::apply`].
+    ///
+    /// When it returns, a loop is running for every discovered target that this node owns. Jobs that could not be
+    /// applied are logged and returned.
     pub async fn apply(&self, jobs: &[Arc<ScrapeConfig>]) -> Vec<PoolError> {
         let (done, applied) = oneshot::channel();
-        // Both fail only when the task has ended, and then there is nothing to wait for.
+        // Both calls fail only if the task has exited, and then there is nothing to wait for.
         if self.commands.send(Command { jobs: jobs.to_vec(), done }).await.is_err() {
             return Vec::new();
         }
         applied.await.unwrap_or_default()
     }
 
-    /// Begins no more scrapes. Returns when those that are under way are stored; what is not after `time_limit` is dropped.
+    /// Stops starting scrapes, and waits until those in flight are stored. Scrapes that are unfinished after
+    /// `time_limit` are dropped.
     pub async fn finish(self, time_limit: Duration) {
         let Self { commands, mut task, .. } = self;
         drop(commands);
         if timeout(time_limit, task.join_next()).await.is_err() {
-            warn!(waited = ?time_limit, "stopping without scrapes that did not finish in time");
+            warn!(waited = ?time_limit, "dropping scrapes that did not finish before shutdown");
         }
     }
 
@@ -85,10 +88,10 @@ impl ScrapeManager {
     }
 }
 
-/// What the task owns.
+/// The state that the manager's task owns.
 struct State {
     options: ScrapeOptions,
-    /// The memory of all pools' bodies.
+    /// The memory budget for the bodies of all pools.
     budget: BodyBudget,
     targets: watch::Receiver<Arc<TargetSets>>,
     pools: BTreeMap<String, ScrapePool>,
@@ -113,7 +116,7 @@ impl State {
                 command = queue.recv() => {
                     let Some(command) = command else { return self.finish().await };
                     let failed = self.apply(&command.jobs);
-                    // The caller may have gone away meanwhile.
+                    // The caller may have stopped waiting.
                     let _ = command.done.send(failed);
                 }
                 found = found, if discovering => {
@@ -132,14 +135,14 @@ impl State {
         }
     }
 
-    /// Loops whose pool is gone leave after the scrape that they are at.
+    /// Drops the pools and waits for their loops, which exit after their current scrape.
     async fn finish(self) {
         let Self { pools, ending, mut running, .. } = self;
         drop((pools, ending));
         while running.join_next().await.is_some() {}
     }
 
-    /// A loop that ended by a panic is begun again; its target's first scrape then waits for its phase.
+    /// Restarts a loop that panicked. The target's next scrape then waits for its phase.
     fn note_end(&mut self, ended: Result<(), JoinError>) {
         if let Err(panicked) = ended {
             error!(error = %panicked, "scrape loop panicked");
@@ -171,7 +174,7 @@ impl State {
         failed
     }
 
-    /// The job's pool with the new configuration, or what there was before and why.
+    /// Returns the job's pool with the new configuration. On failure, returns the old pool, if any, and the error.
     fn apply_job(
         &self,
         config: &Arc<ScrapeConfig>,
@@ -207,7 +210,7 @@ impl State {
         }
     }
 
-    /// Scrapes what this node owns now, and no more what it does not.
+    /// Starts scraping the targets that this node has gained, and stops scraping those that it has lost.
     fn assign_targets(&mut self) {
         let mut changed = false;
         for pool in self.pools.values_mut() {

@@ -1,22 +1,23 @@
-//! Type, help and unit of the metric families that one target exposes, for the API. Bounded, whatever the target sends.
+//! Caches the type, help and unit of the metric families that one target exposes, for the API. Its size is bounded
+//! regardless of what the target sends.
 
 use hashbrown::HashMap;
 use pharos_model::{Metadata, MetricType};
 
-/// Families of one target that are remembered; further ones are not.
+/// Maximum number of families cached per target. Further families are ignored.
 pub const FAMILIES_MAX: usize = 10_000;
-/// Names and texts of one target that are remembered, in bytes.
+/// Maximum total size of one target's names, help texts and units, in bytes.
 const BYTES_MAX: usize = 2 << 20;
-/// Longest help, unit or name that is remembered, in bytes.
+/// Maximum length of a cached help text, unit or name, in bytes.
 const TEXT_BYTES_MAX: usize = 4 << 10;
-/// Scrapes that a family is remembered after it was last exposed.
+/// Number of scrapes for which a family stays cached after it was last exposed.
 const SCRAPES_KEPT: u64 = 10;
 
-/// What one target said about its metrics.
+/// The metric metadata of one target.
 #[derive(Debug, Default)]
 pub struct MetadataCache {
     families: HashMap<String, Entry>,
-    /// Of names, helps and units.
+    /// The total size of the names, help texts and units.
     bytes: usize,
     scrape: u64,
 }
@@ -52,7 +53,7 @@ impl MetadataCache {
         }
     }
 
-    /// Whether the family is remembered from now on.
+    /// Adds the family if it is new and there is room. Returns whether it is in the cache.
     fn has_or_takes(&mut self, family: &str) -> bool {
         if self.families.contains_key(family) {
             return true;
@@ -66,7 +67,7 @@ impl MetadataCache {
         true
     }
 
-    /// Changes a family that is remembered; the closure is told how many bytes its texts may grow by.
+    /// Modifies a cached family. The closure's second argument is the number of bytes by which its strings may grow.
     fn change(&mut self, family: &str, change: impl FnOnce(&mut Metadata, usize)) {
         let Some(entry) = self.families.get_mut(family) else { return };
         entry.seen_in = self.scrape;
@@ -75,7 +76,7 @@ impl MetadataCache {
         self.bytes = others + entry.text_bytes();
     }
 
-    /// Ends a scrape that succeeded: forgets families that have not been exposed for long.
+    /// Completes a successful scrape and evicts the families that have not been exposed recently.
     pub(super) fn end_scrape(&mut self) {
         let oldest = self.scrape.saturating_sub(SCRAPES_KEPT);
         let bytes = &mut self.bytes;
@@ -89,12 +90,12 @@ impl MetadataCache {
         self.scrape += 1;
     }
 
-    /// What is known of one family.
+    /// Returns the metadata of one family.
     pub fn get(&self, family: &str) -> Option<&Metadata> {
         self.families.get(family).map(|entry| &entry.metadata)
     }
 
-    /// All families, sorted by name.
+    /// Returns all families, sorted by name.
     pub fn list(&self) -> Vec<(&str, &Metadata)> {
         let mut list: Vec<_> = self.families.iter().map(|(name, entry)| (name.as_str(), &entry.metadata)).collect();
         list.sort_unstable_by_key(|(name, _)| *name);
@@ -109,15 +110,15 @@ impl MetadataCache {
         self.families.is_empty()
     }
 
-    /// Bytes of help and unit, as Prometheus counts them.
+    /// Returns the total size of the help texts, units and type names, as Prometheus counts it.
     pub fn text_bytes(&self) -> usize {
         let texts = self.families.values().map(|entry| &entry.metadata);
         texts.map(|m| m.help.len() + m.unit.len() + m.metric_type.as_str().len()).sum()
     }
 }
 
-/// Replaces a text, cut at a character below the limit, without allocating when nothing changed. The old one stays when the new one
-/// is longer by more than `growth_max`.
+/// Replaces `slot` with `text`, truncated to the length limit at a character boundary. Does not allocate if nothing
+/// changed. Keeps the old value if the new one is longer by more than `growth_max`.
 fn replace(slot: &mut String, text: &str, growth_max: usize) {
     let text = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
     if slot != text && text.len() <= slot.len() + growth_max {

@@ -1,4 +1,4 @@
-//! Metrics of scraping under the names that Prometheus' dashboards and alerts use.
+//! Scrape metrics, under the names that Prometheus dashboards and alerts use.
 
 use pharos_model::metrics;
 use pharos_model::summary::SummaryVec;
@@ -6,7 +6,7 @@ use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGaug
 
 const QUANTILES: [f64; 5] = [0.01, 0.05, 0.5, 0.9, 0.99];
 
-/// Clones count together.
+/// The scrape metrics. Clones share the same underlying series.
 #[derive(Clone, Debug)]
 pub struct ScrapeMetrics {
     pub(super) interval_length: SummaryVec,
@@ -32,28 +32,28 @@ pub struct ScrapeMetrics {
     pub(super) out_of_order: IntCounter,
     pub(super) out_of_bounds: IntCounter,
     pub(super) duplicate_timestamp: IntCounter,
-    /// Samples refused because another node scraped the target at the same time.
+    /// Samples rejected because another node scraped the target at the same time.
     pub(super) other_owner: IntCounter,
-    /// Scrapes that the store did not take.
+    /// Scrapes that the store did not accept.
     pub(super) append_failed: IntCounter,
-    /// Samples refused because the tenant has too many series.
+    /// Samples rejected because the tenant has too many series.
     pub(super) exceeded_series_limit: IntCounter,
-    /// Samples left out because the labels of their series are too much for the store.
+    /// Samples dropped because the labels of their series exceed the store's limits.
     pub(super) exceeded_series_size: IntCounter,
-    /// Exemplars with labels that cannot be kept.
+    /// Exemplars dropped because their labels are invalid.
     pub(super) exemplars_refused: IntCounter,
-    /// Loops that ended by a panic and were begun again.
+    /// Loops that panicked and were restarted.
     pub(super) loops_restarted: IntCounter,
-    /// Loops that were told to end because another node scrapes their target.
+    /// Loops that were stopped because their target moved to another node.
     pub(super) loops_handed_over: IntCounter,
-    /// Memory of the bodies that are held now.
+    /// Memory used by the bodies that are currently held.
     pub(super) body_bytes: IntGauge,
     pub(super) metadata_entries: IntGaugeVec,
     pub(super) metadata_bytes: IntGaugeVec,
 }
 
 impl ScrapeMetrics {
-    /// Creates the metrics and registers them. Fails when the registry has them already.
+    /// Creates and registers the metrics. Fails if they are already registered.
     pub fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
         let counter = |name: &str, help: &str| metrics::counter(registry, name, help);
         let by_job = |name: &str, help: &str| metrics::counters(registry, name, help, &["scrape_job"]);
@@ -67,7 +67,7 @@ impl ScrapeMetrics {
         let body_bytes = metrics::gauge(
             registry,
             "pharos_target_scrape_body_bytes",
-            "Memory of the scraped bodies that are being read or stored.",
+            "Memory used by the scraped bodies that are being read or stored.",
         )?;
         let interval_buckets = vec![0.01, 0.1, 1.0, 10.0, 60.0, 120.0];
         Ok(Self {
@@ -162,7 +162,7 @@ impl ScrapeMetrics {
             )?,
             other_owner: counter(
                 "pharos_target_scrapes_sample_other_owner_total",
-                "Samples rejected because another node had scraped the target at the same time, while it went from one to the other.",
+                "Samples rejected because another node had scraped the target at the same time, while the target was moving between nodes.",
             )?,
             append_failed: counter(
                 "pharos_target_scrapes_append_failed_total",
@@ -174,11 +174,11 @@ impl ScrapeMetrics {
             )?,
             exceeded_series_size: counter(
                 "pharos_target_scrapes_sample_labels_too_large_total",
-                "Samples left out because their series has more labels, or longer ones, than the store takes.",
+                "Samples dropped because their series has more labels, or longer labels, than the store accepts.",
             )?,
             exemplars_refused: counter(
                 "pharos_target_scrapes_exemplar_refused_total",
-                "Exemplars left out because their labels are not unique or too long.",
+                "Exemplars dropped because their labels are duplicated or too long.",
             )?,
             loops_restarted: counter(
                 "pharos_target_scrape_loops_restarted_total",
@@ -200,7 +200,7 @@ impl ScrapeMetrics {
         })
     }
 
-    /// Drops the series of a job that is no longer configured; that there are none is no error.
+    /// Removes the series of a job that is no longer configured, if it has any.
     pub(super) fn forget_job(&self, job: &str) {
         let _ = self.sync_failed.remove_label_values(&[job]);
         let _ = self.pool_syncs.remove_label_values(&[job]);

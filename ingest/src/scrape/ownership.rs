@@ -1,29 +1,36 @@
-//! Which of the targets that a node knows it scrapes itself: the port to whoever deals them out among the nodes.
+//! The port through which the cluster decides which of the discovered targets this node scrapes.
 //!
-//! All nodes of a cluster have the same jobs and discover the same targets, and each scrapes those that it owns. A target that goes
-//! from one node to another goes on where it was: same series, same phase (nodes of a cluster share
-//! [`offset_seed`](super::ScrapeOptions::offset_seed)), no staleness markers. As over a restart of Prometheus, nothing is handed
-//! over with it: a series that the new owner's first scrape does not expose any more, or that the old owner still had to end, gets no
-//! marker and ends by the lookback.
+//! All nodes of a cluster have the same jobs and discover the same targets, and each node scrapes those that it owns. A
+//! target that moves between nodes continues with the same series and the same phase (all nodes share
+//! [`offset_seed`](super::ScrapeOptions::offset_seed)), and without staleness markers.
+//!
+//! No state moves with the target, just as none survives a Prometheus restart. A series therefore gets no marker if it
+//! is missing from the new owner's first scrape, or if the old owner had yet to mark it. It ends when the lookback
+//! expires.
 
 use std::fmt;
 
 use pharos_model::LabelSet;
 use tokio::sync::watch;
 
-/// Tells a node's targets from those of others. Implementations: [`OwnsAll`], and the node's in a cluster, which owns the targets of the
-/// partitions that it leads.
+/// Decides which targets a node scrapes. It is implemented by [`OwnsAll`], and by a cluster node, which owns the
+/// targets of the partitions that it leads.
 pub trait Ownership: fmt::Debug + Send + Sync {
-    /// Whether this node scrapes the target whose series get these labels. Asked of every target at each sync and each change,
-    /// so it has to be quick and must not block. It may depend on nothing but the labels and what [`Self::changes`] announces.
+    /// Returns whether this node scrapes the target with these labels.
+    ///
+    /// This is called for every target on each sync and each ownership change, so it must be fast and must not block.
+    /// The result may depend only on the labels and on state whose changes [`Self::changes`] announces.
     fn owns(&self, labels: &LabelSet) -> bool;
 
-    /// Changes each time that answers may have changed, when the new ones are given already. What follows takes a look at
-    /// every target, so announce what changes together at once. When the sender is gone, answers stay as they are.
+    /// Returns a receiver that is notified whenever the results of `owns` may have changed, after the change has taken
+    /// effect.
+    ///
+    /// Each notification causes every target to be checked, so related changes should be announced together. Once the
+    /// sender is dropped, ownership is assumed to be fixed.
     fn changes(&self) -> watch::Receiver<u64>;
 }
 
-/// A node alone.
+/// The ownership of a standalone node, which scrapes all targets.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OwnsAll;
 

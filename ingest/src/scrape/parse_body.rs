@@ -1,6 +1,7 @@
-//! Reads a body against the series that the target is known to expose.
-//! Pure work on bytes: no clock, no store. A line whose series is known costs a hash and a number; only the others have
-//! their labels parsed, joined with the target's and relabelled.
+//! Parses a scraped body against the target's cached series. This is pure computation, without a clock or a store.
+//!
+//! A line of a known series costs only a hash and parsing a number. Only for the other lines are labels parsed, merged
+//! with the target's labels and relabelled.
 
 mod labels;
 
@@ -22,7 +23,7 @@ use crate::exposition::negotiation::Format;
 use crate::exposition::{Event, Histogram, Parser, Sample};
 use labels::Relabelled;
 
-/// How a job's configuration turns exposed lines into samples.
+/// The job settings that turn exposed lines into samples.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SampleRules<'a> {
     pub(super) target: &'a Target,
@@ -30,7 +31,7 @@ pub(super) struct SampleRules<'a> {
     pub(super) features: ScrapeFeatures,
 }
 
-/// What a body holds. Places in `known` and `slots`, and in `fresh` and `fresh_slots`, belong together.
+/// The contents of a body. `known` is parallel to `slots`, and `fresh` to `fresh_slots`.
 #[derive(Debug, Default)]
 pub(super) struct ParsedBody {
     pub(super) known: Vec<KnownSample>,
@@ -40,34 +41,36 @@ pub(super) struct ParsedBody {
     pub(super) exemplars: Vec<SeriesExemplar>,
     pub(super) histograms: BatchHistograms,
     pub(super) start_timestamps: BatchStartTimestamps,
-    /// Samples in the body.
+    /// The number of samples in the body.
     pub(super) scraped: usize,
-    /// Samples that relabelling kept.
+    /// The number of samples that relabelling kept.
     pub(super) kept: usize,
-    /// Samples too far ahead of the clock, which are left out.
+    /// The number of samples dropped for being too far in the future.
     pub(super) ahead: usize,
-    /// Samples without a time of their own whose series the body had before, which are left out.
+    /// The number of samples dropped because they have no explicit timestamp and their series appeared earlier in the
+    /// body.
     pub(super) repeated: usize,
-    /// Samples of series that are too large for the store, which are left out, and what is too large about the first.
+    /// The number of samples dropped because their labels exceed the store's limits, and the error for the first of
+    /// them.
     pub(super) too_large: usize,
     pub(super) first_too_large: Option<LabelLimitError>,
-    /// Exemplars with labels that cannot be kept, which are left out.
+    /// The number of exemplars dropped because their labels are invalid.
     pub(super) exemplars_refused: usize,
-    /// Series that the target had not exposed before.
+    /// The number of series that the target had not exposed before.
     pub(super) added: usize,
 }
 
-/// The series of a line that is kept.
+/// The series of a line that relabelling kept.
 enum Series {
     Known { handle: SeriesHandle, slot: Slot },
     Fresh { labels: LabelSet, slot: Slot, is_new: bool },
 }
 
-/// What is stored of a line, but for its series.
+/// The data that is stored for a line, apart from its series.
 struct Value {
     point: Point,
     start: Option<TimestampMs>,
-    /// In place of the point's value.
+    /// If set, the histogram replaces the point's float value.
     histogram: Option<PackedHistogram>,
 }
 
@@ -94,11 +97,11 @@ impl ParsedBody {
 /// One sample of a body.
 struct Line<'l, 'p> {
     sample: &'l Sample<'p>,
-    /// In place of the value.
+    /// If set, the histogram replaces the sample's float value.
     histogram: Option<PackedHistogram>,
 }
 
-/// Type and unit that are declared of the series to come, as one text.
+/// The currently declared type and unit, combined into one string.
 struct Declared {
     text: String,
     format: Format,
@@ -110,13 +113,14 @@ impl Declared {
         Self { text: String::new(), format }
     }
 
-    /// Whether it has changed.
+    /// Applies a metadata event, and returns whether the declaration changed.
     fn parse(&mut self, event: &Event<'_>) -> bool {
         let (metric_type, unit) = self.text.split_once(' ').unwrap_or_default();
         let next = match event {
             Event::Type { metric_type, .. } => format!("{metric_type} {unit}"),
             Event::Unit { unit, .. } => format!("{metric_type} {unit}"),
-            // With which every family begins; in text a unit holds until the next one.
+            // In protobuf, every family starts with a help event, which resets the unit. In text, a unit applies until
+            // the next one.
             Event::Help { .. } if self.format == Format::Protobuf => format!("{metric_type} "),
             _ => return false,
         };
@@ -126,28 +130,30 @@ impl Declared {
     }
 }
 
-/// What one reading is about.
+/// A body to parse, with the parameters of its scrape.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Body<'a> {
     pub(super) bytes: &'a [u8],
     pub(super) format: Format,
-    /// The time of samples that bring none.
+    /// The timestamp for samples that have no explicit one.
     pub(super) scraped_at: TimestampMs,
     pub(super) now: TimestampMs,
-    /// Samples after which reading stops, unless `sample_limit` allows more.
+    /// The number of samples after which parsing stops, unless `sample_limit` allows more.
     pub(super) samples_max: usize,
 }
 
 impl SampleRules<'_> {
-    /// Reads the whole body. After an error the numbers of samples are those up to it, and the cache wants
-    /// [`LineCache::abort`]. The metadata is locked for each piece of it alone: others look at it while a long body is read.
+    /// Parses the whole body. After an error, the counts cover the samples up to it, and the caller must call
+    /// [`LineCache::abort`].
+    ///
+    /// `metadata` is locked separately for each entry, so that readers are not blocked while a long body is parsed.
     pub(super) fn read(
         self,
         body: Body<'_>,
         cache: &mut LineCache,
         metadata: &Mutex<MetadataCache>,
     ) -> (ParsedBody, Result<(), ScrapeError>) {
-        // A steady target exposes what it exposed before.
+        // A steady target exposes the same series as last time.
         let (known, slots) = (Vec::with_capacity(cache.len()), Vec::with_capacity(cache.len()));
         let mut reading = ParsedBody { known, slots, ..ParsedBody::default() };
         let outcome = self.read_events(body, cache, metadata, &mut reading);
@@ -199,14 +205,14 @@ impl SampleRules<'_> {
         if self.features.type_and_unit_labels { parser.with_metadata_labels() } else { parser }
     }
 
-    /// Where type and unit are labels, what is declared tells which series a text stands for.
+    /// Updates the cache's context. When type and unit are labels, they determine which series a text denotes.
     fn declare(self, event: &Event<'_>, declared: &mut Declared, cache: &mut LineCache) {
         if self.features.type_and_unit_labels && declared.parse(event) {
             cache.set_context(declared.text.as_bytes());
         }
     }
 
-    /// When the counter of a sample began, if anybody wants to know.
+    /// Returns a sample's start timestamp, if that feature is enabled.
     fn start(self, sample: &Sample<'_>) -> Option<TimestampMs> {
         sample.start.filter(|_| self.features.start_timestamps)
     }
@@ -244,7 +250,7 @@ impl SampleRules<'_> {
                     cache.drop_series(slot);
                     return Ok(());
                 }
-                // Looked at again with each scrape, so that each says what is missing.
+                // This is not cached, so that every scrape reports the dropped samples.
                 Relabelled::TooLarge(error) => {
                     reading.kept += 1;
                     reading.too_large += 1;
@@ -266,7 +272,7 @@ impl SampleRules<'_> {
         Ok(())
     }
 
-    /// Counts a sample of a scrape of which nothing will be stored, and remembers nothing of it.
+    /// Counts a sample of a scrape that will not be stored, without updating the cache.
     fn count_sample(self, sample: &Sample<'_>, cache: &LineCache, reading: &mut ParsedBody) -> Result<(), ScrapeError> {
         let is_kept = match cache.peek(sample.series) {
             Some(Lookup::Dropped) => false,
@@ -277,8 +283,8 @@ impl SampleRules<'_> {
         Ok(())
     }
 
-    /// Exemplars are rare, so a known series parses its labels again for one. One whose labels cannot be kept is left out, and
-    /// its sample is not.
+    /// Reads the exemplars of a line. They are rare, so the labels of a known series are simply parsed again. An
+    /// exemplar with invalid labels is dropped, but its sample is kept.
     fn read_exemplars(
         self,
         line: &Line<'_, '_>,
@@ -307,13 +313,13 @@ impl SampleRules<'_> {
         Ok(())
     }
 
-    /// Goes over a body once more for lines whose series the store no longer knew by handle.
+    /// Parses a body again, for the lines whose series handles the store no longer knew.
     pub(super) fn read_forgotten(self, body: Body<'_>, cache: &mut LineCache) -> ParsedBody {
         let mut reading = ParsedBody::default();
         let mut seen = HashSet::new();
         let mut parser = self.parser(body);
         let mut declared = Declared::begin(body.format, cache);
-        // The first pass found neither a parse error nor a label or histogram that is refused.
+        // The first pass found no parse error and no invalid label or histogram, so errors can be ignored.
         while let Ok(Some(event)) = parser.next() {
             self.declare(&event, &mut declared, cache);
             let (sample, histogram) = match event {
@@ -345,7 +351,7 @@ mod tests {
     use super::*;
     use crate::series_hash::SeriesHasher;
 
-    /// Reads so many series of a new target.
+    /// Parses a body with `series` series for a new target.
     fn read(keys: &str, series: usize, samples_max: usize) -> (ParsedBody, Result<(), ScrapeError>, LineCache) {
         let text: String = (0..series).map(|i| format!("m{i} 1\n")).collect();
         read_text(keys, &text, samples_max)
@@ -371,7 +377,7 @@ mod tests {
         (reading, outcome, cache)
     }
 
-    /// A reading that locked it here would never end.
+    /// The parse would deadlock if it locked the metadata here.
     #[test]
     fn samples_are_read_while_somebody_holds_the_metadata() {
         let metadata = Mutex::default();
@@ -380,7 +386,7 @@ mod tests {
         assert_eq!((outcome, reading.kept, held.len()), (Ok(()), 2, 0));
     }
 
-    /// No label set can hold such a label, not even for a moment.
+    /// A label set cannot hold such a label, even temporarily.
     #[test]
     fn a_label_of_many_megabytes_is_left_out() {
         let twice = "metric_relabel_configs: [{source_labels: [b, b], target_label: c}]";

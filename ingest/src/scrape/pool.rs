@@ -1,4 +1,4 @@
-//! The targets of one job, and a loop for each that this node owns.
+//! The scrape pool of one job: its targets, and a loop for each one that this node owns.
 
 mod loop_handle;
 
@@ -21,7 +21,7 @@ use super::status::{PoolStatus, TargetStatus};
 use super::target::{DroppedTarget, RelabelOutcome, Target, targets_of};
 use super::{ScrapeError, ScrapeOptions};
 
-/// One job.
+/// The scrape pool of one job.
 #[derive(Debug)]
 pub(super) struct ScrapePool {
     name: Arc<str>,
@@ -32,16 +32,16 @@ pub(super) struct ScrapePool {
     loops: Vec<LoopHandle>,
     /// Targets that other nodes own.
     elsewhere: Vec<Arc<Target>>,
-    /// Fails every scrape of every target.
+    /// If set, every scrape of every target fails with this error.
     forced: Option<ScrapeError>,
     dropped: Vec<DroppedTarget>,
     dropped_count: usize,
-    /// What was synced last; `None` makes the next sync look at everything again.
+    /// The groups of the last sync. `None` forces the next sync to rebuild all targets.
     groups: Option<Vec<Arc<TargetGroup>>>,
 }
 
 impl ScrapePool {
-    /// Fails when no HTTP client can be built from the job's configuration.
+    /// Creates a pool without targets. Fails if no HTTP client can be built from the job's configuration.
     pub(super) fn new(
         config: Arc<ScrapeConfig>,
         options: ScrapeOptions,
@@ -49,14 +49,14 @@ impl ScrapePool {
     ) -> Result<Self, ClientError> {
         let client = HttpClient::new(config.http.clone(), options.context.clone())?;
         let name = Arc::from(config.job_name.as_str());
-        // A rate of failures needs the zero before the first one.
+        // Create the counter up front, so that the first failure shows as an increase.
         options.metrics.sync_failed.with_label_values(&[&name]);
         let (loops, elsewhere, dropped) = (Vec::new(), Vec::new(), Vec::new());
         let (forced, dropped_count, groups) = (None, 0, None);
         Ok(Self { name, options, config, client, budget, loops, elsewhere, forced, dropped, dropped_count, groups })
     }
 
-    /// Takes a new configuration; targets follow with the next sync. A failure leaves the pool as it is.
+    /// Applies a new configuration. The targets are updated by the next sync. On failure, the pool is unchanged.
     pub(super) fn reconfigure(&mut self, config: Arc<ScrapeConfig>) -> Result<(), ClientError> {
         if *config == *self.config {
             return Ok(());
@@ -68,7 +68,7 @@ impl ScrapePool {
         Ok(())
     }
 
-    /// Makes the loops those of the groups' targets that this node owns. Answers whether anything changed.
+    /// Updates the loops to match the targets in `groups` that this node owns. Returns whether anything changed.
     pub(super) fn sync(&mut self, groups: &[Arc<TargetGroup>], running: &mut JoinSet<()>) -> bool {
         let same = |known: &Vec<Arc<TargetGroup>>| {
             known.len() == groups.len() && known.iter().zip(groups).all(|(a, b)| Arc::ptr_eq(a, b) || a == b)
@@ -86,7 +86,7 @@ impl ScrapePool {
         true
     }
 
-    /// Looks again at who owns the targets. Answers whether anything changed.
+    /// Rechecks the ownership of all targets. Returns whether anything changed.
     pub(super) fn assign_targets(&mut self, running: &mut JoinSet<()>) -> bool {
         let mut scraped = self.loops.iter().filter(|running| running.is_scraping());
         if scraped.all(|running| self.scrapes(&running.spec.target))
@@ -102,12 +102,13 @@ impl ScrapePool {
         true
     }
 
-    /// Whether this node scrapes the target.
+    /// Returns whether this node scrapes the target.
     fn scrapes(&self, target: &Target) -> bool {
         target.is_local || self.options.ownership.owns(&target.labels)
     }
 
-    /// Lets loops go that have ended. One that was not told to has panicked, and its target gets a new one with the next sync.
+    /// Removes the loops that have exited. A loop that was not told to exit has panicked, and the next sync starts a
+    /// new one for its target.
     fn forget_ended_loops(&mut self) {
         let mut broken = 0;
         self.loops.retain(|running| {
@@ -121,7 +122,7 @@ impl ScrapePool {
         }
     }
 
-    /// The targets of the groups, each once, whoever owns them.
+    /// Builds the distinct targets of the groups, regardless of ownership.
     fn make_targets(&mut self, groups: &[Arc<TargetGroup>]) -> Vec<Arc<Target>> {
         (self.dropped, self.dropped_count) = (Vec::new(), 0);
         let mut targets: Vec<(u64, Target)> = Vec::new();
@@ -146,7 +147,8 @@ impl ScrapePool {
         targets.into_iter().map(|(_, target)| Arc::new(target)).collect()
     }
 
-    /// The limit is one of the job: it counts what other nodes scrape too.
+    /// Returns an error if `target_limit` is exceeded. The limit applies to the whole job, including targets that other
+    /// nodes scrape.
     fn target_limit(&self, targets: usize) -> Option<ScrapeError> {
         let limit = self.config.target_limit;
         if limit == 0 || targets as u64 <= limit {
@@ -156,8 +158,10 @@ impl ScrapePool {
         Some(ScrapeError::TargetLimit { targets, limit })
     }
 
-    /// Gives each target that this node owns a loop: the one it has, else one whose target went and that makes series with the same
-    /// labels, else a new one. Loops of targets that others own are handed over, those that are left over end.
+    /// Assigns a loop to each target that this node owns. In order of preference, this is its current loop, the loop of
+    /// a removed target with the same labels, or a new loop.
+    ///
+    /// Loops whose target belongs to another node stop without staleness markers. All remaining loops end their series.
     fn assign(&mut self, targets: Vec<Arc<Target>>, running: &mut JoinSet<()>) {
         let loops = std::mem::take(&mut self.loops);
         let mut by_identity: HashMap<u64, LoopHandle> =
@@ -210,7 +214,7 @@ impl ScrapePool {
         Arc::new(Spec { target, config, features, client, request, forced: self.forced.clone() })
     }
 
-    /// Makes a loop scrape the target; hands the target back when the loop is just leaving.
+    /// Makes an existing loop scrape `target`. Returns the target if the loop is already exiting.
     fn continue_loop(&mut self, mut running: LoopHandle, target: Arc<Target>) -> Option<Arc<Target>> {
         let spec = &running.spec;
         let unchanged = running.is_scraping()
@@ -224,7 +228,8 @@ impl ScrapePool {
         None
     }
 
-    /// Lets go of a loop whose target another node owns. It is kept while it runs, for the target may come back before.
+    /// Stops a loop whose target another node owns. The handle is kept until the loop exits, because the target may
+    /// come back first.
     fn hand_over(&mut self, lost: LoopHandle) {
         if lost.is_scraping() {
             self.options.metrics.loops_handed_over.inc();
@@ -233,7 +238,7 @@ impl ScrapePool {
         self.loops.push(lost);
     }
 
-    /// Ends all loops; answers those that still have series to end.
+    /// Tells all loops to end, and returns them so that they can finish writing staleness markers.
     pub(super) fn end(self) -> StoppingLoops {
         self.loops.iter().for_each(LoopHandle::end);
         self.options.metrics.forget_job(&self.name);
@@ -258,7 +263,7 @@ impl ScrapePool {
         PoolStatus { config, active, elsewhere: self.elsewhere.len(), dropped, dropped_count: self.dropped_count }
     }
 
-    /// Lets go of what has ended and brings the gauges of metadata up to date.
+    /// Removes the loops that have exited and updates the metadata gauges.
     pub(super) fn remove_finished(&mut self) {
         self.forget_ended_loops();
         let caches = self.loops.iter().map(|running| running.live.metadata.lock());

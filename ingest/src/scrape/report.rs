@@ -1,10 +1,10 @@
-//! The series that a scrape writes about the target itself: `up` and `scrape_*`.
+//! The report series that each scrape writes about the target itself: `up` and `scrape_*`.
 
 use pharos_append::{FreshSample, KnownSample, SampleBatch, SeriesHandle};
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, Sample, TimestampMs};
 
-/// Names of the values of [`Values`], in its order. The last three are written with `extra_scrape_metrics` only.
+/// The metric names, in the order of [`Values`]. The last three are written only with `extra_scrape_metrics`.
 const NAMES: [&str; 8] = [
     "up",
     "scrape_duration_seconds",
@@ -17,17 +17,17 @@ const NAMES: [&str; 8] = [
 ];
 const PLAIN: usize = 5;
 
-/// One value for each name.
+/// One value for each report series.
 pub(super) type Values = [f64; NAMES.len()];
 
-/// Labels and handles of a target's own series.
+/// The labels and handles of a target's report series.
 #[derive(Debug)]
 pub(super) struct TargetSeries {
     labels: [LabelSet; NAMES.len()],
     handles: [Option<SeriesHandle>; NAMES.len()],
 }
 
-/// Where in a batch the report's samples are.
+/// The positions of the report samples in a batch.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReportPositions {
     known_from: usize,
@@ -41,7 +41,7 @@ impl TargetSeries {
         Self { labels, handles: [None; NAMES.len()] }
     }
 
-    /// Adds the samples to the end of a batch.
+    /// Appends the report samples to a batch.
     pub(super) fn push(
         &self,
         batch: &mut SampleBatch,
@@ -60,7 +60,7 @@ impl TargetSeries {
         placed
     }
 
-    /// Takes handles of series that were fresh, and forgets those that went stale. Answers whether any went stale.
+    /// Stores the handles of fresh series and discards stale handles. Returns whether any handle was stale.
     pub(super) fn take_handles(
         &mut self,
         placed: ReportPositions,
@@ -84,7 +84,7 @@ impl TargetSeries {
         went_stale
     }
 
-    /// Handles of the series that exist.
+    /// Returns the handles of the report series that exist.
     pub(super) fn handles(&self) -> impl Iterator<Item = SeriesHandle> {
         self.handles.iter().copied().flatten()
     }

@@ -1,8 +1,10 @@
-//! The life of one target: waits for its moment, scrapes, and ends its series when it is gone.
+//! The scrape loop of one target: waits for its phase, scrapes at its interval, and marks its series stale when the
+//! target is gone.
 //!
-//! The task owns everything about the target. It is told what to do through a channel that holds the newest
-//! instruction; between two scrapes it takes it. A target that is gone waits a little over two intervals before its series end,
-//! because it may come back: then the loop simply goes on. A target that another node scrapes now is left at once, its series as they are.
+//! The task owns all state of the target. It receives commands through a channel that holds only the latest one, and
+//! applies them between scrapes. When the target is removed, the loop waits a little over two intervals before it
+//! writes staleness markers, and simply continues if the target comes back. When the target moves to another node, the
+//! loop exits immediately and leaves the series as they are.
 
 mod observe;
 
@@ -30,21 +32,21 @@ use super::{SAMPLES_MAX_DEFAULT, ScrapeError, ScrapeFeatures, ScrapeOptions, TIM
 use crate::exposition::cache::LineCache;
 use crate::exposition::negotiation::Format;
 
-/// Bodies longer than this are read on a thread of their own, so that no other task waits for them: 2,000 known lines, a third of a
-/// millisecond. To hand a body over and back costs as much as a third of that.
+/// Bodies larger than this are parsed on a blocking thread, so that they do not stall other tasks. This size is about
+/// 2,000 known lines, or a third of a millisecond. The round trip to another thread costs about a third of that time.
 const READ_INLINE_BYTES_MAX: usize = 256 << 10;
 
-/// What a loop is to do.
+/// A command for a scrape loop.
 #[derive(Clone, Debug)]
 pub(super) enum LoopCommand {
     Scrape(Arc<Spec>),
-    /// The target is gone.
+    /// The target has been removed.
     End,
-    /// Another node scrapes it.
+    /// The target has moved to another node.
     HandOver,
 }
 
-/// A target and how it is scraped.
+/// A target and the settings for scraping it.
 #[derive(Debug)]
 pub(super) struct Spec {
     pub(super) target: Arc<Target>,
@@ -52,7 +54,7 @@ pub(super) struct Spec {
     pub(super) features: ScrapeFeatures,
     pub(super) client: HttpClient,
     pub(super) request: Request,
-    /// Fails every scrape without asking the target.
+    /// If set, every scrape fails with this error without contacting the target.
     pub(super) forced: Option<ScrapeError>,
 }
 
@@ -61,7 +63,7 @@ impl Spec {
         SampleRules { target: &self.target, config: &self.config, features: self.features }
     }
 
-    /// Whether both make the same series of the same lines.
+    /// Returns whether both specs produce the same series from the same lines.
     fn makes_series_of(&self, other: &Self) -> bool {
         let (a, b) = (&self.config, &other.config);
         self.target.labels == other.target.labels
@@ -73,14 +75,14 @@ impl Spec {
     }
 }
 
-/// What ended a wait or a run of scrapes.
+/// The event that interrupted a wait or a run of scrapes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LoopEvent {
     /// The interval changed.
     Reschedule,
     End,
     HandOver,
-    /// The manager is gone: the process ends.
+    /// The manager has been dropped, because the process is shutting down.
     Leave,
 }
 
@@ -89,15 +91,15 @@ pub(super) struct ScrapeLoop {
     options: ScrapeOptions,
     spec: Arc<Spec>,
     instructions: watch::Receiver<LoopCommand>,
-    /// Set when the loop will take no more instructions.
+    /// Set when the loop stops accepting commands.
     left: Arc<AtomicBool>,
     live: Arc<TargetState>,
     appender: Appender,
-    /// Size of the last body that was not empty.
+    /// The size of the last non-empty body.
     body_bytes: usize,
-    /// On the monotonic clock; `None` before the first scrape.
+    /// The start of the last scrape on the monotonic clock. `None` before the first scrape.
     last_started: Option<Duration>,
-    /// The planned time of the newest scrape.
+    /// The scheduled time of the latest scrape.
     last_slot: Option<TimestampMs>,
     next_tick: Instant,
 }
@@ -123,7 +125,8 @@ impl ScrapeLoop {
         Self { options, spec, instructions, left, live, appender, body_bytes: 0, last_started, last_slot, next_tick }
     }
 
-    /// Runs until the target's series have ended, another node has it, or the manager is gone.
+    /// Runs until the target's series have been marked stale, the target moves to another node, or the manager is
+    /// dropped.
     pub(super) async fn run(mut self) {
         loop {
             match self.scrape_at_interval().await {
@@ -136,8 +139,8 @@ impl ScrapeLoop {
         }
     }
 
-    /// Scrapes in the target's phase until told otherwise. Times are counted from when the first scrape is due rather than from when it
-    /// begins, so that every node that scrapes the target gives its samples the same times.
+    /// Scrapes in the target's phase until a command interrupts it. Timestamps are counted from when the first scrape
+    /// is due rather than from when it starts, so that every node gives the target's samples the same timestamps.
     async fn scrape_at_interval(&mut self) -> LoopEvent {
         let every = self.spec.target.interval;
         let now = self.options.context.clock.now_ms();
@@ -163,7 +166,8 @@ impl ScrapeLoop {
         }
     }
 
-    /// Time until the next scrape. One that was is not made again, however short it was.
+    /// Returns the time until the next scrape. A slot that has already been scraped is not repeated, however quickly
+    /// that scrape finished.
     fn offset(&self, now: TimestampMs) -> Duration {
         let offset = self.spec.target.offset(now, self.options.offset_seed);
         match self.last_slot == Some(now + offset.as_millis() as i64) {
@@ -172,7 +176,7 @@ impl ScrapeLoop {
         }
     }
 
-    /// Waits while taking instructions; answers what ended the wait early.
+    /// Waits until `until` while handling commands. Returns the event that interrupted the wait, if any.
     async fn wait(&mut self, until: Instant) -> Option<LoopEvent> {
         loop {
             tokio::select! {
@@ -183,7 +187,7 @@ impl ScrapeLoop {
         }
     }
 
-    /// Waits for an instruction and takes it; `None` when it changes nothing about when to scrape.
+    /// Waits for a command and applies it. Returns `None` if it does not affect the schedule.
     async fn instructed(&mut self) -> Option<LoopEvent> {
         if self.instructions.changed().await.is_err() {
             return Some(LoopEvent::Leave);
@@ -196,7 +200,7 @@ impl ScrapeLoop {
         }
     }
 
-    /// Goes on with another specification; the new interval may need another phase.
+    /// Switches to a new spec. Returns `Reschedule` if the interval changed, because that may change the phase.
     fn take_over(&mut self, spec: Arc<Spec>) -> Option<LoopEvent> {
         let old = std::mem::replace(&mut self.spec, spec);
         if !self.spec.makes_series_of(&old) {
@@ -205,13 +209,14 @@ impl ScrapeLoop {
         (self.spec.target.interval != old.target.interval).then_some(LoopEvent::Reschedule)
     }
 
-    /// Ends the target's series once it is certain that it does not come back. `false` when it came back.
+    /// Marks the target's series stale once it is certain that the target will not come back. Returns `false` if it
+    /// came back.
     async fn end(&mut self) -> bool {
         if self.last_started.is_none() {
             return self.leave();
         }
         let every = self.spec.target.interval;
-        // Were the target back, it would have been scraped at the next tick, and again at the one after it.
+        // If the target had come back, it would have been scraped at the next tick and again at the one after it.
         let waits = [self.next_tick, self.next_tick + every, self.next_tick + every + every / 10];
         let mut stale_at = None;
         for until in waits {
@@ -227,8 +232,8 @@ impl ScrapeLoop {
         self.leave()
     }
 
-    /// Leaves, unless the target came back at the last moment. `false` when it came back. The channel's lock makes that moment exact: the pool
-    /// looks at `left` while it holds it too.
+    /// Commits to exiting, unless the target came back at the last moment, in which case it returns `false`. The
+    /// channel's lock prevents a race, because the pool also checks `left` while holding it.
     fn leave(&mut self) -> bool {
         let newest = self.instructions.borrow_and_update();
         let back = match &*newest {
@@ -246,7 +251,8 @@ impl ScrapeLoop {
         !stays
     }
 
-    /// Waits; answers early with `false` when the target is back and with `true` when the process ends or another node has it.
+    /// Waits until `until`. Returns early with `Some(false)` if the target comes back, and with `Some(true)` if the
+    /// process is shutting down or the target has moved to another node.
     async fn wait_for_return(&mut self, until: Instant) -> Option<bool> {
         loop {
             tokio::select! {
@@ -262,7 +268,7 @@ impl ScrapeLoop {
         }
     }
 
-    /// One scrape, from the request to the store.
+    /// Performs one scrape, from the request to the append.
     #[tracing::instrument(
         level = "debug",
         skip_all,
@@ -324,7 +330,7 @@ impl ScrapeLoop {
         }
     }
 
-    /// Reads a body; hands it back with its format, because stale handles make it read again.
+    /// Parses a body. Returns it along with its format, because it must be parsed again if any handles are stale.
     async fn read(
         &mut self,
         fetched: Fetched,
@@ -337,7 +343,7 @@ impl ScrapeLoop {
             self.spec.features.openmetrics2,
         );
         let format = match negotiated {
-            // As in Prometheus, an empty body is a success whatever it calls itself.
+            // As in Prometheus, an empty body is a success regardless of its content type.
             _ if fetched.body.is_empty() => Format::Text,
             Ok(negotiated) => {
                 if negotiated.is_fallback {
@@ -365,7 +371,7 @@ impl ScrapeLoop {
         (reading, read.map(|body| (body, format)))
     }
 
-    /// Reads a long body off the async threads; the cache travels with it.
+    /// Parses a large body on a blocking thread. The line cache is moved there and back.
     async fn parse_blocking(
         &mut self,
         bytes: BudgetedBody,
@@ -402,7 +408,7 @@ fn body_at(bytes: &[u8], format: Format, scraped_at: TimestampMs, now: Timestamp
     Body { bytes, format, scraped_at, now, samples_max: SAMPLES_MAX_DEFAULT }
 }
 
-/// The time of a scrape, moved to the exact interval when it is only a little late.
+/// Returns the timestamp for a scrape, which is aligned to the interval if the scrape is only slightly late.
 fn align(aligned: &mut TimestampMs, now: TimestampMs, every: Duration) -> TimestampMs {
     let interval = every.as_millis() as i64;
     let tolerance = (interval / 100).min(TIMESTAMP_TOLERANCE.as_millis() as i64);

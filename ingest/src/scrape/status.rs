@@ -1,4 +1,4 @@
-//! What the API shows of scraping: targets with the outcome of their last scrape, dropped targets, metadata.
+//! The scrape status for the API: active targets with the outcome of their last scrape, dropped targets, and metadata.
 //! Readers see a snapshot of the pools and the live state of each target.
 
 use std::collections::BTreeMap;
@@ -40,9 +40,9 @@ impl fmt::Display for Health {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LastScrape {
     pub health: Health,
-    /// Empty after a scrape that succeeded.
+    /// The error message. Empty after a successful scrape.
     pub error: String,
-    /// `None` before the first scrape.
+    /// The time of the scrape. `None` before the first scrape.
     pub at: Option<TimestampMs>,
     pub took: Duration,
 }
@@ -58,7 +58,7 @@ pub(super) struct TargetState {
 #[derive(Clone, Debug)]
 pub struct TargetStatus {
     pub target: Arc<Target>,
-    /// The pool, which is the job's configured name, whatever the label `job` became.
+    /// The name of the scrape pool. This is the configured job name, even if relabelling changed the `job` label.
     pub pool: Arc<str>,
     pub(super) live: Arc<TargetState>,
 }
@@ -68,12 +68,12 @@ impl TargetStatus {
         self.live.last.lock().clone()
     }
 
-    /// What the target says about one metric family.
+    /// Returns the target's metadata for one metric family.
     pub fn metadata_of(&self, family: &str) -> Option<Metadata> {
         self.live.metadata.lock().get(family).cloned()
     }
 
-    /// What the target says about its metric families, sorted by name.
+    /// Returns the target's metadata for all metric families, sorted by name.
     pub fn metadata(&self) -> Vec<(String, Metadata)> {
         let cache = self.live.metadata.lock();
         cache.list().into_iter().map(|(name, metadata)| (name.to_owned(), metadata.clone())).collect()
@@ -84,30 +84,30 @@ impl TargetStatus {
 #[derive(Clone, Debug)]
 pub struct PoolStatus {
     pub config: Arc<ScrapeConfig>,
-    /// What this node scrapes, sorted by URL, then by labels.
+    /// The targets that this node scrapes, sorted by URL and then by labels.
     pub active: Vec<TargetStatus>,
-    /// Targets that other nodes scrape.
+    /// The number of targets that other nodes scrape.
     pub elsewhere: usize,
-    /// As many as `keep_dropped_targets` allows.
+    /// The dropped targets, up to the `keep_dropped_targets` limit.
     pub dropped: Vec<DroppedTarget>,
-    /// All that were dropped.
+    /// The total number of dropped targets.
     pub dropped_count: usize,
 }
 
-/// All jobs by name.
+/// The status of all scrape pools, by job name.
 pub type Pools = BTreeMap<Arc<str>, PoolStatus>;
 
-/// Reads the state of scraping. Cheap to clone.
+/// A handle for reading the scrape status. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ScrapeStatus(pub(super) watch::Receiver<Arc<Pools>>);
 
 impl ScrapeStatus {
-    /// The pools as of the newest sync.
+    /// Returns the pools as of the latest sync.
     pub fn pools(&self) -> Arc<Pools> {
         self.0.borrow().clone()
     }
 
-    /// Waits for the next sync; `false` when scraping has ended.
+    /// Waits for the next sync. Returns `false` if scraping has stopped.
     pub async fn changed(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }

@@ -1,4 +1,4 @@
-//! What is scraped: labels and URL of one target, made from a discovered group by a job's rules.
+//! Builds scrape targets, with their labels and URL, from discovered groups according to a job's configuration.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ pub const SCHEME_LABEL: &str = "__scheme__";
 pub const METRICS_PATH_LABEL: &str = "__metrics_path__";
 pub const SCRAPE_INTERVAL_LABEL: &str = "__scrape_interval__";
 pub const SCRAPE_TIMEOUT_LABEL: &str = "__scrape_timeout__";
-/// The path of a Unix domain socket that is asked in place of the address.
+/// The label that holds the path of a Unix domain socket to connect to instead of the address.
 pub const UNIX_SOCKET_LABEL: &str = "__unix_socket__";
-/// How histograms are scraped, as the configuration's keys of these names.
+/// The labels that control how histograms are scraped. They correspond to the configuration keys of the same names.
 pub const NATIVE_HISTOGRAMS_LABEL: &str = "__scrape_native_histograms__";
 pub const CLASSIC_HISTOGRAMS_LABEL: &str = "__always_scrape_classic_histograms__";
 pub const CLASSIC_TO_NHCB_LABEL: &str = "__convert_classic_histograms_to_nhcb__";
@@ -33,33 +33,33 @@ const RESERVED_LABEL_PREFIX: &str = "__";
 /// One endpoint and the labels that its series get.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Target {
-    /// As discovered, with the job's defaults, before relabelling.
+    /// The discovered labels with the job's defaults, before relabelling.
     pub discovered: LabelSet,
-    /// What the target's series are given.
+    /// The labels that are added to the target's series.
     pub labels: LabelSet,
     pub url: Url,
-    /// As users see the URL: with the port as it was given.
+    /// The URL as shown to users, with the port exactly as it was given.
     pub url_text: String,
-    /// As the labels have them, for the targets page.
+    /// The interval and timeout as written in the labels, for the targets page.
     pub interval_text: String,
     pub timeout_text: String,
     pub interval: Duration,
     pub timeout: Duration,
     pub histograms: HistogramConversion,
     pub socket: Option<PathBuf>,
-    /// Known to this node alone, which therefore scrapes it.
+    /// Whether only this node can discover the target, and therefore always scrapes it.
     pub is_local: bool,
 }
 
-/// What became of a discovered address.
+/// The result of relabelling a discovered address.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RelabelOutcome {
     Target(Box<Target>),
-    /// Relabelling dropped it; these are its labels before.
+    /// Relabelling dropped the target. Holds its labels from before relabelling.
     Dropped(LabelSet),
 }
 
-/// Makes the targets of a group. An address that cannot be one is an error and harms no other.
+/// Builds the targets of a group. An invalid address yields an error and does not affect the others.
 pub fn targets_of(group: &TargetGroup, config: &ScrapeConfig) -> Vec<Result<RelabelOutcome, Invalid>> {
     let make = |(i, labels)| {
         let in_group = |e| Invalid::new(format!("instance {i} in group {}: {e}", group.source));
@@ -68,7 +68,7 @@ pub fn targets_of(group: &TargetGroup, config: &ScrapeConfig) -> Vec<Result<Rela
     group.label_sets().enumerate().map(make).collect()
 }
 
-/// The labels of an address as relabelling sees them: its own, then the job's defaults for what it lacks.
+/// Returns the input labels for relabelling: the discovered labels, plus the job's defaults for any that are missing.
 pub fn discovered_labels(found: &LabelSet, config: &ScrapeConfig) -> LabelSet {
     let mut labels = found.to_builder();
     let mut default = |name: &str, value: &str| {
@@ -115,9 +115,9 @@ fn make_target(found: &LabelSet, is_local: bool, config: &ScrapeConfig) -> Resul
     })))
 }
 
-/// An address that relabelling keeps.
+/// A target that relabelling kept.
 pub(super) struct RelabelledTarget {
-    /// All labels but those that only relabelling sees.
+    /// All labels except the `__meta_` labels, which only relabelling sees.
     pub(super) all: LabelSet,
     interval_text: String,
     timeout_text: String,
@@ -127,7 +127,7 @@ pub(super) struct RelabelledTarget {
     socket: Option<PathBuf>,
 }
 
-/// Relabels what [`discovered_labels`] gave; `None` if that drops it.
+/// Relabels the result of [`discovered_labels`]. Returns `None` if the target is dropped.
 pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Result<Option<RelabelledTarget>, Invalid> {
     let mut labels = discovered.to_builder();
     if !relabel::process(&mut labels, &config.relabel_configs, config.validation()) {
@@ -154,7 +154,7 @@ pub(super) fn keep(discovered: &LabelSet, config: &ScrapeConfig) -> Result<Optio
     Ok(Some(RelabelledTarget { all, interval_text, timeout_text, interval, timeout, histograms, socket }))
 }
 
-/// What the job says of histograms, by the labels that may say otherwise.
+/// Returns the job's histogram settings, each with the label that can override it.
 fn histogram_keys(config: &ScrapeConfig) -> [(&'static str, bool); 3] {
     [
         (CLASSIC_TO_NHCB_LABEL, config.convert_classic_histograms_to_nhcb == Some(true)),
@@ -186,7 +186,8 @@ fn time_label(what: &str, value: Option<&str>) -> Result<(String, Duration), Inv
     Ok((text.to_owned(), Duration::from_millis(ms as u64)))
 }
 
-/// The URL from the labels `__scheme__`, `__address__`, `__metrics_path__` and `__param_*`, and as it is shown.
+/// Builds the URL from the labels `__scheme__`, `__address__`, `__metrics_path__` and `__param_*`. Also returns its
+/// display form.
 fn target_url(labels: &LabelSet, config: &ScrapeConfig) -> Result<(Url, String), Invalid> {
     let scheme = labels.get_or_empty(SCHEME_LABEL);
     if !["http", "https"].iter().any(|known| scheme.eq_ignore_ascii_case(known)) {
@@ -195,7 +196,7 @@ fn target_url(labels: &LabelSet, config: &ScrapeConfig) -> Result<(Url, String),
     let address = labels.get_or_empty(ADDRESS_LABEL);
     let base = format!("{scheme}://{address}");
     let mut url = Url::parse(&base).map_err(|e| Invalid::new(format!("invalid address {}: {e}", quote(address))))?;
-    // A path is plain text: a percent sign in it is one.
+    // The path is not URL-encoded, so a percent sign in it is literal.
     url.set_path(&labels.get_or_empty(METRICS_PATH_LABEL).replace('%', "%25"));
     let mut params = config.params.clone();
     for label in labels {
@@ -215,18 +216,18 @@ fn target_url(labels: &LabelSet, config: &ScrapeConfig) -> Result<(Url, String),
     Ok((url, text))
 }
 
-/// Where users reach this node, for targets that call themselves `localhost`.
+/// The address at which users reach this node. Used for targets whose host is `localhost`.
 #[derive(Clone, Debug)]
 pub struct ExternalAddress {
     pub scheme: String,
-    /// Host, with the port where it is not the scheme's own.
+    /// The host, including the port unless it is the scheme's default.
     pub host: String,
     /// The port that the node listens on.
     pub listen_port: u16,
 }
 
 impl Target {
-    /// Tells targets apart: the same labels, the same URL and the same socket are the same target.
+    /// Returns a hash that identifies the target. Targets with the same labels, URL and socket are the same target.
     pub fn identity(&self) -> u64 {
         let mut bytes = self.labels.as_bytes().to_vec();
         bytes.push(0);
@@ -238,16 +239,16 @@ impl Target {
         twox_hash::XxHash64::oneshot(0, &bytes)
     }
 
-    /// Time until the next scrape. The phase within the interval depends on the target and the seed alone, so it
-    /// survives restarts.
+    /// Returns the time until the next scrape. The phase within the interval depends only on the target and the seed,
+    /// so it survives restarts.
     pub fn offset(&self, now: TimestampMs, seed: u64) -> Duration {
         let interval = self.interval.as_millis() as i64;
         let phase = ((self.identity() ^ seed) % self.interval.as_millis() as u64) as i64;
         Duration::from_millis((phase - now).rem_euclid(interval) as u64)
     }
 
-    /// The URL for users who are not on this machine: `localhost` and its addresses become the node's own name, and
-    /// the node itself its external address.
+    /// Returns the URL for users on other hosts. `localhost` and the loopback addresses are replaced with the node's
+    /// host name, and the node's own address with its external address.
     pub fn global_url(&self, external: &ExternalAddress) -> String {
         let Some((scheme, rest)) = self.url_text.split_once("://") else { return self.url_text.clone() };
         let (address, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
@@ -263,7 +264,7 @@ impl Target {
     }
 }
 
-/// An address that relabelling dropped.
+/// A target that relabelling dropped.
 #[derive(Clone, Debug)]
 pub struct DroppedTarget {
     pub discovered: LabelSet,

@@ -1,7 +1,8 @@
-//! What a node tells others about its targets, and API answers are made of: the state of [`status`](super::status) at one moment,
-//! as plain data that serde can carry. What several nodes say is made one picture by [`merge`] and [`merge_metadata`].
+//! Serializable snapshots of the scrape [`status`](super::status). Nodes send them to each other, and API responses are
+//! built from them. [`merge`] and [`merge_metadata`] combine the snapshots of several nodes.
 //!
-//! Metadata travels apart from targets: it is much longer, and asked for by other questions. In JSON a target is about a KiB.
+//! Metadata is transferred separately from targets, because it is much larger and different requests need it. A target
+//! takes about 1 KiB in JSON.
 
 mod merge;
 #[cfg(test)]
@@ -18,30 +19,30 @@ pub use merge::{merge, merge_metadata};
 use super::status::{LastScrape, PoolStatus, Pools, TargetStatus};
 use super::target::{DroppedTarget, ExternalAddress};
 
-/// All jobs by name.
+/// The snapshots of all scrape pools, by job name.
 pub type PoolSnapshots = BTreeMap<String, PoolSnapshot>;
 
-/// Which pools and targets a snapshot is of.
+/// Selects the pools and targets that a snapshot includes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetFilter {
-    /// One job; all when there is none.
+    /// The only job to include. `None` means all jobs.
     pub pool: Option<String>,
-    /// With [`PoolSnapshot::active`] and [`PoolSnapshot::elsewhere`], or without.
+    /// Whether to include [`PoolSnapshot::active`] and [`PoolSnapshot::elsewhere`].
     pub active: bool,
-    /// With [`PoolSnapshot::dropped`] and its count, or without.
+    /// Whether to include [`PoolSnapshot::dropped`] and its count.
     pub dropped: bool,
 }
 
 /// One job's targets.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PoolSnapshot {
-    /// Sorted by URL, then by labels.
+    /// The active targets, sorted by URL and then by labels.
     pub active: Vec<TargetSnapshot>,
-    /// Targets of the job that are not among the active ones, because other nodes scrape them.
+    /// The number of the job's targets that are not in `active` because other nodes scrape them.
     pub elsewhere: usize,
-    /// As many as `keep_dropped_targets` allows.
+    /// The dropped targets, up to the `keep_dropped_targets` limit.
     pub dropped: Vec<DroppedSnapshot>,
-    /// All that were dropped.
+    /// The total number of dropped targets.
     pub dropped_count: usize,
 }
 
@@ -53,34 +54,34 @@ pub struct TargetSnapshot {
     #[serde(with = "wire::labels")]
     pub labels: LabelSet,
     pub url: String,
-    /// The URL for users who are not on the machine of the node that scrapes the target.
+    /// The URL for users who are not on the host of the node that scrapes the target.
     pub global_url: String,
     pub interval_ms: u64,
     pub timeout_ms: u64,
     pub last: LastScrape,
 }
 
-/// An address that relabelling dropped.
+/// A target that relabelling dropped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DroppedSnapshot {
     #[serde(with = "wire::labels")]
     pub discovered: LabelSet,
 }
 
-/// What one target says of its metric families.
+/// The metric metadata of one target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetMetadata {
     pub pool: String,
     #[serde(with = "wire::labels")]
     pub labels: LabelSet,
     pub url: String,
-    /// When it was scraped last.
+    /// The time of the target's last scrape.
     pub scraped_at: Option<TimestampMs>,
-    /// Sorted by name.
+    /// The metric families, sorted by name.
     pub families: Vec<Family>,
 }
 
-/// What is said of one metric family.
+/// The metadata of one metric family.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Family {
     pub name: String,
@@ -88,7 +89,7 @@ pub struct Family {
     pub metadata: Metadata,
 }
 
-/// The chosen targets as they are now. `external` is where users reach this node.
+/// Takes a snapshot of the selected targets. `external` is the address at which users reach this node.
 pub fn of_pools(pools: &Pools, choice: &TargetFilter, external: &ExternalAddress) -> PoolSnapshots {
     let chosen = pools.iter().filter(|(name, _)| choice.pool.as_deref().is_none_or(|only| only == &***name));
     chosen.map(|(name, pool)| (name.to_string(), of_pool(pool, choice, external))).collect()
@@ -128,7 +129,8 @@ impl DroppedSnapshot {
     }
 }
 
-/// What the targets that `is_asked` say of one family, or of all, up to a number of families in all.
+/// Returns the metadata of the targets for which `is_asked` holds, for one family or for all. At most `families_max`
+/// families are returned in total.
 pub fn metadata_of(
     pools: &Pools,
     is_asked: impl Fn(&LabelSet) -> bool,
@@ -157,7 +159,8 @@ pub fn metadata_of(
     found
 }
 
-/// What any target says of one family, or of all; they may disagree. What several nodes say is the union.
+/// Returns the distinct metadata that any target exposes, for one family or for all. Targets may disagree. To combine
+/// several nodes, take the union.
 pub fn families(pools: &Pools, family: Option<&str>) -> BTreeSet<Family> {
     targets(pools).flat_map(|status| families_of(status, family)).collect()
 }

@@ -1,5 +1,7 @@
-//! Scraping of servers on loopback into a recording store. Every wait is for something that the store or the manager
-//! shows; intervals are a few milliseconds. Where only times matter, no target is asked and time is the runtime's own ([`virtual_time`]).
+//! Tests scraping of loopback servers into a recording store.
+//!
+//! Scrape intervals are a few milliseconds, and the tests wait only for conditions in the store or the manager. Tests
+//! that concern only timing contact no target and use the runtime's paused clock ([`virtual_time`]).
 
 mod exporters;
 mod failures;
@@ -37,12 +39,12 @@ use tokio::sync::watch;
 
 use super::*;
 
-/// A store that keeps everything, and can be told to misbehave.
+/// A mock store that records everything and can inject failures.
 #[derive(Debug)]
 pub(super) struct Recorder {
     kept: Mutex<StoredSample>,
     appends: watch::Sender<usize>,
-    /// While it is true, appends wait.
+    /// Appends block while this is true.
     held: watch::Sender<bool>,
     waiting: watch::Sender<usize>,
 }
@@ -52,19 +54,19 @@ struct StoredSample {
     series: Vec<(LabelSet, Vec<Sample>)>,
     handles: HashMap<LabelSet, SeriesHandle>,
     exemplars: Vec<SeriesExemplar>,
-    /// Histograms as text, with the labels of their series.
+    /// The histograms, formatted together with the labels of their series.
     histograms: Vec<String>,
-    /// Samples that came with labels, by append.
+    /// The number of samples sent by labels in each append.
     fresh: Vec<usize>,
-    /// Handles that are not taken any more, once.
+    /// Handles that will be reported as stale once.
     stale: Vec<SeriesHandle>,
-    /// Errors that the next appends answer.
+    /// The errors that the next appends return.
     errors: Vec<AppendError>,
-    /// Batches of markers that the store cannot take.
+    /// The number of staleness marker batches that fail before one succeeds.
     markers_unavailable: usize,
-    /// The next append is a bug of ours.
+    /// Whether the next append panics, to simulate a bug.
     panics: bool,
-    /// The refusals of every sample of these metrics.
+    /// Metrics whose samples are all rejected, with the reason.
     refuse: Vec<(&'static str, RejectReason)>,
 }
 
@@ -92,7 +94,7 @@ impl StoredSample {
     fn append(&mut self, batch: SampleBatch) -> Result<AppendOutcome, AppendError> {
         assert_eq!(batch.tenant, TenantId::anonymous());
         assert!(!std::mem::take(&mut self.panics), "as the test wants it");
-        // Markers come alone, because no late one may be taken.
+        // Markers must come in their own batch, because they may not be appended out of order.
         assert!(batch.known.iter().all(|sample| is_stale(sample.value) == batch.in_order_only));
         if batch.in_order_only && self.markers_unavailable > 0 {
             self.markers_unavailable -= 1;
@@ -155,7 +157,7 @@ impl StoredSample {
 }
 
 impl Recorder {
-    /// Waits until `condition` holds of what is stored.
+    /// Waits until `condition` holds for the stored data.
     async fn wait_for(&self, what: &str, mut condition: impl FnMut(&Self) -> bool) {
         let mut appends = self.appends.subscribe();
         let waited = tokio::time::timeout(Duration::from_secs(60), async {
@@ -169,14 +171,14 @@ impl Recorder {
         assert!(waited.await.is_ok(), "never {what}; there is\n{}", self.shown());
     }
 
-    /// The samples of the series whose labels print as given.
+    /// Returns the samples of the series whose labels format as `series`.
     fn samples(&self, series: &str) -> Vec<Sample> {
         let kept = self.kept.lock();
         let found = kept.series.iter().find(|(labels, _)| labels.to_string() == series);
         found.map(|(_, samples)| samples.clone()).unwrap_or_default()
     }
 
-    /// The newest value; `None` when there is no sample.
+    /// Returns the latest value of a series, or `None` if it has no samples.
     fn last(&self, series: &str) -> Option<f64> {
         self.samples(series).last().map(|sample| sample.value)
     }
@@ -189,7 +191,7 @@ impl Recorder {
         self.samples(series).len()
     }
 
-    /// All series, sorted, without the target's own.
+    /// Returns all series except the report series, sorted.
     fn exposed_series(&self) -> Vec<String> {
         let own = |name: &str| name == "up" || name.starts_with("scrape_");
         let kept = self.kept.lock();
@@ -212,7 +214,7 @@ impl Recorder {
     }
 }
 
-/// Everything around the manager.
+/// A scrape manager with its test environment.
 struct World {
     sink: Arc<Recorder>,
     registry: Registry,
@@ -221,13 +223,14 @@ struct World {
     manager: ScrapeManager,
 }
 
-/// What nodes may share, or have apart from others.
+/// The dependencies of a test node, which several nodes may share.
 struct Setting {
     sink: Arc<Recorder>,
     clock: Arc<dyn Clock>,
     ownership: Arc<dyn Ownership>,
     sync_pause: Duration,
-    /// A timeout is no longer than its interval, and a busy machine stands still for longer than that.
+    /// A lower bound on the scrape timeout. A timeout cannot exceed its interval, but a busy machine can stall for
+    /// longer than that.
     timeout_min: Duration,
 }
 
@@ -274,7 +277,7 @@ impl World {
         Self { sink, registry, fs, targets, manager }
     }
 
-    /// Scrapes one server as `instance="x"` of job `j`; `keys` are more keys of the job.
+    /// Scrapes one server as `instance="x"` of job `j`. `keys` holds additional job settings.
     async fn scraping(server: &TestServer, keys: &str) -> Self {
         let world = Self::new();
         world.discover(&[("j", &server.address.to_string())]);
@@ -287,7 +290,7 @@ impl World {
         assert!(failed.is_empty(), "{failed:?}");
     }
 
-    /// Replaces what discovery has found by these jobs and addresses.
+    /// Replaces the discovered targets with the given pairs of job and address.
     fn discover(&self, found: &[(&str, &str)]) {
         let mut sets: BTreeMap<String, Vec<Arc<TargetGroup>>> = BTreeMap::new();
         for (job, address) in found {
@@ -305,12 +308,12 @@ impl World {
         }
     }
 
-    /// The only target's state.
+    /// Returns the status of the only target.
     fn target(&self) -> TargetStatus {
         self.manager.status().pools().values().flat_map(|pool| pool.active.clone()).next().expect("one target")
     }
 
-    /// The last error of a target, once it failed.
+    /// Waits for the target to fail and returns its last error.
     async fn error(&self) -> String {
         self.error_where(|_| true).await
     }
@@ -334,7 +337,7 @@ impl World {
 
 const UP: &str = r#"{__name__="up", instance="x", job="j"}"#;
 
-/// A job that is scraped every 20 ms.
+/// Builds a job with a default scrape interval of 20 ms.
 pub(super) fn job(name: &str, keys: &str) -> Arc<ScrapeConfig> {
     let interval = if keys.contains("scrape_interval") { "" } else { "scrape_interval: 20ms," };
     let text = format!("scrape_configs: [{{job_name: {name}, {interval} {keys}}}]");
@@ -343,12 +346,12 @@ pub(super) fn job(name: &str, keys: &str) -> Arc<ScrapeConfig> {
     loaded.unwrap_or_else(|e| panic!("{keys}: {e}")).scrape_configs.remove(0)
 }
 
-/// A series of the scraped server as it is stored.
+/// Returns the stored labels of one of the scraped server's series.
 fn series(name: &str) -> String {
     format!("{{__name__=\"{name}\", instance=\"x\", job=\"j\"}}")
 }
 
-/// A server whose body can be replaced.
+/// Starts a server whose body can be replaced.
 async fn serving(body: &str) -> (TestServer, Arc<Mutex<String>>) {
     let body = Arc::new(Mutex::new(body.to_owned()));
     let served = body.clone();

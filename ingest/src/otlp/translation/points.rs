@@ -1,4 +1,4 @@
-//! The series of one point: a value, or what histograms and summaries become.
+//! Translates one point to series: a single value, or the series of a histogram or summary.
 
 use pharos_model::number::format_f;
 use pharos_model::sample::stale_nan;
@@ -11,19 +11,19 @@ use crate::otlp::message::{Kind, Point, to_ms};
 use crate::otlp::series::{put_label, put_series};
 use crate::wire::WireError;
 
-/// The labels `le` of a histogram's buckets; its points nearly always have the same.
+/// Caches the encoded `le` labels of a histogram's buckets, because its points nearly always have the same bounds.
 #[derive(Default)]
 pub(super) struct BucketLabels {
     bounds: Vec<f64>,
     fields: Vec<Vec<u8>>,
 }
 
-/// What the points of a metric have in common.
+/// The properties that all points of a metric share.
 pub(super) struct Family<'s> {
     pub(super) kind: Kind,
     pub(super) is_delta: bool,
     pub(super) shared: &'s Shared,
-    /// Label fields of the name, alone and with the endings of its parts.
+    /// The encoded metric name labels: the plain name, and the names with the `_sum`, `_count` and `_bucket` suffixes.
     pub(super) names: [Vec<u8>; 4],
 }
 
@@ -108,7 +108,7 @@ impl<'a> Part<'a, '_> {
         let mut total = 0u64;
         for ((bound, le), in_bucket) in point.bounds.iter().zip(&bounds.fields).zip(&point.counts) {
             total = total.wrapping_add(*in_bucket);
-            // That bucket is the one of the count, below.
+            // The `+Inf` bucket is written from the count, below.
             if *bound == f64::INFINITY {
                 continue;
             }
@@ -123,7 +123,7 @@ impl<'a> Part<'a, '_> {
     }
 }
 
-/// A value of a point, or the marker of its series' end.
+/// Returns `value`, or a staleness marker if the point marks the end of its series.
 fn value(point: &Point<'_>, value: f64) -> f64 {
     if point.is_marker() { stale_nan() } else { value }
 }

@@ -1,4 +1,4 @@
-//! The last pass over a request: what is to be appended, by handle where the series is known and with labels where it is not.
+//! The last pass over a request, which builds the batch. Known series are appended by handle and the others by labels.
 
 use std::ops::Range;
 
@@ -12,10 +12,10 @@ use super::super::request::{RequestField, RequestReader, Series};
 use super::{Decoded, Origin, Scratch, series_at};
 use crate::wire::WireError;
 
-/// No clock is behind by more than these hundred years: such timestamps are no milliseconds.
+/// No clock is more than 100 years behind, so a timestamp that is further ahead is not in milliseconds.
 const CLOCK_BEHIND_MAX_MS: i64 = 100 * 365 * 86_400_000;
 
-/// The last pass.
+/// The state of the last pass.
 pub(super) struct BatchBuilder<'b> {
     pub(super) body: &'b [u8],
     pub(super) limits: &'b LabelLimits,
@@ -57,7 +57,7 @@ impl BatchBuilder<'_> {
         Ok(())
     }
 
-    /// A series that is not known, or that has exemplars.
+    /// Adds a series whose labels must be parsed, because it is not cached or has exemplars.
     fn with_labels(&mut self, at: u32, handle: Option<SeriesHandle>, samples: Range<u32>) -> Result<(), WriteError> {
         let mut walker = RequestReader::series_at(self.body, self.scratch.series[at as usize].at as usize);
         let Some(RequestField::Series(series)) = walker.next()? else {
@@ -97,7 +97,8 @@ impl BatchBuilder<'_> {
         Ok(())
     }
 
-    /// Exemplars are a courtesy: one with bad labels is left out and does not fail its request, as in Prometheus.
+    /// Adds a series' exemplars. They are best effort: as in Prometheus, one with invalid labels is skipped without
+    /// failing the request.
     fn exemplars(&mut self, series: &Series<'_>, labels: &LabelSet) -> Result<(), WriteError> {
         for exemplar in series.exemplars()? {
             match labels::of_exemplar(exemplar.labels) {

@@ -1,4 +1,4 @@
-//! The messages of remote write 1.0 as prost reads and writes them. Strings are bytes, so that bad ones can be sent.
+//! The remote write 1.0 messages as prost types. Strings are declared as bytes, so that tests can send invalid ones.
 
 use prost::Message;
 

@@ -1,4 +1,4 @@
-//! Requests of version 2.0: what they say and version 1.0 cannot, and what they say in another way.
+//! Tests remote write 2.0: what it adds to version 1.0, and what it encodes differently.
 
 use super::*;
 
@@ -34,7 +34,7 @@ struct Sample2 {
     start_timestamp: i64,
 }
 
-/// With so many observations of zero.
+/// A histogram that has only observations of zero.
 #[derive(Clone, PartialEq, Message)]
 struct Histogram2 {
     #[prost(uint64, tag = "1")]
@@ -96,7 +96,7 @@ impl Bench {
 async fn samples_bring_their_starts_by_label_and_by_handle() {
     let bench = Bench::new();
     for ts in [10, 20] {
-        // In another order than that of time, and one without a start.
+        // The samples are out of time order, and one has no start timestamp.
         let samples = vec![sample(ts + 2, 3.0, 0), sample(ts + 1, 2.0, 5), sample(ts, 1.0, 4)];
         let summary = bench.send2(vec![named(&[1, 2, 3, 4], samples)]).await.unwrap();
         assert_eq!(summary, WriteSummary { samples: 3, ..WriteSummary::default() });

@@ -1,4 +1,4 @@
-//! The walker finds in any bytes what prost finds, or refuses them.
+//! Tests that for any input, the request reader either finds what prost finds or rejects it.
 
 use pharos_config::label_limits::LabelLimits;
 use proptest::prelude::*;
@@ -8,7 +8,7 @@ use super::proto::{Exemplar, Histogram, Label, MetricMetadata, Sample, TimeSerie
 use crate::receive::{RequestField, RequestReader, labels};
 use crate::wire::WireError;
 
-/// What a request says, as far as the walker tells it.
+/// An entry of a request, with the details that the request reader exposes.
 #[derive(Debug, PartialEq)]
 enum DecodedEvent {
     Series { labels: Option<String>, samples: Vec<(i64, u64)>, exemplars: Vec<(i64, u64)>, histograms: usize },
@@ -17,7 +17,7 @@ enum DecodedEvent {
 
 const LIMITS: LabelLimits = LabelLimits { labels_max: 0, name_bytes_max: 0, value_bytes_max: 0, set_bytes_max: 0 };
 
-/// Series before metadata: the order between the two kinds of a request means nothing.
+/// Decodes a request with series before metadata, because their relative order is not significant.
 fn walk(body: &[u8]) -> Result<Vec<DecodedEvent>, WireError> {
     let (mut series, mut metadata) = (Vec::new(), Vec::new());
     let mut walker = RequestReader::new(body);
@@ -59,7 +59,7 @@ fn expected(request: &WriteRequest) -> Vec<DecodedEvent> {
         .collect()
 }
 
-/// `None` for labels that a receiver has to refuse.
+/// Formats a label set. Returns `None` for labels that a receiver must reject.
 fn label_set(labels: &[Label]) -> Option<String> {
     let mut pairs = Vec::new();
     for label in labels {
@@ -145,7 +145,7 @@ proptest! {
         if let Ok(said) = walk(&body) {
             match WriteRequest::decode(&body[..]) {
                 Ok(request) => prop_assert_eq!(said, expected(&request)),
-                // What stands inside histograms and exemplar labels is not read here.
+                // The contents of histograms and exemplar labels are not read here.
                 Err(_) => prop_assert!(said.iter().any(has_unread_parts)),
             }
         }

@@ -1,4 +1,4 @@
-//! Samples of a scrape that the store does not take: counted, and told in the log.
+//! Counts and logs the samples of a scrape that are not stored.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,19 +12,20 @@ use super::super::metrics::ScrapeMetrics;
 use super::super::parse_body::ParsedBody;
 use super::super::target::Target;
 
-/// How long another scraper of a target may be first at its scrapes, if that is longer than an interval, until it is told as a mistake: while
-/// a target goes from one node to another, both may scrape it.
+/// Grace period during which samples lost to another scraper of the same target are not reported as errors. It is
+/// extended to one scrape interval if that is longer. While a target moves between nodes, both may scrape it.
 const RIVAL_IS_NEW: Duration = Duration::from_secs(10);
 
-/// Another scraper of the same target, which is met where the target's own series have samples already.
+/// Detects another scraper of the same target, which shows as report series that already have a sample.
 #[derive(Debug, Default)]
 pub(in super::super) struct DuplicateScraper {
-    /// Since when it has been first at each scrape.
+    /// The time since which the other scraper has been first at every scrape.
     since: Option<Instant>,
 }
 
 impl DuplicateScraper {
-    /// Takes whether one was first at this scrape; answers whether that is so, and has not been for long.
+    /// Records whether another scraper was first at this scrape. Returns `true` if it was and the grace period has not
+    /// elapsed.
     pub(super) fn is_new(&mut self, is_first: bool, interval: Duration) -> bool {
         if !is_first {
             self.since = None;
@@ -34,18 +35,19 @@ impl DuplicateScraper {
     }
 }
 
-/// Samples of a scrape's lines that are not stored, by the reason. Those of markers and of the target's own series are
-/// expected when a target moves, and do not count.
+/// The exposed samples of a scrape that were not stored, by reason. Rejected staleness markers and report samples are
+/// not counted, because they are expected when a target moves.
 #[derive(Debug, Default)]
 pub(super) struct DroppedSamples {
-    /// Left out before the store saw them: too far ahead of the clock, and second ones of one series.
+    /// Samples dropped before the append: those too far in the future (`ahead`), and duplicates within the scrape
+    /// (`repeated`).
     ahead: usize,
     repeated: usize,
-    /// Of series that are too large for the store, and what is too large about the first.
+    /// Samples of series whose labels exceed the store's limits, and the error for the first of them.
     too_large: usize,
     first_too_large: Option<LabelLimitError>,
     by_store: HashMap<RejectReason, usize>,
-    /// One of the target's own series had a sample of that time or a later one.
+    /// Whether a report series already had a sample at this time or later, which indicates another scraper.
     pub(super) has_rival: bool,
 }
 
@@ -70,7 +72,8 @@ impl DroppedSamples {
         }
     }
 
-    /// Counts and logs them, in Prometheus' words where it has them. What a rival had stored before is none of the target's mistakes.
+    /// Counts and logs the dropped samples, with the log texts of Prometheus where it has them. Conflicts with another
+    /// scraper during the grace period are not blamed on the target.
     pub(super) fn log(mut self, metrics: &ScrapeMetrics, (pool, target): (&str, &Target), is_new_rivals: bool) {
         if is_new_rivals {
             let lost = [RejectReason::DuplicateTimestamp, RejectReason::OutOfOrder]

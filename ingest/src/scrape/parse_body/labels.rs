@@ -1,4 +1,5 @@
-//! The labels that a line's series is stored with: its own joined with the target's, relabelled and checked.
+//! Computes the stored labels of an exposed series: merges its labels with the target's, then relabels and validates
+//! them.
 
 use pharos_config::label_limits::{LabelLimitError, LabelLimits};
 use pharos_config::relabel;
@@ -10,16 +11,16 @@ use crate::exposition::{ExposedLabels, ParseError, ParseErrorKind, Sample};
 
 const EXPORTED_PREFIX: &str = "exported_";
 
-/// What the labels of a line become.
+/// The result of relabelling a line.
 pub(super) enum Relabelled {
     Kept(LabelSet),
     Dropped,
-    /// More than the store takes of any series.
+    /// The labels exceed the store's limits for any series.
     TooLarge(LabelLimitError),
 }
 
 impl SampleRules<'_> {
-    /// The labels of a line's series as stored.
+    /// Returns the labels with which a sample's series is stored.
     pub(super) fn labels(self, sample: &Sample<'_>) -> Result<Relabelled, ScrapeError> {
         let mut labels = match sample.labels(&LabelLimits::EXPOSED) {
             Err(ParseError { kind: ParseErrorKind::Limit(error), .. }) => {
@@ -35,7 +36,7 @@ impl SampleRules<'_> {
             return Ok(Relabelled::Dropped);
         }
         let name = labels.get(METRIC_NAME).ok_or(ScrapeError::NoName)?;
-        // Before a set is built: one that is far too large cannot be.
+        // Check before building the label set, because a far too large one cannot be built.
         let (all, configured) = (labels.iter().map(|label| (label.name, label.value)), self.label_limits());
         if let Err(error) = configured.within_ceiling().check(all.clone()) {
             configured.check(all)?;
@@ -49,7 +50,7 @@ impl SampleRules<'_> {
         Ok(Relabelled::Kept(labels.build()))
     }
 
-    /// Those that the job configures.
+    /// Returns the label limits that the job configures.
     fn label_limits(self) -> LabelLimits {
         let bound = |limit: u64| usize::try_from(limit).unwrap_or(usize::MAX);
         LabelLimits {
@@ -61,8 +62,8 @@ impl SampleRules<'_> {
     }
 }
 
-/// Joins the target's labels with those of a line. Where both have one, `honor` decides which stays, also if the line's is empty; the
-/// line's is renamed to `exported_…` otherwise.
+/// Merges the target's labels with the exposed ones. On a conflict with `honor` set, the exposed label wins, even if it
+/// is empty. Otherwise the target's label wins and the exposed one is renamed to `exported_…`.
 fn with_target_labels(exposed: ExposedLabels, target: &LabelSet, honor: bool) -> LabelSetBuilder {
     let ExposedLabels { mut labels, empty } = exposed;
     let mut conflicts = Vec::new();
@@ -75,7 +76,8 @@ fn with_target_labels(exposed: ExposedLabels, target: &LabelSet, honor: bool) ->
         }
         labels.set(label.name, label.value);
     }
-    // Shorter names first, so that `exported_a` that was exposed beside `a` does not depend on the order of labels.
+    // Rename shorter names first, so that the result for a line with both `a` and `exported_a` does not depend on label
+    // order.
     conflicts.sort_by_key(|(name, _)| name.len());
     for (name, exposed) in conflicts {
         let mut renamed = format!("{EXPORTED_PREFIX}{name}");

@@ -1,4 +1,4 @@
-//! A loop as its pool sees it.
+//! The pool's handle to a scrape loop.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,25 +10,26 @@ use super::super::ScrapeOptions;
 use super::super::scrape_loop::{LoopCommand, ScrapeLoop, Spec};
 use super::super::status::TargetState;
 
-/// A loop. It may be ending or going to another node, and then is taken up again when its target comes back.
+/// A handle to a scrape loop. A loop that is ending, or whose target has moved to another node, is resumed if the
+/// target comes back before it exits.
 #[derive(Debug)]
 pub(super) struct LoopHandle {
     pub(super) identity: u64,
     pub(super) spec: Arc<Spec>,
     instructions: watch::Sender<LoopCommand>,
-    /// Set by the loop when it takes no more instructions.
+    /// Set by the loop when it stops accepting commands.
     left: Arc<AtomicBool>,
     pub(super) live: Arc<TargetState>,
     task: AbortHandle,
 }
 
-/// What has become of a loop.
+/// The state of a loop's task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LoopPhase {
     Runs,
-    /// As it was told to.
+    /// The loop exited as it was told to.
     Left,
-    /// Without having been told to, so it has panicked.
+    /// The loop exited without being told to, so it has panicked.
     Broken,
 }
 
@@ -45,13 +46,13 @@ impl LoopHandle {
         Self { identity, spec, instructions, left, live, task }
     }
 
-    /// Whether it is to scrape on.
+    /// Returns whether the loop's current command is to keep scraping.
     pub(super) fn is_scraping(&self) -> bool {
         matches!(*self.instructions.borrow(), LoopCommand::Scrape(_))
     }
 
     pub(super) fn course(&self) -> LoopPhase {
-        // In this order: a loop says that it leaves before it is finished.
+        // The order of these reads matters: a loop sets `left` before its task finishes.
         let is_finished = self.task.is_finished();
         match self.left.load(Ordering::Acquire) {
             true => LoopPhase::Left,
@@ -60,7 +61,7 @@ impl LoopHandle {
         }
     }
 
-    /// Makes the loop scrape by the specification. `false` when it is just leaving.
+    /// Tells the loop to scrape according to `spec`. Returns `false` if the loop is already exiting.
     pub(super) fn scrape(&mut self, spec: Arc<Spec>) -> bool {
         let taken = self.instructions.send_if_modified(|instruction| {
             let stays = !self.left.load(Ordering::Acquire);
@@ -75,21 +76,22 @@ impl LoopHandle {
         taken
     }
 
-    /// The target is gone; its series end. They do not while another node goes on with them.
+    /// Tells the loop that its target is gone, so that it marks the series stale. Does nothing if the target has moved
+    /// to another node.
     pub(super) fn end(&self) {
         if self.is_scraping() {
             self.instructions.send_replace(LoopCommand::End);
         }
     }
 
-    /// Another node has the target; its series go on there.
+    /// Tells the loop that its target has moved to another node, where its series continue.
     pub(super) fn hand_over(&self) {
         self.instructions.send_replace(LoopCommand::HandOver);
     }
 }
 
-/// Loops of a job that is gone. They must be kept until they have ended their series: a loop leaves at once when
-/// nobody holds its channel.
+/// The loops of a removed job. They must be kept until they have written their staleness markers, because a loop exits
+/// immediately when its command channel is dropped.
 #[derive(Debug)]
 pub(in super::super) struct StoppingLoops(pub(super) Vec<LoopHandle>);
 

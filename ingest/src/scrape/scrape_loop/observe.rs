@@ -1,4 +1,4 @@
-//! What a loop tells API, metrics and logs about its scrapes.
+//! Reports a loop's scrapes to the API, the metrics and the process log.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ impl ScrapeLoop {
         }
     }
 
-    /// Tells API, metrics and logs how the scrape went.
+    /// Records the outcome of a scrape for the API, the metrics and the logs.
     pub(super) fn note(&self, at: TimestampMs, took: Duration, error: Option<&ScrapeError>) {
         let text = error.map(ToString::to_string).unwrap_or_default();
         let metrics = &self.options.metrics;
@@ -45,7 +45,7 @@ impl ScrapeLoop {
     }
 }
 
-/// A duration as Go prints it (`15s`, `1m0s`, `1h0m0s`, `500ms`), which the label `interval` of the metrics holds.
+/// Formats a duration as Go does (`15s`, `1m0s`, `1h0m0s`, `500ms`), for the `interval` label of the metrics.
 fn go_duration(duration: Duration) -> String {
     let ms = duration.as_millis() as u64;
     let (hours, minutes, seconds) = (ms / 3_600_000, ms / 60_000 % 60, (ms % 60_000) as f64 / 1000.0);

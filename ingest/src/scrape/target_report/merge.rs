@@ -1,5 +1,5 @@
-//! One picture of what several nodes say about the same jobs. While a target goes from one node to another both may show it, or
-//! neither.
+//! Merges the target snapshots of several nodes. While a target moves between nodes, it may appear in both snapshots or
+//! in neither.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -8,8 +8,10 @@ use pharos_model::{LabelSet, TimestampMs};
 
 use super::{DroppedSnapshot, PoolSnapshot, PoolSnapshots, TargetMetadata, TargetSnapshot};
 
-/// The pools of all nodes. A target that several show is the one that was scraped last; what is dropped is what any node says,
-/// and counts are the highest. [`PoolSnapshot::elsewhere`] becomes the number of targets that none of the nodes shows.
+/// Merges the pools of all nodes.
+///
+/// If several nodes report a target, the most recently scraped one wins. Dropped targets are the union over all nodes,
+/// and counts are the maximum. [`PoolSnapshot::elsewhere`] becomes the number of targets that no node reports.
 pub fn merge(nodes: impl IntoIterator<Item = PoolSnapshots>) -> PoolSnapshots {
     let mut by_name: BTreeMap<String, Vec<PoolSnapshot>> = BTreeMap::new();
     for (name, pool) in nodes.into_iter().flatten() {
@@ -32,7 +34,8 @@ fn merge_active(targets: impl Iterator<Item = TargetSnapshot>) -> Vec<TargetSnap
     newest_by(targets, key, |target| target.last.at).into_values().collect()
 }
 
-/// All that any node dropped, and one as often as the node that dropped it most often.
+/// Returns the union of the dropped targets. A duplicated target appears as often as on the node that has it most
+/// often.
 fn merge_dropped(nodes: Vec<Vec<DroppedSnapshot>>) -> Vec<DroppedSnapshot> {
     let mut merged: Vec<DroppedSnapshot> = Vec::new();
     for node in nodes {
@@ -50,7 +53,8 @@ fn merge_dropped(nodes: Vec<Vec<DroppedSnapshot>>) -> Vec<DroppedSnapshot> {
     merged
 }
 
-/// The metadata of all nodes' targets, sorted by pool and URL, up to a number of families in all.
+/// Merges the target metadata of all nodes, sorted by pool and URL. At most `families_max` families are returned in
+/// total.
 pub fn merge_metadata(
     nodes: impl IntoIterator<Item = Vec<TargetMetadata>>,
     families_max: usize,
@@ -69,7 +73,7 @@ pub fn merge_metadata(
     merged
 }
 
-/// Of those with the same key the one of the newest time; the first of several such.
+/// Keeps the newest item for each key. On a tie, the first one wins.
 fn newest_by<T, K: Ord>(
     items: impl Iterator<Item = T>,
     key: impl Fn(&T) -> K,

@@ -21,7 +21,8 @@ fn dropped(names: &str) -> Vec<DroppedSnapshot> {
     names.chars().map(|name| DroppedSnapshot { discovered: labels(&format!("__address__={name}")) }).collect()
 }
 
-/// A node's pool `j`: URLs with the time of the last scrape, how many are elsewhere, and what was dropped of how many.
+/// Builds a node's snapshot of pool `j` from the active URLs with their last scrape times, the number of targets
+/// elsewhere, and the dropped targets with their total count.
 fn node(active: &[(&str, Option<i64>)], elsewhere: usize, (names, dropped_count): (&str, usize)) -> PoolSnapshots {
     let active = active.iter().map(|(url, at)| target(url, *at)).collect();
     let pool = PoolSnapshot { active, elsewhere, dropped: dropped(names), dropped_count };
@@ -36,7 +37,7 @@ fn nodes_show_all_targets_once_and_the_newest_state_of_each() {
     assert_eq!(merge([a.clone(), b.clone()]), both);
     let shown = |order: [PoolSnapshots; 2]| merge(order).remove("j").unwrap().active;
     assert_eq!(shown([b, a.clone()]), both["j"].active);
-    // A scrape that was is newer than none.
+    // Any completed scrape is newer than none.
     let fresh = node(&[("a", None), ("c", None)], 2, ("", 0));
     assert_eq!(shown([fresh.clone(), a.clone()]), shown([a.clone(), fresh]));
     assert_eq!(merge([a.clone()]), a);
@@ -93,7 +94,7 @@ fn the_wire_form_is_plain_and_what_does_not_fit_is_refused() {
     );
     assert_eq!(serde_json::from_str::<TargetMetadata>(&json).unwrap(), metadata);
     let error = serde_json::from_str::<TargetMetadata>(&json.replace("counter", "count")).unwrap_err();
-    assert!(error.to_string().starts_with("`count` is no metric type"), "{error}");
+    assert!(error.to_string().starts_with("`count` is not a metric type"), "{error}");
     let long = "x".repeat(pharos_model::labels::LABEL_BYTES_MAX + 1);
     let error = serde_json::from_str::<DroppedSnapshot>(&format!(r#"{{"discovered":{{"a":"{long}"}}}}"#)).unwrap_err();
     assert!(error.to_string().starts_with("a label is longer than 16777215 bytes"), "{error}");

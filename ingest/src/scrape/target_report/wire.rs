@@ -1,6 +1,6 @@
-//! How serde carries the model's types here.
+//! Serde adapters for the model types in target snapshots.
 
-/// Labels as a map from name to value. What comes from a peer is checked.
+/// Serializes labels as a map from name to value. Labels from a peer are validated.
 pub(super) mod labels {
     use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(super) mod labels {
     }
 }
 
-/// Metadata with the type as a word.
+/// Serializes metadata with the type as a string.
 pub(super) mod metadata {
     use std::borrow::Cow;
 
@@ -46,7 +46,7 @@ pub(super) mod metadata {
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Metadata, D::Error> {
         let Wire { r#type, help, unit } = Wire::deserialize(deserializer)?;
         let metric_type = MetricType::parse(&r#type)
-            .ok_or_else(|| D::Error::custom(format!("`{type}` is no metric type", type = r#type)))?;
+            .ok_or_else(|| D::Error::custom(format!("`{type}` is not a metric type", type = r#type)))?;
         Ok(Metadata { metric_type, help: help.into_owned(), unit: unit.into_owned() })
     }
 }

@@ -1,4 +1,5 @@
-//! Answers as exporters in the field give them: what Prometheus makes of them, and what it says where it makes nothing.
+//! Tests responses of the kinds that real exporters produce, against the samples or error messages that Prometheus
+//! yields for them.
 
 use http::header::CONTENT_TYPE;
 use pharos_model::MetricType;
@@ -6,7 +7,7 @@ use pharos_test_server::respond;
 
 use super::*;
 
-/// What is stored of one scrape, one series a line with its value.
+/// Returns what one scrape stores, with one series and its value per line.
 async fn stored(body: &'static [u8], keys: &str) -> Vec<String> {
     let server = TestServer::start(move |_| metrics(body)).await;
     let world = World::scraping(&server, keys).await;
@@ -110,7 +111,8 @@ async fn labels_of_a_push_gateway_stay_where_they_are_honoured() {
     );
 }
 
-/// Backups and the like expose when they ran; the store may find that too old.
+/// Backup jobs and similar exporters expose the time of their last run as the timestamp, which may be too old for the
+/// store.
 #[tokio::test]
 async fn a_line_of_yesterday_is_left_out_alone() {
     let now = Clock::now_ms(&SystemClock::default());
@@ -129,7 +131,7 @@ async fn a_line_of_yesterday_is_left_out_alone() {
     assert_eq!(world.sink.last(&series("scrape_samples_scraped")), Some(3.0));
 }
 
-/// A discovered label that is no label of the target's series may change at any time.
+/// A discovered label that is not part of the target's series may change at any time.
 #[tokio::test]
 async fn a_changed_meta_label_is_seen_and_relabelled_by() {
     let (server, _) = serving("a 1\n").await;

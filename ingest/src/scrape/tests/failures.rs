@@ -1,4 +1,4 @@
-//! Targets that misbehave: each is refused with a reason, and nothing else is harmed.
+//! Tests misbehaving targets. Each scrape fails with a reason, and nothing else is affected.
 
 use std::io::Write as _;
 
@@ -38,7 +38,7 @@ async fn a_failed_scrape_ends_all_series_until_the_next_one() {
     assert_eq!(world.target().last_scrape().error, "");
 }
 
-/// Each answer, and the error it gives.
+/// Checks the error for each kind of invalid response.
 #[tokio::test]
 async fn garbage_is_refused_with_the_reason() {
     for (content_type, body, error) in [
@@ -123,7 +123,7 @@ async fn broken_gzip_is_an_error() {
     }
 }
 
-/// Scrapes a target that has no more time than its job gives it.
+/// Scrapes a target with exactly its job's timeout, without the tests' usual minimum.
 async fn scraping_with_timeout(address: &str) -> World {
     let world = World::within(Setting { timeout_min: Duration::ZERO, ..Setting::default() });
     world.discover(&[("j", address)]);
@@ -131,7 +131,7 @@ async fn scraping_with_timeout(address: &str) -> World {
     world
 }
 
-/// A body that comes a byte at a time does not hold the target longer than its timeout.
+/// A body that arrives one byte at a time must not hold up the scrape beyond its timeout.
 #[tokio::test]
 async fn a_slow_body_ends_with_the_timeout() {
     let server = TestServer::start(|_| {
@@ -143,7 +143,7 @@ async fn a_slow_body_ends_with_the_timeout() {
     })
     .await;
     let world = scraping_with_timeout(&server.address.to_string()).await;
-    // On a busy machine the time of a scrape may be over before its body begins, which is another error.
+    // On a busy machine, a scrape may time out before its body starts, which gives a different error.
     world.error_where(|error| error == "context deadline exceeded").await;
 }
 
@@ -250,7 +250,7 @@ async fn more_targets_than_allowed_are_all_refused_without_being_asked() {
     world.apply(&[job("j", "target_limit: 1")]).await;
     assert_eq!(world.error().await, "target_limit exceeded (number of targets: 2, limit: 1)");
     assert!(server.requests().is_empty());
-    // Counted at each sync, and there may have been more than one.
+    // The counter increases on each sync, and there may have been several.
     assert!(world.metric("prometheus_target_scrape_pool_exceeded_target_limit_total") >= 1.0);
     assert_eq!(world.metric("prometheus_target_scrape_pool_target_limit{scrape_job=\"j\"}"), 1.0);
     world.discover(&[("j", &address)]);

@@ -1,4 +1,4 @@
-//! What is read of a body with features on: start timestamps, type and unit as labels.
+//! Tests parsing with optional features enabled: start timestamps, and type and unit labels.
 
 use super::super::metadata::MetadataCache;
 use super::super::parse_body::{Body, ParsedBody, SampleRules};
@@ -12,7 +12,7 @@ const STARTS: ScrapeFeatures =
 const LABELS: ScrapeFeatures =
     ScrapeFeatures { start_timestamps: false, type_and_unit_labels: true, openmetrics2: false };
 
-/// One target that is read again and again.
+/// One target whose bodies are parsed repeatedly.
 struct Bench {
     features: ScrapeFeatures,
     cache: LineCache,
@@ -26,7 +26,7 @@ impl Bench {
         Self { features, cache, metadata: Mutex::default(), handles: HashMap::new() }
     }
 
-    /// Reads a body and stores it; fresh series get handles.
+    /// Parses a body and simulates storing it by assigning handles to the fresh series.
     fn read(&mut self, keys: &str, text: &str) -> ParsedBody {
         let config = job("j", keys);
         let group = TargetGroup { targets: vec!["h:1".into()], ..TargetGroup::default() };
@@ -43,7 +43,7 @@ impl Bench {
         reading
     }
 
-    /// The exposed labels of the series that a body brings for the first time, and the handles of those that end with it.
+    /// Returns the exposed labels of the series that are new in this body, and the handles of those that disappeared.
     fn scrape(&mut self, text: &str) -> (Vec<String>, Vec<u64>) {
         let reading = self.read("", text);
         let ended = self.cache.disappeared().iter().map(|handle| handle.0).collect();
@@ -120,7 +120,7 @@ fn without_the_feature_nothing_is_added() {
     assert_eq!(series, [r#"{__name__="b"}"#]);
 }
 
-/// The text of the line stays, the series does not.
+/// The text of the line stays the same, but it denotes a different series.
 #[test]
 fn a_family_of_another_type_is_other_series_and_the_old_ones_end() {
     let mut bench = Bench::new(LABELS);
@@ -143,7 +143,7 @@ fn a_unit_that_comes_or_goes_makes_another_series() {
     assert_eq!(bench.scrape(&of("s")).0, [""; 0]);
 }
 
-/// A gathered histogram is told behind the next family's metadata, and still is of its own.
+/// A converted histogram is emitted after the next family's metadata, but must keep its own type.
 #[test]
 fn a_gathered_histogram_has_its_own_type() {
     let mut bench = Bench::new(LABELS);

@@ -1,4 +1,4 @@
-//! Series and targets that come and go, reloads, and what the API shows of them.
+//! Tests series and targets that appear and disappear, reloads, and how the API shows them.
 
 use super::*;
 
@@ -159,7 +159,7 @@ async fn the_end_of_the_process_writes_no_markers() {
     world.sink.wait_for("up", |sink| sink.last(UP) == Some(1.0)).await;
     let sink = world.sink.clone();
     drop(world);
-    // The loops hold the store; once nobody else does, they are all gone.
+    // Each loop holds a reference to the store, so all loops have exited once only ours remains.
     while Arc::strong_count(&sink) > 1 {
         tokio::task::yield_now().await;
     }

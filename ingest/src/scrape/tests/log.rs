@@ -1,4 +1,4 @@
-//! What is logged on the thread of a test.
+//! Captures the log events on a test's thread.
 
 use std::fmt::{Debug, Write as _};
 use std::sync::{Arc, LazyLock};
@@ -9,23 +9,26 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
 use tracing::{Dispatch, Event, Metadata, Subscriber};
 
-/// While there is one subscriber, `tracing` asks that of the thread which first comes to an event whether it is wanted, and keeps the
-/// answer for all threads: a test that does not listen would turn the event off for one that does. Of two, it asks both.
+/// A second subscriber that works around the interest cache of `tracing`.
+///
+/// With a single subscriber, `tracing` asks the subscriber of the first thread that reaches an event whether the event
+/// is enabled, and caches the result for all threads. A test that does not capture logs would then disable the event
+/// for one that does. With two subscribers, it asks both.
 static SECOND_SUBSCRIBER: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(NoSubscriber::default()));
 
-/// The events since [`Log::start`], one line each: the message, then the fields.
+/// The events since [`Log::start`], one per line, with the message followed by the fields.
 #[derive(Clone, Default)]
 pub(super) struct Log(Arc<Mutex<Vec<String>>>);
 
 impl Log {
-    /// Listens until the guard is dropped.
+    /// Captures events until the guard is dropped.
     pub(super) fn start() -> (Self, DefaultGuard) {
         LazyLock::force(&SECOND_SUBSCRIBER);
         let log = Self::default();
         (log.clone(), tracing::subscriber::set_default(log))
     }
 
-    /// The first line that begins so.
+    /// Returns the first line that starts with `beginning`.
     pub(super) fn line(&self, beginning: &str) -> Option<String> {
         self.0.lock().iter().find(|line| line.starts_with(beginning)).cloned()
     }

@@ -1,4 +1,4 @@
-//! Targets that are dealt out among nodes, and go from one to another.
+//! Tests targets that are distributed among nodes and move between them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -8,7 +8,7 @@ use super::log::Log;
 use super::virtual_time::{INTERVAL_MS, VirtualClock, addresses, unasked, up_of};
 use super::*;
 
-/// Deals targets to a node as a test says.
+/// An `Ownership` that the test controls.
 #[derive(Debug)]
 struct Share {
     owns: Mutex<fn(&LabelSet) -> bool>,
@@ -45,7 +45,8 @@ struct Node {
 }
 
 impl Node {
-    /// A node that finds targets `t0:1` and so on. What discovery finds later waits for the next configuration.
+    /// Starts a node that discovers the targets `t0:1`, `t1:1` and so on. Later discovery updates take effect only with
+    /// the next configuration.
     async fn start(sink: &Arc<Recorder>, clock: &Arc<dyn Clock>, targets: usize, owns: fn(&LabelSet) -> bool) -> Self {
         let share =
             Arc::new(Share { owns: Mutex::new(owns), changes: watch::channel(0).0, asked: AtomicUsize::new(0) });
@@ -62,7 +63,7 @@ impl Node {
         self.world.apply(&[unasked("j", "")]).await;
     }
 
-    /// Deals anew, and waits until the node scrapes so many targets, which takes no time.
+    /// Changes the ownership and waits until the node scrapes `scraped` targets, which must take no virtual time.
     async fn deal(&self, owns: fn(&LabelSet) -> bool, scraped: usize) {
         let begun = Instant::now();
         *self.share.owns.lock() = owns;
@@ -76,7 +77,7 @@ impl Node {
     }
 }
 
-/// A recorder and a clock for one or more nodes.
+/// Returns a recorder and a clock for one or more nodes.
 fn context() -> (Arc<Recorder>, Arc<dyn Clock>) {
     (Arc::default(), VirtualClock::start())
 }
@@ -95,7 +96,7 @@ async fn a_node_scrapes_and_shows_what_it_owns_alone() {
     let pools = node.world.manager.status().pools();
     assert_eq!((pools["j"].active.len(), pools["j"].elsewhere), (1, 2));
     assert_eq!(pools["j"].active[0].target.url_text, "http://t0:1/metrics");
-    // The limit counts all three, whoever scrapes them.
+    // The limit counts all three targets, regardless of which node scrapes them.
     let error = "target_limit exceeded (number of targets: 3, limit: 1)";
     assert_eq!(pools["j"].active[0].last_scrape().error, error);
     assert_eq!(node.world.metric("prometheus_target_scrape_pool_targets{scrape_job=\"j\"}"), 1.0);
@@ -179,7 +180,7 @@ async fn a_target_whose_address_and_owner_change_at_once_ends_no_series() {
     assert_eq!(node.world.manager.status().pools()["j"].elsewhere, 2);
 }
 
-/// Waits for the first scrape and keeps it at the store.
+/// Waits for the first scrape and blocks its append in the store.
 async fn hold_first_scrape(sink: &Recorder) {
     sink.held.send_replace(true);
     assert!(sink.waiting.subscribe().wait_for(|waiting| *waiting > 0).await.is_ok());
@@ -224,7 +225,7 @@ async fn a_target_regained_while_its_last_scrape_is_under_way_goes_on_in_its_loo
     sink.held.send_replace(false);
     sink.wait_for_scrapes(0, 4).await;
     assert_regular(&sink, 0);
-    // The series are known by handle from the first scrape on.
+    // After the first scrape, the series are appended by handle.
     assert_eq!(sink.kept.lock().fresh.iter().sum::<usize>(), 5);
 }
 
@@ -255,7 +256,7 @@ async fn a_change_asks_for_each_target_once_and_touches_only_those_that_go() {
     let status = node.world.manager.status();
     let before = status.pools();
 
-    // Nothing changes for this node.
+    // This ownership change does not affect this node.
     node.share.asked.store(0, Ordering::SeqCst);
     node.deal(tenth, TARGETS / 10).await;
     while node.share.asked.load(Ordering::SeqCst) < TARGETS {

@@ -1,4 +1,4 @@
-//! What a scrape that succeeds brings to the store.
+//! Tests what a successful scrape stores.
 
 use std::io::Write as _;
 
@@ -254,7 +254,7 @@ async fn refusals_of_the_store_are_counted_and_harm_nothing_else() {
         assert!(world.metric(metric) >= 1.0, "{metric}");
         assert_eq!((world.sink.count(&series("a")), world.sink.last(UP)), (0, Some(1.0)));
         assert!(world.sink.count(&series("b")) >= 2);
-        // A series that is refused each time is new once.
+        // A series that is rejected in every scrape counts as added only once.
         let added = world.sink.samples(&series("scrape_series_added"));
         assert_eq!((added[0].value, added[1].value), (2.0, 0.0));
     }
@@ -296,7 +296,7 @@ async fn classic_histograms_are_stored_as_native_ones() {
     let (server, _) = serving(body).await;
     let world = World::scraping(&server, "convert_classic_histograms_to_nhcb: true").await;
     world.sink.wait_for("scraped three times", |sink| sink.count(UP) >= 3).await;
-    // By labels, then by handle; and once more by labels, when the handle is stale.
+    // The histogram is appended by labels, then by handle, and by labels again once the handle is stale.
     let find =
         |kept: &StoredSample| *kept.handles.iter().find(|(labels, _)| labels.metric_name() == Some("h")).unwrap().1;
     let handle = find(&world.sink.kept.lock());

@@ -1,4 +1,4 @@
-//! What the API and other nodes are told of running loops.
+//! Tests the snapshots of running loops that the API and other nodes receive.
 
 use pharos_model::MetricType;
 

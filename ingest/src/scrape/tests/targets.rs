@@ -1,10 +1,10 @@
-//! How a discovered address becomes a target.
+//! Tests how a discovered address becomes a target.
 
 use super::target::{ExternalAddress, RelabelOutcome, targets_of};
 use super::*;
 use crate::exposition::HistogramConversion;
 
-/// The target of an address and labels `a=1 b=2` under a job's keys; the error's text when there is none.
+/// Builds the target for an address and labels such as `a=1 b=2` under a job's settings, or returns the error text.
 fn make(keys: &str, address: &str, labels: &str) -> Result<RelabelOutcome, String> {
     let labels = labels.split(' ').filter_map(|pair| pair.split_once('='));
     let labels = labels.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();

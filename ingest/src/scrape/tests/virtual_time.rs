@@ -1,11 +1,13 @@
-//! Scraping in the time of a paused runtime, which goes on only when there is nothing to do. No target is asked, for that takes real
-//! time: each scrape fails by the job's target limit, and the target's own series tell when it was.
+//! Tests scrape timing on a paused runtime, whose clock advances only when it is idle.
+//!
+//! No target is contacted, because that would take real time. Instead, each scrape fails on the job's target limit, and
+//! the report series show when it ran.
 
 use tokio::time::Instant;
 
 use super::*;
 
-/// Goes with the runtime's time.
+/// A clock that follows the runtime's time.
 #[derive(Debug)]
 pub(super) struct VirtualClock {
     started: Instant,
@@ -27,34 +29,34 @@ impl Clock for VirtualClock {
     }
 }
 
-/// The interval of [`unasked`] jobs.
+/// The scrape interval of [`unasked`] jobs.
 pub(super) const INTERVAL_MS: i64 = 1000;
 
-/// A job of more than one target.
+/// Builds a job whose scrapes fail without a request, provided that it has more than one target.
 pub(super) fn unasked(name: &str, keys: &str) -> Arc<ScrapeConfig> {
     job(name, &format!("scrape_interval: 1s, target_limit: 1, {keys}"))
 }
 
-/// `t0:1`, `t1:1` and so on.
+/// Returns the targets `t0:1`, `t1:1` and so on.
 pub(super) fn addresses(count: usize) -> Arc<TargetSets> {
     let targets = (0..count).map(|i| format!("t{i}:1")).collect();
     let group = Arc::new(TargetGroup { targets, ..TargetGroup::default() });
     Arc::new(BTreeMap::from([("j".to_owned(), vec![group])]))
 }
 
-/// The series `up` of one of these.
+/// Returns the `up` series of one of these targets.
 pub(super) fn up_of(target: usize) -> String {
     format!(r#"{{__name__="up", instance="t{target}:1", job="j"}}"#)
 }
 
 impl Recorder {
-    /// Waits for so many more scrapes of a target.
+    /// Waits for `more` further scrapes of a target.
     pub(super) async fn wait_for_scrapes(&self, target: usize, more: usize) {
         let scrapes = self.count(&up_of(target)) + more;
         self.wait_for("scraped on", |sink| sink.count(&up_of(target)) >= scrapes).await;
     }
 
-    /// The times between a target's scrapes.
+    /// Returns the intervals between a target's scrapes.
     pub(super) fn gaps(&self, target: usize) -> Vec<i64> {
         ts_of(&self.samples(&up_of(target))).windows(2).map(|pair| pair[1] - pair[0]).collect()
     }
@@ -67,7 +69,7 @@ async fn a_reload_that_changes_nothing_about_a_target_keeps_its_phase() {
     for keys in ["", "sample_limit: 10", "sample_limit: 20, bearer_token: t", "params: {x: [y]}"] {
         world.apply(&[unasked("j", keys), job("other", "")]).await;
         world.sink.wait_for_scrapes(0, 2).await;
-        // Away from the phase, so that a loop that counts from here is seen.
+        // Move off the phase, to detect a loop that restarts its schedule from here.
         tokio::time::sleep(Duration::from_millis(321)).await;
     }
     let gaps = world.sink.gaps(0);

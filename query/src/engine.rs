@@ -46,7 +46,7 @@ use crate::source::{RemoteStores, SeriesSource};
 use crate::value::QueryOutcome;
 
 /// The scans shared by a group of queries may use one query's memory limit divided by this number.
-const SHARED_PART: usize = 8;
+const SHARED_SCANS_DIVISOR: usize = 8;
 
 /// Configuration of an engine. Defaults match those of Prometheus where it has the same setting.
 #[derive(Clone, Debug)]
@@ -287,7 +287,7 @@ impl Engine {
     pub fn shared_scans(&self) -> Arc<SharedScans> {
         let memory = self.options.memory.account(MemoryKind::SharedScans);
         let outcomes = self.metrics.shared_scans.clone();
-        Arc::new(SharedScans::new(self.options.memory_limit / SHARED_PART, memory, outcomes))
+        Arc::new(SharedScans::new(self.options.memory_limit / SHARED_SCANS_DIVISOR, memory, outcomes))
     }
 
     /// Evaluates an expression at one time. Dropping the future cancels the query.

@@ -27,11 +27,11 @@ pub use self::waits::{MEMORY_WAIT_MAX, MemoryWaits};
 pub use crate::error::MemoryError;
 
 /// One account may hold the limit divided by this number.
-const ACCOUNT_PART: usize = 2;
+const ACCOUNT_LIMIT_DIVISOR: usize = 2;
 /// An account is small if it holds at most the limit divided by this number.
-const SMALL_PART: usize = 64;
+const SMALL_ACCOUNT_DIVISOR: usize = 64;
 /// The limit divided by this number is reserved for small accounts.
-const KEPT_FOR_SMALL_PART: usize = 4;
+const SMALL_RESERVE_DIVISOR: usize = 4;
 
 /// The purpose that memory is held for, reported in the `kind` label of the metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +49,7 @@ pub enum MemoryKind {
 
 impl MemoryKind {
     /// Returns whether the memory is only a cache, which may take only memory that no request needs.
-    fn is_spare(self) -> bool {
+    fn is_cache(self) -> bool {
         matches!(self, Self::ResultsCache | Self::SharedScans)
     }
 }
@@ -67,9 +67,9 @@ impl AnswerMemory {
 }
 
 /// A holder of memory that can be reclaimed at any time.
-pub(crate) trait GivesBack: fmt::Debug + Send + Sync {
+pub(crate) trait Reclaimable: fmt::Debug + Send + Sync {
     /// Releases `bytes` bytes, or as many as it holds. Returns the number released.
-    fn give_back(&self, bytes: usize) -> usize;
+    fn reclaim(&self, bytes: usize) -> usize;
 }
 
 /// A node's memory budget for all queries. Cheap to clone.
@@ -81,7 +81,7 @@ struct Shared {
     limit: usize,
     used: AtomicUsize,
     waiting: Queue,
-    cache: RwLock<Option<Weak<dyn GivesBack>>>,
+    cache: RwLock<Option<Weak<dyn Reclaimable>>>,
     metrics: Metrics,
 }
 
@@ -138,7 +138,7 @@ impl MemoryBudget {
 
     /// Returns the maximum number of bytes that one account may hold.
     pub fn account_limit(&self) -> usize {
-        self.0.limit / ACCOUNT_PART
+        self.0.limit / ACCOUNT_LIMIT_DIVISOR
     }
 
     pub fn account(&self, kind: MemoryKind) -> Account {
@@ -151,7 +151,7 @@ impl MemoryBudget {
     }
 
     /// Registers the cache from which memory is reclaimed when requests need it.
-    pub(crate) fn set_cache(&self, cache: Weak<dyn GivesBack>) {
+    pub(crate) fn set_cache(&self, cache: Weak<dyn Reclaimable>) {
         *self.0.cache.write() = Some(cache);
     }
 
@@ -166,7 +166,7 @@ impl MemoryBudget {
         }
         // Another request may take the memory that the cache releases, so loop until the cache is empty.
         while !self.take_free(kind, total, more) {
-            if kind.is_spare() || self.take_from_cache(more) == 0 {
+            if kind.is_cache() || self.take_from_cache(more) == 0 {
                 return rejected(MemoryError::Busy { limit_bytes: self.0.limit });
             }
         }
@@ -176,12 +176,12 @@ impl MemoryBudget {
     /// Charges `more` bytes if they are free, without reclaiming from the cache. Returns whether it succeeded.
     fn take_free(&self, kind: MemoryKind, total: usize, more: usize) -> bool {
         let limit = self.0.limit;
-        if kind.is_spare() && !self.0.waiting.is_empty() {
+        if kind.is_cache() && !self.0.waiting.is_empty() {
             // A cache must not grow while requests are waiting, because they will not reclaim from it again.
             return false;
         }
-        let is_small = total <= limit / SMALL_PART && !kind.is_spare();
-        let ceiling = if is_small { limit } else { limit - limit / KEPT_FOR_SMALL_PART };
+        let is_small = total <= limit / SMALL_ACCOUNT_DIVISOR && !kind.is_cache();
+        let ceiling = if is_small { limit } else { limit - limit / SMALL_RESERVE_DIVISOR };
         let add = |used: usize| used.checked_add(more).filter(|sum| *sum <= ceiling);
         // A releaser checks for waiters after releasing, and a waiter checks for free memory after queueing. `SeqCst`
         // ensures that at least one sees the other.
@@ -194,7 +194,7 @@ impl MemoryBudget {
 
     fn take_from_cache(&self, bytes: usize) -> usize {
         let cache = self.0.cache.read().as_ref().and_then(Weak::upgrade);
-        cache.map_or(0, |cache| cache.give_back(bytes))
+        cache.map_or(0, |cache| cache.reclaim(bytes))
     }
 
     fn give(&self, kind: MemoryKind, bytes: usize) {
@@ -237,20 +237,20 @@ impl Account {
     }
 
     pub fn shrink(&self, bytes: usize) {
-        self.lessen(|state| state.held = state.held.saturating_sub(bytes));
+        self.update_and_release(|state| state.held = state.held.saturating_sub(bytes));
     }
 
     /// Marks all of the account's memory as freed.
     pub fn clear(&self) {
-        self.lessen(|state| state.held = 0);
+        self.update_and_release(|state| state.held = 0);
     }
 
     /// Releases the unused part of the advance reservation, once the account will not grow any more.
     fn settle(&self) {
-        self.lessen(|state| state.reserved = 0);
+        self.update_and_release(|state| state.reserved = 0);
     }
 
-    fn lessen(&self, change: impl FnOnce(&mut State)) {
+    fn update_and_release(&self, change: impl FnOnce(&mut State)) {
         let given = {
             let mut state = self.state.lock();
             let paid = state.paid();

@@ -7,8 +7,8 @@
 //! in how rows are transported.
 //!
 //! There is exactly one leaf below each boundary. A scalar needed below the boundary is either computed there from
-//! constants and timestamps, or evaluated beforehand ([`wants_known`]), because a scalar derived from series needs the
-//! rows of all workers.
+//! constants and timestamps, or evaluated beforehand ([`must_precompute`]), because a scalar derived from series needs
+//! the rows of all workers.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ pub(crate) fn reads_series(plan: &LogicalPlan) -> bool {
 
 /// Returns whether an input of a node must be evaluated before the node is sent to workers. This is the case for a
 /// scalar that depends on series or whose plan is too deep to send.
-pub(crate) fn wants_known(node: &QueryNode, input: usize) -> bool {
+pub(crate) fn must_precompute(node: &QueryNode, input: usize) -> bool {
     let is_scalar = input > 0 || InputScope::of(&node.op) == InputScope::Leaf;
     let scalar = &node.inputs[input];
     is_scalar && can_run_remotely(node) && (reads_series(scalar) || !is_cheap(scalar, SCALAR_DEPTH_MAX))
@@ -147,7 +147,7 @@ pub(crate) fn is_spread(plan: &Arc<dyn ExecutionPlan>) -> bool {
 }
 
 /// Returns whether another operator can be added above a plan that runs on workers without exceeding the depth limit.
-pub(crate) fn has_space(plan: &Arc<dyn ExecutionPlan>) -> bool {
+pub(crate) fn has_depth_left(plan: &Arc<dyn ExecutionPlan>) -> bool {
     fn depth(plan: &Arc<dyn ExecutionPlan>) -> usize {
         1 + plan.children().first().map_or(0, |input| depth(input))
     }

@@ -11,7 +11,7 @@ use pharos_promql::Expr;
 use super::run::QueryRun;
 use crate::error::QueryError;
 use crate::exec::QueryContext;
-use crate::memory::{Account, GivesBack, MemoryBudget, MemoryKind};
+use crate::memory::{Account, Reclaimable, MemoryBudget, MemoryKind};
 use crate::plan::{Plan, Query, passes};
 use crate::resolution::Resolution;
 use crate::results_cache::lru::{bookkeeping_bytes, extent_bytes};
@@ -65,8 +65,8 @@ impl ResultsCache {
     }
 }
 
-impl GivesBack for ResultsCache {
-    fn give_back(&self, bytes: usize) -> usize {
+impl Reclaimable for ResultsCache {
+    fn reclaim(&self, bytes: usize) -> usize {
         let given = {
             let mut kept = self.kept.lock();
             let before = kept.bytes();

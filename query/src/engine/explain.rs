@@ -99,7 +99,7 @@ impl QueryRun<'_> {
     async fn explain(&self, analyze: bool) -> Result<Explanation, QueryError> {
         let (_, lowered) = self.lowered()?;
         let first = self.explain_on(&lowered, self.snapshot(&[])?, analyze).await;
-        let lost = first.as_ref().err().and_then(|error| self.lost_by(error));
+        let lost = first.as_ref().err().and_then(|error| self.worker_to_exclude(error));
         let Some(worker) = lost else { return first };
         match self.snapshot(std::slice::from_ref(&worker)) {
             Ok(snapshot) => self.explain_on(&lowered, snapshot, analyze).await,

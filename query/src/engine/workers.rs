@@ -11,7 +11,7 @@ use pharos_model::{TimeRange, TimestampMs};
 use pharos_promql::Expr;
 
 use super::run::{Evaluated, QueryRun};
-use crate::distributed::boundary::wants_known;
+use crate::distributed::boundary::must_precompute;
 use crate::distributed::{DataVersion, PlacementSnapshot, TrackedVersion, WorkerId, track_changes_on_workers};
 use crate::error::QueryError;
 use crate::error::fail;
@@ -31,7 +31,7 @@ impl QueryRun<'_> {
     ) -> Result<(Arc<QueryContext>, Evaluated), QueryError> {
         let first = self.attempt(tree, lowered, self.snapshot(&[])?).await;
         let Err(error) = &first.1 else { return Ok(first) };
-        let Some(worker) = self.lost_by(error) else { return Ok(first) };
+        let Some(worker) = self.worker_to_exclude(error) else { return Ok(first) };
         // If no other replica can replace the worker, report the original error, which names it.
         let Ok(snapshot) = self.snapshot(std::slice::from_ref(&worker)) else { return Ok(first) };
         tracing::warn!(%worker, %error, "query retried without a node that failed");
@@ -54,7 +54,7 @@ impl QueryRun<'_> {
     }
 
     /// Returns the worker to exclude when retrying after this error, or `None` if a retry cannot help.
-    pub(super) fn lost_by(&self, error: &QueryError) -> Option<WorkerId> {
+    pub(super) fn worker_to_exclude(&self, error: &QueryError) -> Option<WorkerId> {
         match error {
             QueryError::Worker { worker, .. } => Some(worker.clone()),
             QueryError::Read(ReadError::Elsewhere { .. } | ReadError::DamagedChunk { .. }) => {
@@ -100,12 +100,12 @@ impl QueryRun<'_> {
     /// into the plan.
     pub(super) async fn resolve_scalars(&self, plan: LogicalPlan, context: &Arc<QueryContext>) -> Result<LogicalPlan> {
         match context.snapshot {
-            Some(_) => self.settled_below(&plan, context).await,
+            Some(_) => self.resolve_scalars_below(&plan, context).await,
             None => Ok(plan),
         }
     }
 
-    fn settled_below<'a>(
+    fn resolve_scalars_below<'a>(
         &'a self,
         plan: &'a LogicalPlan,
         context: &'a Arc<QueryContext>,
@@ -114,8 +114,8 @@ impl QueryRun<'_> {
             let node = QueryNode::of(plan).expect("a bound plan is made of our nodes");
             let mut inputs = Vec::with_capacity(node.inputs.len());
             for (at, input) in node.inputs.iter().enumerate() {
-                let input = self.settled_below(input, context).await?;
-                inputs.push(if wants_known(node, at) { self.known(&input, context).await? } else { input });
+                let input = self.resolve_scalars_below(input, context).await?;
+                inputs.push(if must_precompute(node, at) { self.known(&input, context).await? } else { input });
             }
             Ok(node.replaced(Op::clone(&node.op), inputs))
         }

@@ -99,7 +99,7 @@ impl OperatorExec {
     }
 
     /// Makes this node one of the consumers of the given shared rows.
-    pub(crate) fn at_position(self, shared: Option<Arc<share::SharedRows>>) -> Self {
+    pub(crate) fn with_shared_rows(self, shared: Option<Arc<share::SharedRows>>) -> Self {
         Self { shared, ..self }
     }
 

@@ -67,7 +67,7 @@ struct Scanner {
     /// The number of threads per selection.
     threads: usize,
     /// The rows of a selection that is being evaluated on several threads.
-    side_by_side: Option<RowStream>,
+    parallel_rows: Option<RowStream>,
     /// Whether the scan can be evaluated on downsampled samples.
     may_downsample: bool,
 }
@@ -85,7 +85,7 @@ impl Scanner {
             selections: selections(&call, request)?,
             selected: None,
             pending: None,
-            side_by_side: None,
+            parallel_rows: None,
             call,
         })
     }
@@ -94,13 +94,13 @@ impl Scanner {
     async fn next_batch(&mut self) -> Result<Option<RowBatch>> {
         loop {
             // Emit the rows of earlier selections first.
-            if self.evaluator.is_full() || self.side_by_side.is_some() && !self.evaluator.is_empty() {
+            if self.evaluator.is_full() || self.parallel_rows.is_some() && !self.evaluator.is_empty() {
                 return self.evaluator.finish().map(Some);
             }
-            if let Some(rows) = &mut self.side_by_side {
+            if let Some(rows) = &mut self.parallel_rows {
                 match rows.try_next().await? {
                     Some(batch) => return Ok(Some(batch)),
-                    None => self.side_by_side = None,
+                    None => self.parallel_rows = None,
                 }
             }
             if let Some((series, first)) = self.pending.take() {
@@ -129,7 +129,7 @@ impl Scanner {
     }
 
     async fn begin(&mut self, selected: Selected) -> Result<()> {
-        if self.threads == 1 || !parallel::is_worth_it(&selected) {
+        if self.threads == 1 || !parallel::should_parallelize(&selected) {
             self.selected = Some(selected);
             return Ok(());
         }
@@ -137,7 +137,7 @@ impl Scanner {
         for _ in 0..self.threads {
             evaluators.push(Evaluator::new(&self.call).await?);
         }
-        self.side_by_side = Some(parallel::rows(selected, evaluators, &self.call));
+        self.parallel_rows = Some(parallel::rows(selected, evaluators, &self.call));
         Ok(())
     }
 }

@@ -118,7 +118,7 @@ impl Selected {
     }
 
     /// Returns the next batch with its own memory reservation, which the caller holds for as long as the batch.
-    pub(super) async fn next_batch_apart(
+    pub(super) async fn next_batch_with_reservation(
         &mut self,
         call: &OperatorContext,
     ) -> Result<Option<(Box<dyn SeriesBatch>, MemoryReservation)>> {

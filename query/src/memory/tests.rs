@@ -5,8 +5,8 @@ use futures::FutureExt;
 use super::*;
 
 const LIMIT: usize = 64_000;
-const SMALL: usize = LIMIT / SMALL_PART;
-const ONE: usize = LIMIT / ACCOUNT_PART;
+const SMALL: usize = LIMIT / SMALL_ACCOUNT_DIVISOR;
+const ONE: usize = LIMIT / ACCOUNT_LIMIT_DIVISOR;
 
 fn busy() -> Result<(), MemoryError> {
     Err(MemoryError::Busy { limit_bytes: LIMIT })
@@ -19,7 +19,7 @@ fn large_accounts_leave_room_for_small_ones() {
     assert_eq!(first.try_grow(ONE + 1), Err(MemoryError::TooMuch { limit_bytes: ONE }));
     first.try_grow(ONE).unwrap();
     assert_eq!(second.try_grow(ONE), busy());
-    second.try_grow(LIMIT - LIMIT / KEPT_FOR_SMALL_PART - ONE).unwrap();
+    second.try_grow(LIMIT - LIMIT / SMALL_RESERVE_DIVISOR - ONE).unwrap();
     assert_eq!(second.try_grow(1), busy());
     assert_eq!(second.needed(), Some(ONE / 2 + 1));
     small.try_grow(SMALL).unwrap();
@@ -70,8 +70,8 @@ fn a_wait_that_was_given_up_keeps_nothing() {
 #[derive(Debug)]
 struct Cache(Account, AtomicBool);
 
-impl GivesBack for Cache {
-    fn give_back(&self, _: usize) -> usize {
+impl Reclaimable for Cache {
+    fn reclaim(&self, _: usize) -> usize {
         if self.1.swap(true, Ordering::SeqCst) {
             return 0;
         }

@@ -57,7 +57,8 @@ impl Operands<'_> {
         }
     }
 
-    /// Clears the bits of steps at which the comparison does not hold, and writes the left values of all steps to `out`.
+    /// Clears the bits of steps at which the comparison does not hold, and writes the left values of all steps to
+    /// `out`.
     pub(super) fn filter(self, op: BinaryOp, bits: &mut [u64], out: &mut [f64]) {
         for (word, bits) in bits.iter_mut().enumerate() {
             for bit in set_steps(&[*bits]) {

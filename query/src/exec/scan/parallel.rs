@@ -32,7 +32,7 @@ const SAMPLES_MIN: u64 = 1 << 18;
 const SERIES_MIN: usize = 256;
 
 /// Returns whether a selection is large enough to be evaluated in parallel.
-pub(super) fn is_worth_it(selected: &Selected) -> bool {
+pub(super) fn should_parallelize(selected: &Selected) -> bool {
     selected.series_count() >= SERIES_MIN && selected.estimate().samples >= SAMPLES_MIN
 }
 
@@ -114,7 +114,7 @@ impl Reader {
     async fn next(&mut self) -> Result<Option<SeriesRun>> {
         if self.rest.is_none() {
             self.call.query.checkpoint().await?;
-            let Some((batch, memory)) = self.selected.next_batch_apart(&self.call).await? else { return Ok(None) };
+            let Some((batch, memory)) = self.selected.next_batch_with_reservation(&self.call).await? else { return Ok(None) };
             let series = 0..batch.len();
             self.rest = Some(SeriesRun { batch: Arc::new(SharedBatch { batch, _memory: memory }), series });
         }

@@ -101,11 +101,11 @@ impl SharedBuffer {
     fn keep(&mut self, batch: &RowBatch) -> Result<()> {
         let bytes = self.rows.bytes() + batch.bytes();
         if bytes > self.most.bytes || self.rows.points() + batch.points() > self.most.points {
-            self.leave_alone();
+            self.detach_unstarted();
         }
         self.pay(batch).or_else(|error| {
             // The query may have reached its limits elsewhere, so shrink the backlog and retry.
-            if self.leave_alone() { self.pay(batch) } else { Err(error) }
+            if self.detach_unstarted() { self.pay(batch) } else { Err(error) }
         })
     }
 
@@ -120,7 +120,7 @@ impl SharedBuffer {
 
     /// Detaches the consumers that have not started, so that they evaluate on their own. Returns whether there were
     /// any.
-    fn leave_alone(&mut self) -> bool {
+    fn detach_unstarted(&mut self) -> bool {
         let mut found = false;
         for consumer in self.consumers.iter_mut().filter(|consumer| **consumer == ReaderState::NotBegun) {
             *consumer = ReaderState::Left;

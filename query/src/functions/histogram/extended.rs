@@ -21,7 +21,7 @@ pub(in crate::functions) fn between_ends(
     if seen.ts[last] <= bounds.start_ms || (smoothed && seen.ts[first] > bounds.end_ms) {
         return None;
     }
-    if !is_of_one_kind(rate.counter, seen.slice(first..last + 1), report) {
+    if !have_same_bucket_kind(rate.counter, seen.slice(first..last + 1), report) {
         return None;
     }
     let left = if smoothed && seen.ts[first] < bounds.start_ms {
@@ -44,7 +44,7 @@ pub(in crate::functions) fn between_ends(
     report.combined(subtracted, Operation::Subtraction).then_some(())?;
     if rate.counter {
         let crossed = smoothed && seen.ts[first] < bounds.start_ms;
-        add_what_resets_lost(&mut difference, [&left, &right], seen.slice(first..last + 1), crossed, report)?;
+        add_reset_corrections(&mut difference, [&left, &right], seen.slice(first..last + 1), crossed, report)?;
     }
     if let Some(secs) = rate.per_secs {
         difference.div(secs);
@@ -56,7 +56,7 @@ pub(in crate::functions) fn between_ends(
 
 /// Returns whether the histograms all have exponential buckets or all have custom buckets. Also adds a warning if a
 /// counter function finds gauge histograms.
-fn is_of_one_kind(counter: bool, seen: HistogramSamples<'_>, report: &mut Report<'_>) -> bool {
+fn have_same_bucket_kind(counter: bool, seen: HistogramSamples<'_>, report: &mut Report<'_>) -> bool {
     let custom = seen.list[0].uses_custom_buckets();
     for histogram in seen.list {
         if histogram.uses_custom_buckets() != custom {
@@ -102,7 +102,7 @@ pub(in crate::functions) fn interpolate(
 /// Adds the last histogram before each counter reset between the window's ends. `seen` runs from the histogram that
 /// `left` derives from to the one that `right` derives from. `crossed` means that `left` was interpolated between the
 /// first two.
-fn add_what_resets_lost(
+fn add_reset_corrections(
     difference: &mut FloatHistogram,
     [left, right]: [&FloatHistogram; 2],
     seen: HistogramSamples<'_>,

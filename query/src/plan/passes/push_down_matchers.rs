@@ -26,7 +26,7 @@ use crate::plan::{Grouping, Matching, Op, Plan, SetOp};
 pub(super) fn push_down(mut plan: Plan) -> Plan {
     plan.inputs = plan.inputs.into_iter().map(push_down).collect();
     match &plan.op {
-        Op::Match { matching, .. } if may_meet_fewer(matching, &plan.inputs) => {
+        Op::Match { matching, .. } if can_skip_unmatched(matching, &plan.inputs) => {
             let on = matching.on.clone();
             copy_matchers(&mut plan.inputs, &on, [true, true]);
         }
@@ -45,7 +45,7 @@ pub(super) fn push_down(mut plan: Plan) -> Plan {
 }
 
 /// Returns whether rows can be skipped if their match group exists on only one side.
-fn may_meet_fewer(matching: &Matching, inputs: &[Plan]) -> bool {
+fn can_skip_unmatched(matching: &Matching, inputs: &[Plan]) -> bool {
     let one = if matching.card == Cardinality::OneToMany { &inputs[0] } else { &inputs[1] };
     matching.fill_left.is_none() && matching.fill_right.is_none() && is_unique_on(one, &matching.on)
 }

@@ -90,7 +90,7 @@ pub(super) fn takes(plan: &Plan, label: &str) -> bool {
     let input = || takes(&plan.inputs[0], label);
     match &plan.op {
         Op::Scan(scan) => is_silent(&scan.read),
-        Op::Map { function, .. } => says_nothing(function, &plan.inputs[0]) && input(),
+        Op::Map { function, .. } => is_silent_map(function, &plan.inputs[0]) && input(),
         Op::Repeat => input(),
         Op::Aggregate { kind, grouping } => {
             let counts = matches!(kind, AggregateKind::Count | AggregateKind::Group);
@@ -122,7 +122,7 @@ fn is_silent(read: &Read) -> bool {
     }
 }
 
-fn says_nothing(function: &MapFunction, input: &Plan) -> bool {
+fn is_silent_map(function: &MapFunction, input: &Plan) -> bool {
     match function {
         MapFunction::WithScalar { op, .. } => !is_trim(*op) && has_floats_only(input),
         MapFunction::Negate
@@ -175,7 +175,7 @@ pub(super) fn is_unique_on(plan: &Plan, on: &Grouping) -> bool {
             let one_name = |m: &Matcher| m.name == METRIC_NAME && m.op == MatchOp::Equal && !m.value.is_empty();
             scan.selector.matchers.iter().any(one_name) && keeps_all_but_name(on)
         }
-        Op::Map { names, .. } if names.drops() => keeps_all_but_name(on) || is_unique_on(&plan.inputs[0], &lasting(on)),
+        Op::Map { names, .. } if names.drops() => keeps_all_but_name(on) || is_unique_on(&plan.inputs[0], &without_metadata_labels(on)),
         Op::Map { .. } => input(),
         Op::AggregateK { .. } | Op::Sort(_) | Op::Repeat => input(),
         Op::Set { op: SetOp::And | SetOp::Unless, .. } => input(),
@@ -188,7 +188,7 @@ fn keeps_all_but_name(on: &Grouping) -> bool {
 }
 
 /// Returns the grouping without the metadata labels, which are dropped with the name.
-fn lasting(on: &Grouping) -> Grouping {
+fn without_metadata_labels(on: &Grouping) -> Grouping {
     let metadata = METADATA_LABELS.map(str::to_owned);
     let labels = match on.without {
         true => [on.labels.as_slice(), metadata.as_slice()].concat(),

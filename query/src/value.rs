@@ -68,7 +68,7 @@ pub struct QueryStats {
     pub samples_per_step: Option<Vec<(TimestampMs, u64)>>,
     /// The resolution of the coarsest data file read, or 0 if only raw samples were read.
     pub resolution_ms: i64,
-    /// Wall-clock seconds. This field and the next four cover the whole evaluation, preparation (parse, plan, select),
+    /// Wall-clock seconds. This field and the next four cover the whole evaluation, preparation (parsing and lowering),
     /// inner evaluation, sorting and queueing.
     pub eval_total_secs: f64,
     pub query_preparation_secs: f64,

@@ -62,7 +62,7 @@ pub(crate) fn merged(stores: impl IntoIterator<Item = Vec<Series>>) -> InMemoryS
     }
     let mut all: InMemorySeries =
         by_labels.into_iter().map(|(labels, parts)| (labels, Arc::new(columns(parts)))).collect();
-    // Sort, because `topk` breaks ties by order.
+    // Sort by labels, so that the order of the series does not depend on the hash map.
     all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
     all
 }

@@ -196,7 +196,7 @@ impl<'a> Parser<'a> {
         };
         match &mut self.gatherer {
             None => event,
-            Some(gatherer) => gatherer.look_at(event?),
+            Some(gatherer) => gatherer.process(event?),
         }
     }
 

@@ -20,7 +20,7 @@ use super::{DiscoveryOptions, xml};
 /// Minimum timeout for a request and its response, however short the refresh interval is.
 const TIME_MIN: Duration = Duration::from_secs(10);
 /// Maximum size of a response body.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 /// Limits on the body of an error response: the bytes that are read, and the characters that are reported.
 const ERROR_BYTES_MAX: usize = 64 << 10;
 const ERROR_CHARS_MAX: usize = 300;
@@ -48,14 +48,14 @@ pub(super) enum ApiError {
 }
 
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct ApiResponse {
     pub(super) headers: HeaderMap,
     pub(super) body: Vec<u8>,
     /// Host and path of the request, for error messages.
     at: String,
 }
 
-impl Answer {
+impl ApiResponse {
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
         serde_json::from_slice(&self.body).map_err(|error| self.broken(error.to_string()))
     }
@@ -87,7 +87,7 @@ impl ApiClient {
         Self { client: self.client.over_socket(socket), ..self }
     }
 
-    pub(super) async fn get(&self, url: &Url, headers: &HeaderMap) -> Result<Answer, ApiError> {
+    pub(super) async fn get(&self, url: &Url, headers: &HeaderMap) -> Result<ApiResponse, ApiError> {
         self.send(Method::GET, url, headers, Bytes::new()).await
     }
 
@@ -95,7 +95,7 @@ impl ApiClient {
         self.get(url, headers).await?.json()
     }
 
-    pub(super) async fn post_json(&self, url: &Url, body: &Value) -> Result<Answer, ApiError> {
+    pub(super) async fn post_json(&self, url: &Url, body: &Value) -> Result<ApiResponse, ApiError> {
         let json = HeaderValue::from_static("application/json");
         let headers = HeaderMap::from_iter([(ACCEPT, json.clone()), (CONTENT_TYPE, json)]);
         self.send(Method::POST, url, &headers, Bytes::from(body.to_string())).await
@@ -108,7 +108,7 @@ impl ApiClient {
         url: &Url,
         headers: &HeaderMap,
         body: Bytes,
-    ) -> Result<Answer, ApiError> {
+    ) -> Result<ApiResponse, ApiError> {
         let mut pause = RETRY_PAUSE;
         for attempt in 1.. {
             let sent = self.try_once(method.clone(), url, headers, body.clone());
@@ -131,14 +131,14 @@ impl ApiClient {
         url: &Url,
         headers: &HeaderMap,
         body: Bytes,
-    ) -> Result<Result<Answer, ErrorResponse>, ApiError> {
+    ) -> Result<Result<ApiResponse, ErrorResponse>, ApiError> {
         let mut response = self.client.send(method, url, headers, body).await?;
         let (status, headers) = (response.status(), std::mem::take(response.headers_mut()));
         let at = url.host_str().unwrap_or_default().to_owned() + url.path();
         if status.is_success() {
-            let body = read(&mut response, ANSWER_BYTES_MAX).await;
+            let body = read(&mut response, RESPONSE_BYTES_MAX).await;
             return body
-                .map(|body| Ok(Answer { headers, body, at: at.clone() }))
+                .map(|body| Ok(ApiResponse { headers, body, at: at.clone() }))
                 .map_err(|problem| ApiError::Broken { at, problem });
         }
         let body = read(&mut response, ERROR_BYTES_MAX).await.unwrap_or_default();
@@ -191,7 +191,7 @@ mod tests {
         let piece = Bytes::from(vec![b' '; 1 << 20]);
         let endless = move |_: &_| streamed("application/json", futures::stream::repeat(piece.clone()));
         let server = TestServer::start(endless).await;
-        let expected = format!("invalid response from 127.0.0.1/list: the body is longer than {ANSWER_BYTES_MAX} bytes");
+        let expected = format!("invalid response from 127.0.0.1/list: the body is longer than {RESPONSE_BYTES_MAX} bytes");
         assert_eq!(ask(&server).await, expected);
     }
 

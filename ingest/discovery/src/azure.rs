@@ -20,7 +20,7 @@ use super::DiscoveryOptions;
 use super::api::{ApiClient, ApiError};
 use super::discoverer::{DiscovererError, Poll, RefreshError};
 use super::fields::fields;
-use super::inventory::{PAGES_MAX, endless};
+use super::inventory::{PAGES_MAX, too_many_pages};
 use super::labels::{MetaLabels, address, group};
 
 const COMPUTE: &str = "2024-07-01";
@@ -190,7 +190,7 @@ impl AzureDiscovery {
             }
             url = self.clouds.url(&next)?;
         }
-        Err(endless(path))
+        Err(too_many_pages(path))
     }
 
     fn url(&self, path: &str, version: &str) -> Result<Url, CloudError> {

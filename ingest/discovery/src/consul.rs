@@ -29,7 +29,7 @@ use super::DiscoveryOptions;
 use super::discoverer::{Discoverer, DiscovererError, Reporter};
 
 /// Capacity of the queue of query results. Queries wait while it is full.
-const FINDINGS_QUEUED_MAX: usize = 256;
+const RESULTS_QUEUED_MAX: usize = 256;
 /// Maximum delay before a failed query is retried.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(15);
 
@@ -39,7 +39,7 @@ pub(super) struct ConsulDiscovery {
 }
 
 /// The result of a query.
-enum Finding {
+enum QueryResult {
     /// The names of all services that match the configuration.
     Services(BTreeSet<String>),
     /// The target group of one service, or `None` if the query failed.
@@ -63,7 +63,7 @@ impl Discoverer for ConsulDiscovery {
     }
 
     async fn run(self, reporter: Reporter) {
-        let (sender, mut findings) = mpsc::channel(FINDINGS_QUEUED_MAX);
+        let (sender, mut findings) = mpsc::channel(RESULTS_QUEUED_MAX);
         let source = Source { datacenter: self.datacenter().await.into(), config: self.config, agent: self.agent };
         let (mut tasks, mut services) = (JoinSet::new(), BTreeMap::new());
         if source.has_fixed_services() {
@@ -76,9 +76,9 @@ impl Discoverer for ConsulDiscovery {
             let mut next = Some(finding);
             while let Some(finding) = next {
                 match finding {
-                    Finding::Services(names) => source.follow(names, &mut services, &mut tasks, &sender),
+                    QueryResult::Services(names) => source.follow(names, &mut services, &mut tasks, &sender),
                     // A result may still arrive after its service has been removed.
-                    Finding::Service(name, found) => {
+                    QueryResult::Service(name, found) => {
                         if let Some(service) = services.get_mut(&name) {
                             service.was_asked = true;
                             service.group = found.map(Arc::new).or(service.group.take());
@@ -138,7 +138,7 @@ impl Source {
         names: BTreeSet<String>,
         services: &mut BTreeMap<String, Service>,
         tasks: &mut JoinSet<()>,
-        findings: &mpsc::Sender<Finding>,
+        findings: &mpsc::Sender<QueryResult>,
     ) {
         services.retain(|name, service| {
             let is_there = names.contains(name);
@@ -157,7 +157,7 @@ impl Source {
         }
     }
 
-    async fn watch_catalogue(self, findings: mpsc::Sender<Finding>) {
+    async fn watch_catalogue(self, findings: mpsc::Sender<QueryResult>) {
         let ConsulSdConfig { services, tags, filter, .. } = &*self.config;
         let mut watch = Watch::new(&self.agent, "services", &["v1", "catalog", "services"]);
         watch.add("filter", filter);
@@ -170,13 +170,13 @@ impl Source {
                 (services.is_empty() || services.contains(name)) && tags.iter().all(|tag| of.contains(tag))
             };
             let names = found.into_iter().filter(|(name, of)| is_wanted(name, of.as_deref().unwrap_or_default()));
-            if findings.send(Finding::Services(names.map(|(name, _)| name).collect())).await.is_err() {
+            if findings.send(QueryResult::Services(names.map(|(name, _)| name).collect())).await.is_err() {
                 return;
             }
         }
     }
 
-    async fn watch_service(self, name: String, findings: mpsc::Sender<Finding>) {
+    async fn watch_service(self, name: String, findings: mpsc::Sender<QueryResult>) {
         let mut watch = Watch::new(&self.agent, "service", &["v1", "health", "service", &name]);
         self.config.tags.iter().for_each(|tag| watch.add("tag", tag));
         watch.add("filter", &self.config.health_filter);
@@ -184,7 +184,7 @@ impl Source {
             let found = watch.next::<Vec<Instance>>().await.ok();
             let has_failed = found.is_none();
             let group = found.map(|found| groups::group(&name, &self.datacenter, &self.config.tag_separator, &found));
-            if findings.send(Finding::Service(name.clone(), group)).await.is_err() {
+            if findings.send(QueryResult::Service(name.clone(), group)).await.is_err() {
                 return;
             }
             if has_failed {

@@ -14,7 +14,7 @@ use super::DiscoveryOptions;
 use super::api::{ApiClient, ApiError};
 use super::discoverer::{DiscovererError, Poll, RefreshError};
 use super::fields::fields;
-use super::inventory::{PAGES_MAX, endless};
+use super::inventory::{PAGES_MAX, too_many_pages};
 use super::labels::{MetaLabels, group};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/compute.readonly";
@@ -91,7 +91,7 @@ impl Poll for GceDiscovery {
                 return Ok(vec![group(&format!("GCE_{project}_{zone}"), targets)]);
             }
         }
-        Err(endless(url.path()))
+        Err(too_many_pages(url.path()))
     }
 
     fn interval(&self) -> Duration {

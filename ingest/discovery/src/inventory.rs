@@ -128,7 +128,7 @@ impl Api {
             url = first.clone();
             url.query_pairs_mut().append_pair(name, &value);
         }
-        Err(endless(list.url))
+        Err(too_many_pages(list.url))
     }
 
     /// Returns the secret from `file` if that is set, or else `inline`. The file is read on every call, so that a
@@ -144,7 +144,7 @@ impl Api {
 }
 
 /// Returns the error for a list that has more than `PAGES_MAX` pages.
-pub(super) fn endless(at: &str) -> RefreshError {
+pub(super) fn too_many_pages(at: &str) -> RefreshError {
     ApiError::Broken { at: at.to_owned(), problem: format!("the list has more than {PAGES_MAX} pages") }.into()
 }
 

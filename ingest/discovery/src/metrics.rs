@@ -140,16 +140,16 @@ impl DiscoveryMetrics {
                 )?,
             )?,
         };
-        Ok(metrics.there_from_the_start())
+        Ok(metrics.with_initial_series())
     }
 
     /// Returns the same metrics, labelled for Alertmanager discovery.
     pub fn of_alertmanagers(&self) -> Self {
-        Self { name: "notify", ..self.clone() }.there_from_the_start()
+        Self { name: "notify", ..self.clone() }.with_initial_series()
     }
 
     /// Creates the series up front, so that the first event shows as an increase.
-    fn there_from_the_start(self) -> Self {
+    fn with_initial_series(self) -> Self {
         self.failed_configs.with_label_values(&[self.name]);
         self.received_updates.with_label_values(&[self.name]);
         self.updates.with_label_values(&[self.name]);

@@ -103,7 +103,7 @@ impl NhcbConverter {
     }
 
     /// Collects the event if it is part of a histogram, and returns the event to emit in its place.
-    pub(super) fn look_at<'p>(&'p mut self, event: Option<Event<'p>>) -> Result<Option<Event<'p>>, ParseError> {
+    pub(super) fn process<'p>(&'p mut self, event: Option<Event<'p>>) -> Result<Option<Event<'p>>, ParseError> {
         match event {
             Some(Event::Sample(sample)) => Ok(Some(if !self.take(&sample)? || self.keep_parts {
                 Event::Sample(sample)

@@ -194,7 +194,7 @@ impl<'a> Parser<'a> {
         } else {
             let value = self.line.float(lexer)?;
             if !self.fits(value) {
-                return Err(self.misfit());
+                return Err(self.value_type_error());
             }
             self.pending.points.clear();
             self.pending.points.push(Point { value, ..WHOLE });
@@ -211,7 +211,7 @@ impl<'a> Parser<'a> {
             MetricType::Histogram => composite::histogram(text, CounterResetHint::Unknown, self.forms),
             MetricType::GaugeHistogram => composite::histogram(text, CounterResetHint::Gauge, self.forms),
             MetricType::Summary => Ok(HistogramSeries { native: None, points: composite::summary(text)? }),
-            _ => Err(self.misfit()),
+            _ => Err(self.value_type_error()),
         }
     }
 
@@ -230,7 +230,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn misfit(&self) -> ParseErrorKind {
+    fn value_type_error(&self) -> ParseErrorKind {
         let series = quote_bytes(&self.body[self.line.series.clone()]);
         ParseErrorKind::ValueOfType { metric_type: self.metric_type, series }
     }

@@ -163,7 +163,7 @@ struct Content<'o> {
     out: &'o mut Vec<u8>,
 }
 
-fn is_called(field: &str, key: &str) -> bool {
+fn matches_field_name(field: &str, key: &str) -> bool {
     if !key.contains('_') {
         return field == key;
     }
@@ -196,7 +196,7 @@ impl<'de> Visitor<'de> for Fields<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         while let Some(key) = map.next_key::<Cow<'de, str>>()? {
-            match self.fields.iter().find(|(name, ..)| is_called(name, &key)) {
+            match self.fields.iter().find(|(name, ..)| matches_field_name(name, &key)) {
                 Some((_, number, holds)) => {
                     map.next_value_seed(Content { number: *number, holds: *holds, out: &mut *self.out })?;
                 }

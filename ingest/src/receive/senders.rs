@@ -10,7 +10,7 @@ use pharos_model::clock::Certainty;
 use pharos_model::{Clock, TimestampMs};
 
 /// How long a request with current samples counts as evidence that the clock is right.
-const SPEAKS_FOR: Duration = Duration::from_secs(300);
+const EVIDENCE_TTL: Duration = Duration::from_secs(300);
 /// Maximum time for which senders are made to retry when all of them are ahead and there is no other evidence against
 /// the clock. Any longer, and they would lose their buffered samples.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
@@ -52,7 +52,7 @@ impl Senders {
         if brought.current {
             (seen.current_at, seen.ahead_since) = (Some(now), None);
         }
-        let speaks_for_the_clock = |at: Duration| now.saturating_sub(at) <= SPEAKS_FOR;
+        let speaks_for_the_clock = |at: Duration| now.saturating_sub(at) <= EVIDENCE_TTL;
         if !brought.ahead || seen.current_at.is_some_and(speaks_for_the_clock) {
             return false;
         }
@@ -112,12 +112,12 @@ mod tests {
         let (senders, clock) = told(Certainty::Disputed);
         assert!(!senders.must_wait(NOW, &clock));
         assert!(!senders.must_wait(AHEAD, &clock));
-        clock.0.advance(SPEAKS_FOR);
+        clock.0.advance(EVIDENCE_TTL);
         assert!(!senders.must_wait(AHEAD, &clock));
         clock.0.set_by(-3_600_000);
         assert!(senders.must_wait(AHEAD, &clock), "what was seen before says nothing about it");
         assert!(!senders.must_wait(SampleTimes { current: true, ahead: true }, &clock));
-        clock.0.advance(SPEAKS_FOR + Duration::from_secs(1));
+        clock.0.advance(EVIDENCE_TTL + Duration::from_secs(1));
         assert!(senders.must_wait(AHEAD, &clock), "it passed by on its way to now");
     }
 }

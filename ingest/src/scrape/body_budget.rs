@@ -56,7 +56,7 @@ pub(super) struct BudgetedBody {
 
 impl BudgetedBody {
     /// Grows the reservation to cover the bytes written so far. Call this after each small write.
-    pub(super) async fn shrink_to_fit(&mut self) {
+    pub(super) async fn reserve_written(&mut self) {
         let due = self.bytes.len().min(self.budget.bytes_max).saturating_sub(self.share.num_permits());
         if due > 0 {
             let more = self.budget.take(due).await;
@@ -106,14 +106,14 @@ mod tests {
         let budget = BodyBudget::new(10, taken.clone());
         let mut first = budget.body(4, 100).now_or_never().unwrap();
         first.write_all(b"12345678").unwrap();
-        assert!(first.shrink_to_fit().now_or_never().is_some());
+        assert!(first.reserve_written().now_or_never().is_some());
         let mut second = budget.body(0, 100).now_or_never().unwrap();
         second.write_all(b"123").unwrap();
-        assert!(second.shrink_to_fit().now_or_never().is_none());
+        assert!(second.reserve_written().now_or_never().is_none());
         assert!(budget.body(3, 100).now_or_never().is_none());
         assert_eq!(taken.get(), 8);
         drop(first);
-        assert!(second.shrink_to_fit().now_or_never().is_some());
+        assert!(second.reserve_written().now_or_never().is_some());
         assert_eq!(taken.get(), 3);
         drop(second);
         assert_eq!(taken.get(), 0);
@@ -124,7 +124,7 @@ mod tests {
         let budget = BodyBudget::new(10, IntGauge::new("taken", "Bytes.").unwrap());
         let mut body = budget.body(0, 100).now_or_never().unwrap();
         body.write_all(&[b'#'; 50]).unwrap();
-        assert!(body.shrink_to_fit().now_or_never().is_some());
+        assert!(body.reserve_written().now_or_never().is_some());
         assert!(budget.body(1, 100).now_or_never().is_none());
         assert!(body.write_all(&[b'#'; 50]).is_err());
     }

@@ -89,7 +89,7 @@ impl Request {
 async fn read_plain(mut response: Response, mut body: BudgetedBody) -> Result<BudgetedBody, ScrapeError> {
     while let Some(chunk) = response.chunk().await.map_err(|e| ScrapeError::Body(body_problem(&e)))? {
         body.write_all(&chunk).map_err(|_| ScrapeError::BodySizeLimit)?;
-        body.shrink_to_fit().await;
+        body.reserve_written().await;
     }
     Ok(body)
 }
@@ -106,7 +106,7 @@ async fn read_gzip(mut response: Response, body: BudgetedBody) -> Result<Budgete
         is_empty &= chunk.is_empty();
         for step in chunk.chunks(UNPACK_STEP_BYTES) {
             decoder.write_all(step).map_err(problem)?;
-            decoder.get_mut().shrink_to_fit().await;
+            decoder.get_mut().reserve_written().await;
             if chunk.len() > UNPACK_STEP_BYTES {
                 tokio::task::yield_now().await;
             }
@@ -116,6 +116,6 @@ async fn read_gzip(mut response: Response, body: BudgetedBody) -> Result<Budgete
         return Err(ScrapeError::Body("EOF".into()));
     }
     let mut body = decoder.finish().map_err(problem)?;
-    body.shrink_to_fit().await;
+    body.reserve_written().await;
     Ok(body)
 }

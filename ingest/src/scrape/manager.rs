@@ -128,7 +128,7 @@ impl State {
                     dealing = changed.is_ok();
                     self.assign_targets();
                 }
-                Some(ended) = self.running.join_next() => self.note_end(ended),
+                Some(ended) = self.running.join_next() => self.handle_loop_exit(ended),
                 _ = gauges.tick() => self.pools.values_mut().for_each(ScrapePool::remove_finished),
             }
             self.ending.retain(|ending| !ending.is_over());
@@ -143,7 +143,7 @@ impl State {
     }
 
     /// Restarts a loop that panicked. The target's next scrape then waits for its phase.
-    fn note_end(&mut self, ended: Result<(), JoinError>) {
+    fn handle_loop_exit(&mut self, ended: Result<(), JoinError>) {
         if let Err(panicked) = ended {
             error!(error = %panicked, "scrape loop panicked");
             self.sync();

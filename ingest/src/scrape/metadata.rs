@@ -36,25 +36,25 @@ impl Entry {
 
 impl MetadataCache {
     pub(super) fn set_type(&mut self, family: &str, metric_type: MetricType) {
-        if self.has_or_takes(family) {
+        if self.ensure_cached(family) {
             self.change(family, |metadata, _| metadata.metric_type = metric_type);
         }
     }
 
     pub(super) fn set_help(&mut self, family: &str, help: &str) {
-        if self.has_or_takes(family) {
+        if self.ensure_cached(family) {
             self.change(family, |metadata, left| replace(&mut metadata.help, help, left));
         }
     }
 
     pub(super) fn set_unit(&mut self, family: &str, unit: &str) {
-        if self.has_or_takes(family) {
+        if self.ensure_cached(family) {
             self.change(family, |metadata, left| replace(&mut metadata.unit, unit, left));
         }
     }
 
     /// Adds the family if it is new and there is room. Returns whether it is in the cache.
-    fn has_or_takes(&mut self, family: &str) -> bool {
+    fn ensure_cached(&mut self, family: &str) -> bool {
         if self.families.contains_key(family) {
             return true;
         }

@@ -112,9 +112,9 @@ impl ScrapePool {
     fn forget_ended_loops(&mut self) {
         let mut broken = 0;
         self.loops.retain(|running| {
-            let course = running.course();
-            broken += u64::from(course == LoopPhase::Broken);
-            course == LoopPhase::Runs
+            let phase = running.phase();
+            broken += u64::from(phase == LoopPhase::Broken);
+            phase == LoopPhase::Runs
         });
         if broken > 0 {
             self.options.metrics.loops_restarted.inc_by(broken);

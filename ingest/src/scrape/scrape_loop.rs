@@ -155,7 +155,7 @@ impl ScrapeLoop {
         loop {
             tokio::select! {
                 biased;
-                next = self.instructed() => if let Some(next) = next { return next },
+                next = self.next_command() => if let Some(next) = next { return next },
                 tick = ticker.tick() => {
                     self.next_tick = tick + every;
                     let at = align(&mut aligned, self.options.context.clock.now_ms(), every);
@@ -181,14 +181,14 @@ impl ScrapeLoop {
         loop {
             tokio::select! {
                 biased;
-                next = self.instructed() => if next.is_some() { return next },
+                next = self.next_command() => if next.is_some() { return next },
                 () = sleep_until(until) => return None,
             }
         }
     }
 
     /// Waits for a command and applies it. Returns `None` if it does not affect the schedule.
-    async fn instructed(&mut self) -> Option<LoopEvent> {
+    async fn next_command(&mut self) -> Option<LoopEvent> {
         if self.instructions.changed().await.is_err() {
             return Some(LoopEvent::Leave);
         }
@@ -196,12 +196,12 @@ impl ScrapeLoop {
         match instruction {
             LoopCommand::End => Some(LoopEvent::End),
             LoopCommand::HandOver => Some(LoopEvent::HandOver),
-            LoopCommand::Scrape(spec) => self.take_over(spec),
+            LoopCommand::Scrape(spec) => self.apply_spec(spec),
         }
     }
 
     /// Switches to a new spec. Returns `Reschedule` if the interval changed, because that may change the phase.
-    fn take_over(&mut self, spec: Arc<Spec>) -> Option<LoopEvent> {
+    fn apply_spec(&mut self, spec: Arc<Spec>) -> Option<LoopEvent> {
         let old = std::mem::replace(&mut self.spec, spec);
         if !self.spec.makes_series_of(&old) {
             self.appender.inherit(TargetSeries::new(&self.spec.target.labels));
@@ -246,7 +246,7 @@ impl ScrapeLoop {
         drop(newest);
         let stays = back.is_some();
         if let Some(spec) = back {
-            self.take_over(spec);
+            self.apply_spec(spec);
         }
         !stays
     }
@@ -257,7 +257,7 @@ impl ScrapeLoop {
         loop {
             tokio::select! {
                 biased;
-                next = self.instructed() => match next {
+                next = self.next_command() => match next {
                     Some(LoopEvent::End) => {}
                     Some(LoopEvent::Leave) => return Some(true),
                     Some(LoopEvent::HandOver) => return Some(self.leave()),

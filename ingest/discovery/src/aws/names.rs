@@ -19,7 +19,7 @@ impl Fields {
         let plain = self.plain.split_whitespace().map(|name| (snake_case(name), format!("/{name}")));
         let renamed = self.renamed.iter().map(|(name, pointer)| ((*name).to_owned(), (*pointer).to_owned()));
         for (name, pointer) in plain.chain(renamed) {
-            labels.set(&format!("{}{name}", self.prefix), in_seconds(text(of, &pointer)));
+            labels.set(&format!("{}{name}", self.prefix), without_fractional_seconds(text(of, &pointer)));
         }
     }
 }
@@ -41,7 +41,7 @@ fn snake_case(name: &str) -> String {
 }
 
 /// Strips the fractional seconds from a timestamp. Other strings are returned unchanged.
-fn in_seconds(text: String) -> String {
+fn without_fractional_seconds(text: String) -> String {
     match text.split_once('.') {
         Some((time, rest)) if time.len() == "2026-01-02T03:04:05".len() && time.as_bytes()[10] == b'T' => {
             format!("{time}{}", rest.trim_start_matches(|char: char| char.is_ascii_digit()))
@@ -66,7 +66,7 @@ mod tests {
         ] {
             assert_eq!(snake_case(name), label);
         }
-        assert_eq!(in_seconds("2026-01-02T03:04:05.678Z".to_owned()), "2026-01-02T03:04:05Z");
-        assert_eq!(in_seconds("8.0.35".to_owned()), "8.0.35");
+        assert_eq!(without_fractional_seconds("2026-01-02T03:04:05.678Z".to_owned()), "2026-01-02T03:04:05Z");
+        assert_eq!(without_fractional_seconds("8.0.35".to_owned()), "8.0.35");
     }
 }

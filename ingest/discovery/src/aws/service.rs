@@ -16,7 +16,7 @@ use super::super::DiscoveryOptions;
 use super::super::api::{ApiClient, ApiError};
 use super::super::discoverer::RefreshError;
 use super::super::fields::text;
-use super::super::inventory::{PAGES_MAX, endless};
+use super::super::inventory::{PAGES_MAX, too_many_pages};
 use super::super::xml::items;
 
 /// Maximum number of futures that `all` drives at once, whether they are in flight or waiting for a permit.
@@ -135,7 +135,7 @@ impl Service {
             }
             parameters[pages.next.0] = next.into();
         }
-        Err(endless(action))
+        Err(too_many_pages(action))
     }
 
     /// Calls `action` for `ids`, in batches of at most `length`, and returns the items of all responses.

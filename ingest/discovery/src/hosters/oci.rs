@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::super::api::ApiError;
 use super::super::discoverer::RefreshError;
 use super::super::fields::{fill, items, text, texts};
-use super::super::inventory::{Api, Inventory, PAGES_MAX, Target, endless, form};
+use super::super::inventory::{Api, Inventory, PAGES_MAX, Target, too_many_pages, form};
 use super::super::labels::{MetaLabels, address, sanitized};
 
 /// Maximum number of concurrent requests for network interfaces.
@@ -120,7 +120,7 @@ impl User<'_> {
             url = first.clone();
             url.query_pairs_mut().append_pair("page", &next);
         }
-        Err(endless(path))
+        Err(too_many_pages(path))
     }
 
     /// Sends a signed GET request and returns the response and the token of the next page.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::super::discoverer::RefreshError;
 use super::super::fields::{fill, fill_tags, items, text};
-use super::super::inventory::{Api, Inventory, PAGES_MAX, Target, endless};
+use super::super::inventory::{Api, Inventory, PAGES_MAX, Target, too_many_pages};
 use super::super::labels::{MetaLabels, address};
 
 const FIELDS: &[(&str, &str)] = &[
@@ -40,7 +40,7 @@ impl Inventory for OutscaleSdConfig {
             }
             wanted = json!({ "NextPageToken": next });
         }
-        Err(endless(url.as_str()))
+        Err(too_many_pages(url.as_str()))
     }
 }
 

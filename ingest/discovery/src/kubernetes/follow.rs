@@ -32,18 +32,18 @@ pub(super) struct Follower {
 /// The receiver of the events is gone.
 struct Closed;
 
-enum Ending {
+enum WatchError {
     Closed,
     Failed(ApiError),
 }
 
-impl From<Closed> for Ending {
+impl From<Closed> for WatchError {
     fn from(Closed: Closed) -> Self {
         Self::Closed
     }
 }
 
-impl From<ApiError> for Ending {
+impl From<ApiError> for WatchError {
     fn from(error: ApiError) -> Self {
         Self::Failed(error)
     }
@@ -68,8 +68,8 @@ impl Follower {
                     tokio::time::sleep_until(began + self.pace.retry_min).await;
                     continue;
                 }
-                Err(Ending::Closed) => return,
-                Err(Ending::Failed(error)) => error,
+                Err(WatchError::Closed) => return,
+                Err(WatchError::Failed(error)) => error,
             };
             failures += 1;
             self.api.metrics.failures.inc();
@@ -96,7 +96,7 @@ impl Follower {
     }
 
     /// Lists the objects if there is no resource version to resume from, then forwards changes until the stream ends.
-    async fn round(&self, version: &mut Option<String>, lasts: Duration) -> Result<(), Ending> {
+    async fn round(&self, version: &mut Option<String>, lasts: Duration) -> Result<(), WatchError> {
         let from = match version {
             Some(version) => version,
             None => {

@@ -17,7 +17,7 @@ const DEFAULT_PORT: u16 = 2181;
 /// Maximum size of a received message.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// Maximum number of requests that are pipelined before their responses are read.
-const QUESTIONS_MAX: usize = 100;
+const PIPELINED_REQUESTS_MAX: usize = 100;
 
 const EXISTS: i32 = 3;
 const GET_DATA: i32 = 4;
@@ -43,7 +43,7 @@ pub(super) enum SessionError {
 
 /// The type of a request for a node. Each request also sets a one-time watch on the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Question {
+pub(super) enum RequestKind {
     Exists,
     Data,
     Children,
@@ -97,11 +97,11 @@ impl Session {
     /// Sends the same request for several nodes. The result is `None` for each node that does not exist.
     pub(super) async fn ask(
         &mut self,
-        question: Question,
+        question: RequestKind,
         paths: &[String],
     ) -> Result<Vec<Option<Bytes>>, SessionError> {
         let mut answers = Vec::with_capacity(paths.len());
-        for paths in paths.chunks(QUESTIONS_MAX) {
+        for paths in paths.chunks(PIPELINED_REQUESTS_MAX) {
             let first = self.next_xid;
             // Negative xids are reserved, so wrap around before they overflow.
             self.next_xid = first.checked_add(paths.len() as i32).filter(|xid| *xid < i32::MAX >> 1).unwrap_or(1);
@@ -110,9 +110,9 @@ impl Session {
                 let mut request = BytesMut::new();
                 request.put_i32(xid);
                 request.put_i32(match question {
-                    Question::Exists => EXISTS,
-                    Question::Data => GET_DATA,
-                    Question::Children => GET_CHILDREN,
+                    RequestKind::Exists => EXISTS,
+                    RequestKind::Data => GET_DATA,
+                    RequestKind::Children => GET_CHILDREN,
                 });
                 put_bytes(&mut request, path.as_bytes());
                 request.put_u8(1);

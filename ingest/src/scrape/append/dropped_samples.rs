@@ -14,7 +14,7 @@ use super::super::target::Target;
 
 /// Grace period during which samples lost to another scraper of the same target are not reported as errors. It is
 /// extended to one scrape interval if that is longer. While a target moves between nodes, both may scrape it.
-const RIVAL_IS_NEW: Duration = Duration::from_secs(10);
+const DUPLICATE_SCRAPER_GRACE: Duration = Duration::from_secs(10);
 
 /// Detects another scraper of the same target, which shows as report series that already have a sample.
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ impl DuplicateScraper {
             self.since = None;
             return false;
         }
-        self.since.get_or_insert_with(Instant::now).elapsed() < RIVAL_IS_NEW.max(interval)
+        self.since.get_or_insert_with(Instant::now).elapsed() < DUPLICATE_SCRAPER_GRACE.max(interval)
     }
 }
 

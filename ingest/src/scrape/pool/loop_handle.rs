@@ -51,7 +51,7 @@ impl LoopHandle {
         matches!(*self.instructions.borrow(), LoopCommand::Scrape(_))
     }
 
-    pub(super) fn course(&self) -> LoopPhase {
+    pub(super) fn phase(&self) -> LoopPhase {
         // The order of these reads matters: a loop sets `left` before its task finishes.
         let is_finished = self.task.is_finished();
         match self.left.load(Ordering::Acquire) {

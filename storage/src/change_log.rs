@@ -1,8 +1,9 @@
-//! Which samples of the past have changed, for those who keep what they have made of them.
+//! Tracks changes to past samples, so that caches of query results can be invalidated.
 //!
-//! A reader says up to which time it relies on samples ([`ChangeLog::track`]). From then on each change to a sample at or before
-//! that time is noted, whatever makes it: a late sample, a source that catches up, a deletion, retention. Nothing depends on clocks: what
-//! is not relied on costs one comparison. Not part of the replicated state: it lives and dies with the process.
+//! A reader registers the time up to which it depends on samples ([`ChangeLog::track`]). From then on, every change to
+//! a sample at or before that time is recorded, whatever its cause: an out-of-order sample, a source that catches up, a
+//! deletion or retention. No clock is involved, and a change that no reader depends on costs one comparison. The change
+//! log is not replicated state: it exists only in the memory of this process.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -10,30 +11,30 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use parking_lot::Mutex;
 use pharos_model::{TenantId, TimeRange, TimestampMs};
 
-/// Changes that are told apart for each tenant; of more, the oldest become one that covers them.
+/// Maximum number of separate changes per tenant. Beyond it, the oldest changes are merged into one range.
 const CHANGES_MAX: usize = 32;
 
-/// Counts the changes that were noted. Those of a store that was opened later in the same process are larger, so that one of a store
-/// that is gone never passes for one of its successor.
+/// A counter of recorded changes. A store that is opened later in the same process starts at a higher revision, so a
+/// revision of a closed store is never mistaken for a revision of its successor.
 pub type Revision = u64;
 
-/// Stores of this process so far.
+/// Number of stores that this process has opened.
 static STORES: AtomicU64 = AtomicU64::new(0);
-/// Revisions of one store: a million changes a second for twelve days.
+/// Number of revisions reserved for each store: enough for a million changes per second for twelve days.
 const STORE_REVISIONS: Revision = 1 << 40;
 
-/// The state that a reader relies on, and what has changed since the one it relied on before.
+/// The current revision, and the changes since the revision that a reader saw last.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangesSince {
     pub revision: Revision,
-    /// Samples outside of these ranges are as they were.
+    /// Time ranges that may have changed. Samples outside these ranges are unchanged.
     pub changed_ranges: Vec<TimeRange>,
 }
 
-/// The changes of one store.
+/// The recorded changes of one store.
 #[derive(Debug)]
 pub struct ChangeLog {
-    /// Nobody relies on what is later.
+    /// The latest time that any reader depends on.
     tracked_until_ms: AtomicI64,
     tracked: Mutex<TrackedChanges>,
 }
@@ -41,16 +42,16 @@ pub struct ChangeLog {
 #[derive(Debug)]
 struct TrackedChanges {
     revision: Revision,
-    /// When everything may have changed; at first, when the store was opened.
+    /// The last revision at which any sample may have changed. Initially the revision at which the store was opened.
     everything: Revision,
-    /// Of tenants that somebody relies on samples of.
+    /// The changes of each tenant that a reader has tracked.
     by_tenant: HashMap<TenantId, TenantChanges>,
 }
 
 #[derive(Debug)]
 struct TenantChanges {
     tracked_until_ms: TimestampMs,
-    /// Oldest first.
+    /// Changed ranges with their revisions, oldest first.
     changes: VecDeque<(Revision, TimeRange)>,
 }
 
@@ -63,20 +64,21 @@ impl Default for ChangeLog {
 }
 
 impl ChangeLog {
-    /// Has changes noted from now on. The caller sees to it that what is read after this has all changes that are not noted.
+    /// Starts recording changes up to `until_ms`, and returns the changes after revision `since`. The caller must
+    /// ensure that its later reads see every change that was not recorded.
     pub fn track(&self, tenant: &TenantId, until_ms: TimestampMs, since: Option<Revision>) -> ChangesSince {
         self.tracked_until_ms.fetch_max(until_ms, Ordering::SeqCst);
         self.tracked.lock().track(tenant, until_ms, since)
     }
 
-    /// Notes that samples in a range may have changed, if anybody relies on them.
+    /// Records that samples in `range` may have changed, if a reader depends on them.
     pub fn note(&self, tenant: &TenantId, range: TimeRange) {
         if range.start_ms <= self.tracked_until_ms.load(Ordering::SeqCst) && !range.is_empty() {
             self.tracked.lock().add(tenant, range);
         }
     }
 
-    /// Notes new samples.
+    /// Records that samples were appended at the given times.
     pub fn note_samples(&self, tenant: &TenantId, times: impl Iterator<Item = TimestampMs>) {
         let tracked_until_ms = self.tracked_until_ms.load(Ordering::SeqCst);
         if tracked_until_ms == TimestampMs::MIN {
@@ -87,7 +89,7 @@ impl ChangeLog {
         self.note(tenant, old.fold(none, |all, ts| all.union(TimeRange::new(ts, ts))));
     }
 
-    /// Notes that any sample of any tenant may have changed.
+    /// Records that any sample of any tenant may have changed.
     pub fn mark_all_changed(&self) {
         let mut tracked = self.tracked.lock();
         tracked.revision += 1;
@@ -163,7 +165,7 @@ mod tests {
         change_log.note_samples(&tenant, [101, 90, 100, 95].into_iter());
         change_log.note(&tenant, range(50, 200));
         assert_eq!(since(&change_log, before), [range(90, 100), range(50, 200)]);
-        // A later reader that relies on less takes nothing from those before it.
+        // A later reader with an earlier bound does not lower the bound of previous readers.
         let after = change_log.track(&tenant, 10, None).revision;
         change_log.note(&tenant, range(60, 60));
         assert_eq!(since(&change_log, after), [range(50, 200)]);

@@ -1,8 +1,10 @@
-//! Chunks: up to 120 samples of one series in one bit stream.
+//! Chunks: up to 120 samples of one series, compressed into one stream.
 //!
-//! [`codec`] is the stream of float samples, [`histogram`] that of native histograms, [`arena`] the memory that open chunks grow in,
-//! [`chunk_file`] and [`files`] the append-only files that full ones move to. When a chunk is cut is the head's business, as is which chunk
-//! a sample goes to. Invariant: a chunk is written once and never changes after it is cut. Layouts: `docs/format/chunk.md`.
+//! [`codec`] encodes float samples and [`histogram`] encodes native histograms. Open chunks grow in the memory of an
+//! [`arena`]. Full chunks move to the append-only files of `chunk_file` and `files`. The head decides when to cut a
+//! chunk and which chunk a sample goes to. Layouts: `docs/format/chunk.md`.
+//!
+//! Invariant: a chunk is written once and never changes after it is cut.
 
 pub mod codec;
 pub mod histogram;

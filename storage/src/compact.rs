@@ -1,11 +1,12 @@
-//! Compacts neighbouring data files into longer ones, level by level, so that years are some dozens of files and not thousands.
+//! Compaction of adjacent data files into longer ones, level by level, so that years of data take dozens of files
+//! instead of thousands.
 //!
-//! What comes next is decided by [`merges`] from the list of files alone. The new file is written under a key of its own, one commit puts it in the
-//! place of those that it was made of, and their objects go once no query reads them ([`crate::manifest`]). Sealing and
-//! deletions go on meanwhile: a commit that does not find all files any more changes nothing, and what was deleted since the files were
-//! begun to be read is hidden from the new one too.
+//! [`merges`] plans the work from the list of files alone. The output is written under a new key, and one commit
+//! replaces the inputs with it. The input objects are deleted once no query reads them ([`crate::manifest`]). Sealing
+//! and deletions continue during a compaction. The commit changes nothing if an input has left the manifest, and
+//! tombstones created after the compaction started also apply to the output.
 //!
-//! Invariant: a query of all time reads the same before and after, bit for bit.
+//! Invariant: a query over all time returns the same result before and after a compaction, bit for bit.
 
 mod encode;
 mod error;

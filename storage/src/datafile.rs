@@ -1,11 +1,12 @@
-//! Data files: immutable Parquet objects of one tenant, partition and block of time, each with an index object beside it.
+//! Data files: immutable Parquet objects for one tenant, partition and block of time, each with an index object.
 //!
-//! A row is a series in the block: its labels, and its samples as a list of timestamps and a list of exact decimal
-//! mantissas (or doubles, where a value is no decimal). Any Parquet reader can use a file; ours finds rows and pages through the
-//! index and never reads the footer. Formats: `docs/format/data-file.md`, `docs/format/index-object.md`.
-//! Which files exist is [`crate::manifest`]'s to know; when they are written, [`crate::seal`]'s.
+//! A row is one series in the block. It has the labels, a list of timestamps and a list of exact decimal mantissas,
+//! with doubles for values that are not decimals. Any Parquet reader can read a data file. Pharos locates rows and
+//! pages through the index object and never reads the footer. Formats: `docs/format/data-file.md`,
+//! `docs/format/index-object.md`. [`crate::manifest`] tracks which files exist, and [`crate::seal`] decides when they
+//! are written.
 //!
-//! Invariant: what is read is what was written, bit for bit, or an error that names the file.
+//! Invariant: a read returns exactly the bits that were written, or an error that names the file.
 
 mod writer;
 pub use writer::{FILE_SPAN_MS_MAX, FileSummary, WriteError, Writer};

@@ -1,4 +1,5 @@
-//! Deletes series of one partition: in the head through the log, in data files by a tombstone in the manifest.
+//! Deletes series from one partition: from the head through the Raft log, and from data files with a tombstone in the
+//! manifest.
 
 use pharos_model::{Matcher, TenantId, TimeRange, TimestampMs};
 
@@ -7,7 +8,8 @@ use crate::record::{self, TooManyMatchers};
 use crate::seal::{HeadLog, HeadLogError};
 use crate::select::PartitionReader;
 
-/// Why series were not deleted, or not everywhere. Trying again is safe, and of no use with too many matchers.
+/// The reason why a deletion failed, possibly partway. Retrying is safe, but does not help if there are too many
+/// matchers.
 #[derive(Debug, thiserror::Error)]
 pub enum DeleteError {
     #[error(transparent)]
@@ -18,7 +20,7 @@ pub enum DeleteError {
     Files(#[from] CommitError),
 }
 
-/// What to hide: the samples in the range of all series that satisfy the matchers.
+/// A request to delete the samples in `range` from all series that satisfy the matchers.
 #[derive(Clone, Copy, Debug)]
 pub struct Deletion<'a> {
     pub tenant: &'a TenantId,
@@ -27,8 +29,9 @@ pub struct Deletion<'a> {
 }
 
 impl Deletion<'_> {
-    /// Only the partition's leader runs it. A block that is being sealed is waited for: its file has what the head had before. The
-    /// manifest changes even where there is no file yet, so that one which an older leader made before cannot come into it.
+    /// Runs the deletion, on the partition's leader only. It waits for a seal in progress, because that file has the
+    /// head's earlier contents. The manifest gets a new version even if it has no files yet, so that a file written
+    /// earlier by a previous leader cannot be committed.
     pub async fn run(
         &self,
         reader: &PartitionReader,

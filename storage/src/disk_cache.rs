@@ -1,7 +1,8 @@
-//! Indexes and pages of data files on the node's own disk, so that a restart does not send every query to the bucket.
+//! A cache of indexes and pages of data files on the local disk, so that a restart does not send every query to the
+//! bucket.
 //!
-//! Nothing here is synced or trusted: who reads a piece verifies it, and [removes](DiskCache::remove) it where that fails. The folder may be
-//! emptied at any time. Layout: `docs/format/disk-cache.md`.
+//! Cached data is neither synced nor trusted. The reader of a piece verifies it, and [removes](DiskCache::remove) it if
+//! it is corrupt. The directory may be emptied at any time. Layout: `docs/format/disk-cache.md`.
 
 mod lru;
 mod metrics;
@@ -23,9 +24,9 @@ use self::lru::Lru;
 pub(crate) use self::lru::{FileId, Piece, allocated};
 pub use self::metrics::DiskCacheMetrics;
 
-/// Pages that wait to be written. Further ones are not cached: no query waits for the disk.
+/// Maximum size of the pending writes in bytes. Further pieces are not cached, so that no query waits for the disk.
 const PENDING_BYTES_MAX: usize = 32 << 20;
-/// The version of the layout.
+/// The subdirectory, named after the version of the layout.
 const FOLDER: &str = "v1";
 
 #[derive(Debug)]
@@ -38,7 +39,8 @@ pub struct DiskCache {
 }
 
 impl DiskCache {
-    /// Finds what an earlier process has left. `bytes_max` is told how much that is.
+    /// Opens the cache with the pieces left by an earlier process. `bytes_max` receives their total size and returns
+    /// the size limit.
     pub fn open(
         dir: &Path,
         files: Arc<dyn FileSystem>,
@@ -48,7 +50,7 @@ impl DiskCache {
         let dir = dir.join(FOLDER);
         files.create_dir_all(&dir)?;
         let mut found: Vec<_> = files.list(&dir)?.iter().filter_map(|name| Piece::parse(name)).collect();
-        // When they were used is not known any more. Indexes count as the latest.
+        // The LRU order is lost on restart, so treat indexes as the most recently used.
         found.sort_by_key(|(piece, _)| piece.is_index());
         let bytes_max = bytes_max(found.iter().map(|(_, len)| allocated(*len)).sum());
         metrics.bytes_max.set(bytes_max as i64);
@@ -62,12 +64,12 @@ impl DiskCache {
         self.lru.lock().bytes_max()
     }
 
-    /// Whether it is there. It counts as used.
+    /// Returns whether a piece is cached, and marks it as recently used.
     pub(crate) fn touch(&self, piece: Piece) -> bool {
         self.lru.lock().touch(piece).is_some()
     }
 
-    /// Those of the pieces that are there, not verified.
+    /// Returns the unverified contents of each piece, or `None` if it is not cached.
     pub(crate) async fn get(self: &Arc<Self>, pieces: &[Piece]) -> Vec<Option<Bytes>> {
         let known: Vec<_> = {
             let mut lru = self.lru.lock();
@@ -88,13 +90,13 @@ impl DiskCache {
         read.inspect_err(|_| self.remove(piece)).ok().map(Bytes::from)
     }
 
-    /// Writes a piece, and makes room for it.
+    /// Writes a piece, evicting others if necessary.
     pub(crate) async fn put(self: &Arc<Self>, piece: Piece, bytes: Bytes) {
         let cache = Arc::clone(self);
         let _ = tokio::task::spawn_blocking(move || cache.write(piece, &bytes)).await;
     }
 
-    /// Writes pieces in the background, those that are worth it.
+    /// Writes the pieces that pass the admission policy, in the background.
     pub(crate) fn offer(self: &Arc<Self>, mut pieces: Vec<(Piece, Bytes)>) {
         let mut lru = self.lru.lock();
         pieces.retain(|(piece, bytes)| lru.admits(*piece, bytes.len() as u64));
@@ -116,7 +118,7 @@ impl DiskCache {
     fn write(&self, piece: Piece, bytes: &[u8]) {
         let path = self.dir.join(piece.name(bytes.len() as u64));
         let write = || self.files.open_or_create(&path)?.write_all_at(bytes, 0);
-        // Somebody may have removed the folder.
+        // The directory may have been removed, so recreate it and retry once.
         match write().or_else(|_| self.files.create_dir_all(&self.dir).and_then(|()| write())) {
             Ok(()) => self.note(piece, bytes.len() as u64),
             Err(error) => {
@@ -131,13 +133,13 @@ impl DiskCache {
         self.evict(|lru| lru.insert(piece, len));
     }
 
-    /// Of a piece that is damaged.
+    /// Removes a corrupt piece.
     pub(crate) fn remove(&self, piece: Piece) {
         self.metrics.damaged.inc();
         self.evict(|lru| lru.remove(piece).into_iter().collect());
     }
 
-    /// Removes what belongs to other files. Blocks.
+    /// Evicts the pieces of all files that are not in `files`. Blocks on disk I/O.
     pub(crate) fn retain(&self, files: &HashSet<FileId>) {
         self.evict(|lru| lru.retain(files));
     }
@@ -148,12 +150,12 @@ impl DiskCache {
         self.metrics.bytes.set(lru.bytes() as i64);
         drop(lru);
         for (piece, len) in gone {
-            // What stays is found again at the next start.
+            // If the removal fails, the next start finds the file again.
             let _ = self.files.remove_file(&self.dir.join(piece.name(len)));
         }
     }
 
-    /// Until all that was offered is written.
+    /// Waits until all offered pieces are written.
     #[cfg(test)]
     pub(crate) async fn flushed(&self) {
         drop(self.pending_bytes.acquire_many(PENDING_BYTES_MAX as u32).await);

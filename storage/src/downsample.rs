@@ -1,17 +1,19 @@
-//! Copies of data files with fewer samples, for queries of months and years.
+//! Downsampled data files, for queries over months and years.
 //!
-//! Of each series and window the last sample is kept, as it was scraped, and those around each reset of a counter: whoever reads them
-//! as if they were all sees the newest sample at each window's end, and every reset. Beside each stands what the others said: how many there were, their
-//! sum, the least and the greatest ([`Aggregates`](crate::datafile::Aggregates)). A window ends with its last millisecond: `(end - resolution, end]`, as that of a
-//! range selector. A counter does not fall between two of them, so the least is the first; with its time, that is all that `rate` needs.
+//! For each series and window, the last raw sample is kept, as are the samples on both sides of each counter reset. A
+//! reader that treats them as raw data therefore sees the newest sample at the end of each window, and every reset.
+//! Each kept sample also has the count, sum, minimum and maximum of the samples that it represents
+//! ([`Aggregates`](crate::datafile::Aggregates)). A window is `(end - resolution, end]`, like the range of a range
+//! selector. A counter never decreases between two kept samples, so the minimum is also the first value. With the time
+//! of that value, `rate` has all it needs.
 //!
-//! Copies are made where data files are compacted ([`crate::compact`]), of the rows that are open there.
+//! Downsampled files are written during compaction ([`crate::compact`]), from the rows that it has already decoded.
 //!
-//! Invariant: each sample is stood for once, by one of its own window.
+//! Invariant: each raw sample is represented exactly once, by a sample of its own window.
 
 mod series;
 
-/// Resolutions of the copies that are made of each compacted file, ascending. Each divides the next.
+/// The resolutions at which each compacted file is downsampled, ascending. Each divides the next.
 pub const RESOLUTIONS_MS: [i64; 2] = [300_000, 3_600_000];
 
 pub(crate) use series::{Downsampled, window_end};

@@ -1,11 +1,15 @@
-//! One tenant's newest samples in one partition.
+//! The head: the newest samples of one tenant in one partition.
 //!
-//! [`append`] judges and stores samples, `deltas` adds up those that are differences, `histograms` has what is special about those that are one,
-//! `start_timestamps` their start timestamps,
-//! [`expiry`] seals, drops and deletes, [`selection`] reads, [`checkpoint`] turns a head into bytes and back. The files that full chunks go
-//! to and the numbers of series belong to the partition, because its tenants share them.
-//! Invariant: a head changes only by commands, and as a function of itself and the command, so that all replicas stay equal. Which chunk a
-//! sample sits in is no part of that: it may differ between replicas, what is read may not.
+//! - `append` validates and stores samples, and `deltas` accumulates delta samples.
+//! - `histograms` and `start_timestamps` handle native histograms and start timestamps.
+//! - `expiry` seals, drops and deletes.
+//! - [`selection`] reads.
+//! - `checkpoint` serializes and restores a head.
+//!
+//! Chunk files and series references belong to the partition, because its tenants share them.
+//!
+//! Invariant: a head changes only by applying commands, as a function of its state and the command, so all replicas
+//! stay equal. Chunk boundaries are exempt: they may differ between replicas, but the results of reads may not.
 
 mod append;
 pub(crate) mod checkpoint;
@@ -47,21 +51,21 @@ use refs::SeriesRefTable;
 use start_timestamps::HeadStartTimestamps;
 use watermark::Watermark;
 
-/// Width of a cell of [`Head::occupied`]: that of a block by default.
+/// Width of a cell of [`Head::occupied`] in milliseconds, equal to the default block width.
 const CELL_MS: i64 = 7_200_000;
 
-/// What the heads of a partition share, lent to a head while it changes.
+/// The state that the heads of a partition share, borrowed by a head while it is modified.
 #[derive(Debug)]
 pub(crate) struct Shared<'a> {
     pub(crate) refs: &'a mut SeriesRefTable,
     pub(crate) files: &'a mut ChunkFiles,
 }
 
-/// What a head keeps of a series beside its labels.
+/// The per-series state of a head, apart from the labels.
 #[derive(Clone, Copy, Debug)]
 struct Series {
     chunk: OpenChunk,
-    /// The full chunk that was cut last.
+    /// The most recently cut full chunk.
     last_chunk: ChunkPtr,
     series: SeriesRef,
 }
@@ -70,33 +74,33 @@ struct Series {
 #[derive(Debug)]
 pub(crate) struct Head {
     tenant: TenantId,
-    /// Its number in the partition.
+    /// The index of this head in the partition.
     head_number: u32,
     index: Index,
-    /// By slot; entries of removed series are left over.
+    /// Indexed by slot. Entries of removed series remain as unused leftovers.
     series: Vec<Series>,
     pool: ChunkArena,
-    /// Late samples that are in no chunk yet.
+    /// Out-of-order samples that are not yet in a chunk.
     out_of_order: HashMap<Slot, OutOfOrderBuffer>,
     /// The open chunks of series whose newest sample is a histogram.
     histograms: HashMap<Slot, Box<OpenHistogramChunk>>,
     out_of_order_histograms: HashMap<Slot, OutOfOrderHistograms>,
     start_timestamps: HeadStartTimestamps,
-    /// Deleted ranges, apart and ascending.
+    /// The deleted time ranges of each series, disjoint and ascending.
     tombstones: HashMap<SeriesRef, Vec<TimeRange>>,
     exemplars: ExemplarRing,
-    /// No sample is older.
+    /// A lower bound on the timestamps of all samples.
     min_ts: Option<TimestampMs>,
-    /// Which cells of time have samples, so that `min_ts` can jump over a gap when what is before it is dropped.
+    /// The time cells that contain samples. They let `min_ts` skip a gap when the samples before the gap are dropped.
     occupied: BTreeSet<i64>,
-    /// The cell of the newest entry there.
+    /// The cell that was last inserted into `occupied`.
     last_cell: Option<i64>,
-    /// Newest sample ever taken; stays when its series is dropped.
+    /// The newest timestamp ever accepted. It is retained when its series is dropped.
     max_ts: Option<TimestampMs>,
     sealed_until_ms: TimestampMs,
     dropped_until_ms: TimestampMs,
     open_chunks: usize,
-    /// Watches one record at a time, so it is no part of the state.
+    /// Transient state for the record being applied. It is not part of the replicated state.
     watermark: Watermark,
 }
 
@@ -156,12 +160,12 @@ impl Head {
         }
     }
 
-    /// Packs the index; changes nothing that can be read.
+    /// Compacts the in-memory index without changing its contents.
     pub(crate) fn optimize(&mut self) {
         self.index.optimize();
     }
 
-    /// Moves the open chunk of a series to the files.
+    /// Cuts the open chunk of a series and moves it to the chunk files.
     fn cut(&mut self, slot: Slot, files: &mut ChunkFiles) {
         let series = &mut self.series[slot.0 as usize];
         let mut stream = Vec::with_capacity(series.chunk.byte_len());
@@ -181,7 +185,7 @@ impl Head {
     }
 }
 
-/// What a head is made with.
+/// The options for creating a head.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeadOptions {
     pub(crate) hash_seed: u64,

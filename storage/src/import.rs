@@ -1,7 +1,9 @@
-//! Takes in blocks of other stores, part by part: each becomes a data file of its partition, past the head and its window.
+//! Imports blocks of other stores, one part at a time. Each part becomes a data file of its partition, bypassing the
+//! head and its out-of-order window.
 //!
-//! What a part is, whoever sends it decides; the manifest notes how far a block has come in the version that names the file. So a part that is sent
-//! again changes nothing, and an import goes on where it stopped, whoever leads by then.
+//! The sender decides how a block is split into parts. The manifest version that adds a file also records the progress
+//! of its block. Resending a part is therefore idempotent, and an import resumes where it stopped even if the leader
+//! has changed.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -17,11 +19,12 @@ use crate::object::ObjectError;
 use crate::read::{CancelCheck, ReadError, SampleColumns};
 use crate::seal::file_entry;
 
-/// Each part makes a version of the list, which is written anew as a whole and kept for a while: three objects. With more than this many of these
-/// kept, the next part has to wait, or thousands of small blocks would fill a disk with lists.
+/// Maximum number of recently retired objects before the next part has to wait. Each part creates a manifest version,
+/// which is written in full as three objects and retained for a while. Without this backpressure, thousands of small
+/// blocks would fill a disk with manifests.
 const RETIRED_MAX: usize = 900;
 
-/// Why a part was not taken in. It can be sent again.
+/// The reason why a part was not imported. Resending the part is safe.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
     #[error("series {labels}: {reason}")]
@@ -37,34 +40,33 @@ pub enum ImportError {
     #[error(transparent)]
     Commit(#[from] CommitError),
     #[error(
-        "the list of data files has changed often lately, and {objects} objects of before are kept for queries that may read them: there is room for \
-         more parts once they are deleted"
+        "the manifest has changed often recently, and {objects} old objects are retained for queries that may read them: more parts are accepted once those are deleted"
     )]
     Busy { objects: usize },
-    #[error("block {block} is imported up to another position than this part begins at: somebody else imports it too")]
+    #[error("this part does not start at the current import position of block {block}: another client is importing the same block")]
     Elsewhere { block: String },
 }
 
 impl ImportError {
-    /// Whether the same part may be taken the next time.
+    /// Returns whether a retry of the same part may succeed.
     pub fn is_temporary(&self) -> bool {
         !matches!(self, Self::Samples { .. } | Self::Write(_) | Self::Elsewhere { .. })
     }
 }
 
-/// Reads the samples of one series, by its place among the labels, into empty columns.
+/// Reads the samples of one series, identified by its position in the part's labels, into empty columns.
 pub type ReadSeries = Box<dyn Fn(usize, &mut SampleColumns) -> Result<(), String> + Send>;
 
-/// Some series of a block in some of its time.
+/// A part of a block: some of its series over some of its time range.
 pub struct ImportPart {
     /// The block's name: letters, digits and underscores.
     pub block: String,
-    /// Up to where the block has to be imported already, and is then.
+    /// The import position of the block before this part. `to` is the position after it.
     pub from: Option<ImportPosition>,
     pub to: ImportPosition,
-    /// All samples lie in it.
+    /// A time span that contains all samples of the part.
     pub window: BlockSpan,
-    /// Ascending.
+    /// The label sets of the series, in ascending order.
     pub labels: Vec<LabelSet>,
     /// Whether a sample may have a start timestamp.
     pub has_start_timestamps: bool,
@@ -85,7 +87,8 @@ pub struct Importer {
 }
 
 impl Importer {
-    /// Writes and commits a part; says how many samples it had, none where it was there already. Dropping the future is as a crash.
+    /// Writes and commits a part. Returns the number of imported samples, which is 0 if the part was already imported.
+    /// Dropping the future is equivalent to a crash.
     #[tracing::instrument(
         level = "debug",
         name = "import",
@@ -99,7 +102,8 @@ impl Importer {
         owner: WriterTerm,
         now_ms: TimestampMs,
     ) -> Result<u64, ImportError> {
-        // What an attempt before has left is on its way out then, and has another name than what is written now.
+        // This schedules the leftovers of an earlier attempt for deletion and ensures that the new file gets a
+        // different key.
         self.catalog.begin_compaction(tenant, owner, now_ms).await?;
         let change = self.catalog.begin_change(tenant).await;
         let manifest = self.catalog.current(tenant).await?;
@@ -142,7 +146,7 @@ impl Importer {
             }
             Err(error) => {
                 drop(change);
-                // Whether it has come into the manifest after all is found out with the next part.
+                // The commit may have succeeded despite the error. The next part finds out.
                 self.catalog.record_not_compacted(tenant, (&key, vec![key.clone()]), owner, now_ms).await;
                 Err(error)
             }
@@ -150,7 +154,7 @@ impl Importer {
     }
 }
 
-/// CPU work: reads and encodes all series.
+/// Reads and encodes all series of a part. This is CPU-bound.
 fn encode(part: &ImportPart, sink: UploadWriter, caller: &CancelCheck) -> Result<FileSummary, ImportError> {
     let mut census = LabelFrequency::default();
     part.labels.iter().for_each(|labels| census.count(labels));

@@ -1,9 +1,9 @@
-//! The series index of one head: from labels to series, from matchers to series, from series to labels.
+//! The series index of one head. It maps labels to series, matchers to series, and series to labels.
 //!
-//! Every label pair is stored once, as the canonical bytes it has in a label set, so a series' label set is the pieces
-//! of its pairs joined. A series is a list of pair numbers; a pair has the bitmap of its series. There is no heap
-//! object for a series. Removing a series leaves its pieces behind; the head rebuilds the index when too much of it is
-//! dead.
+//! Every label pair is stored once, as a *piece*: the canonical bytes that it has in a label set. The label set of a
+//! series is the concatenation of its pieces. A series is a list of pair numbers, and each pair has the postings of its
+//! series. A series needs no heap allocation of its own. Removing a series leaves its pieces behind, and the head
+//! rebuilds the index when too much of it is unused.
 
 mod distinct_values;
 mod labels;
@@ -22,16 +22,18 @@ use pairs::Pairs;
 use postings::Postings;
 pub(crate) use regex_matches::{RegexMatches, Undecided};
 
-/// A label pair by its number. Numbers are given in order and stay until the index is built anew.
+/// The number of a label pair. Numbers are assigned sequentially and are stable until the index is rebuilt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 struct PairId(u32);
 
-/// Bytes of label text that a head takes. Above it no series is created: places in the text are 32 bits.
+/// Maximum total size of the label pairs of a head, in bytes. No series is created beyond it, because offsets into the
+/// text are 32 bits.
 const LABEL_TEXT_BYTES_MAX: usize = 1 << 30;
-/// Most labels of a series; requests are limited far below.
+/// Maximum number of labels of a series. The limits on requests are far lower.
 pub(crate) const LABELS_MAX: usize = u16::MAX as usize;
 
-/// A series by its place in the index. Used again after the series is removed: never leaves the head.
+/// The position of a series in the index. Slots are reused after a series is removed, so they are never exposed outside
+/// the head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Slot(pub(crate) u32);
 
@@ -49,23 +51,23 @@ struct Entry {
 pub(crate) struct Index {
     seed: u64,
     pairs: Pairs,
-    /// By pair number.
+    /// The postings of each pair, indexed by pair number.
     postings: Vec<Postings>,
-    /// The pair numbers of every series, one list behind the other.
+    /// The pair numbers of all series, concatenated.
     label_pairs: Vec<u32>,
-    /// By slot.
+    /// The entry of each series, indexed by slot.
     entries: Vec<Entry>,
     free_slots: Vec<Slot>,
     by_labels: HashTable<u32>,
     live: RoaringBitmap,
-    /// Entries of `label_pairs` that no live series has.
+    /// Number of entries in `label_pairs` that belong to removed series.
     dead_labels: usize,
-    /// Series inserted since the bitmaps were packed.
+    /// Number of series inserted since the bitmaps were last optimized.
     unpacked: usize,
 }
 
 impl Index {
-    /// An empty index. The seed keeps others from choosing labels that collide.
+    /// Creates an empty index. The seed prevents clients from choosing labels whose hashes collide.
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             seed,
@@ -81,7 +83,7 @@ impl Index {
         }
     }
 
-    /// Series in the index.
+    /// Returns the number of series.
     pub(crate) fn len(&self) -> usize {
         self.by_labels.len()
     }
@@ -90,7 +92,7 @@ impl Index {
         &self.live
     }
 
-    /// The series with these canonical label bytes.
+    /// Returns the series with these canonical label bytes.
     pub(crate) fn find(&self, labels: &[u8]) -> Option<Slot> {
         let hash = self.hash(labels);
         self.by_labels
@@ -98,12 +100,13 @@ impl Index {
             .map(|&slot| Slot(slot))
     }
 
-    /// Whether a series with these labels can be added.
+    /// Returns whether a series with these labels fits within the limits of the index.
     pub(crate) fn has_space_for(&self, labels: &[u8]) -> bool {
         self.pairs.live_bytes() + labels.len() <= LABEL_TEXT_BYTES_MAX && labels::split(labels).count() <= LABELS_MAX
     }
 
-    /// Adds a series that [`Self::find`] did not find and that [`Self::has_space_for`] has room for.
+    /// Adds a series. The caller must have checked that [`Self::find`] does not find it and that
+    /// [`Self::has_space_for`] is true.
     pub(crate) fn insert(&mut self, labels: &[u8]) -> Slot {
         let labels_at = self.label_pairs.len();
         for label in labels::split(labels) {
@@ -113,7 +116,7 @@ impl Index {
         self.attach(labels_at, self.hash(labels))
     }
 
-    /// The number of a label's canonical piece, for [`Self::insert_pairs`].
+    /// Interns the canonical piece of a label and returns its pair number, for use with [`Self::insert_pairs`].
     pub(crate) fn intern(&mut self, piece: &[u8]) -> u32 {
         let pair = self.pairs.intern(piece);
         if pair.0 as usize == self.postings.len() {
@@ -122,7 +125,7 @@ impl Index {
         pair.0
     }
 
-    /// Adds a series by numbers that [`Self::intern`] gave, in the order of their names. `scratch` is overwritten.
+    /// Adds a series from pair numbers that [`Self::intern`] returned, ordered by label name. `scratch` is overwritten.
     pub(crate) fn insert_pairs(&mut self, pairs: &[u32], scratch: &mut Vec<u8>) -> Slot {
         let labels_at = self.label_pairs.len();
         scratch.clear();
@@ -133,7 +136,7 @@ impl Index {
         self.attach(labels_at, self.hash(scratch))
     }
 
-    /// Makes a series of the pairs at the end of `label_pairs`.
+    /// Creates a series from the pairs at the end of `label_pairs`.
     fn attach(&mut self, labels_at: usize, hash: u32) -> Slot {
         let slot = self.free_slots.pop().unwrap_or(Slot(self.entries.len() as u32));
         for &pair in &self.label_pairs[labels_at..] {
@@ -157,7 +160,7 @@ impl Index {
         slot
     }
 
-    /// Removes a series. Its slot may be given to another one from now on.
+    /// Removes a series. Its slot may be reused afterwards.
     pub(crate) fn remove(&mut self, slot: Slot) {
         let entry = self.entries[slot.0 as usize];
         assert!(entry.live, "slot {} is removed twice", slot.0);
@@ -179,7 +182,7 @@ impl Index {
         self.free_slots.push(slot);
     }
 
-    /// Whether so much belongs to removed series that building the index anew pays.
+    /// Returns whether removed series occupy so much of the index that a rebuild is worthwhile.
     pub(crate) fn is_mostly_dead(&self) -> bool {
         let dead_slots = self.free_slots.len();
         self.dead_labels > self.label_pairs.len() / 2
@@ -194,17 +197,17 @@ impl Index {
         }
     }
 
-    /// Numbers of a series' pairs, in the order of their names.
+    /// Returns the pair numbers of a series, ordered by label name.
     pub(crate) fn pair_numbers(&self, slot: Slot) -> &[u32] {
         &self.label_pairs[self.entries[slot.0 as usize].range()]
     }
 
-    /// The canonical piece of a pair.
+    /// Returns the canonical piece of a pair.
     pub(crate) fn piece(&self, pair: u32) -> &[u8] {
         self.pairs.text(PairId(pair))
     }
 
-    /// One above the largest pair number.
+    /// Returns the exclusive upper bound of the pair numbers.
     pub(crate) fn pair_limit(&self) -> usize {
         self.pairs.len()
     }
@@ -223,7 +226,7 @@ impl Index {
         labels.is_empty()
     }
 
-    /// Packs the bitmaps, which are built by insertion, when enough was inserted since the last time.
+    /// Compresses the bitmaps, which are built by insertion, if enough series were inserted since the last time.
     pub(crate) fn optimize(&mut self) {
         if self.unpacked <= self.len() / 8 {
             return;
@@ -246,12 +249,12 @@ impl Entry {
     }
 }
 
-/// The hash table takes its bucket and its tag from different ends of 64 bits.
+/// Spreads a hash over 64 bits, because the hash table takes its bucket and its tag from opposite ends.
 fn spread(hash: u32) -> u64 {
     u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// Pushes, growing by an eighth rather than to the double: these columns are most of what a head holds.
+/// Pushes an item, growing the vector by an eighth instead of doubling it. These columns are most of a head's memory.
 pub(crate) fn push_tight<T>(column: &mut Vec<T>, item: T) {
     const GROW_MIN: usize = 64;
     if column.len() == column.capacity() {

@@ -1,8 +1,8 @@
-//! Looks at an object store from outside, without a cluster: which data files it has, whether they are whole, what takes the
-//! room, and all samples.
+//! Inspects an object store without a running cluster: lists and verifies its data files, reports space usage, and
+//! reads all samples.
 //!
-//! The metadata group has the pointers to the current manifests. Here they are read where they lie beside the manifests, which is at most one
-//! change behind. Changes nothing but what [`repair_file`] is asked to.
+//! The authoritative manifest pointers are in the metadata group. This module reads the pointer objects stored next to
+//! the manifests, which are at most one change behind. Only [`repair_file`] modifies the store.
 
 mod check;
 mod contents;

@@ -1,12 +1,14 @@
-//! Keys of the objects in the store, and the writer that each has in its name. `docs/format/manifest.md` has the list.
+//! The keys of objects in the store, including the writer that is encoded in each key. `docs/format/manifest.md` lists
+//! them.
 
 use pharos_model::{BlockSpan, PartitionId, TenantId};
 use serde::{Deserialize, Serialize};
 
-/// Folder of all objects, with the version of the layout of keys.
+/// The root directory of all objects, named after the version of the key layout.
 pub(crate) const ROOT: &str = "v1";
 
-/// Who wrote a file. Two leaders never share one, so they never write the same key.
+/// The node and term of the leader that wrote a file. No two leaders have the same value, so they never write the same
+/// key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WriterTerm {
@@ -15,25 +17,26 @@ pub struct WriterTerm {
 }
 
 impl WriterTerm {
-    /// Whether it led before another one. Two nodes can lead in one term: then the one with the greater id is the later.
+    /// Returns whether this writer led before `other`. Two nodes can lead in the same term, and then the node with the
+    /// greater id is the later one.
     pub(crate) fn precedes(self, other: Self) -> bool {
         (self.term, self.node) < (other.term, other.node)
     }
 }
 
-/// Folder of one tenant's objects in one partition.
+/// Returns the directory of one tenant's objects in one partition.
 pub(crate) fn folder(tenant: &TenantId, partition: PartitionId) -> String {
     format!("{ROOT}/{tenant}/{:05}", partition.0)
 }
 
-/// Key of a data file: the same for every attempt of one owner, different for every owner.
+/// Returns the key of a sealed data file. It is the same for every attempt by one owner and differs between owners.
 pub fn data_key(tenant: &TenantId, partition: PartitionId, span: BlockSpan, level: u8, owner: WriterTerm) -> String {
     let WriterTerm { node, term } = owner;
     format!("{}/data/{}-{}-l{level}-n{node}-t{term}.parquet", folder(tenant, partition), span.start_ms, span.end_ms)
 }
 
-/// Key of a file that is compacted of those that a version of the list names. So no attempt writes over what another one left, and what the
-/// key stands for is always the same.
+/// Returns the key of a file compacted from the files of one manifest version. Including the version means that no
+/// attempt overwrites the leftovers of another, and that a key always denotes the same content.
 pub(crate) fn compacted_key(
     tenant: &TenantId,
     partition: PartitionId,
@@ -45,13 +48,13 @@ pub(crate) fn compacted_key(
     format!("{}/data/{start_ms}-{end_ms}-l{level}-v{version}-n{node}-t{term}.parquet", folder(tenant, partition))
 }
 
-/// Key of a copy of a data file with fewer samples.
+/// Returns the key of a downsampled file of the given data file.
 pub(crate) fn downsampled_key(data_key: &str, resolution_ms: i64) -> String {
     let (what, owner) = data_key.rsplit_once("-n").expect("a data file has its owner in its name");
     format!("{what}-r{resolution_ms}-n{owner}")
 }
 
-/// Key of a copy that is written anew by itself: it stands for the same as before.
+/// Returns the key for a downsampled file that is rewritten on its own. Its span, level and resolution stay the same.
 pub(crate) fn rewritten_key(copy_key: &str, (owner, version): (WriterTerm, u64)) -> String {
     let (what, _) = copy_key.rsplit_once("-n").expect("a data file has its owner in its name");
     let (span_and_level, rest) = what.rsplit_once("-v").expect("a copy has a version in its name");
@@ -59,17 +62,19 @@ pub(crate) fn rewritten_key(copy_key: &str, (owner, version): (WriterTerm, u64))
     format!("{span_and_level}-v{version}{kind}-n{}-t{}.parquet", owner.node, owner.term)
 }
 
-/// The part of a key that all copies of a file have in common, however often they are written anew: its time and level.
+/// Returns the key prefix that all downsampled files of one raw file share, even after rewrites. It ends with the span
+/// and level.
 pub(crate) fn stem(copy_key: &str) -> &str {
     copy_key.rsplit_once("-v").map_or(copy_key, |(stem, _)| stem)
 }
 
-/// Key of the index of a data file.
+/// Returns the key of the index of a data file.
 pub fn index_key(data_key: &str) -> String {
     format!("{}.idx", data_key.strip_suffix(".parquet").unwrap_or(data_key))
 }
 
-/// Key of a manifest. Two versions of one number never share it: whichever becomes current is still there.
+/// Returns the key of a manifest. Competing manifests with the same version have different keys, so the one that
+/// becomes current is never overwritten.
 pub(crate) fn manifest_key(
     tenant: &TenantId,
     partition: PartitionId,
@@ -81,7 +86,7 @@ pub(crate) fn manifest_key(
     format!("{}/manifests/{version:020}-{checksum:08x}-n{node}-t{term}.json", folder(tenant, partition))
 }
 
-/// Key of the second copy of a manifest, which is read where the first is damaged.
+/// Returns the key of the redundant copy of a manifest, which is read if the original is lost or corrupt.
 pub(crate) fn copy_key(manifest_key: &str) -> String {
     manifest_key.replacen("/manifests/", "/copies/", 1)
 }
@@ -90,10 +95,11 @@ pub(crate) fn pointer_key(tenant: &TenantId, partition: PartitionId, version: u6
     format!("{}/pointers/{version:020}.json", folder(tenant, partition))
 }
 
-/// In place of a block's name, of a file that is compacted of imported ones.
+/// The placeholder for the block name in the key of a file that was compacted from imported files.
 pub(crate) const SEVERAL_BLOCKS: &str = "several";
 
-/// Key of a file that is made of a part of a block, begun at a version of the list.
+/// Returns the key of a file imported from a part of a block. `version` is the manifest version at which the part was
+/// started.
 pub(crate) fn imported_key(
     tenant: &TenantId,
     partition: PartitionId,
@@ -112,7 +118,7 @@ pub(crate) fn is_imported(key: &str) -> bool {
     key.rsplit('/').next().is_some_and(|name| name.contains("-i"))
 }
 
-/// The owner in an object's name: `…-nNODE-tTERM.SUFFIX`.
+/// Parses the owner from a key of the form `…-nNODE-tTERM.SUFFIX`.
 pub(crate) fn owner_of(key: &str) -> Option<WriterTerm> {
     let (rest, term) = key.rsplit_once("-t")?;
     let (_, node) = rest.rsplit_once("-n")?;

@@ -1,7 +1,8 @@
-//! The time-series store of one node: head, chunks, series index, data files, manifests, retention.
+//! The time-series store of one node: head, chunks, series index, data files, manifests and retention.
 //!
-//! A [`partition::Partition`] is what one Raft group keeps: for each tenant a head of the newest hours. It changes only by
-//! applying [`record`]s that come out of the log. What the head holds longer than a block goes to data files.
+//! A [`partition::Partition`] is the state machine of one Raft group. For each tenant it has a head with the newest
+//! hours of samples. It changes only by applying [`record`]s from the Raft log. Older blocks of the head are sealed
+//! into data files.
 
 pub mod partition;
 pub mod record;

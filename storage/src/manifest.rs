@@ -1,11 +1,14 @@
-//! Which data files a tenant has in a partition: an immutable object for each version.
+//! The manifest: the list of a tenant's data files in one partition, stored as one immutable object per version.
 //!
-//! The metadata group holds the [`ManifestPointer`] to the current version; swapping it is what makes a change happen.
-//! Nothing is found by listing. Everything here is a pure function of a manifest; reading is [`Catalog`]'s, committing [`Change`]'s.
-//! Layout and object names: `docs/format/manifest.md`.
+//! The metadata group holds the [`ManifestPointer`] to the current version, and a change is committed by a
+//! compare-and-swap of that pointer. Files are never discovered by listing the store. This module has only pure
+//! functions on a manifest: [`Catalog`] reads manifests and [`Change`] commits them. Layout and object names:
+//! `docs/format/manifest.md`.
 //!
-//! Invariants: versions count up by one; no two files of one level cover the same time; an object that was ever named is
-//! either named now, or retired with the time since when, or deleted.
+//! Invariants:
+//! - Versions increase by one.
+//! - No two files of the same level cover the same time.
+//! - Every object that was ever listed is either still listed, retired with a timestamp, or deleted.
 
 mod catalog;
 mod imports;
@@ -28,28 +31,28 @@ use serde::{Deserialize, Serialize};
 
 use crate::datafile::FileIdentity;
 
-/// The format that this code writes, and the only one it reads so far.
+/// The format version that this code writes, and the only one that it reads.
 const FORMAT: u32 = 1;
 
-/// One version of the list.
+/// One version of the list of data files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
     format: u32,
     pub tenant: String,
     pub partition: u16,
-    /// 0 before the first change; that version has no object.
+    /// The version number. It is 0 before the first change, and version 0 has no object.
     pub version: u64,
-    /// Who changed it last: another node that led before changes nothing any more.
+    /// The leader that made the last change. Other nodes that led earlier are fenced off.
     #[serde(default)]
     pub leader: Option<WriterTerm>,
-    /// Sorted by start.
+    /// The raw data files, sorted by start time.
     pub files: Vec<FileEntry>,
-    /// Copies of files with [fewer samples](crate::downsample), which may outlive them. Sorted by start.
+    /// The [downsampled](crate::downsample) files, which may outlive their raw files. Sorted by start time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub downsampled: Vec<FileEntry>,
     pub tombstones: Vec<Tombstone>,
-    /// Objects that no version names any more, oldest first.
+    /// Objects that are no longer in use and await deletion, oldest first.
     pub retired: Vec<Retired>,
 }
 
@@ -57,15 +60,15 @@ pub struct Manifest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FileEntry {
-    /// Key of the data file in the object store. The index has the same with `.idx` for `.parquet`.
+    /// Key of the data file in the object store. The key of the index has `.idx` instead of `.parquet`.
     pub key: String,
-    /// The block: start in, end out.
+    /// The span of the file. The start is inclusive and the end is exclusive.
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
-    /// First and last sample.
+    /// The timestamp of the first sample. `max_ts` is that of the last.
     pub min_ts: TimestampMs,
     pub max_ts: TimestampMs,
-    /// 0 for a file sealed from the head, more for one that was compacted of others.
+    /// The compaction level: 0 for a file sealed from the head, and higher for a compacted file.
     pub level: u8,
     pub rows: u64,
     pub samples: u64,
@@ -74,9 +77,10 @@ pub struct FileEntry {
     /// CRC-32 of the data file.
     pub crc: u32,
     pub owner: WriterTerm,
-    /// The version of the manifest when the file's samples began to be read: younger tombstones apply to it.
+    /// The manifest version at which the writer started reading the samples of this file. Only newer tombstones apply
+    /// to the file.
     pub read_at_version: u64,
-    /// Width of the windows of which a [downsampled](crate::downsample) file has a sample; 0 for one that has all.
+    /// The window width of a [downsampled](crate::downsample) file, or 0 for a raw file.
     #[serde(default, skip_serializing_if = "is_raw")]
     pub resolution_ms: i64,
 }
@@ -85,19 +89,19 @@ fn is_raw(resolution_ms: &i64) -> bool {
     *resolution_ms == 0
 }
 
-/// Deleted series: samples of matching series in the range are not read from files that were there before.
+/// A deletion. It hides the samples of matching series in its range from files that were started before it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tombstone {
     pub matchers: Vec<MatcherText>,
-    /// Both ends in.
+    /// The deleted time range, inclusive at both ends.
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
-    /// The version that brought it.
+    /// The manifest version that added this tombstone.
     pub version: u64,
 }
 
-/// A matcher as text.
+/// A matcher in serialized form.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MatcherText {
@@ -107,7 +111,7 @@ pub struct MatcherText {
     pub value: String,
 }
 
-/// An object that may be deleted once readers of older versions are done.
+/// An object that may be deleted once readers of older manifest versions have finished.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Retired {
@@ -116,30 +120,31 @@ pub struct Retired {
 }
 
 impl Retired {
-    /// In place of a time: a damaged data file, of which somebody may still read a part, or what [`imports`] notes.
+    /// A `since_ms` for entries that are never deleted: corrupt data files that may still be partly readable, and the
+    /// progress markers of [`imports`].
     pub(crate) const NEVER_DELETED: TimestampMs = TimestampMs::MAX;
 }
 
-/// A change.
+/// A change to a manifest.
 #[derive(Clone, Debug)]
 pub enum Edit {
     AddFile(FileEntry),
-    /// By key, with their downsampled copies; keys that are not there are done already.
+    /// Removes files by key, together with their downsampled files. Keys that are not listed are ignored.
     RemoveFiles(Vec<String>),
-    /// The same, but their copies stay: they are kept for longer.
+    /// Removes files by key but keeps their downsampled files, which have a longer retention.
     RemoveRaw(Vec<String>),
-    /// Files, by key, that cannot be read any more. What was in them is noted as lost.
+    /// Removes unreadable files by key and records their samples as lost.
     TakeOut(Vec<String>),
-    /// Files, by key, give way to the one that was made of them; to none where all their samples are deleted. Nothing happens unless all of
-    /// them are there. Their downsampled copies go with them, and those of the new file come.
+    /// Replaces files with the file compacted from them, or with nothing if all their samples were deleted. Does
+    /// nothing unless all `keys` are listed. Their downsampled files are replaced by those of the new file.
     Replace {
         keys: Vec<String>,
         by: Option<FileEntry>,
         downsampled: Vec<FileEntry>,
     },
-    /// A part of a block of another store. Nothing happens unless the block was imported up to `from`.
+    /// Adds a part of a block from another store. Does nothing unless the import position of the block is `from`.
     Import {
-        /// None where the part has no sample.
+        /// `None` if the part has no samples.
         file: Option<FileEntry>,
         block: String,
         from: Option<ImportPosition>,
@@ -149,16 +154,16 @@ pub enum Edit {
         matchers: Vec<Matcher>,
         range: TimeRange,
     },
-    /// Files, by key, of which the tombstones up to a version hide nothing.
+    /// Records that the tombstones up to `version` match nothing in these files.
     NothingDeleted {
         keys: Vec<String>,
         version: u64,
     },
-    /// Nothing but the leader: what those before had under way can no longer become current.
+    /// Changes only the leader, so that in-flight changes of earlier leaders can no longer be committed.
     Fence,
 }
 
-/// Why bytes are no manifest of a known format.
+/// The reason why a manifest cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum ManifestError {
     #[error("manifest")]
@@ -174,7 +179,7 @@ pub enum ManifestError {
 }
 
 impl Manifest {
-    /// The state before the first change.
+    /// Returns the manifest before the first change.
     pub fn empty(tenant: &TenantId, partition: PartitionId) -> Self {
         Self {
             format: FORMAT,
@@ -189,7 +194,7 @@ impl Manifest {
         }
     }
 
-    /// The next version, or `None` when the change is there already. The version becomes one more.
+    /// Returns the next version with `edit` applied, or `None` if the edit is already applied or no longer applicable.
     pub fn apply(&self, edit: &Edit, now_ms: TimestampMs) -> Option<Self> {
         let mut next = self.clone();
         next.version += 1;
@@ -254,18 +259,18 @@ impl Manifest {
         let key = |file: &FileEntry| (file.start_ms, file.level, file.resolution_ms);
         let position = files.partition_point(|other| key(other) < key(file));
         files.insert(position, file.clone());
-        // The same owner may have written and lost it before its group had to begin anew.
+        // The key may be retired if the same owner wrote and lost this file before its Raft group was recreated.
         self.retired.retain(|retired| retired.key != file.key && retired.key != file.index_key());
     }
 
-    /// These keys, and those of the downsampled copies of their files.
+    /// Returns `keys` plus the keys of the downsampled files of those files.
     fn with_copies(&self, keys: &[String]) -> Vec<String> {
         let files: Vec<_> = self.files.iter().filter(|file| keys.contains(&file.key)).collect();
         let copies = self.downsampled.iter().filter(|copy| files.iter().any(|file| copy.is_copy_of(file)));
         keys.iter().cloned().chain(copies.map(|copy| copy.key.clone())).collect()
     }
 
-    /// Leaves out the files with these keys, whose objects are then to be deleted. Says how many there were.
+    /// Removes the files with these keys and retires their objects. Returns the number of removed files.
     fn retire(&mut self, keys: &[String], now_ms: TimestampMs) -> usize {
         let mut gone = Vec::new();
         for files in [&mut self.files, &mut self.downsampled] {
@@ -276,8 +281,8 @@ impl Manifest {
         gone.len()
     }
 
-    /// The manifest of a copy that holds these files, and besides them what was in the head. `head_files` that a file
-    /// covers are returned as left over.
+    /// Returns the manifest of a backup, which has the files of this manifest plus `head_files`. Also returns the head
+    /// files that were left out because an existing file covers them.
     pub(crate) fn copied_with(&self, head_files: Vec<FileEntry>) -> (Self, Vec<FileEntry>) {
         let (left_over, kept): (Vec<_>, Vec<_>) =
             head_files.into_iter().partition(|file| self.covers(file.span(), file.level));
@@ -287,7 +292,7 @@ impl Manifest {
         (copy, left_over)
     }
 
-    /// Forgets tombstones that apply to no file any more.
+    /// Drops the tombstones that no longer apply to any file.
     fn drop_idle_tombstones(&mut self) {
         let mut tombstones = std::mem::take(&mut self.tombstones);
         tombstones.retain(|tombstone| self.all_files().any(|file| tombstone.applies_to(file)));
@@ -298,44 +303,47 @@ impl Manifest {
         self.tombstones.iter().any(|tombstone| tombstone.applies_to(file))
     }
 
-    /// How many files may still have samples that were deleted.
+    /// Returns the number of files that may still contain deleted samples.
     pub fn files_with_deleted(&self) -> usize {
         self.all_files().filter(|file| self.has_tombstone_for(file)).count()
     }
 
-    /// Whether a file of this level covers the span, or one that was compacted of such files.
+    /// Returns whether a file of at least this level covers the span.
     pub fn covers(&self, span: BlockSpan, level: u8) -> bool {
         self.files.iter().any(|file| file.level >= level && file.covers(span))
     }
 
-    /// Whether another node has led after this owner. The same node in an earlier term is one whose group had to begin anew.
+    /// Returns whether another node has led after `owner`. The same node is never fenced, because an earlier term then
+    /// means that its Raft group was recreated.
     pub(crate) fn fences(&self, owner: WriterTerm) -> bool {
         self.leader.is_some_and(|leader| leader.node != owner.node && owner.precedes(leader))
     }
 
-    /// Downsampled ones too.
+    /// Returns all files, including downsampled files.
     pub fn all_files(&self) -> impl Iterator<Item = &FileEntry> {
         self.files.iter().chain(&self.downsampled)
     }
 
-    /// Keys of all data files and their indexes.
+    /// Returns the keys of all data files and their indexes.
     fn data_keys(&self) -> impl Iterator<Item = String> {
         self.all_files().flat_map(|file| [file.key.clone(), file.index_key()])
     }
 
-    /// Files that may have samples in the range, oldest first.
+    /// Returns the raw files that may have samples in `range`, oldest first.
     pub fn files_in(&self, range: TimeRange) -> impl Iterator<Item = &FileEntry> {
         self.files.iter().filter(move |file| TimeRange::new(file.min_ts, file.max_ts).overlaps(range))
     }
 
-    /// Where samples read otherwise than by an earlier version. A file that comes is sealed from the head, and says what that has said, or it is
-    /// joined of others. Then it lacks what was deleted until it was begun, which the earlier version may not have known, and may have what was
+    /// Returns the time ranges in which reads may differ from those of the earlier version `before`.
+    ///
+    /// A newly sealed file changes nothing, because it has the same samples that the head had. A compacted file lacks
+    /// the samples deleted before the compaction started, which `before` may not know about, and may include samples
     /// imported until then.
     pub(crate) fn changed_since(&self, before: &Self) -> Vec<TimeRange> {
         let supersedes = |joined: &FileEntry, file: &FileEntry| {
             joined.level > file.level && joined.covers(file.span()) && joined.read_at_version <= before.version
         };
-        // By key: after a large import there are thousands.
+        // Use sets of keys, because a large import leaves thousands of files.
         let now_there: HashSet<&str> = self.all_files().map(|file| file.key.as_str()).collect();
         let there_before: HashSet<&str> = before.files.iter().map(|file| file.key.as_str()).collect();
         let is_kept = |file: &FileEntry| {
@@ -351,7 +359,7 @@ impl Manifest {
         gone.chain(deleted.map(Tombstone::range)).collect()
     }
 
-    /// Bytes of all files and their indexes.
+    /// Returns the total size of all files and their indexes, in bytes.
     pub fn bytes(&self) -> u64 {
         self.all_files().map(|file| file.bytes + file.index_bytes).sum()
     }
@@ -360,7 +368,7 @@ impl Manifest {
         serde_json::to_vec(self).expect("a manifest is plain data")
     }
 
-    /// Reads a manifest that the pointer says has this checksum.
+    /// Decodes a manifest and verifies it against the checksum from its pointer.
     pub(crate) fn decode(bytes: &[u8], expected: u32) -> Result<Self, ManifestError> {
         let found = crc32fast::hash(bytes);
         if found != expected {
@@ -383,8 +391,8 @@ impl FileEntry {
         self.start_ms <= span.start_ms && span.end_ms <= self.end_ms
     }
 
-    /// Lets the file stand for the time of its samples alone. One that came with a copy has no more of a block than there was when it was made,
-    /// and the head that goes on from there has the rest.
+    /// Narrows the span of the file to the time range of its samples. A file from a backup has only the part of its
+    /// block that existed at backup time, and the head that continues from the backup has the rest.
     fn narrow(&mut self) {
         if self.is_imported() {
             return;
@@ -396,7 +404,7 @@ impl FileEntry {
         index_key(&self.key)
     }
 
-    /// Whether this is a downsampled copy of a file: both were made in one merge.
+    /// Returns whether this is a downsampled file of `file`, which means that the same compaction wrote both.
     pub fn is_copy_of(&self, file: &Self) -> bool {
         let made = |file: &Self| (file.read_at_version, file.start_ms, file.end_ms, file.level, file.owner);
         self.resolution_ms > 0 && file.resolution_ms == 0 && made(self) == made(file)
@@ -411,7 +419,7 @@ impl From<&FileEntry> for FileIdentity {
 }
 
 impl Tombstone {
-    /// Whether it hides anything of the file.
+    /// Returns whether this tombstone may hide samples of the file.
     pub fn applies_to(&self, file: &FileEntry) -> bool {
         file.read_at_version < self.version && self.range().overlaps(TimeRange::new(file.min_ts, file.max_ts))
     }

@@ -1,4 +1,4 @@
-//! Metrics of the long-term half of the store. Names are Prometheus' own where the meaning is the same.
+//! Metrics of long-term storage. They use the names of Prometheus where the meaning is the same.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -10,39 +10,39 @@ use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, IntGaugeVec, Op
 
 use crate::tenant_labels::TenantLabels;
 
-/// Registered once for a node; clones share the counters.
+/// The storage metrics, registered once per node. Clones share the counters.
 #[derive(Clone, Debug)]
 pub struct StorageMetrics {
-    /// Data files named by the manifests this node leads.
+    /// Number of data files in the manifests of the partitions that this node leads.
     pub blocks_loaded: IntGauge,
-    /// Bytes of those files and their indexes.
+    /// Size of those files and their indexes, in bytes.
     pub blocks_bytes: IntGauge,
-    /// The same by tenant.
+    /// `blocks_bytes` by tenant.
     pub tenant_bytes: IntGaugeVec,
-    /// Looks at a manifest, for data files to be sealed or dropped.
+    /// Number of times a manifest was checked for data files to seal or drop.
     pub reloads: IntCounter,
     pub reloads_failed: IntCounter,
-    /// Blocks sealed, which is the first step of compaction, and merges of data files: Prometheus counts both.
+    /// Number of seals and compactions. Prometheus counts both, because sealing is its first step of compaction.
     pub compactions: IntCounter,
     pub compactions_failed: IntCounter,
     pub compaction_paused: IntGauge,
-    /// Data files that are in a merge which is due.
+    /// Number of data files in pending compactions.
     pub compaction_pending_files: IntGauge,
-    /// Of merges.
+    /// Duration of compactions, excluding seals.
     pub compaction_seconds: Histogram,
-    /// Of data files that were compacted.
+    /// Total size of compaction inputs.
     pub compaction_read_bytes: IntCounter,
-    /// Of data files that they were compacted into.
+    /// Total size of compaction outputs.
     pub compaction_written_bytes: IntCounter,
     /// Samples written to data files.
     pub samples_sealed: IntCounter,
-    /// Of these, samples of blocks of other stores.
+    /// The part of `samples_sealed` that was imported from blocks of other stores.
     pub samples_imported: IntCounter,
     /// Data files dropped by retention, by time or by size.
     pub files_expired: IntCounter,
     /// See [`crate::retention::Notice`].
     pub notice_bytes: IntGauge,
-    /// The same of what rules for series have out, see [`crate::retention::SeriesExpiry`].
+    /// The equivalent of `notice_bytes` for per-series retention rules: see [`crate::retention::SeriesExpiry`].
     pub rules_notice_bytes: IntGauge,
     pub index_cache_hits: IntCounter,
     pub index_cache_misses: IntCounter,
@@ -53,29 +53,29 @@ pub struct StorageMetrics {
     pub files: IntGaugeVec,
     /// Downsampled data files by resolution.
     pub downsampled_files: IntGaugeVec,
-    /// Bytes of those files and their indexes.
+    /// Size of the downsampled files and their indexes, in bytes.
     pub downsampled_bytes: IntGaugeVec,
     pub downsampled_unreadable: IntCounter,
-    /// What the gauges of files sum up, for each manifest.
+    /// The contribution of each manifest to the file gauges.
     manifests: Arc<Mutex<HashMap<(PartitionId, TenantId), FileTotals>>>,
-    /// What `compaction_pending_files` sums up.
+    /// The contribution of each manifest to `compaction_pending_files`.
     pending_files: Arc<Mutex<HashMap<(PartitionId, TenantId), i64>>>,
     tenants: TenantLabels,
 }
 
-/// Data files of one manifest.
+/// The totals of the data files in one manifest.
 #[derive(Clone, Debug, Default)]
 pub struct FileTotals {
     pub files: i64,
     pub bytes: i64,
     pub with_deleted: i64,
     pub by_level: BTreeMap<u8, i64>,
-    /// Downsampled files and their bytes.
+    /// The number and size in bytes of downsampled files, by resolution.
     pub by_resolution: BTreeMap<i64, (i64, i64)>,
 }
 
 impl FileTotals {
-    /// How much more this is than what was before.
+    /// Returns the difference from `before`.
     fn since(mut self, before: &Self) -> Self {
         before.by_level.iter().for_each(|(level, files)| *self.by_level.entry(*level).or_default() -= files);
         for (resolution_ms, (files, bytes)) in &before.by_resolution {
@@ -88,7 +88,7 @@ impl FileTotals {
 }
 
 impl StorageMetrics {
-    /// Registers all of them. Fails only when they are registered already.
+    /// Registers all metrics. Fails only if they are already registered.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         let counter = |name, help| metrics::counter(registry, name, help);
         let gauge = |name, help| metrics::gauge(registry, name, help);
@@ -103,19 +103,19 @@ impl StorageMetrics {
                 IntGaugeVec::new(
                     Opts::new(
                         "pharos_storage_tenant_bytes",
-                        "Bytes of data files, their downsampled copies and their indexes in the manifests that this node leads, by tenant.",
+                        "Bytes of data files, their downsampled files and their indexes in the manifests that this node leads, by tenant.",
                     ),
                     &["tenant"],
                 )?,
             )?,
-            reloads: counter("prometheus_tsdb_reloads_total", "Looks at a manifest for its data files.")?,
+            reloads: counter("prometheus_tsdb_reloads_total", "Checks of a manifest for data files to seal or drop.")?,
             reloads_failed: counter(
                 "prometheus_tsdb_reloads_failures_total",
-                "Looks at a manifest for its data files that failed.",
+                "Failed checks of a manifest for data files to seal or drop.",
             )?,
             compactions: counter(
                 "prometheus_tsdb_compactions_total",
-                "Blocks of the head that were sealed, and data files that were made by compacting others.",
+                "Head blocks that were sealed, plus compactions of data files.",
             )?,
             compactions_failed: counter(
                 "prometheus_tsdb_compactions_failed_total",
@@ -136,12 +136,12 @@ impl StorageMetrics {
             )?,
             compaction_written_bytes: counter(
                 "pharos_storage_compaction_written_bytes_total",
-                "Bytes of the data files that others were compacted into.",
+                "Bytes of data files written by compaction.",
             )?,
             samples_sealed: counter("pharos_storage_samples_sealed_total", "Samples written to data files.")?,
             samples_imported: counter(
                 "pharos_storage_samples_imported_total",
-                "Samples of blocks of other stores, written to data files.",
+                "Samples imported into data files from blocks of other stores.",
             )?,
             files_expired: counter(
                 "pharos_storage_files_expired_total",
@@ -149,25 +149,25 @@ impl StorageMetrics {
             )?,
             notice_bytes: gauge(
                 "pharos_storage_retention_notice_bytes",
-                "Bytes of data files that are much beyond the retention size and are deleted within a day.",
+                "Bytes of data files that far exceed the retention size and will be deleted within a day.",
             )?,
             rules_notice_bytes: gauge(
                 "pharos_storage_retention_rules_notice_bytes",
-                "Bytes that are out of retention by retention.yml, more than half of a partition, and are deleted within a day.",
+                "Bytes that have expired under retention.yml, make up more than half of a partition, and will be deleted within a day.",
             )?,
-            index_cache_hits: counter("pharos_storage_index_cache_hits_total", "Data files found open.")?,
+            index_cache_hits: counter("pharos_storage_index_cache_hits_total", "Data files whose index was found in the memory cache.")?,
             index_cache_misses: counter(
                 "pharos_storage_index_cache_misses_total",
-                "Data files that had to be opened.",
+                "Data files whose index was not in the memory cache.",
             )?,
-            index_cache_bytes: gauge("pharos_storage_index_cache_bytes", "Memory of the indexes kept open.")?,
+            index_cache_bytes: gauge("pharos_storage_index_cache_bytes", "Memory used by cached indexes of data files.")?,
             index_rebuilds: counter(
                 "pharos_storage_index_rebuilds_total",
                 "Indexes that were missing or damaged and were rebuilt from their data file.",
             )?,
             files_with_deleted: gauge(
                 "pharos_storage_files_with_deleted_samples",
-                "Data files that may still have samples which were deleted by request. They are being written anew.",
+                "Data files that may still contain samples that were deleted by request. They are being rewritten.",
             )?,
             files: metrics::register(
                 registry,
@@ -182,16 +182,16 @@ impl StorageMetrics {
             downsampled_files: by_resolution(
                 registry,
                 "pharos_storage_downsampled_files",
-                "Data files with fewer samples in the current manifests, by the width of their windows.",
+                "Downsampled data files in the current manifests, by resolution.",
             )?,
             downsampled_bytes: by_resolution(
                 registry,
                 "pharos_storage_downsampled_bytes",
-                "Bytes of data files with fewer samples and of their indexes.",
+                "Bytes of downsampled data files and their indexes.",
             )?,
             downsampled_unreadable: counter(
                 "pharos_storage_downsampled_unreadable_total",
-                "Data files with fewer samples that could not be read: the ones with all samples are read in their place.",
+                "Downsampled data files that could not be read. Queries read the raw files instead.",
             )?,
             manifests: Arc::default(),
             pending_files: Arc::default(),
@@ -204,7 +204,7 @@ fn by_resolution(registry: &Registry, name: &str, help: &str) -> prometheus::Res
     metrics::gauges(registry, name, help, &["resolution"])
 }
 
-/// A merge takes from milliseconds to hours.
+/// Returns the histogram options for compactions, which take from milliseconds to hours.
 fn compaction_seconds() -> HistogramOpts {
     let buckets = (0..14).map(|doublings| f64::from(1 << doublings)).collect();
     HistogramOpts::new("prometheus_tsdb_compaction_duration_seconds", "Duration of compacting data files.")
@@ -212,19 +212,19 @@ fn compaction_seconds() -> HistogramOpts {
 }
 
 impl StorageMetrics {
-    /// Brings the totals of data files up to date with one tenant's manifest in one partition.
+    /// Updates the file gauges with the current totals of one tenant's manifest in one partition.
     pub fn observe(&self, tenant: &TenantId, partition: PartitionId, now: FileTotals) {
         let before = self.manifests.lock().insert((partition, tenant.clone()), now.clone());
         self.add(tenant, &now.since(&before.unwrap_or_default()));
     }
 
-    /// Says how many of one tenant's files in one partition wait for a merge.
+    /// Sets the number of one tenant's files in one partition that await compaction.
     pub(crate) fn set_pending_files(&self, tenant: &TenantId, partition: PartitionId, files: usize) {
         let before = self.pending_files.lock().insert((partition, tenant.clone()), files as i64);
         self.compaction_pending_files.add(files as i64 - before.unwrap_or_default());
     }
 
-    /// Leaves a partition out of the totals, because another node leads it now.
+    /// Removes a partition from the totals because another node has become its leader.
     pub fn forget(&self, partition: PartitionId) {
         for ((_, tenant), totals) in self.manifests.lock().extract_if(|(of, _), _| *of == partition) {
             self.add(&tenant, &FileTotals::default().since(&totals));

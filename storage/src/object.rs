@@ -1,8 +1,11 @@
-//! The object store: where data files, indexes and manifests live. A directory, or a bucket of S3, Google or Azure.
+//! The object store that holds data files, indexes and manifests: a local directory, or a bucket in S3, Google Cloud
+//! Storage or Azure.
 //!
-//! A [`Bucket`] adds to the `object_store` crate what this crate relies on: keys under a prefix, bounded retries and
-//! concurrency, counters, and for a directory that an object is on disk when its write has returned, which the crate
-//! itself does not promise. Without that a power loss after the head was dropped would lose samples.
+//! [`Bucket`] wraps the `object_store` crate and adds a key prefix, bounded retries and concurrency, and metrics. For a
+//! directory it also syncs each object, which `object_store` does not promise. Without that, a power loss after the
+//! head has dropped a block would lose samples.
+//!
+//! Invariant: an object is durable when its write has returned.
 
 mod abandoned;
 mod azure;
@@ -42,14 +45,15 @@ use self::multipart::MultipartConfig;
 use crate::read::ReadError;
 use crate::retries::Retries;
 
-/// An object that somebody else is creating is tried again this often, after pauses that double.
+/// Maximum number of attempts to create an object that another client is also creating. The backoff doubles after each
+/// attempt.
 const CONFLICTS_MAX: usize = 8;
 const CONFLICT_PAUSE: Duration = Duration::from_millis(50);
 
-/// Ranges that are no further apart are fetched by one request.
+/// Ranges separated by at most this many bytes are coalesced into one request.
 const GAP_BYTES_MAX: u64 = 256 << 10;
 
-/// Why an object could not be read or written.
+/// The reason why an object could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum ObjectError {
     #[error("object {key} does not exist")]
@@ -60,9 +64,9 @@ pub enum ObjectError {
         #[source]
         source: object_store::Error,
     },
-    #[error("object {key}: no answer within {after:?}")]
+    #[error("object {key}: no response within {after:?}")]
     Timeout { key: String, after: Duration },
-    #[error("object {key} is being written by somebody else")]
+    #[error("object {key} is being written by another client")]
     Conflict { key: String },
     #[error("object {key} cannot be made durable")]
     Sync {
@@ -78,7 +82,7 @@ impl From<ObjectError> for ReadError {
     }
 }
 
-/// Ends what is done with an object after a time.
+/// Runs an operation on an object with a timeout.
 pub(crate) async fn within<T>(
     after: Duration,
     key: &str,
@@ -88,23 +92,23 @@ pub(crate) async fn within<T>(
     ended.unwrap_or_else(|_| Err(ObjectError::Timeout { key: key.to_owned(), after }))
 }
 
-/// Whether a conditional write was the first.
+/// Whether a conditional write created the object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PutOutcome {
     New,
     Existed,
 }
 
-/// A handle to the store; clones share it.
+/// A handle to the object store. Clones share the same store.
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<dyn ObjectStore>,
-    /// The same store with more time for each request.
+    /// A client for the same store with a longer request timeout, used for writes.
     writes: Arc<dyn ObjectStore>,
     prefix: Path,
-    /// Where the objects of a local store are files.
+    /// The directory of the objects, if the store is local.
     local: Option<LocalRoot>,
-    /// Of a bucket of S3.
+    /// The configuration for listing multipart uploads, if the store is S3.
     multipart: Option<Arc<MultipartConfig>>,
     pub(crate) metrics: ObjectMetrics,
 }
@@ -122,17 +126,17 @@ impl fmt::Debug for Bucket {
 }
 
 impl Bucket {
-    /// A list of what fails and is tried again, counted among the store's metrics.
+    /// Creates a retry tracker whose pending entries count towards the metrics of this store.
     pub(crate) fn retries<K: Eq + Hash>(&self) -> Retries<K> {
         Retries::new(self.metrics.retries.clone())
     }
 
-    /// Any store, for instance one in memory, under a prefix of keys.
+    /// Wraps any store, such as an in-memory one, under a key prefix.
     pub fn new(store: Arc<dyn ObjectStore>, prefix: &str, metrics: ObjectMetrics) -> Self {
         Self { writes: Arc::clone(&store), store, prefix: Path::from(prefix), local: None, multipart: None, metrics }
     }
 
-    /// Whether objects are files of a file system.
+    /// Returns whether the objects are files in a file system.
     pub(crate) fn is_local(&self) -> bool {
         self.local.is_some()
     }
@@ -141,9 +145,9 @@ impl Bucket {
         self.prefix.parts().chain(Path::from(key).parts()).collect()
     }
 
-    /// The whole object. A large one is read in parts, each with its own time.
+    /// Reads a whole object. A large object is read in parts, each with its own timeout.
     pub async fn get(&self, key: &str) -> Result<Bytes, ObjectError> {
-        // The response does not outlive it: parts are fetched without it.
+        // Drop the response at the end of this block, before any parts are fetched.
         let read = async {
             let response = self.store.get(&self.path(key)).await?;
             let size = response.meta.size;
@@ -163,14 +167,14 @@ impl Bucket {
         Ok(bytes.freeze())
     }
 
-    /// Several byte ranges of one object; ranges that lie close are fetched as one.
+    /// Reads several byte ranges of one object. Nearby ranges are coalesced into one request.
     pub async fn get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, ObjectError> {
         if self.is_local() {
             let parts = self.is_durable("get_ranges", key, self.store.get_ranges(&self.path(key), ranges).await)?;
             self.metrics.read("get_ranges", key, parts.iter().map(Bytes::len).sum());
             return Ok(parts);
         }
-        // Counted as the service counts: each request, with what lies between the ranges.
+        // Count as the service does: once per request, including the bytes between coalesced ranges.
         let request = |range| async move {
             let bytes = self.is_durable("get_ranges", key, self.store.get_range(&self.path(key), range).await)?;
             self.metrics.read("get_ranges", key, bytes.len());
@@ -179,19 +183,19 @@ impl Bucket {
         object_store::coalesce_ranges(ranges, request, GAP_BYTES_MAX).await
     }
 
-    /// One byte range of an object.
+    /// Reads one byte range of an object.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
         let bytes = self.is_durable("get_range", key, self.store.get_range(&self.path(key), range).await)?;
         self.metrics.read("get_range", key, bytes.len());
         Ok(bytes)
     }
 
-    /// Size of an object in bytes.
+    /// Returns the size of an object in bytes.
     pub async fn size(&self, key: &str) -> Result<u64, ObjectError> {
         Ok(self.is_durable("head", key, self.store.head(&self.path(key)).await)?.size)
     }
 
-    /// Writes an object, replacing one of the same key. Durable when it returns. A large one is written in parts.
+    /// Durably writes an object, replacing any object with the same key. A large object is written in parts.
     pub async fn put(&self, key: &str, bytes: Bytes) -> Result<(), ObjectError> {
         if bytes.len() > UPLOAD_PART_BYTES {
             self.upload(key).finish_with(bytes).await
@@ -208,16 +212,16 @@ impl Bucket {
         self.sync(key).await
     }
 
-    /// Writes an object unless there is one of that key. Durable when it returns [`PutOutcome::New`].
+    /// Writes an object unless its key already exists. The object is durable when this returns [`PutOutcome::New`].
     pub async fn create(&self, key: &str, bytes: Bytes) -> Result<PutOutcome, ObjectError> {
         let (mut pause, mut may_be_ours) = (CONFLICT_PAUSE, false);
         for _ in 0..CONFLICTS_MAX {
             let payload = PutPayload::from_bytes(bytes.clone());
             let put = self.writes.put_opts(&self.path(key), payload, PutMode::Create.into()).await;
             match &put {
-                // S3 says the same (409) while somebody else writes the key, and it may come to nothing.
+                // S3 also returns this (409) while another client is writing the key, and that write may still fail.
                 Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {}
-                // The answer may have got lost. The client sends nothing again by itself that is to be done once.
+                // The response may have been lost. The client does not retry non-idempotent requests by itself.
                 Err(object_store::Error::Generic { .. }) if !self.is_local() && !may_be_ours => may_be_ours = true,
                 _ => {
                     self.is_durable("create", key, put)?;
@@ -244,7 +248,7 @@ impl Bucket {
         Upload::new(self.clone(), key.to_owned())
     }
 
-    /// Removes an object; one that is not there is as good as removed.
+    /// Deletes an object. Deleting a missing object succeeds.
     pub async fn delete(&self, key: &str) -> Result<(), ObjectError> {
         match self.store.delete(&self.path(key)).await {
             Err(object_store::Error::NotFound { .. }) => Ok(()),
@@ -252,12 +256,12 @@ impl Bucket {
         }
     }
 
-    /// Keys below a folder, sorted. Only for recovery: normal operation lists nothing.
+    /// Returns the sorted keys under a directory. Only for recovery and cleanup: normal operation lists nothing.
     pub async fn list(&self, folder: &str) -> Result<Vec<String>, ObjectError> {
         Ok(self.sizes(folder).await?.into_keys().collect())
     }
 
-    /// The same with the bytes of each object.
+    /// Returns the keys under a directory, with the size of each object in bytes.
     pub async fn sizes(&self, folder: &str) -> Result<BTreeMap<String, u64>, ObjectError> {
         let own = self.prefix.parts().count();
         let listed: Result<Vec<_>, _> = self.store.list(Some(&self.path(folder))).try_collect().await;
@@ -266,7 +270,7 @@ impl Bucket {
         Ok(listed.into_iter().map(|meta| (key(meta.location), meta.size)).collect())
     }
 
-    /// Makes a file and the folders it may have been the first in durable.
+    /// Syncs the file of a local object and its parent directories, which may be new.
     async fn sync(&self, key: &str) -> Result<(), ObjectError> {
         let Some(LocalRoot { dir, files }) = self.local.clone() else { return Ok(()) };
         let relative = self.path(key);

@@ -1,10 +1,11 @@
-//! What one Raft group keeps: a head for each tenant, their chunk files, and checkpoints that bound how much log is
-//! replayed.
+//! The state machine of one Raft group: a head for each tenant, their chunk files, and checkpoints that bound how much
+//! of the Raft log is replayed.
 //!
-//! [`Partition::apply`] is the only way to change a head; see `docs/adr/0001-apply-decides.md`. One caller applies,
-//! checkpoints and installs; any number reads beside it. Getting commands agreed on and kept until a checkpoint covers
-//! them is the log's business.
-//! Invariant: a checkpoint and the commands after it give the same answers as all commands did.
+//! [`Partition::apply`] is the only way to change a head: see `docs/adr/0001-apply-decides.md`. A single caller applies
+//! commands, writes checkpoints and installs Raft snapshots, while any number of readers run concurrently. The Raft log
+//! is responsible for committing commands and retaining them until a checkpoint covers them.
+//!
+//! Invariant: loading a checkpoint and applying the later commands gives the same results as applying all commands.
 
 mod checkpoint;
 mod checkpoint_store;
@@ -39,16 +40,18 @@ pub use metrics::Metrics;
 use checkpoint_store::{CheckpointName, CheckpointStore};
 use state::State;
 
-/// How a partition is kept. The same on all replicas.
+/// The options of a partition. They must be the same on all replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionOptions {
-    /// Secret of the hash tables, so that senders cannot choose labels that collide. Default 0: for tests.
+    /// The secret seed of the hash tables, so that senders cannot choose labels that collide. The default of 0 is for
+    /// tests.
     pub hash_seed: u64,
-    /// Exemplars kept of a tenant. Default 4096: with 24 partitions about Prometheus' 100,000.
+    /// Maximum number of exemplars per tenant. Default 4096, which with 24 partitions is close to the 100,000 of
+    /// Prometheus.
     pub exemplars_max: usize,
     /// A chunk file is closed at this size. Default 8 MiB.
     pub segment_bytes_max: usize,
-    /// [`Partition::check_writable`] says no when more than this waits to be written. Default 4 MiB.
+    /// [`Partition::check_writable`] fails if more than this many bytes await writing. Default 4 MiB.
     pub unwritten_bytes_max: usize,
 }
 
@@ -64,31 +67,32 @@ impl PartitionOptions {
     }
 }
 
-/// Why a partition cannot be opened. Damaged checkpoints are no reason: they are quarantined and named. What cannot be read for
-/// want of a descriptor or of memory is not damaged.
+/// The reason why a partition cannot be opened. A corrupt checkpoint is not an error: it is quarantined and reported. A
+/// file that is unreadable for lack of memory or file descriptors does not count as corrupt.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error("cannot open {dir}")]
     Io { dir: PathBuf, source: io::Error },
 }
 
-/// Why a checkpoint was not written or not installed. The partition is as before and goes on, but for one.
+/// The reason why a checkpoint was not written or a Raft snapshot was not installed. The partition is unchanged and
+/// remains usable, except after `Sync`.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     #[error("cannot write chunk files")]
     Chunks(#[source] io::Error),
-    /// Chunks that were written may be gone, so no checkpoint can be made until the partition is opened anew.
+    /// Written chunks may be lost, so no checkpoint can be made until the partition is reopened.
     #[error("fsync of chunk files failed")]
     Sync(#[source] io::Error),
     #[error("cannot write the checkpoint file")]
     Write(#[source] io::Error),
-    #[error("cannot install the copy of a replica")]
+    #[error("cannot install the Raft snapshot")]
     Install(#[source] io::Error),
-    #[error("the replica was replaced by a newer copy meanwhile")]
+    #[error("a Raft snapshot replaced the replica during the checkpoint")]
     Replaced,
 }
 
-/// The state of a partition at one moment, on its way to the disk.
+/// A point-in-time capture of a partition, to be saved as a checkpoint.
 #[derive(Debug)]
 pub struct CheckpointCapture {
     bytes: Vec<u8>,
@@ -98,7 +102,7 @@ pub struct CheckpointCapture {
     name: CheckpointName,
 }
 
-/// Full chunks cannot be written fast enough, or there is no room for them: no new samples should be proposed.
+/// Backpressure: full chunks cannot be written fast enough or the disk is full, so no new samples should be proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{bytes} bytes of chunks wait to be written, the limit is {limit}")]
 pub struct ChunkBacklogFull {
@@ -106,15 +110,15 @@ pub struct ChunkBacklogFull {
     pub limit: usize,
 }
 
-/// Samples of one record that were taken though they are not newer than a time up to which others have been read.
+/// The samples of one record that were accepted at or before the watermark, up to which a consumer has already read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BehindWatermark {
     pub tenant: TenantId,
-    /// Canonical labels of the series, and the sample's time.
+    /// The canonical labels and the timestamp of each sample.
     pub samples: Vec<(Vec<u8>, TimestampMs)>,
 }
 
-/// A checkpoint that could not be read, and where it is now.
+/// An unreadable checkpoint and the path that it was moved to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quarantined {
     pub path: PathBuf,
@@ -125,14 +129,15 @@ pub struct Quarantined {
 #[derive(Debug)]
 pub struct OpenedPartition {
     pub partition: Partition,
-    /// What the caller gave with the checkpoint that was loaded; `None` when there was none. Commands after it are to
-    /// be applied again.
+    /// The Raft state that was saved with the loaded checkpoint, or `None` if there was no checkpoint. The caller must
+    /// replay the commands after it.
     pub raft_state: Option<Bytes>,
-    /// Checkpoints that were passed over. The caller has to check that the log reaches back to what was loaded.
+    /// The checkpoints that were skipped. The caller must check that the Raft log reaches back to the loaded
+    /// checkpoint.
     pub quarantined: Vec<Quarantined>,
 }
 
-/// What a head is made of, for `/api/v1/status/tsdb`.
+/// Statistics of a head, for `/api/v1/status/tsdb`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HeadStats {
     pub extent: HeadExtent,
@@ -142,21 +147,20 @@ pub struct HeadStats {
 /// The state of one Raft group.
 #[derive(Debug)]
 pub struct Partition {
-    /// Names the partition in the log.
+    /// The directory, which identifies the partition in log messages.
     dir: PathBuf,
     state: Arc<RwLock<State>>,
     store: Mutex<CheckpointStore>,
     files: Arc<dyn FileSystem>,
     metrics: Metrics,
     change_log: ChangeLog,
-    /// Bytes of chunks that wait to be written, as of the last command.
+    /// Size of the chunks that await writing, in bytes, as of the last command.
     unwritten_bytes: AtomicUsize,
     unwritten_bytes_max: usize,
 }
 
 impl Partition {
-    /// Opens the directory of a partition, or begins one. Loads the newest checkpoint that is whole; what is damaged
-    /// is set aside.
+    /// Opens or creates the directory of a partition. Loads the newest intact checkpoint and quarantines corrupt ones.
     pub fn open(
         dir: &Path,
         files: Arc<dyn FileSystem>,
@@ -184,13 +188,14 @@ impl Partition {
         Ok(OpenedPartition { partition, raft_state: opened.raft_state, quarantined: opened.quarantined })
     }
 
-    /// Applies one committed command (see [`crate::record`]) and returns the encoded answer. Deterministic, and never
-    /// fails: chunks that cannot be written wait in memory.
+    /// Applies one committed command (see [`crate::record`]) and returns the encoded response. This is deterministic
+    /// and never fails: chunks that cannot be written stay in memory.
     pub fn apply(&self, command: &[u8]) -> Vec<u8> {
         self.apply_above(command, |_| TimestampMs::MIN).0
     }
 
-    /// As [`Self::apply`]. Says which samples were added that are not newer than the tenant's `watermark`.
+    /// Applies a command like [`Self::apply`]. Also returns the added samples that are not newer than the tenant's
+    /// `watermark`.
     pub fn apply_above(
         &self,
         command: &[u8],
@@ -202,7 +207,7 @@ impl Partition {
                 tracing::error!(
                     dir = %self.dir.display(),
                     %error,
-                    "log entry skipped, this release cannot read it. Run the same release on all nodes"
+                    "Raft log entry skipped, this release cannot read it. Run the same release on all nodes"
                 );
                 self.metrics.counters().malformed_commands.inc();
                 return (encode_malformed_answer(), None);
@@ -227,7 +232,7 @@ impl Partition {
         (answer, behind)
     }
 
-    /// Whether commands can be applied now without going through all of a head, or waiting for whoever reads it.
+    /// Returns whether the commands can be applied immediately, without scanning a whole head or waiting for a reader.
     pub fn applies_at_once(&self, commands: &[impl AsRef<[u8]>]) -> bool {
         !commands.iter().any(|command| goes_through_the_head(command.as_ref())) && self.state.try_write().is_some()
     }
@@ -274,24 +279,25 @@ impl Partition {
         self.unwritten_bytes.store(state.files.tail_bytes(), Ordering::Relaxed);
     }
 
-    /// Whether samples should be proposed to this partition. After a no the caller tries [`Self::flush`] now and then.
+    /// Checks whether samples may be proposed to this partition. After an error, the caller should call [`Self::flush`]
+    /// periodically.
     pub fn check_writable(&self) -> Result<(), ChunkBacklogFull> {
         let bytes = self.unwritten_bytes.load(Ordering::Relaxed);
         let limit = self.unwritten_bytes_max;
         if bytes <= limit { Ok(()) } else { Err(ChunkBacklogFull { bytes, limit }) }
     }
 
-    /// Bytes of the chunk files, and of what waits to be written to them.
+    /// Returns the size of the chunk files in bytes, including unwritten data.
     pub fn chunk_file_bytes(&self) -> u64 {
         self.state.read().files.list().iter().map(|segment| segment.len() as u64).sum()
     }
 
-    /// Whether a chunk could not be read so far. It is over when what was in the chunk's file is sealed.
+    /// Returns whether reading a chunk has failed. This clears once the contents of the affected chunk file are sealed.
     pub fn is_damaged(&self) -> bool {
         self.state.read().files.list().damaged() > 0
     }
 
-    /// Tries to write the chunks that wait in memory. They are not lost when it fails.
+    /// Tries to write the buffered chunks. They stay in memory if this fails.
     pub fn flush(&self) -> io::Result<()> {
         let mut state = self.state.write();
         let flushed = state.flush(&*self.files);
@@ -299,14 +305,14 @@ impl Partition {
         flushed
     }
 
-    /// Makes everything that was applied durable, together with `raft_state`, which [`Self::open`] gives back:
-    /// captures and saves.
+    /// Captures and saves a checkpoint, which makes all applied commands durable together with `raft_state`.
+    /// [`Self::open`] returns that state.
     pub fn checkpoint(&self, raft_state: &[u8]) -> Result<(), CheckpointError> {
         self.begin_checkpoint(raft_state).and_then(|capture| self.save_checkpoint(capture))
     }
 
-    /// The first, short half of a checkpoint: copies the state as it is. The caller applies nothing meanwhile; readers
-    /// go on.
+    /// Captures the current state, which is the short first phase of a checkpoint. The caller must not apply commands
+    /// during this call, but readers continue.
     pub fn begin_checkpoint(&self, raft_state: &[u8]) -> Result<CheckpointCapture, CheckpointError> {
         let name = self.store.lock().next_name();
         let mut state = self.state.write();
@@ -327,8 +333,8 @@ impl Partition {
         })
     }
 
-    /// The second half: brings a capture to the disk, while commands are applied. When this has returned, the log
-    /// before the capture is not needed any more.
+    /// Writes a capture to disk, which is the second phase of a checkpoint. Commands may be applied concurrently. After
+    /// it succeeds, the Raft log before the capture is no longer needed.
     pub fn save_checkpoint(&self, capture: CheckpointCapture) -> Result<(), CheckpointError> {
         let result = self.write_checkpoint(&capture);
         let counters = self.metrics.counters();
@@ -350,18 +356,19 @@ impl Partition {
         store.save(capture.name, &capture.bytes, capture.first_segment).map_err(CheckpointError::Write)
     }
 
-    /// A copy of the whole state as it is now, for another node.
+    /// Returns a Raft snapshot of the current state, to send to another node.
     pub fn export(&self) -> Export {
         Export::new(&self.state.read())
     }
 
-    /// Begins to take in what another node exported. Everything stays as it is until that is installed.
+    /// Starts receiving a Raft snapshot that another node exported. The state is unchanged until the snapshot is
+    /// installed.
     pub fn import(&self) -> io::Result<Import> {
         self.store.lock().begin_import()
     }
 
-    /// Replaces the whole state, in memory and on disk, by a copy that is finished, and makes it durable together
-    /// with `raft_state`. After an error everything is as before.
+    /// Replaces the whole state, in memory and on disk, with a fully received Raft snapshot, and makes it durable
+    /// together with `raft_state`. On error the state is unchanged.
     pub fn install(&self, import: Import, raft_state: &[u8]) -> Result<(), CheckpointError> {
         let mut store = self.store.lock();
         let state = store.install(import, raft_state).map_err(CheckpointError::Install)?;
@@ -373,38 +380,38 @@ impl Partition {
         Ok(())
     }
 
-    /// Tenants that have a head here, in order.
+    /// Returns the sorted tenants that have a head in this partition.
     pub fn tenants(&self) -> Vec<TenantId> {
         let mut tenants: Vec<_> = self.state.read().by_tenant.keys().cloned().collect();
         tenants.sort_unstable();
         tenants
     }
 
-    /// Has changes to samples at or before a time noted from now on, see [`ChangeLog`].
+    /// Starts recording changes to samples at or before `until_ms`: see [`ChangeLog`].
     pub(crate) fn changes_since(
         &self,
         tenant: &TenantId,
         until_ms: TimestampMs,
         since: Option<Revision>,
     ) -> ChangesSince {
-        // While a command is applied it is not known whether its samples are there already.
+        // Take the lock, because it is unknown whether the samples of a command in progress are already visible.
         let _unchanged = self.state.read();
         self.change_log.track(tenant, until_ms, since)
     }
 
-    /// The blocks in which the tenant's head may have samples, at most `max`, oldest first.
+    /// Returns up to `max` blocks in which the tenant's head may have samples, oldest first.
     pub fn occupied_blocks(&self, tenant: &TenantId, block_ms: i64, max: usize) -> Vec<BlockSpan> {
         let state = self.state.read();
         state.head(tenant).map_or_else(Vec::new, |head| head.occupied_blocks(block_ms).take(max).collect())
     }
 
-    /// Where the tenant's head stands in time.
+    /// Returns the time extent of the tenant's head.
     pub fn extent(&self, tenant: &TenantId) -> Option<HeadExtent> {
         let state = self.state.read();
         Some(state.head(tenant)?.extent(&state.files))
     }
 
-    /// What the tenant's head is made of; each list has the `limit` largest.
+    /// Returns statistics of the tenant's head, with the `limit` largest entries in each list.
     pub fn stats(&self, tenant: &TenantId, limit: usize) -> Option<HeadStats> {
         let state = self.state.read();
         let head = state.head(tenant)?;

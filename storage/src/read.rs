@@ -1,4 +1,4 @@
-//! What heads and data files are asked for, and the columns that they answer with.
+//! The read requests for heads and data files, and the sample columns that they return.
 
 mod blocking;
 pub(crate) mod histograms;
@@ -12,60 +12,63 @@ use crate::start_timestamps;
 
 pub(crate) use blocking::{CancelCheck, off_thread_for, run_blocking};
 
-/// What a query leaf asks of one partition.
+/// The request of a query leaf to one partition.
 #[derive(Clone, Debug)]
 pub struct SelectRequest {
     pub tenant: TenantId,
-    /// All must hold.
+    /// A series must satisfy all of these matchers.
     pub matchers: Vec<Matcher>,
-    /// Samples outside are not returned.
+    /// Samples outside this range are not returned.
     pub range: TimeRange,
-    /// Only the newest sample of each series counts: what lies before it may be left out.
+    /// Whether only the newest sample of each series is needed, so that earlier samples may be omitted.
     pub newest_only: bool,
-    /// Only count, sum, schema and resets of native histograms count. Buckets may be left out where a hint says whether there
-    /// was a reset.
+    /// Whether only the count, sum, schema and resets of native histograms are needed. Buckets may then be omitted if
+    /// the hint determines whether there was a reset.
     pub totals_only: bool,
-    /// Whether start timestamps count. Else they may be left out.
+    /// Whether start timestamps are needed. Otherwise they may be omitted.
     pub start_timestamps: bool,
-    /// What may be read of [downsampled](crate::downsample) files; `None` for all samples as they came.
+    /// How [downsampled](crate::downsample) files may be used, or `None` to read only raw samples.
     pub downsampling: Option<Downsampling>,
 }
 
-/// What a reader makes of the samples of each window, for whom copies with fewer of them may do.
+/// The requirements of a reader that can use downsampled data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Downsampling {
-    /// What is read in place of a float that stands for others.
+    /// The aggregate to read in place of each downsampled float.
     pub aggregate: Aggregate,
-    /// Coarsest resolution that is read where there are all samples, too; 0 when those are read. Where they are out of retention, the finest that is left is.
+    /// The coarsest resolution to read while raw samples also exist, or 0 to read the raw samples. Where raw samples
+    /// have expired, the finest remaining resolution is read.
     pub resolution_ms: i64,
 }
 
-/// Which value stands for the samples of a window. All but [`Self::Last`] leave [`SampleColumns::left_out`].
+/// The value that represents the samples of a window. All variants except [`Self::Last`] also fill
+/// [`SampleColumns::left_out`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Aggregate {
-    /// The newest sample, and those around resets: as if there were no others.
+    /// The newest sample of each window and the samples around resets, treated as if they were raw data.
     #[default]
     Last,
     Sum,
     Min,
     Max,
-    /// Of counters, the first sample too: all that `rate` looks at, where its range ends with a window and begins at most so many seconds before one.
+    /// Also the first sample of each window of a counter. This is all that `rate` needs if its range ends with a window
+    /// and starts at most `tail_secs` seconds before a window boundary.
     Ends {
         tail_secs: u8,
     },
 }
 
-/// What reading a selection is reckoned to take.
+/// The estimated cost of reading a selection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Estimate {
-    /// Series that match. Some may turn out to have no samples in the range.
+    /// Number of matching series. Some may turn out to have no samples in the range.
     pub series: u64,
     pub samples: u64,
-    /// As they are stored.
+    /// The stored size in bytes.
     pub bytes: u64,
 }
 
-/// How many of `count` things that lie evenly in `span` are in `asked`, rounded up.
+/// Returns how many of `count` items that are evenly spread over `span` fall into `asked`, rounded up.
 pub(crate) fn share_within(asked: TimeRange, span: TimeRange, count: u64) -> u64 {
     let width = |from: i64, to: i64| (i128::from(to) - i128::from(from) + 1).max(0) as u128;
     let inside = width(asked.start_ms.max(span.start_ms), asked.end_ms.min(span.end_ms));
@@ -73,23 +76,23 @@ pub(crate) fn share_within(asked: TimeRange, span: TimeRange, count: u64) -> u64
     (u128::from(count) * inside).div_ceil(whole) as u64
 }
 
-/// Samples of one series in columns, ascending by time, one for each timestamp. Reused from series to series.
+/// The samples of one series in columns, with ascending and unique timestamps. Reused from series to series.
 ///
-/// Floats and native histograms are apart, so that a series of floats, as nearly all are, costs nothing more. No
-/// timestamp is in both. Start timestamps are kept only where a sample has one.
+/// Floats and native histograms are stored separately, so that float series, which are nearly all series, have no
+/// overhead. No timestamp appears in both. Start timestamps are stored only if some sample has one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SampleColumns {
-    /// Times of the floats.
+    /// The timestamps of the floats.
     pub ts: Vec<i64>,
     pub values: Vec<f64>,
-    /// When the counter of each float began, 0 where that is not known; empty when it is known of none.
+    /// The start timestamp of each float, or 0 if it is unknown. Empty if all are unknown.
     pub start_ts: Vec<i64>,
-    /// How many other samples each float stands for; empty when it is none.
+    /// The number of omitted raw samples that each float represents. Empty if there are none.
     pub left_out: Vec<i64>,
     pub histogram_ts: Vec<i64>,
     /// A staleness marker is a histogram whose sum is the stale NaN.
     pub histograms: Vec<Arc<FloatHistogram>>,
-    /// As `start_ts`, of the histograms.
+    /// The equivalent of `start_ts` for the histograms.
     pub histogram_start_ts: Vec<i64>,
 }
 
@@ -109,7 +112,7 @@ impl SampleColumns {
         SampleSlices { ts, values, start_ts, left_out, histogram_ts, histograms, histogram_start_ts }
     }
 
-    /// Some of the floats and some of the histograms.
+    /// Returns a range of the floats and a range of the histograms.
     pub(crate) fn slice(&self, floats: Range<usize>, of_histograms: Range<usize>) -> SampleSlices<'_> {
         SampleSlices {
             ts: &self.ts[floats.clone()],
@@ -122,14 +125,14 @@ impl SampleColumns {
         }
     }
 
-    /// Makes the lists that say more of samples as long as those are, unless they are empty.
+    /// Pads the optional columns to the number of samples, unless they are empty.
     pub(crate) fn complete_start_timestamps(&mut self) {
         start_timestamps::complete(&mut self.left_out, self.ts.len());
         start_timestamps::complete(&mut self.start_ts, self.ts.len());
         start_timestamps::complete(&mut self.histogram_start_ts, self.histogram_ts.len());
     }
 
-    /// Samples of both kinds.
+    /// Returns the total number of floats and histograms.
     pub fn len(&self) -> usize {
         self.ts.len() + self.histogram_ts.len()
     }
@@ -139,7 +142,7 @@ impl SampleColumns {
     }
 }
 
-/// The samples of one series in place, as [`SampleColumns`] has them.
+/// A borrowed view of the samples of one series, with the same layout as [`SampleColumns`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct SampleSlices<'a> {
     pub ts: &'a [i64],
@@ -151,7 +154,7 @@ pub struct SampleSlices<'a> {
     pub histogram_start_ts: &'a [i64],
 }
 
-/// Why a read failed. Never a short answer instead.
+/// The reason why a read failed. A read never returns incomplete results instead of an error.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReadError {
     #[error("chunk of series {series} at {file}:{offset} is damaged: {reason}")]
@@ -162,7 +165,7 @@ pub enum ReadError {
     ObjectStore(String),
     #[error("reading stopped: {0}")]
     Stopped(String),
-    /// This node cannot tell, another one that has the partition may.
+    /// This node cannot serve the read, but another replica of the partition may.
     #[error("partition {partition} cannot be read on this node now: {reason}")]
     Elsewhere { partition: PartitionId, reason: String },
 }

@@ -1,8 +1,8 @@
-//! The commands that change a partition, as they travel through its log, and the answers that applying them gives.
+//! The commands that change a partition, as encoded in its Raft log, and the responses from applying them.
 //!
-//! A command is one opaque byte string to the log. The first byte is its kind; a new layout gets a new kind, so that a
-//! log that was written by an older version stays readable. Layout: `docs/format/append-record.md`. Decoding takes
-//! bytes from a disk or a peer: it is bounded, and refuses rather than panics.
+//! The Raft log treats a command as an opaque byte string. The first byte is its kind. A new layout gets a new kind, so
+//! that logs written by older versions stay readable. Layout: `docs/format/append-record.md`. The decoder treats bytes
+//! from a disk or a peer as untrusted: its memory is bounded, and it returns errors instead of panicking.
 
 mod append;
 mod control;
@@ -24,12 +24,12 @@ pub(crate) use response::{encode_delete_answer, encode_malformed_answer};
 use pharos_model::binary::{Malformed, Reader, put_prefixed};
 use pharos_model::{TenantId, TimestampMs};
 
-/// A series of one partition. Given out when the series is applied first, never used for another series again:
-/// a reference whose series is gone is answered as stale.
+/// Identifies a series within one partition. It is assigned when the first sample of the series is applied and is never
+/// reused. A reference to a removed series is reported as stale.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SeriesRef(pub u32);
 
-/// Why bytes are no command, or an answer says that the command could not be read.
+/// The reason why a command cannot be decoded, either locally or according to a response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     #[error(transparent)]
@@ -59,12 +59,14 @@ const KIND_APPEND_DELTA: u8 = 8;
 #[derive(Clone, Debug)]
 pub enum Command {
     Append(AppendRecord),
-    /// Samples of the tenant before `until_ms` are refused from now on: a data file is being made of what is there.
+    /// Rejects the tenant's samples before `until_ms` from this point on, because they are being sealed into a data
+    /// file.
     SealFloor {
         tenant: TenantId,
         until_ms: TimestampMs,
     },
-    /// Data files hold all samples of the tenant before `until_ms`: the head forgets them, and series without any left.
+    /// Drops the tenant's samples before `until_ms` from the head, because data files hold them. Series without
+    /// remaining samples are removed.
     DropCovered {
         tenant: TenantId,
         until_ms: TimestampMs,
@@ -91,7 +93,7 @@ impl Command {
     }
 }
 
-/// Whether applying a command may take longer than its size tells: it may go through all of a head.
+/// Returns whether applying a command may scan a whole head, and so take longer than its size suggests.
 pub(crate) fn goes_through_the_head(command: &[u8]) -> bool {
     matches!(command.first(), Some(&(KIND_DROP_COVERED | KIND_DELETE_SERIES)))
 }

@@ -1,5 +1,7 @@
-//! Which data files fall out of retention, by time and size for all series alike. Decides only; the change is
-//! [`crate::manifest::Edit::RemoveRaw`]. What is kept by tenant and selector is [`SeriesExpiry`]'s.
+//! Decides which data files have expired under the global time and size limits.
+//!
+//! This module only makes the decision, which is committed as [`crate::manifest::Edit::RemoveRaw`]. [`SeriesExpiry`]
+//! handles retention by tenant and selector.
 
 mod by_series;
 mod expiry;
@@ -17,37 +19,40 @@ pub use self::by_series::{SelectorRetention, SeriesCutoff, SeriesRetention};
 pub use self::expiry::{ExpiryContext, ExpiryPlan, READS_MAX, RetainedFile, SeriesExpiry};
 pub use self::notice::{Notice, Verdict};
 
-/// How long and how much is kept. `None` is no limit.
+/// The retention limits. `None` means no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionRule {
-    /// Counted back from [`Newest`], not from the clock, as Prometheus does: a store that gets nothing loses nothing.
+    /// The retention time. As in Prometheus, it is measured from [`Newest`] and not from the clock, so a store that
+    /// receives nothing loses nothing.
     pub time_ms: Option<i64>,
-    /// Of all data files and their indexes, the chunk files of the heads and the log, as Prometheus counts them.
+    /// The retention size. As in Prometheus, it covers all data files and their indexes, the chunk files of the heads,
+    /// and the WAL.
     pub bytes: Option<u64>,
 }
 
-/// What the age of data is counted from.
+/// The reference time from which the age of data is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Newest {
-    /// The newest sample of the tenant.
+    /// The timestamp of the tenant's newest sample.
     pub sample_ms: TimestampMs,
-    /// Data that is newer makes no other data old: it may come from a clock that was ahead.
+    /// A cap on the reference time. Newer data may come from a clock that was ahead, and must not expire other data.
     pub settled_ms: TimestampMs,
 }
 
-/// What stays of one tenant's files in one partition.
+/// The retention of one tenant's files in one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Keep {
-    /// As in [`RetentionRule`].
+    /// The retention time, as in [`RetentionRule`].
     pub time_ms: Option<i64>,
-    /// Files that end at this time or before go: see [`Excess`].
+    /// Files that end at or before this time are deleted: see [`Excess`].
     pub after_ms: Option<TimestampMs>,
-    /// How long downsampled copies stay, one for each of [`RESOLUTIONS_MS`]: never less than the files that they are of. `None` is no longer.
+    /// The retention time of downsampled files, for each of [`RESOLUTIONS_MS`]. They are kept at least as long as their
+    /// raw files, and `None` means exactly as long.
     pub downsampled_ms: [Option<i64>; RESOLUTIONS_MS.len()],
 }
 
 impl Keep {
-    /// How long a file is kept; `None` for ever.
+    /// Returns the retention time of a file, or `None` if it is kept forever.
     fn time_of(&self, file: &FileEntry) -> Option<i64> {
         let of_resolution = RESOLUTIONS_MS.iter().position(|resolution_ms| *resolution_ms == file.resolution_ms);
         let longer_ms = of_resolution.and_then(|at| self.downsampled_ms[at]).unwrap_or_default();
@@ -55,20 +60,21 @@ impl Keep {
     }
 }
 
-/// Data files for which there is no room.
+/// The data files that exceed the retention size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Excess {
-    /// Where the oldest of them begins.
+    /// The start of the oldest of these files.
     pub from_ms: TimestampMs,
-    /// Those that end then or before.
+    /// The files that end at or before this time are in excess.
     pub until_ms: TimestampMs,
     pub bytes: u64,
 }
 
-/// Which files have to go for the others to have room, with what lies on the disk besides them; `None` when all have.
+/// Returns the files to delete so that the rest, plus `other_bytes`, fit into `bytes_max`. Returns `None` if everything
+/// fits.
 ///
-/// `manifests` are those of all tenants and partitions: the limit is one for all, and the oldest files go first wherever they are. Once
-/// one is too much, all older ones go: never a hole in the middle.
+/// `manifests` covers all tenants and partitions, because the limit is global and the oldest files are deleted first
+/// wherever they are. Once one file does not fit, all older files are deleted too, so the data never has a gap.
 pub fn excess(manifests: &[Arc<Manifest>], bytes_max: u64, other_bytes: u64) -> Option<Excess> {
     let mut newest_first: Vec<_> = manifests.iter().flat_map(|manifest| manifest.all_files()).collect();
     newest_first.sort_by_key(|file| Reverse(file.end_ms));
@@ -86,13 +92,13 @@ pub fn excess(manifests: &[Arc<Manifest>], bytes_max: u64, other_bytes: u64) -> 
     })
 }
 
-/// What the age of a tenant's data files is counted from.
+/// Returns the reference time from which the age of a tenant's data files is measured.
 pub fn newest_ms(manifest: &Manifest, newest: Newest) -> TimestampMs {
     let newest_ms = manifest.files.iter().map(|file| file.end_ms).fold(newest.sample_ms, TimestampMs::max);
     newest_ms.min(newest.settled_ms)
 }
 
-/// Keys of the data files that are out of retention, newest first. Copies are named for themselves.
+/// Returns the keys of the expired files, newest first. Downsampled files are evaluated and listed individually.
 pub fn expired(manifest: &Manifest, keep: &Keep, newest: Newest) -> Vec<String> {
     let newest_ms = newest_ms(manifest, newest);
     let is_old =

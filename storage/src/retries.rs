@@ -1,6 +1,7 @@
-//! What failed beside the traffic, and when it is tried again: objects that cannot be deleted, folders that cannot be listed.
+//! Exponential backoff for failed background operations, such as deleting an object or listing a directory.
 //!
-//! Nothing waits for these. Each is said when it fails for the first time and when it works again, and counted in between.
+//! No request waits for these operations. Each is logged on its first failure and on recovery, and is counted in a
+//! gauge in between.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -9,11 +10,11 @@ use parking_lot::Mutex;
 use pharos_model::TimestampMs;
 use prometheus::IntGauge;
 
-/// Pause after the first failure. It doubles with each further one.
+/// The backoff after the first failure. It doubles with each further failure.
 const PAUSE_FIRST_MS: u64 = 60_000;
 const PAUSE_MAX_MS: u64 = 3_600_000;
 
-/// When something that has failed is tried again.
+/// The backoff state of one failing operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Backoff {
     failures: u32,
@@ -26,7 +27,8 @@ impl Backoff {
         self.last_ms = now_ms;
     }
 
-    /// Whether the pause is over. A clock that was set back ends it too, so that it cannot last longer than it should.
+    /// Returns whether the backoff has elapsed. A clock that was set back also ends it, so that it cannot last longer
+    /// than intended.
     fn is_due(&self, now_ms: TimestampMs) -> bool {
         let Some(doublings) = self.failures.checked_sub(1) else { return true };
         let pause = PAUSE_FIRST_MS.saturating_mul(1 << doublings.min(16)).min(PAUSE_MAX_MS);
@@ -34,11 +36,11 @@ impl Backoff {
     }
 }
 
-/// What has failed and not worked since.
+/// The operations that have failed and not succeeded since.
 #[derive(Debug)]
 pub(crate) struct Retries<K> {
     failing: Mutex<HashMap<K, Backoff>>,
-    /// How many there are, of all lists that share it.
+    /// The number of failing operations, summed over all trackers that share this gauge.
     count: IntGauge,
 }
 
@@ -51,7 +53,7 @@ impl<K: Eq + Hash> Retries<K> {
         self.failing.lock().get(key).is_none_or(|backoff| backoff.is_due(now_ms))
     }
 
-    /// Whether this was the first failure, which is to be said.
+    /// Records a failure. Returns whether it is the first, which the caller logs.
     pub(crate) fn record_failure(&self, key: K, now_ms: TimestampMs) -> bool {
         let mut failing = self.failing.lock();
         let backoff = failing.entry(key).or_default();
@@ -63,7 +65,7 @@ impl<K: Eq + Hash> Retries<K> {
         is_first
     }
 
-    /// Whether it had failed before.
+    /// Records a success. Returns whether the operation had been failing.
     pub(crate) fn record_success(&self, key: &K) -> bool {
         let had_failed = self.failing.lock().remove(key).is_some();
         if had_failed {
@@ -74,7 +76,7 @@ impl<K: Eq + Hash> Retries<K> {
 }
 
 impl<K> Retries<K> {
-    /// Forgets everything: it is somebody else's now.
+    /// Drops all entries, because another node has become responsible for them.
     pub(crate) fn clear(&self) {
         let mut failing = self.failing.lock();
         self.count.sub(failing.len() as i64);

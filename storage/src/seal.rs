@@ -1,9 +1,11 @@
-//! Moves blocks that can take no more samples from the head to data files.
+//! Sealing: moves closed blocks from the head to data files.
 //!
-//! What comes next is decided by [`next_step`] from what is there, so a crash at any point needs no memory of it: the
-//! step is decided again and repeated. A file's key depends on the block and the writer's term alone, the manifest takes a block
-//! once, and the head drops only what a committed manifest covers. Readers see each sample once throughout, because
-//! [`crate::select`] merges head and files by time.
+//! [`next_step`] derives the next action from the current state alone, so recovery from a crash just decides and
+//! repeats the step. A file's key depends only on the block and the writer's term, the manifest accepts each block
+//! once, and the head drops only what a committed manifest covers.
+//!
+//! Invariant: readers see each sample exactly once throughout, because [`crate::select`] merges the head and the files
+//! by time.
 
 mod encode;
 mod error;
@@ -19,18 +21,19 @@ use pharos_model::{BlockSpan, TimestampMs};
 use crate::head::sealing::{HeadExtent, SealRule, closed_blocks};
 use crate::manifest::Manifest;
 
-/// What has to happen to the oldest block that is ready.
+/// The next action for the oldest block that is ready to be sealed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SealStep {
-    /// Tell the head through its log to refuse samples before this time.
+    /// Propose a command that makes the head reject samples before this time.
     Close { until_ms: TimestampMs },
     /// Write the block's data file and index, and commit them.
     Write { span: BlockSpan },
-    /// Tell the head through its log to drop what is before this time: files cover it, or there was nothing.
+    /// Propose a command that makes the head drop the samples before this time, because files cover them or the block
+    /// is empty.
     Drop { until_ms: TimestampMs },
 }
 
-/// The next step, or `None` when no block is ready. `empty` are blocks found to have no samples.
+/// Returns the next step, or `None` if no block is ready. `empty` lists the blocks that turned out to have no samples.
 pub fn next_step(
     extent: &HeadExtent,
     manifest: &Manifest,

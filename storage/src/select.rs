@@ -1,7 +1,7 @@
-//! Reading one partition: the merge of head and data files.
+//! Reads one partition by merging its head and its data files.
 //!
-//! A [`PartitionReader`] takes the head's selection first and the manifest after it: a block that is dropped from the
-//! head in between is in the manifest by then. While both hold it, samples of one time are read once.
+//! A [`PartitionReader`] selects from the head first and reads the manifest second. A block that the head drops in
+//! between is then already in the manifest. While both hold a block, each timestamp is read once.
 
 mod assemble;
 mod batch;

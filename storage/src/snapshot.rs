@@ -1,8 +1,9 @@
-//! A consistent copy of one tenant's data in one partition, as the admin API's `snapshot` gives it.
+//! A consistent backup of one tenant's data in one partition, as created by the admin API's `snapshot` endpoint.
 //!
-//! The copy is an object store in a directory, laid out as the real one: data files, indexes, a manifest and its pointer.
-//! What is still in the head is written as data files too. A node pointed at it with an empty log serves the same samples.
-//! Objects are copied, not linked: the source may be on another device or in another service.
+//! The backup is a directory with the layout of an object store: data files, indexes, a manifest and its pointer.
+//! Samples that are still in the head are written as data files too. A node that starts on it with an empty WAL serves
+//! the same samples. Objects are copied instead of linked, because the source may be on another device or in a remote
+//! service.
 
 use std::sync::Arc;
 
@@ -15,30 +16,31 @@ use crate::partition::Partition;
 use crate::read::run_blocking;
 use crate::seal::{BlockFile, OnDamage, SealError, file_entry};
 
-/// Bytes of an object that are copied at one time.
+/// Number of bytes of an object that are copied per request.
 const COPY_BYTES: u64 = 8 << 20;
-/// Blocks that a head is cut into at most. A head holds hours, or a few days of history.
+/// Maximum number of blocks written from one head. A head holds hours of data, or a few days during a backfill.
 const HEAD_BLOCKS_MAX: usize = 1_024;
 
-/// The leader, another node maybe, replaces data files by compacted ones and deletes them after a grace. A copy that takes longer begins again.
+/// Maximum number of attempts. The leader, which may be another node, deletes compacted files after a grace period, so
+/// a backup that takes longer has to restart.
 const ATTEMPTS_MAX: usize = 5;
 
-/// What to copy, and where from.
+/// The source and the options of a backup.
 #[derive(Debug)]
 pub struct DataSnapshot<'a> {
     pub partition: &'a Arc<Partition>,
     pub catalog: &'a Catalog,
     /// Width of the blocks that the head's samples are written in.
     pub block_ms: i64,
-    /// Who writes the copy; part of the names of new files.
+    /// The writer of the backup, which is part of the keys of new files.
     pub owner: WriterTerm,
-    /// Whether what is still in the head is copied too.
+    /// Whether the samples in the head are included.
     pub with_head: bool,
 }
 
 impl DataSnapshot<'_> {
-    /// Copies to `target`, an empty directory opened as a bucket. Returns the manifest of the copy. An interrupted copy is of no
-    /// use and can be removed; its pointer is written last.
+    /// Writes the backup to `target`, an empty directory opened as a bucket, and returns its manifest. The pointer is
+    /// written last. An interrupted backup is unusable and can be removed.
     pub async fn write(&self, tenant: &TenantId, target: &Bucket) -> Result<Arc<Manifest>, SealError> {
         for _ in 1..ATTEMPTS_MAX {
             match self.attempt(tenant, target).await {
@@ -51,10 +53,11 @@ impl DataSnapshot<'_> {
         self.attempt(tenant, target).await
     }
 
-    /// What is left in `target` of an attempt that failed is written again, or is in no list.
+    /// Makes one attempt. Leftovers of a failed attempt in `target` are either overwritten or not listed in the
+    /// manifest.
     async fn attempt(&self, tenant: &TenantId, target: &Bucket) -> Result<Arc<Manifest>, SealError> {
-        // The head first: a block that moves to a file in between is in the manifest then, and covered once. Nothing is deleted
-        // in between: the manifest would have a tombstone that the head's files are not concerned by.
+        // Read the head first, so that a block sealed in between is in the manifest and is covered once. Holding
+        // `change` blocks deletions, whose tombstones would not apply to the files written from the head.
         let change = self.catalog.begin_change(tenant).await;
         let mut head_files = Vec::new();
         for span in self.head_blocks(tenant).await? {

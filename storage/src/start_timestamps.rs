@@ -1,30 +1,31 @@
-//! Start timestamps of samples that lie side by side: when the counter of each began, 0 where that is not known.
+//! Columns of start timestamps: the time at which the counter of each sample started, or 0 if it is unknown.
 //!
-//! [`StartTimestampColumn`] is how append records and chunks have them: run-length coded differences. A counter that goes on keeps
-//! its start, and a delta's start moves as its time does, so either is one run for a whole chunk. Layout:
-//! `docs/format/append-record.md`. In decoded samples they are a list that is empty while no sample has one.
+//! Append records and chunks store them as a [`StartTimestampColumn`] of run-length encoded deltas. A running counter
+//! keeps its start timestamp and a delta sample's start advances with its timestamp, so both take one run for a whole
+//! chunk. Layout: `docs/format/append-record.md`. Decoded samples hold them in a list that is empty if no sample has
+//! one.
 
 use std::ops::Range;
 
 use pharos_model::TimestampMs;
 use pharos_model::binary::{Malformed, Reader, put_signed, put_varint};
 
-/// What becomes of the start timestamps of a record. It travels in the record, so that replicas agree.
+/// How the start timestamps of a record are handled. The mode is part of the record so that all replicas agree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StartTimestampMode {
-    /// They are stored with their samples.
+    /// Whether start timestamps are stored with their samples.
     pub stored: bool,
-    /// At each of them a sample of value 0 is added, where it is newer than all samples of its series.
+    /// Whether a zero sample is inserted at each start timestamp that is newer than all samples of its series.
     pub zero_samples: bool,
 }
 
-/// Start timestamps under way. Those of the samples before the first one pushed can be left out.
+/// An encoder of start timestamps. Samples without one need not be pushed until a later sample has one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct StartTimestampColumn {
-    /// The runs that have ended.
+    /// The encoded runs that are complete.
     bytes: Vec<u8>,
     last: TimestampMs,
-    /// The run that has not: each of its starts is so much after the one before.
+    /// The delta between consecutive start timestamps in the current run.
     step: i64,
     run: u32,
     len: u32,
@@ -42,9 +43,9 @@ impl StartTimestampColumn {
         self.len += 1;
     }
 
-    /// Adds samples whose start is not known, until there are `len`.
+    /// Appends unknown start timestamps until the column has `len` entries.
     pub(crate) fn pad(&mut self, len: usize) {
-        // The second differs from the first by nothing, and so do all behind it.
+        // From the second zero onwards the delta is 0, so the rest only extends that run.
         for _ in 0..2 {
             if len > self.len() {
                 self.push(0);
@@ -63,12 +64,12 @@ impl StartTimestampColumn {
         self.len == 0
     }
 
-    /// The start of the last sample, 0 if it is not known.
+    /// Returns the start timestamp of the last sample, or 0 if it is unknown.
     pub(crate) fn last(&self) -> TimestampMs {
         self.last
     }
 
-    /// About what [`Self::put`] appends.
+    /// Returns the approximate number of bytes that [`Self::put`] appends.
     pub(crate) fn byte_len(&self) -> usize {
         self.bytes.len()
     }
@@ -80,7 +81,7 @@ impl StartTimestampColumn {
         }
     }
 
-    /// The column of `len` samples as bytes; none when there is no start in it.
+    /// Encodes the column, padded to `len` samples. The result is empty if the column is empty.
     pub(crate) fn into_bytes(mut self, len: usize) -> Vec<u8> {
         if !self.is_empty() {
             self.pad(len);
@@ -92,7 +93,7 @@ impl StartTimestampColumn {
         bytes
     }
 
-    /// The column of `count` samples that bytes were taken from.
+    /// Rebuilds a column of `count` samples from its encoding.
     pub(crate) fn restore(bytes: &[u8], count: usize) -> Result<Self, Malformed> {
         let mut column = Self::default();
         decode(bytes, count)?.into_iter().for_each(|start| column.push(start));
@@ -107,7 +108,7 @@ fn put_run(out: &mut Vec<u8>, run: u32, step: i64) {
 
 const FIELD: &str = "start timestamps";
 
-/// Reads the starts of `count` samples, which the caller has bounded, to the end of `out`.
+/// Decodes the start timestamps of `count` samples and appends them to `out`. The caller must have validated `count`.
 pub(crate) fn take(reader: &mut Reader<'_>, count: usize, out: &mut Vec<TimestampMs>) -> Result<(), Malformed> {
     let (mut left, mut last) = (count, 0_i64);
     out.reserve(count);
@@ -126,15 +127,15 @@ pub(crate) fn take(reader: &mut Reader<'_>, count: usize, out: &mut Vec<Timestam
     Ok(())
 }
 
-/// The starts of `count` samples, which take all of the bytes.
+/// Decodes the start timestamps of `count` samples, which must consume all of `bytes`.
 pub(crate) fn decode(bytes: &[u8], count: usize) -> Result<Vec<TimestampMs>, Malformed> {
     let (mut reader, mut start_timestamps) = (Reader::new(bytes), Vec::new());
     take(&mut reader, count, &mut start_timestamps)?;
     if reader.is_empty() { Ok(start_timestamps) } else { Err(Malformed(FIELD)) }
 }
 
-/// Adds the starts of the samples behind the first `before` to a list. It may be shorter than the samples are: what it lacks
-/// is not known, until [`complete`].
+/// Appends the start timestamps of the samples from position `before` onwards. The list may stay shorter than the
+/// samples until [`complete`] pads it, and missing entries count as unknown.
 pub(crate) fn append(list: &mut Vec<TimestampMs>, before: usize, more: &[TimestampMs]) {
     if more.iter().any(|start| *start != 0) {
         list.resize(before, 0);
@@ -142,14 +143,14 @@ pub(crate) fn append(list: &mut Vec<TimestampMs>, before: usize, more: &[Timesta
     }
 }
 
-/// Makes a list as long as its samples, unless it is empty.
+/// Pads a non-empty list to the number of samples.
 pub(crate) fn complete(list: &mut Vec<TimestampMs>, samples: usize) {
     if !list.is_empty() {
         list.resize(samples, 0);
     }
 }
 
-/// The starts of some samples; empty when none is known.
+/// Returns the start timestamps of a range of samples, or an empty slice if all are unknown.
 pub(crate) fn of(list: &[TimestampMs], samples: Range<usize>) -> &[TimestampMs] {
     match list.get(samples) {
         Some(start_timestamps) if start_timestamps.iter().any(|start| *start != 0) => start_timestamps,
@@ -157,7 +158,7 @@ pub(crate) fn of(list: &[TimestampMs], samples: Range<usize>) -> &[TimestampMs] 
     }
 }
 
-/// Does to values together with their starts what `change` does to values alone.
+/// Applies `change` to the values paired with their start timestamps, so that both lists stay aligned.
 pub(crate) fn paired<V, T>(
     values: &mut Vec<V>,
     start_timestamps: &mut Vec<TimestampMs>,
@@ -169,7 +170,7 @@ pub(crate) fn paired<V, T>(
     changed
 }
 
-/// Orders samples by time. Of those at one time the first stays.
+/// Sorts samples by time. Among equal timestamps the first one wins.
 pub(crate) fn sort_by_time<V>(ts: &mut Vec<TimestampMs>, values: &mut Vec<V>, start_timestamps: &mut Vec<TimestampMs>) {
     if start_timestamps.is_empty() {
         sort(ts, values)

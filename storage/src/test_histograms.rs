@@ -1,15 +1,15 @@
-//! Histograms as a series has them: counters that grow, gain buckets, reset, and change their schema.
+//! Generators of realistic histogram series for tests: counters that grow, gain buckets, reset and change their schema.
 
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::histogram::{CUSTOM_BUCKETS_SCHEMA, Span};
 use pharos_model::{CounterResetHint, FloatHistogram};
 use proptest::prelude::*;
 
-/// What happens between two histograms of a series.
+/// The change between two consecutive histograms of a series.
 #[derive(Clone, Debug)]
 enum Change {
     Same,
-    /// Observations in the buckets that the bits name.
+    /// Adds observations to the buckets that the bit mask selects.
     Grow(u64, f64),
     NewBucket,
     Reset,
@@ -70,7 +70,7 @@ fn apply(mut histogram: FloatHistogram, change: Change) -> FloatHistogram {
     histogram
 }
 
-/// One series: histograms at steps of about 15 s.
+/// Generates one series of histograms, about 15 s apart.
 pub(crate) fn series(len: std::ops::Range<usize>) -> impl Strategy<Value = Vec<(i64, FloatHistogram)>> {
     prop::collection::vec((prop_oneof![3 => Just(15_000_i64), 1 => 1..40_000_i64], change()), len).prop_map(|changes| {
         let mut before = of_buckets(3, 5);
@@ -88,7 +88,7 @@ pub(crate) fn packed(histogram: &FloatHistogram) -> PackedHistogram {
     PackedHistogram::try_from(histogram).expect("the histogram is valid and small")
 }
 
-/// A counter with the same observations in each of its four buckets.
+/// Returns a counter histogram with `in_bucket` observations in each of its four buckets.
 pub(crate) fn counter(in_bucket: u32) -> FloatHistogram {
     let mut histogram = of_buckets(0, 4);
     grow(&mut histogram, u64::MAX, f64::from(in_bucket));

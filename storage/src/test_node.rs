@@ -1,4 +1,4 @@
-//! A partition with an object store and pointers in memory, for tests of what spans head and data files.
+//! A partition with an in-memory object store and pointer store, for tests that involve both the head and data files.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,11 +32,11 @@ use crate::test_histograms::packed;
 pub(crate) type Dump = BTreeMap<LabelSet, Vec<(i64, u64)>>;
 
 pub(crate) const PARTITION: PartitionId = PartitionId(7);
-/// Blocks are this wide in tests.
+/// The block width in tests.
 pub(crate) const BLOCK_MS: i64 = 100_000;
 pub(crate) const GRACE_MS: i64 = 1_000_000;
 
-/// What survives a crash, and the process on top of it.
+/// A test node: the state that survives a crash, and the in-memory state of the process.
 #[derive(Debug)]
 pub(crate) struct TestNode {
     dir: tempfile::TempDir,
@@ -50,12 +50,12 @@ pub(crate) struct TestNode {
     pub cache: Arc<FileCache>,
     pub retention: Keep,
     pub damage: OnDamage,
-    /// Of what compacts data files.
+    /// The clock of the compactor.
     pub clock: Arc<ManualClock>,
     pub resolutions_ms: Vec<i64>,
 }
 
-/// A sample, a histogram if there is one, and when its counter began.
+/// A float or histogram sample with its start timestamp.
 #[derive(Debug)]
 pub(crate) struct Started {
     pub ts: TimestampMs,
@@ -104,7 +104,7 @@ impl TestNode {
         Self::over(Arc::default(), Arc::default())
     }
 
-    /// Another replica of the partition, empty, with faults of its own, over the same object store and metadata.
+    /// Returns another, empty replica of the partition. It shares the object store and pointers but has its own faults.
     pub(crate) fn peer(&self) -> Self {
         Self::over(self.objects.clone(), self.pointers.clone())
     }
@@ -136,7 +136,7 @@ impl TestNode {
         node
     }
 
-    /// Forgets what a process has in memory above the partition, and every fault.
+    /// Simulates a restart: resets the in-memory state other than the partition, and clears all faults.
     pub(crate) fn restart(&mut self) {
         self.faults.clear();
         let pointers: Arc<dyn PointerStore> =
@@ -145,7 +145,7 @@ impl TestNode {
         self.cache = Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, self.metrics.clone()));
     }
 
-    /// Loses the older half of what the first chunk file has.
+    /// Overwrites the older half of the first chunk file with zeros.
     pub(crate) fn damage_chunks(&self) {
         self.partition.flush().unwrap();
         let path = self.dir.path().join("chunks-00000001/00000001.chunks");
@@ -184,7 +184,7 @@ impl TestNode {
         }
     }
 
-    /// Compacts what there is to compact. Says how many files were made.
+    /// Runs all pending compactions and returns their number.
     pub(crate) async fn compact(&self, owner: WriterTerm) -> Result<usize, CompactError> {
         let closed_until_ms = self.partition.extent(&tenant()).map_or(TimestampMs::MIN, |head| head.dropped_until_ms);
         let (compactor, mut made) = (self.compactor(), 0);
@@ -198,17 +198,17 @@ impl TestNode {
         PartitionReader::new(self.partition.clone(), self.catalog.clone(), self.cache.clone())
     }
 
-    /// Appends a sample that must be taken.
+    /// Appends a sample and asserts that it is accepted.
     pub(crate) fn append(&self, labels: &LabelSet, ts: TimestampMs, value: f64) {
         self.append_one(|builder| builder.push_fresh(labels, ts, value));
     }
 
-    /// As [`Self::append`], a histogram.
+    /// Appends a histogram, like [`Self::append`].
     pub(crate) fn append_histogram(&self, labels: &LabelSet, ts: TimestampMs, histogram: &FloatHistogram) {
         self.append_one(|builder| builder.push_fresh_histogram(labels, ts, &packed(histogram)));
     }
 
-    /// Appends a sample with its start, which may be refused.
+    /// Appends a sample with its start timestamp. The sample may be rejected.
     pub(crate) fn append_started(&self, labels: &LabelSet, rule: StartTimestampMode, sample: Started) {
         self.apply_one(|builder| {
             match &sample.histogram {
@@ -236,7 +236,7 @@ impl TestNode {
         self.catalog.current(&tenant()).await.unwrap()
     }
 
-    /// Everything that a query of all time reads; fails when a series comes twice.
+    /// Returns everything that a query over all time reads. Panics if a series appears twice.
     pub(crate) async fn dump(&self) -> Dump {
         self.dump_matching(Vec::new(), TimeRange::ALL).await.unwrap()
     }

@@ -1,19 +1,19 @@
-//! The memory that open chunks grow in: 32-byte blocks, chained.
+//! Arena allocator for open chunks. Each chunk is a chain of 32-byte blocks.
 //!
-//! Blocks of one size rather than buffers of several: series that are scraped together grow together, so with size
-//! classes a whole generation of small buffers would lie empty while the next size is in use. A chain wastes half a
-//! block on average.
-//! Invariant: the last block of a chain points to its first, so that one number finds both ends.
+//! All blocks have the same size because series that are scraped together grow together. With size classes, a whole
+//! generation of small buffers would sit empty while the next size is in use. A chain wastes half a block on average.
+//!
+//! Invariant: the last block of a chain points to the first, so one id locates both ends.
 
 use std::fmt;
 
-/// Bytes of the stream that one block carries.
+/// Number of stream bytes in one block.
 pub(super) const BLOCK_PAYLOAD_BYTES: usize = 28;
-/// Blocks that are allocated at once: 32 KiB.
+/// Number of blocks that are allocated at once (32 KiB).
 const PAGE_BLOCKS: usize = 1024;
 const NO_BLOCK: u32 = u32::MAX;
 
-/// A block by its place in the pool.
+/// The index of a block in the arena.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ArenaBlockId(u32);
 
@@ -28,12 +28,12 @@ struct ArenaBlock {
     bytes: [u8; BLOCK_PAYLOAD_BYTES],
 }
 
-/// Blocks of the open chunks of one head.
+/// The blocks of all open chunks of one head.
 pub struct ChunkArena {
     pages: Vec<Box<[ArenaBlock; PAGE_BLOCKS]>>,
-    /// Blocks that were handed out at least once; those of the last page beyond are untouched.
+    /// Number of blocks that were allocated at least once. The remaining blocks of the last page are untouched.
     used: u32,
-    /// First block of the chain of free ones.
+    /// First block of the free list.
     free: u32,
     free_len: u32,
 }
@@ -51,7 +51,7 @@ impl fmt::Debug for ChunkArena {
 }
 
 impl ChunkArena {
-    /// Bytes in use, and bytes held for later use.
+    /// Returns the bytes in use and the bytes reserved for later use.
     pub fn bytes(&self) -> (usize, usize) {
         let live = (self.used - self.free_len) as usize * size_of::<ArenaBlock>();
         (live, self.pages.len() * PAGE_BLOCKS * size_of::<ArenaBlock>() - live)
@@ -65,7 +65,7 @@ impl ChunkArena {
         &mut self.pages[id as usize / PAGE_BLOCKS][id as usize % PAGE_BLOCKS]
     }
 
-    /// A zeroed block behind `tail`, or the first of a new chain. Returns the new tail.
+    /// Appends a zeroed block after `tail`, or starts a new chain if `tail` is `NONE`. Returns the new tail.
     pub(super) fn extend(&mut self, tail: ArenaBlockId) -> ArenaBlockId {
         let id = self.take();
         let first = if tail == ArenaBlockId::NONE {
@@ -92,7 +92,7 @@ impl ChunkArena {
         self.used - 1
     }
 
-    /// Gives back a whole chain of `len` blocks.
+    /// Moves a whole chain of `len` blocks to the free list.
     pub(super) fn release(&mut self, tail: ArenaBlockId, len: usize) {
         if tail == ArenaBlockId::NONE {
             return;
@@ -123,7 +123,7 @@ impl ChunkArena {
         }
     }
 
-    /// A chain that carries `bytes`. Returns its tail.
+    /// Stores `bytes` in a new chain and returns its tail.
     pub(super) fn store_chain(&mut self, bytes: &[u8]) -> ArenaBlockId {
         let mut tail = ArenaBlockId::NONE;
         for part in bytes.chunks(BLOCK_PAYLOAD_BYTES) {

@@ -1,8 +1,8 @@
-//! One append-only file of full chunks.
+//! One append-only file of full chunks, also called a segment.
 //!
-//! Chunks are first kept in a tail in memory, then written behind one another; what is written is read through a map.
-//! So a full disk never fails an append: the tail grows until there is room again, and whoever proposes samples is
-//! told to wait. Layout: `docs/format/chunk.md`.
+//! Chunks are buffered in an in-memory tail and then written sequentially. Written chunks are read through a memory
+//! map. A full disk therefore never fails an append: the tail grows until there is space again, and proposers of
+//! samples get backpressure. Layout: `docs/format/chunk.md`.
 
 use std::fmt;
 use std::io;
@@ -27,15 +27,15 @@ const FLAG_OUT_OF_ORDER: u8 = 1;
 const FLAG_HISTOGRAM: u8 = 2;
 const FLAG_START_TIMESTAMPS: u8 = 4;
 const START_TIMESTAMPS_LEN_BYTES: usize = 2;
-/// What a disk reads or does not.
+/// The unit in which a disk read succeeds or fails.
 const SECTOR_BYTES: usize = 4096;
 
-/// Where a full chunk is: segment number and byte offset.
+/// The location of a full chunk: segment id and byte offset.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ChunkPtr(u64);
 
 impl ChunkPtr {
-    /// No chunk: segments count from 1.
+    /// The null pointer. Segment ids start at 1.
     pub(crate) const NONE: Self = Self(0);
 
     fn new(segment: u32, offset: usize) -> Self {
@@ -65,20 +65,20 @@ impl fmt::Debug for ChunkPtr {
     }
 }
 
-/// What stands before the stream of a chunk.
+/// The header that precedes the stream of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChunkHeader {
     pub(crate) series: SeriesRef,
-    /// The chunk of the same series that was cut before this one.
+    /// The previous chunk of the same series, in the order in which chunks were cut.
     pub(crate) prev: ChunkPtr,
     pub(crate) max_ts: TimestampMs,
     pub(crate) count: u8,
-    /// Whether it holds late samples, which lie among those of other chunks.
+    /// Whether the chunk holds out-of-order samples, which may overlap other chunks in time.
     pub(crate) out_of_order: bool,
     pub(crate) kind: ChunkKind,
 }
 
-/// What the samples of a chunk are, and so which stream it has.
+/// The sample type of a chunk, which determines its encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ChunkKind {
     Float,
@@ -94,7 +94,7 @@ impl ChunkKind {
     }
 }
 
-/// A chunk that was read, as it is stored. To be used again.
+/// A reusable buffer that holds one chunk in its on-disk format.
 #[derive(Debug, Default)]
 pub(crate) struct ChunkBytes {
     bytes: Vec<u8>,
@@ -110,45 +110,46 @@ impl ChunkBytes {
         &self.bytes[CHUNK_HEADER_BYTES..self.stream_end()]
     }
 
-    /// The start timestamps of its samples, empty when none has one.
+    /// Returns the encoded start timestamps, which are empty if no sample has one.
     pub(crate) fn start_timestamps(&self) -> &[u8] {
         self.bytes.get(self.stream_end() + START_TIMESTAMPS_LEN_BYTES..).unwrap_or_default()
     }
 
-    /// Bytes that it takes in its file.
+    /// Returns the size of the chunk in its file, in bytes.
     pub(crate) fn len(&self) -> usize {
         self.bytes.len()
     }
 }
 
-/// Bytes that a chunk takes in its file.
+/// Returns the size in bytes that a chunk with these contents has in its file.
 pub(crate) fn chunk_bytes(stream: &[u8], start_timestamps: &[u8]) -> usize {
     let start_timestamps_len =
         if start_timestamps.is_empty() { 0 } else { START_TIMESTAMPS_LEN_BYTES + start_timestamps.len() };
     CHUNK_HEADER_BYTES + stream.len() + start_timestamps_len
 }
 
-/// Why the bytes at a place are not the chunk that should be there.
+/// The location of a corrupt or unreadable chunk, and the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChunkDamage {
     pub(crate) at: ChunkPtr,
     pub(crate) reason: &'static str,
 }
 
-/// A segment: its file, or what of it is not in the file yet.
+/// A segment: its file and the buffered bytes that are not yet written to it.
 #[derive(Debug)]
 pub(crate) struct ChunkFile {
     id: u32,
     path: PathBuf,
     capacity: usize,
     backing: OnceLock<Backing>,
-    /// Bytes that the file has; everything below is read through the map. Only moves under the lock of `tail`.
+    /// Number of bytes written to the file, which are read through the map. Changes only while `tail` is locked.
     written: AtomicUsize,
-    /// Bytes of the file that survive a power loss.
+    /// Number of bytes that are synced to disk.
     synced: AtomicUsize,
-    /// A sync failed. The kernel may have dropped what it could not write, and would call the next sync a success.
+    /// Whether a sync has failed. The kernel may have dropped the dirty pages and would report the next sync as
+    /// successful.
     sync_failed: AtomicBool,
-    /// A chunk could not be read.
+    /// Whether reading a chunk has failed.
     damaged: AtomicBool,
     tail: Mutex<Vec<u8>>,
 }
@@ -160,7 +161,7 @@ struct Backing {
 }
 
 impl ChunkFile {
-    /// A new, empty segment. Its file is made by the first [`Self::flush`].
+    /// Creates an empty segment. The first [`Self::flush`] creates its file.
     pub(crate) fn create(id: u32, path: PathBuf, capacity: usize) -> Self {
         Self {
             id,
@@ -175,8 +176,8 @@ impl ChunkFile {
         }
     }
 
-    /// A segment that a checkpoint says has `len` bytes. Changes nothing; [`Self::check`] says whether they are there, and [`Self::cut`]
-    /// comes before the first append.
+    /// Opens a segment that has `len` bytes according to a checkpoint, without modifying its contents. [`Self::check`]
+    /// verifies that the bytes exist. Call [`Self::truncate`] before the first append.
     pub(crate) fn reopen(
         files: &dyn FileSystem,
         id: u32,
@@ -202,7 +203,7 @@ impl ChunkFile {
         Ok(segment)
     }
 
-    /// Whether the file of a reopened segment has what the checkpoint says, as far as its length and its header tell.
+    /// Verifies the length and the header of a reopened segment against the checkpoint.
     pub(crate) fn check(&self) -> io::Result<()> {
         self.check_file().inspect_err(|_| self.damaged.store(true, Ordering::Relaxed))
     }
@@ -211,19 +212,19 @@ impl ChunkFile {
         let Some(Backing { file, map }) = self.backing.get() else { return Ok(()) };
         let (found, len) = (file.size()?, self.written.load(Ordering::Acquire));
         if found < len as u64 {
-            let text = format!("{} has {found} bytes where the checkpoint says {len}", self.path.display());
+            let text = format!("{} has {found} bytes, but the checkpoint expects {len}", self.path.display());
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, text));
         }
         let mut header = Vec::new();
         map.copy_to(0..len.min(SEGMENT_HEADER_BYTES), &mut header);
         if !is_segment_header(&header, self.id) {
-            let text = format!("{} does not begin like chunk segment {}", self.path.display(), self.id);
+            let text = format!("{} does not start with the header of chunk segment {}", self.path.display(), self.id);
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         Ok(())
     }
 
-    /// Cuts off what the file of a reopened segment has beyond its checkpoint: the log brings it again.
+    /// Truncates a reopened segment to its length in the checkpoint. Replaying the Raft log restores the rest.
     pub(crate) fn truncate(&self) -> io::Result<()> {
         let Some(backing) = self.backing.get() else { return Ok(()) };
         backing.file.set_len(self.written.load(Ordering::Acquire) as u64)
@@ -237,7 +238,7 @@ impl ChunkFile {
         &self.path
     }
 
-    /// Bytes with and without those that are not in the file yet.
+    /// Returns the length in bytes, including the unwritten tail.
     pub(crate) fn len(&self) -> usize {
         let tail = self.tail.lock();
         self.written.load(Ordering::Acquire) + tail.len()
@@ -251,7 +252,7 @@ impl ChunkFile {
         self.len() + bytes <= self.capacity
     }
 
-    /// Appends a chunk to the tail. The caller has asked [`Self::has_space_for`].
+    /// Appends a chunk to the tail. The caller must have checked [`Self::has_space_for`].
     pub(crate) fn append(&self, header: &ChunkHeader, stream: &[u8], start_timestamps: &[u8]) -> ChunkPtr {
         let mut tail = self.tail.lock();
         let offset = self.written.load(Ordering::Acquire) + tail.len();
@@ -273,7 +274,8 @@ impl ChunkFile {
         ChunkPtr::new(self.id, offset)
     }
 
-    /// Writes the tail to the file. After a failure the tail is whole, and is written again at the same place.
+    /// Writes the tail to the file. After a failure the tail is intact, and the next flush writes it at the same
+    /// offset.
     pub(crate) fn flush(&self, files: &dyn FileSystem) -> io::Result<()> {
         let mut tail = self.tail.lock();
         if tail.is_empty() {
@@ -283,7 +285,7 @@ impl ChunkFile {
             Some(backing) => backing,
             None => {
                 let file = files.open_or_create(&self.path)?;
-                // Anything there is left over from before a crash: no checkpoint knows it.
+                // Any existing content is left over from before a crash, and no checkpoint refers to it.
                 file.set_len(0)?;
                 let map = file.map(self.capacity)?;
                 self.backing.get_or_init(|| Backing { file, map })
@@ -296,11 +298,11 @@ impl ChunkFile {
         Ok(())
     }
 
-    /// Makes what was flushed durable; does nothing when it is. Once this has failed it always does: only a new process, which
-    /// writes everything after the last checkpoint again, can go on with the file.
+    /// Syncs the flushed bytes to disk, unless they are already synced. After one failure every later call fails too.
+    /// Only a new process, which rewrites everything after the last checkpoint, can continue to use the file.
     pub(crate) fn sync(&self) -> io::Result<()> {
         if self.sync_failed.load(Ordering::Acquire) {
-            return Err(io::Error::other(format!("{} was not made durable before", self.path.display())));
+            return Err(io::Error::other(format!("an earlier sync of {} failed", self.path.display())));
         }
         let written = self.written.load(Ordering::Acquire);
         if written > self.synced.load(Ordering::Acquire)
@@ -312,11 +314,11 @@ impl ChunkFile {
         Ok(())
     }
 
-    /// Appends the first `len` bytes to `out`, and says whether all chunks in them are as they were written.
+    /// Appends the first `len` bytes to `out` and verifies every chunk in them.
     pub(crate) fn export(&self, len: usize, out: &mut Vec<u8>) -> Result<(), ChunkDamage> {
         let start = out.len();
         self.copy_prefix(len, out);
-        // It is known without the disk, and a copy that begins in another way is refused.
+        // The header can be rebuilt without the disk, and the receiver rejects a segment with any other header.
         out[start..start + SEGMENT_HEADER_BYTES].copy_from_slice(&segment_header(self.id));
         let bytes = &out[start..];
         let mut chunk = ChunkBytes::default();
@@ -329,7 +331,7 @@ impl ChunkFile {
         Ok(())
     }
 
-    /// Appends the first `len` bytes to `out`. What the disk cannot read is zeros there, and damage to whoever gets it.
+    /// Appends the first `len` bytes to `out`. Unreadable sectors become zeros, which a reader detects as corruption.
     pub(crate) fn copy_prefix(&self, len: usize, out: &mut Vec<u8>) {
         let tail = self.tail.lock();
         let written = self.written.load(Ordering::Acquire).min(len);
@@ -343,7 +345,7 @@ impl ChunkFile {
         out.extend_from_slice(&tail[..len - written]);
     }
 
-    /// Replaces `chunk` by what is at a place.
+    /// Reads the chunk at `offset` into `chunk`.
     pub(crate) fn read(&self, offset: usize, chunk: &mut ChunkBytes) -> Result<ChunkHeader, ChunkDamage> {
         self.read_somewhere(offset, chunk).map_err(|reason| self.record_damage(offset, reason))
     }
@@ -355,7 +357,7 @@ impl ChunkFile {
         ChunkDamage { at: ChunkPtr::new(self.id, offset), reason }
     }
 
-    /// Whether some chunk could not be read so far.
+    /// Returns whether any read of this segment has failed.
     pub(crate) fn is_damaged(&self) -> bool {
         self.damaged.load(Ordering::Relaxed)
     }
@@ -373,7 +375,7 @@ impl ChunkFile {
         read_chunk(|range, out| take(&tail, offset - written, range, out), chunk)
     }
 
-    /// Names every whole chunk, in the order of their places, whatever lies between them.
+    /// Calls `found` for every intact chunk in offset order, skipping corrupt bytes between chunks.
     pub(crate) fn scan(&self, mut found: impl FnMut(SeriesRef, ChunkPtr)) {
         let mut bytes = Vec::new();
         self.copy_prefix(self.len(), &mut bytes);
@@ -406,7 +408,7 @@ impl ChunkFile {
     }
 }
 
-/// A page that could not be read once is one of zeros in the map from then on. So what is there then is asked of the file.
+/// After one failed read, a page stays zero-filled in the map. These methods read from the file instead.
 impl Backing {
     fn read(&self, range: Range<usize>, out: &mut Vec<u8>) -> io::Result<()> {
         let at = out.len();
@@ -414,7 +416,7 @@ impl Backing {
         self.file.read_exact_at(&mut out[at..], range.start as u64)
     }
 
-    /// Replaces bytes from the start of the file on by those that can be read.
+    /// Overwrites `bytes`, a prefix of the file, with every sector that is still readable.
     fn read_what_is_left(&self, bytes: &mut [u8]) {
         let mut page = Vec::new();
         for (i, known) in bytes.chunks_mut(SECTOR_BYTES).enumerate() {
@@ -426,13 +428,13 @@ impl Backing {
     }
 }
 
-/// Appends a part of `bytes`, counted from an offset.
+/// Appends `range` of `bytes`, relative to `offset`, to `out`. Returns `None` if the range is out of bounds.
 fn take(bytes: &[u8], offset: usize, range: Range<usize>, out: &mut Vec<u8>) -> Option<()> {
     out.extend_from_slice(bytes.get(offset + range.start..offset + range.end)?);
     Some(())
 }
 
-/// What segment `id` begins with.
+/// Returns the file header of segment `id`.
 fn segment_header(id: u32) -> Vec<u8> {
     let mut header = SEGMENT_MAGIC.to_vec();
     header.extend_from_slice(&id.to_le_bytes());
@@ -440,7 +442,7 @@ fn segment_header(id: u32) -> Vec<u8> {
     header
 }
 
-/// Whether bytes begin like segment `id`.
+/// Returns whether `bytes` starts with the header of segment `id`.
 fn is_segment_header(bytes: &[u8], id: u32) -> bool {
     let Some((head, crc)) = bytes.get(..SEGMENT_HEADER_BYTES).and_then(|header| header.split_last_chunk::<4>()) else {
         return false;
@@ -456,8 +458,9 @@ fn flags(header: &ChunkHeader) -> u8 {
     out_of_order | histogram
 }
 
-/// Replaces `chunk` by one that `take` appends piece by piece, by ranges counted from its start; `None` is beyond what is there. Checked is
-/// the copy, for what it is copied from may change.
+/// Reads and verifies one chunk into `chunk`. `take` appends a byte range, relative to the start of the chunk, and
+/// returns `None` if the range is out of bounds. The checksum is computed over the copied bytes because the source may
+/// change.
 fn read_chunk(
     take: impl Fn(Range<usize>, &mut Vec<u8>) -> Option<()>,
     chunk: &mut ChunkBytes,

@@ -1,18 +1,17 @@
-//! The bit stream of a chunk.
+//! Gorilla-style encoding of float chunks: delta-of-delta timestamps and XOR values.
 //!
-//! The first sample is raw: time, then the bits of the value. Each further one says how its step in time differs from
-//! the step before, and how its value differs (XOR) from the value before. One bit says "same step, same value", which
-//! is what most samples of most series are. Bits are filled from the highest of each byte; `docs/format/chunk.md` has
-//! the table.
+//! The first sample is stored raw: the timestamp, then the bits of the value. Each later sample stores the change of
+//! its time step and the XOR with the previous value. A single bit encodes "same step, same value", which covers most
+//! samples of most series. Bytes are filled from the most significant bit. `docs/format/chunk.md` has the code table.
 
 use pharos_model::TimestampMs;
 use pharos_model::binary::{Malformed, unzigzag, zigzag};
 
 use super::arena::{ArenaBlockId, BLOCK_PAYLOAD_BYTES, ChunkArena};
 
-/// Samples after which a chunk is cut.
+/// Maximum number of samples in a chunk.
 pub const CHUNK_SAMPLES_MAX: u8 = 120;
-/// Size of the stream after which a chunk is cut: bounds what a series of noise takes in memory.
+/// Maximum size of the stream in bytes. This bounds the memory of a series with incompressible values.
 pub const CHUNK_BYTES_MAX: usize = 5 * BLOCK_PAYLOAD_BYTES;
 
 const BLOCK_BITS: u16 = (BLOCK_PAYLOAD_BYTES * 8) as u16;
@@ -20,30 +19,32 @@ const FIRST_SAMPLE_BITS: u32 = 128;
 const LEADING_BITS: u32 = 5;
 const LEADING_MAX: u32 = (1 << LEADING_BITS) - 1;
 const SIGNIFICANT_BITS: u32 = 6;
-/// What it costs to describe a new window of significant bits.
+/// Number of bits needed to describe a new window of significant bits.
 const WINDOW_BITS: u32 = LEADING_BITS + SIGNIFICANT_BITS;
-/// Widths of the classes of the zigzag-coded change of step; the last one holds any that can occur.
+/// Bit widths of the size classes of the zigzag-encoded delta-of-delta. The last class fits any possible value.
 const STEP_CLASSES: [u32; 4] = [7, 12, 17, 34];
 
-/// The chunk of a series that still takes samples, and the newest sample of the series.
+/// The chunk of a series that still accepts samples, and the newest sample of that series.
 ///
-/// Owns a chain of blocks in the pool of its head: [`Self::clear`] gives it back, dropping does not.
+/// It owns a chain of blocks in the arena of its head. [`Self::clear`] frees the chain, but dropping the chunk does
+/// not.
 #[derive(Clone, Copy, Debug)]
 pub struct OpenChunk {
     newest_ts: TimestampMs,
     newest_bits: u64,
     step: u32,
     tail: ArenaBlockId,
-    /// Length of the stream.
+    /// Length of the stream in bits.
     bits: u16,
     count: u8,
-    /// The window of the last XOR that described one: zero bits before it, and its width (0: none yet).
+    /// The current XOR window: its number of leading zero bits and its width. A width of 0 means that there is no
+    /// window yet.
     leading: u8,
     significant: u8,
 }
 
 impl OpenChunk {
-    /// No samples, now or before.
+    /// The chunk of a series that has never had a sample.
     pub const EMPTY: Self = Self {
         newest_ts: TimestampMs::MIN,
         newest_bits: 0,
@@ -55,29 +56,29 @@ impl OpenChunk {
         significant: 0,
     };
 
-    /// Samples in the chunk.
+    /// Returns the number of samples in the chunk.
     pub fn count(&self) -> u8 {
         self.count
     }
 
-    /// Time of the newest sample that was appended, also after [`Self::clear`].
+    /// Returns the timestamp of the newest appended sample, even after [`Self::clear`].
     pub fn newest_ts(&self) -> TimestampMs {
         self.newest_ts
     }
 
-    /// Bits of the newest value that was appended, also after [`Self::clear`].
+    /// Returns the bits of the newest appended value, even after [`Self::clear`].
     pub fn newest_bits(&self) -> u64 {
         self.newest_bits
     }
 
-    /// Notes that the series has a newer sample, which is no float. The chunk is empty.
+    /// Records that the newest sample of the series is a histogram at `ts`. The chunk must be empty.
     pub(crate) fn pass_newest(&mut self, ts: TimestampMs) {
         debug_assert!(self.count == 0 && ts > self.newest_ts, "floats and histograms follow each other");
         (self.newest_ts, self.newest_bits) = (ts, 0);
     }
 
-    /// Appends a sample that is newer than all before. `false` when it does not fit: the caller cuts the chunk and
-    /// tries again, an empty chunk takes any sample.
+    /// Appends a sample that is newer than all previous samples. Returns `false` if it does not fit, in which case the
+    /// caller cuts the chunk and retries. An empty chunk accepts any sample.
     #[inline]
     pub fn try_append(&mut self, pool: &mut ChunkArena, ts: TimestampMs, value_bits: u64) -> bool {
         if self.count == 0 {
@@ -107,7 +108,7 @@ impl OpenChunk {
         true
     }
 
-    /// The code of one more sample, and the window that is in force after it.
+    /// Encodes the next sample into `code` and returns the XOR window in effect afterwards.
     #[inline]
     fn encode(&self, code: &mut BitCode, step: u32, value_bits: u64) -> (u8, u8) {
         let step_change = i64::from(step) - i64::from(self.step);
@@ -135,7 +136,7 @@ impl OpenChunk {
         let significant = 64 - leading - xor.trailing_zeros();
         let (kept_leading, kept) = (u32::from(self.leading), u32::from(self.significant));
         let fits = kept > 0 && leading >= kept_leading && leading + significant <= kept_leading + kept;
-        // A window that has become too wide costs its slack with every sample; a new one is described once.
+        // A window that is too wide wastes bits on every sample, whereas a new window is described only once.
         if fits && kept <= significant + WINDOW_BITS {
             code.push(0, 1);
             code.push(xor >> (64 - kept_leading - kept), kept);
@@ -170,7 +171,7 @@ impl OpenChunk {
         }
     }
 
-    /// Length of the stream in bytes.
+    /// Returns the length of the stream in bytes.
     pub fn byte_len(&self) -> usize {
         usize::from(self.bits).div_ceil(8)
     }
@@ -180,13 +181,13 @@ impl OpenChunk {
         pool.copy_chain(self.tail, self.byte_len(), out);
     }
 
-    /// Empties the chunk and gives its memory back. The newest sample stays known.
+    /// Empties the chunk and frees its blocks. The newest timestamp and value are retained.
     pub fn clear(&mut self, pool: &mut ChunkArena) {
         pool.release(self.tail, usize::from(self.bits).div_ceil(usize::from(BLOCK_BITS)));
         *self = Self { newest_ts: self.newest_ts, newest_bits: self.newest_bits, ..Self::EMPTY };
     }
 
-    /// What [`Self::restore`] needs beside the stream.
+    /// Returns the state that [`Self::restore`] needs in addition to the stream.
     pub(crate) fn state(&self) -> OpenChunkState {
         OpenChunkState {
             newest_ts: self.newest_ts,
@@ -199,7 +200,7 @@ impl OpenChunk {
         }
     }
 
-    /// The chunk that `state` and `stream` were taken from.
+    /// Rebuilds a chunk from its saved `state` and `stream`.
     pub(crate) fn restore(pool: &mut ChunkArena, state: OpenChunkState, stream: &[u8]) -> Result<Self, Malformed> {
         let valid = usize::from(state.bits).div_ceil(8) == stream.len()
             && stream.len() <= CHUNK_BYTES_MAX
@@ -216,7 +217,7 @@ impl OpenChunk {
     }
 }
 
-/// The fields of an [`OpenChunk`] without its memory.
+/// The fields of an [`OpenChunk`], without its blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OpenChunkState {
     pub(crate) newest_ts: TimestampMs,
@@ -228,7 +229,7 @@ pub(crate) struct OpenChunkState {
     pub(crate) significant: u8,
 }
 
-/// Up to 128 bits that belong together: the longest code of a sample has 116.
+/// A code of up to 128 bits. The longest code of a sample has 116 bits.
 #[derive(Default)]
 struct BitCode {
     bits: u128,
@@ -242,7 +243,7 @@ impl BitCode {
         self.len += len;
     }
 
-    /// The class in unary, then the zigzag-coded change.
+    /// Appends a delta-of-delta: its size class in unary, then its zigzag-encoded value.
     #[inline]
     fn push_step(&mut self, change: i64) {
         let coded = zigzag(change);
@@ -257,8 +258,8 @@ impl BitCode {
     }
 }
 
-/// Hands every sample of a stream to `sample`, oldest first. The stream may come from a damaged disk: an error says
-/// that it ended early or is no stream, samples that were handed out before are not to be used then.
+/// Calls `sample` for every sample of a stream, oldest first. Returns an error if the stream is truncated or corrupt,
+/// as it can be on a damaged disk. The caller must then discard the samples that it has already received.
 #[inline]
 pub fn decode(stream: &[u8], count: u8, mut sample: impl FnMut(TimestampMs, u64)) -> Result<(), Malformed> {
     if count == 0 {
@@ -309,7 +310,7 @@ impl BitReader<'_> {
         Ok(bit == 1)
     }
 
-    /// The next `len` bits, 1 to 64 of them.
+    /// Reads the next `len` bits, where `len` is between 1 and 64.
     #[inline]
     fn take(&mut self, len: u32) -> Result<u64, Malformed> {
         let end = self.at + len as usize;
@@ -327,7 +328,7 @@ impl BitReader<'_> {
         Ok(value | u64::from(self.bytes[byte + 8]) >> (8 - missing))
     }
 
-    /// Eight bytes from `byte` on, zeros where the stream has ended.
+    /// Reads eight bytes at offset `byte`, padded with zeros past the end of the stream.
     #[inline]
     fn read_word(&self, byte: usize) -> u64 {
         if let Some(chunk) = self.bytes[byte..].first_chunk::<8>() {

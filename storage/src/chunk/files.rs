@@ -1,7 +1,7 @@
-//! The segments of one partition's full chunks: appending, rotating, forgetting.
+//! The chunk segments of one partition: appending, rotation and removal.
 //!
-//! Segments are forgotten oldest first only. A chunk points to the one of its series that was cut before it, so a
-//! reader that meets a pointer into a forgotten segment knows that nothing that is still needed lies beyond.
+//! Invariant: segments are removed oldest first. Each chunk points to the previously cut chunk of its series, so a
+//! reader can stop at a pointer into a removed segment: no chunk beyond it is still needed.
 
 use std::collections::HashMap;
 use std::io;
@@ -14,21 +14,22 @@ use pharos_model::TimestampMs;
 use super::chunk_file::{ChunkBytes, ChunkDamage, ChunkFile, ChunkHeader, ChunkPtr, SEGMENT_HEADER_BYTES, chunk_bytes};
 use crate::record::SeriesRef;
 
-/// What a segment has of one tenant.
+/// A summary of one tenant's chunks in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Coverage {
-    /// The tenant's head by its place in the partition.
+    /// The index of the tenant's head in the partition.
     pub(crate) head: u32,
     pub(crate) newest_ts: TimestampMs,
     pub(crate) chunks: u32,
 }
 
-/// The live segments as readers see them: consecutive ids. Cheap to clone; keeps what it names readable.
+/// A reader's view of the live segments, which have consecutive ids. It is cheap to clone and keeps its segments
+/// readable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ChunkFileList(Arc<Vec<Arc<ChunkFile>>>);
 
 impl ChunkFileList {
-    /// The segment with this id; `None` when it is forgotten.
+    /// Returns the segment with this id, or `None` if it was removed.
     pub(crate) fn get(&self, id: u32) -> Option<&Arc<ChunkFile>> {
         let first = self.0.first()?.id();
         self.0.get(id.checked_sub(first)? as usize)
@@ -38,19 +39,20 @@ impl ChunkFileList {
         self.0.iter()
     }
 
-    /// Segments in which a chunk could not be read so far.
+    /// Returns the number of segments in which a read has failed.
     pub(crate) fn damaged(&self) -> usize {
         self.iter().filter(|segment| segment.is_damaged()).count()
     }
 
-    /// Looks for whole chunks. Reads everything.
+    /// Reads all segments in full and returns the locations of the intact chunks.
     pub(crate) fn scan(&self) -> RecoveredChunks {
         let mut found = RecoveredChunks::default();
         self.iter().for_each(|segment| segment.scan(|series, at| found.0.entry(series).or_default().push(at)));
         found
     }
 
-    /// Reads a chunk; `None` when it lies in a forgotten segment, and so do all before it.
+    /// Reads a chunk. Returns `None` for the null pointer or a removed segment, in which case all earlier chunks are
+    /// gone too.
     pub(crate) fn read(&self, at: ChunkPtr, chunk: &mut ChunkBytes) -> Option<Result<ChunkHeader, ChunkDamage>> {
         if at == ChunkPtr::NONE || self.0.first().is_none_or(|first| at.segment() < first.id()) {
             return None;
@@ -62,13 +64,13 @@ impl ChunkFileList {
     }
 }
 
-/// Where the chunks of each series are, found by looking at everything: for series whose chunks do not lead to one another any more.
+/// The chunk locations of each series, found by a full scan. Used for series whose linked list of chunks is broken.
 #[derive(Debug, Default)]
 pub(crate) struct RecoveredChunks(HashMap<SeriesRef, Vec<ChunkPtr>>);
 
 impl RecoveredChunks {
-    /// Those of a series up to `last`, the one that was cut last first. Later ones were cut after the series was selected, of samples that
-    /// the selection has already.
+    /// Returns the chunks of a series up to `last`, most recently cut first. Later chunks were cut after the series was
+    /// selected, so the selection already has their samples.
     pub(crate) fn of(&self, series: SeriesRef, last: ChunkPtr) -> impl Iterator<Item = ChunkPtr> + '_ {
         self.0.get(&series).into_iter().flatten().rev().copied().skip_while(move |at| *at > last)
     }
@@ -83,18 +85,18 @@ pub(crate) struct ChunkFiles {
     /// One entry for each segment.
     coverage: Vec<Vec<Coverage>>,
     next_id: u32,
-    /// Bytes appended and not in a file.
+    /// Number of appended bytes that are not yet written to a file.
     tail_bytes: usize,
 }
 
 impl ChunkFiles {
-    /// No segments yet. `dir` exists when the first flush comes.
+    /// Creates an empty set of segments. `dir` must exist before the first flush.
     pub(crate) fn new(dir: PathBuf, segment_bytes_max: usize) -> Self {
         let segments = ChunkFileList::default();
         Self { dir, segment_bytes_max, segments, coverage: Vec::new(), next_id: 1, tail_bytes: 0 }
     }
 
-    /// The segments that a checkpoint lists, oldest first, and the id of the next one.
+    /// Restores the segments that a checkpoint lists, oldest first, and the id of the next segment.
     pub(crate) fn restore(
         dir: PathBuf,
         segment_bytes_max: usize,
@@ -119,28 +121,28 @@ impl ChunkFiles {
         &self.segments
     }
 
-    /// Segments with what they have of each tenant, oldest first.
+    /// Returns each segment with its per-tenant coverage, oldest first.
     pub(crate) fn with_coverage(&self) -> impl Iterator<Item = (&Arc<ChunkFile>, &[Coverage])> {
         self.segments.iter().zip(self.coverage.iter().map(Vec::as_slice))
     }
 
-    /// Bytes that wait for room on the disk.
+    /// Returns the number of buffered bytes that are waiting to be written to disk.
     pub(crate) fn tail_bytes(&self) -> usize {
         self.tail_bytes
     }
 
-    /// Full chunks of one tenant.
+    /// Returns the number of full chunks of one tenant.
     pub(crate) fn chunks_of(&self, head: u32) -> usize {
         self.coverage.iter().flatten().filter(|c| c.head == head).map(|c| c.chunks as usize).sum()
     }
 
-    /// Full chunks of all tenants.
+    /// Returns the number of full chunks of all tenants.
     pub(crate) fn chunks(&self) -> usize {
         self.coverage.iter().flatten().map(|c| c.chunks as usize).sum()
     }
 
-    /// Takes a chunk of the tenant's head into memory; [`Self::flush`] brings it to the file. `start_timestamps` is empty where no sample
-    /// has a start timestamp.
+    /// Buffers a chunk of the given head in memory until [`Self::flush`] writes it. `start_timestamps` is empty if no
+    /// sample has a start timestamp.
     pub(crate) fn append(
         &mut self,
         head: u32,
@@ -166,7 +168,7 @@ impl ChunkFiles {
         at
     }
 
-    /// Opens the next segment, with room for a chunk of `chunk_bytes` whatever the limit.
+    /// Starts the next segment. It has room for a chunk of `chunk_bytes` even if that exceeds the size limit.
     fn rotate(&mut self, chunk_bytes: usize) -> &Arc<ChunkFile> {
         let id = self.next_id;
         self.next_id += 1;
@@ -185,8 +187,8 @@ impl ChunkFiles {
         result
     }
 
-    /// Forgets the oldest segments as long as they have only samples before the floor of their tenant. The files stay:
-    /// checkpoints may name them.
+    /// Removes the oldest segments as long as all their samples are before the floor of their tenant. The files stay on
+    /// disk because checkpoints may still refer to them.
     pub(crate) fn remove_covered(&mut self, floor_of: impl Fn(u32) -> TimestampMs) {
         let covered = |coverage: &Vec<Coverage>| coverage.iter().all(|c| c.newest_ts < floor_of(c.head));
         let count = self.coverage.iter().take_while(|coverage| covered(coverage)).count();

@@ -1,10 +1,12 @@
 //! Chunks of native histograms: up to 120 samples of one series in one byte stream.
 //!
-//! The first sample is its time as in float chunks, then the whole histogram. Each further one says how its step in time
-//! differs from the step before, and what changed in the histogram; when the layout did, the whole histogram again. So
-//! a new bucket, a reset or another schema needs no new chunk. Layout: `docs/format/chunk.md`.
+//! The first sample is stored as its timestamp, as in float chunks, followed by the full histogram. Each later sample
+//! stores the delta-of-delta of its timestamp and the difference from the previous histogram, or the full histogram if
+//! the layout changed. A new bucket, a counter reset or a schema change therefore needs no new chunk. Layout:
+//! `docs/format/chunk.md`.
 //!
-//! Invariant: what is read has the bits that were appended, but for the hint: see [`PackedHistogram::hint_after`].
+//! Invariant: decoding returns exactly the appended bits, except for the counter reset hint: see
+//! [`PackedHistogram::hint_after`].
 
 use pharos_model::TimestampMs;
 use pharos_model::binary::{Malformed, Reader, put_signed};
@@ -13,17 +15,17 @@ use pharos_model::histogram::wire;
 
 use super::codec::CHUNK_SAMPLES_MAX;
 
-/// Size of the stream after which a chunk is cut, if it has [`SAMPLES_MIN`].
+/// Stream size in bytes at which a chunk is cut, provided that it has [`SAMPLES_MIN`] samples.
 const CHUNK_BYTES_FULL: usize = 1024;
-/// Samples that a chunk of large histograms has at least, so that most of them are stored as changes.
+/// Minimum number of samples before a chunk is cut for its size, so that most large histograms are stored as deltas.
 const SAMPLES_MIN: u8 = 10;
-/// No stream is longer.
+/// Hard limit on the size of a stream, in bytes.
 pub const HISTOGRAM_CHUNK_BYTES_MAX: usize = (1 << 16) - 1;
 const FIRST_TS_BYTES: usize = 8;
-// The first sample fits always.
+// The first sample always fits.
 const _: () = assert!(FIRST_TS_BYTES + HISTOGRAM_BYTES_MAX <= HISTOGRAM_CHUNK_BYTES_MAX);
 
-/// The chunk of a series that still takes histograms. Never empty.
+/// The histogram chunk of a series that still accepts samples. It is never empty.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OpenHistogramChunk {
     stream: Vec<u8>,
@@ -34,7 +36,7 @@ pub struct OpenHistogramChunk {
 }
 
 impl OpenHistogramChunk {
-    /// A chunk of one sample.
+    /// Creates a chunk with one sample.
     pub fn new(ts: TimestampMs, histogram: &PackedHistogram) -> Self {
         let newest = PackedHistogram { hint: histogram.hint_alone(), ..histogram.clone() };
         let mut stream = ts.to_be_bytes().to_vec();
@@ -42,7 +44,8 @@ impl OpenHistogramChunk {
         Self { stream, count: 1, newest_ts: ts, step: 0, newest }
     }
 
-    /// Appends a sample that is newer than all before. `false` when it does not fit: a new chunk takes it.
+    /// Appends a sample that is newer than all previous samples. Returns `false` if it does not fit and needs a new
+    /// chunk.
     pub fn try_append(&mut self, ts: TimestampMs, histogram: &PackedHistogram) -> bool {
         debug_assert!(ts > self.newest_ts, "samples of an open chunk are in order");
         let is_full = self.count >= SAMPLES_MIN && self.stream.len() >= CHUNK_BYTES_FULL;
@@ -61,12 +64,12 @@ impl OpenHistogramChunk {
         true
     }
 
-    /// Samples in the chunk.
+    /// Returns the number of samples in the chunk.
     pub fn count(&self) -> u8 {
         self.count
     }
 
-    /// The newest sample, with the hint that readers get.
+    /// Returns the newest sample, with the counter reset hint that readers see.
     pub fn newest(&self) -> &PackedHistogram {
         &self.newest
     }
@@ -79,7 +82,7 @@ impl OpenHistogramChunk {
         &self.stream
     }
 
-    /// The chunk that `stream` was taken from.
+    /// Rebuilds a chunk from its saved `stream`.
     pub fn restore(stream: &[u8], count: u8) -> Result<Self, Malformed> {
         let mut walk = HistogramDecoder::new(stream)?;
         if stream.len() > HISTOGRAM_CHUNK_BYTES_MAX || count > CHUNK_SAMPLES_MAX {
@@ -96,8 +99,8 @@ impl OpenHistogramChunk {
 
 const MALFORMED: Malformed = Malformed("chunk of histograms");
 
-/// Hands every sample of a stream to `sample`, oldest first, with the one before it. An error says that the stream ended early or is none; samples
-/// that were handed out before are not to be used then.
+/// Calls `sample` with every sample of a stream and its predecessor, oldest first. Returns an error if the stream is
+/// truncated or corrupt. The caller must then discard the samples that it has already received.
 pub fn decode(
     stream: &[u8],
     count: u8,
@@ -115,7 +118,7 @@ pub fn decode(
     Ok(())
 }
 
-/// One sample of a stream, and what follows it.
+/// A cursor in a stream: the current sample and the remaining bytes.
 struct HistogramDecoder<'a> {
     reader: Reader<'a>,
     ts: TimestampMs,
@@ -130,7 +133,7 @@ impl<'a> HistogramDecoder<'a> {
         Ok(Self { reader: Reader::new(rest), ts: i64::from_be_bytes(*ts), step: 0, histogram })
     }
 
-    /// Goes on to the next sample, and returns the one before it.
+    /// Advances to the next sample and returns the previous histogram.
     fn next_histogram(&mut self) -> Result<PackedHistogram, Malformed> {
         self.step = self.step.wrapping_add(self.reader.signed("step of a chunk of histograms")?);
         self.ts = self.ts.wrapping_add(self.step);

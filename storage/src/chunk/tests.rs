@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use super::arena::ChunkArena;
 use super::codec::{CHUNK_BYTES_MAX, CHUNK_SAMPLES_MAX, OpenChunk, decode};
 
-/// Appends until a chunk is full, checks every chunk against what went in.
+/// Encodes the samples, cutting each chunk when it is full, and checks every chunk against its input.
 fn check_round_trip(samples: &[(i64, u64)]) {
     let mut pool = ChunkArena::default();
     let mut chunk = OpenChunk::EMPTY;

@@ -1,4 +1,4 @@
-//! Writes the series of some data files as one, row by row, and its downsampled copies beside it.
+//! Merges the series of several data files row by row into one data file and its downsampled files.
 
 use std::io::Write;
 use std::num::NonZeroUsize;
@@ -11,15 +11,16 @@ use crate::downsample::Downsampled;
 use crate::read::CancelCheck;
 use crate::select::SeriesInOrder;
 
-/// A copy in the making.
+/// The writer of one downsampled file.
 struct CopyWriter {
     resolution_ms: i64,
     writer: Writer<UploadWriter>,
     row: Downsampled,
 }
 
-/// CPU work, but for waiting until pages are fetched and finished ones are taken. The first sink takes the file, the others its copies, whose
-/// resolutions ascend, each a multiple of the one before.
+/// Writes the merged series to `sinks`. The first sink receives the raw file and the others receive its downsampled
+/// files. `resolutions_ms` must ascend, each a multiple of the previous one. This is CPU-bound, but blocks while input
+/// pages are fetched and output is uploaded.
 pub(super) fn encode(
     mut series: SeriesInOrder,
     sinks: Vec<UploadWriter>,
@@ -51,7 +52,7 @@ pub(super) fn encode(
     std::iter::once(writer).chain(copies.into_iter().map(|copy| copy.writer)).map(finish).collect()
 }
 
-/// The columns that a file needs for the series of these, without those of a copy.
+/// Returns the columns that a raw file needs to hold the series of the given indexes.
 pub(super) fn columns_of<'a>(indexes: impl IntoIterator<Item = &'a Index>) -> FileColumns {
     let (mut census, mut start_timestamps) = (LabelFrequency::default(), false);
     for index in indexes {
@@ -61,13 +62,13 @@ pub(super) fn columns_of<'a>(indexes: impl IntoIterator<Item = &'a Index>) -> Fi
     FileColumns { labels_with_column: census.labels_with_column(), start_timestamps, aggregates: None }
 }
 
-/// From the first sample of some files to their last.
+/// Returns the time from the first to the last sample of the given files, in milliseconds.
 pub(super) fn span_ms<'a>(indexes: impl IntoIterator<Item = &'a Index>) -> i64 {
     let times = indexes.into_iter().map(|index| TimeRange::new(index.min_ts, index.max_ts)).reduce(TimeRange::union);
     times.map_or(0, |times| times.end_ms - times.start_ms)
 }
 
-/// The same columns, and those of a copy.
+/// Returns `columns` plus the aggregate columns of a downsampled file.
 pub(super) fn of_copy(columns: FileColumns, span_ms: i64, resolution_ms: i64) -> FileColumns {
     FileColumns { aggregates: Some(NonZeroUsize::MIN.saturating_add((span_ms / resolution_ms) as usize)), ..columns }
 }

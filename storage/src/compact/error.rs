@@ -1,11 +1,11 @@
-//! Why a compaction failed.
+//! Compaction errors.
 
 use crate::datafile::WriteError;
 use crate::manifest::CommitError;
 use crate::object::ObjectError;
 use crate::read::ReadError;
 
-/// Why files were not compacted. They are there as before, and it can be tried again.
+/// The reason why a compaction failed. The input files are unchanged, so the compaction can be retried.
 #[derive(Debug, thiserror::Error)]
 pub enum CompactError {
     #[error("cannot read the data files to compact")]
@@ -18,8 +18,8 @@ pub enum CompactError {
     Object(#[from] ObjectError),
     #[error(transparent)]
     Commit(#[from] CommitError),
-    #[error("the data files were deleted or replaced meanwhile")]
+    #[error("the input files were deleted or replaced during the compaction")]
     Overtaken,
-    #[error("the compacted data file has {found} samples, those that it was made of have {expected}")]
+    #[error("the compacted data file has {found} samples, but its input files have {expected}")]
     Samples { found: u64, expected: u64 },
 }

@@ -1,4 +1,4 @@
-//! One compaction: which files go in, and what the file that comes out is called and stands for.
+//! One compaction job: its input files, and the keys and time span of its output.
 
 use std::sync::Arc;
 
@@ -8,19 +8,19 @@ use super::CompactError;
 use crate::keys::{SEVERAL_BLOCKS, compacted_key, downsampled_key, imported_key, is_imported, rewritten_key};
 use crate::manifest::{FileEntry, Manifest, WriterTerm, imported_span};
 
-/// Files to be compacted, of one version of the manifest.
+/// The files to compact, all taken from one version of the manifest.
 #[derive(Debug)]
 pub(super) struct Job {
     pub manifest: Arc<Manifest>,
     pub files: Vec<FileEntry>,
     pub level: u8,
-    /// Of the file that is made, and of its copies.
+    /// The keys of the output file and of its downsampled files.
     pub keys: Vec<String>,
     span: BlockSpan,
 }
 
 impl Job {
-    /// `closed_until_ms` is the time before which the head has no samples and takes none.
+    /// Creates a job. The head neither holds nor accepts samples before `closed_until_ms`.
     pub(super) fn new(
         manifest: &Arc<Manifest>,
         (files, level): (Vec<FileEntry>, u8),
@@ -34,7 +34,8 @@ impl Job {
             let keys = vec![rewritten_key(&files[0].key, made_of)];
             return Self { manifest: Arc::clone(manifest), files, level, keys, span };
         }
-        // A file that stood for blocks which the head may still get would have them pass for sealed.
+        // If the span of the output covered blocks that the head may still receive, those blocks would appear to be
+        // sealed.
         let key = if files.iter().all(FileEntry::is_imported) && (level == 0 || end_ms > closed_until_ms) {
             imported_key(tenant, partition, (span, level), SEVERAL_BLOCKS, made_of)
         } else {
@@ -45,14 +46,14 @@ impl Job {
         Self { manifest: Arc::clone(manifest), files, level, keys, span }
     }
 
-    /// The copy that is written anew, where the job is that: one whose file is past retention.
+    /// Returns the input file if this job rewrites a downsampled file whose raw file has expired.
     pub(super) fn lone_downsampled_file(&self) -> Option<&FileEntry> {
         self.files.first().filter(|file| file.resolution_ms > 0)
     }
 
-    /// What the file stands for, which has its last sample at this time.
+    /// Returns the span to record in the manifest for an output whose last sample is at `max_ts`.
     pub(super) fn span(&self, max_ts: TimestampMs) -> BlockSpan {
-        // Copies of one file are known by their span.
+        // Downsampled files of the same raw file are identified by their span, so the span must not change.
         if is_imported(&self.keys[0]) && self.lone_downsampled_file().is_none() {
             imported_span(max_ts)
         } else {
@@ -60,8 +61,8 @@ impl Job {
         }
     }
 
-    /// Refuses a file that lacks samples or has too many, where the list alone says how many there are: no time is in two files, and none of
-    /// them is deleted.
+    /// Rejects an output with the wrong number of samples. The check applies only if the manifest alone determines that
+    /// number: the inputs do not overlap in time and no tombstone applies to them.
     pub(super) fn check(&self, found: u64, left_out: u64) -> Result<(), CompactError> {
         let are_apart = self.files.is_sorted_by(|a, b| a.max_ts < b.min_ts);
         let expected = self.files.iter().map(|file| file.samples).sum::<u64>() - left_out;

@@ -1,4 +1,4 @@
-//! Decides which data files of a tenant are compacted next. No clock, no IO.
+//! Compaction planning: decides which data files of a tenant to compact next. Uses no clock and no I/O.
 
 use std::ops::Range;
 
@@ -7,44 +7,48 @@ use pharos_model::TimestampMs;
 use crate::datafile::FILE_SPAN_MS_MAX;
 use crate::manifest::FileEntry;
 
-/// Widths of the levels above that of sealed blocks, in blocks, and aligned to them. With blocks of 2 h: a day, a week and four weeks.
+/// The window width of each level above level 0, in blocks. Windows are aligned to their width. With blocks of 2 h, the
+/// widths are a day, a week and four weeks.
 const LEVEL_BLOCKS: [i64; 3] = [12, 84, 336];
-/// Most samples that series of the last level have on average: those of a week at 15 s. A row has all samples of its series, and whoever wants an
-/// hour of them has to unpack it whole: with more that costs more than it saves.
+/// Maximum average number of samples per series at the last level: one week at a 15 s interval. A row holds all samples
+/// of its series and must be decoded in full even to read one hour, so longer rows cost more than they save.
 const SERIES_SAMPLES_MAX: u64 = 40_320;
-/// Most files that are compacted at once: each has its index and some pages in memory.
+/// Maximum number of input files of one compaction. Each input keeps its index and some pages in memory.
 pub const INPUTS_MAX: usize = 32;
-/// Most rows that the compacted files have together: some 50 bytes each in memory, and as much again in the file that is made, whose index queries
-/// need as a whole.
+/// Maximum total number of input rows. Each row takes about 50 bytes of memory, and as much again in the index of the
+/// output, which queries load in full.
 pub const INPUT_ROWS_MAX: u64 = 256 << 10;
-/// Most bytes that the compacted files have together: what is lost when a leader stops in the middle.
+/// Maximum total size of the inputs in bytes. This bounds the work that is lost if the leader stops during a
+/// compaction.
 pub const INPUT_BYTES_MAX: u64 = 4 << 30;
 
-/// What limits the files that are made.
+/// Limits on the files that compaction produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MergeRule {
     /// Width of a sealed block.
     pub block_ms: i64,
-    /// Longest time that a file may cover: it is kept as a whole until its end is out of retention.
+    /// Maximum time span of a file. It is limited because a file is retained in full until its end has expired.
     pub span_ms_max: i64,
-    /// Largest file, for the same reason where retention is by size.
+    /// Maximum size of a file. It is limited for the same reason when retention is by size.
     pub bytes_max: u64,
 }
 
-/// Neighbours to be compacted.
+/// A run of adjacent files to compact.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Merge {
-    /// Of the file that is made.
+    /// The level of the output file.
     pub level: u8,
-    /// Their places in the manifest's list.
+    /// The positions of the inputs in the file list of the manifest.
     pub files: Range<usize>,
 }
 
-/// What there is to compact, most urgent first: short files before long ones, and of those the newest, which most queries read.
+/// Returns the pending compactions, most urgent first: lower levels first, and within a level the newest files, which
+/// most queries read.
 ///
-/// A level joins what lies in one of its windows once nothing can come into that any more: `closed_until_ms` is the time before which the
-/// head has no samples and takes none. Imported files need not wait for that, for they stand for no block of the head. A file is made anew once for each level at most. Files that cover the same time are compacted together or not at
-/// all, so that it stays the same one that counts for a sample which several have.
+/// A level merges the files in one of its windows once that window can receive no more samples. The head neither holds
+/// nor accepts samples before `closed_until_ms`. Imported files need not wait for that, because they represent no block
+/// of the head. A file is rewritten at most once per level. Files that overlap in time are compacted together or not at
+/// all, so that the same file keeps precedence for a timestamp that several of them contain.
 pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRule) -> Vec<Merge> {
     let groups = overlapping(files);
     let widths = LEVEL_BLOCKS.iter().map(|blocks| blocks.saturating_mul(rule.block_ms));
@@ -66,7 +70,7 @@ pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRul
             if window_of(&run[0]).is_some() {
                 let parts: Vec<_> = split(files, run, rule, series_samples_max).collect();
                 let whole = run[0].start..run[run.len() - 1].end;
-                // After an import or an upgrade: what one merge can do is not done level by level.
+                // Skip the lower levels if one merge can cover the whole run, as after an import or an upgrade.
                 if parts.first() == Some(&whole) {
                     found.retain(|lower| !(whole.start <= lower.files.start && lower.files.end <= whole.end));
                 }
@@ -78,7 +82,8 @@ pub fn merges(files: &[FileEntry], closed_until_ms: TimestampMs, rule: &MergeRul
     found
 }
 
-/// Files whose spans overlap, directly or by others, as ranges of the list. Most are alone.
+/// Groups files whose spans overlap, directly or transitively, and returns the groups as index ranges. Most groups have
+/// one file.
 fn overlapping(files: &[FileEntry]) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut end_ms = TimestampMs::MIN;
@@ -92,7 +97,7 @@ fn overlapping(files: &[FileEntry]) -> Vec<Range<usize>> {
     groups
 }
 
-/// Cuts neighbours into parts that may be compacted at once, and leaves out those that are alone.
+/// Splits adjacent groups into parts that fit the limits of one compaction. Omits parts that have only one file.
 fn split<'a>(
     files: &'a [FileEntry],
     groups: &'a [Range<usize>],
@@ -128,7 +133,7 @@ mod tests {
 
     const RULE: MergeRule = MergeRule { block_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX };
 
-    /// Files as `START-END/LEVEL`, in blocks; a size in bytes may follow.
+    /// Parses files written as `START-END/LEVEL`, in blocks, optionally followed by a size in bytes.
     fn files(text: &str) -> Vec<FileEntry> {
         let number = |text: &str| text.parse::<i64>().unwrap();
         let file = |text: &str| {
@@ -160,7 +165,7 @@ mod tests {
         of.map(|at| format!("{at}-{}/0 ", at + 1)).collect()
     }
 
-    /// The merges as `FIRST..LAST/LEVEL`, by places in the list.
+    /// Checks the planned merges, written as `FIRST..LAST/LEVEL` with positions in the list.
     fn check(list: &str, closed_until: i64, rule: &MergeRule, expected: &str) {
         let text = |merge: Merge| format!("{}..{}/{}", merge.files.start, merge.files.end, merge.level);
         let found: Vec<_> = merges(&files(list), closed_until, rule).into_iter().map(text).collect();
@@ -214,7 +219,7 @@ mod tests {
             weeks.iter_mut().for_each(|week| (week.rows, week.samples) = (10, 10 * samples));
             merges(&weeks, 336, &RULE).into_iter().map(|merge| (merge.files.start, merge.files.end)).collect()
         };
-        // At 60, 30 and 15 s.
+        // These are scrape intervals of 60, 30 and 15 s.
         assert_eq!([joined(10_080), joined(20_160), joined(40_320)], [vec![(0, 4)], vec![(2, 4), (0, 2)], vec![]]);
     }
 

@@ -1,4 +1,4 @@
-//! Writes a downsampled copy anew without what was deleted, where the file that it was made of is past retention.
+//! Rewrites a downsampled file without its deleted samples when its raw file has already expired.
 
 use std::sync::Arc;
 
@@ -12,11 +12,12 @@ use crate::object::Bucket;
 use crate::read::{CancelCheck, SampleColumns, histograms};
 use crate::select::SelectedFile;
 
-/// Compressed bytes that are fetched ahead, and rows that are looked at for that.
+/// Read-ahead limits: the compressed bytes to prefetch, and the rows to consider for it.
 const AHEAD_BYTES_MAX: u64 = 4 << 20;
 const AHEAD_ROWS_MAX: usize = 256;
 
-/// CPU work, but for waiting until pages are fetched and finished ones are taken.
+/// Writes the visible samples of a downsampled file to `sink`. This is CPU-bound, but blocks while input pages are
+/// fetched and output is uploaded.
 pub(super) fn rewrite(
     (bucket, runtime): (&Bucket, &Handle),
     copy: &SelectedFile,
@@ -44,7 +45,8 @@ pub(super) fn rewrite(
     finish(writer)
 }
 
-/// What is left is what a query read while they were hidden, but for the first of the samples that a hidden one stood for.
+/// Removes the samples in the `hidden` ranges. The rest is what queries read while the tombstones applied, except for
+/// the first of the raw samples that a hidden sample represented.
 fn leave_out(hidden: &[TimeRange], samples: &mut SampleColumns, aggregates: &mut Aggregates) {
     let is_visible = |ts: TimestampMs| !hidden.iter().any(|range| range.contains(ts));
     let visible = |times: &[TimestampMs]| times.iter().map(|ts| is_visible(*ts)).collect::<Vec<_>>();

@@ -1,4 +1,4 @@
-//! Compacts what [`merges`] names, and rewrites files that have samples which are deleted or out of retention.
+//! Runs the compactions that [`merges`] plans, and rewrites files that contain deleted or expired samples.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ use crate::retention::SeriesCutoff;
 use crate::seal::file_entry;
 use crate::select::{SelectedFile, SeriesInOrder, open_files};
 
-/// Imported files wait until no part has come for this share of a block, or each few days of an import would make a file for good.
+/// Imported files are not compacted until no import part has arrived for a block width divided by this number.
+/// Otherwise every few days of an import would end up in a separate file permanently.
 const IMPORT_QUIET_PARTS: i64 = 24;
 
 /// Compacts data files of one partition. Only the partition's leader runs one, one run at a time.
@@ -30,20 +31,21 @@ pub struct Compactor {
     pub metrics: StorageMetrics,
     pub clock: Arc<dyn Clock>,
     pub rule: MergeRule,
-    /// Resolutions of the [downsampled](crate::downsample) copies that are made of each file, ascending, each a multiple of the one before.
+    /// The resolutions of the [downsampled](crate::downsample) files written for each output. They ascend, each a
+    /// multiple of the previous one.
     pub resolutions_ms: Vec<i64>,
     pub retention: Option<LeftOut>,
 }
 
-/// Series that are out of retention, which what is made of files lacks.
+/// The expired series that compaction omits from its output.
 #[derive(Clone, Debug)]
 pub struct LeftOut {
     pub cutoff: SeriesCutoff,
-    /// Keys of files that are worth being made anew for it.
+    /// Keys of the files that have enough expired samples to be worth rewriting.
     pub rewrite: Vec<String>,
 }
 
-/// What one run did.
+/// The result of one compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compacted {
     pub files: usize,
@@ -52,8 +54,9 @@ pub struct Compacted {
 }
 
 impl Compactor {
-    /// Compacts the files that are most urgent; `None` when there are none. `closed_until_ms` is the time before which the tenant's head has no
-    /// samples and takes none. Dropping the future is as a crash: whatever was done, another run goes on.
+    /// Runs the most urgent compaction, or returns `None` if there is none. The tenant's head neither holds nor accepts
+    /// samples before `closed_until_ms`. Dropping the future is equivalent to a crash: a later run recovers from any
+    /// point.
     #[tracing::instrument(
         level = "debug",
         name = "compact",
@@ -67,7 +70,7 @@ impl Compactor {
         closed_until_ms: TimestampMs,
     ) -> Result<Option<Compacted>, CompactError> {
         let known = self.catalog.current(tenant).await?;
-        // A file may be in merges of several levels.
+        // A file can appear in merges of several levels, so count it only once.
         let due = merges(&known.files, closed_until_ms, &self.rule);
         let pending: HashSet<usize> = due.into_iter().flat_map(|merge| merge.files).collect();
         self.metrics.set_pending_files(tenant, self.catalog.partition(), pending.len());
@@ -98,14 +101,15 @@ impl Compactor {
                 if self.catalog.record_not_compacted(tenant, of, owner, now_ms).await {
                     let partition = self.catalog.partition();
                     let error = &error as &dyn std::error::Error;
-                    warn!(error, %tenant, %partition, "cannot compact data files, retrying. Nothing is lost, queries read them as they are");
+                    warn!(error, %tenant, %partition, "cannot compact data files, retrying. No data is lost: queries read the uncompacted files");
                 }
                 Err(error)
             }
         }
     }
 
-    /// Files and level of the most urgent merge that has not failed lately. `with_deleted` is the key of a file that has deleted samples.
+    /// Returns the files and level of the most urgent merge that has not failed recently. `with_deleted` is the key of
+    /// a file that contains deleted samples.
     fn plan(
         &self,
         manifest: &Manifest,
@@ -161,7 +165,7 @@ impl Compactor {
         Ok(Compacted { files, level: *level, samples })
     }
 
-    /// Puts the objects of a job into the store. Also says how many samples were left out for retention.
+    /// Writes the output objects of a job to the store. Also returns the number of expired samples that were omitted.
     async fn write(&self, job: &Job) -> Result<(Vec<FileSummary>, u64), CompactError> {
         let (bucket, runtime) = (self.catalog.bucket(), Handle::current());
         let opened = open_files(bucket, &self.cache, &job.manifest, job.files.clone()).await?;
@@ -182,7 +186,7 @@ impl Compactor {
     }
 }
 
-/// The rows of each file that are out of retention, and how many samples they have together.
+/// Returns the expired rows of each file and the total number of samples in those rows.
 async fn leave_out(
     cutoff: Option<SeriesCutoff>,
     files: Vec<SelectedFile>,

@@ -23,10 +23,11 @@ use crate::select::{SeriesInOrder, open_files};
 use crate::test_histograms::{counter, packed};
 use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, Started, TestNode, labels, owner, request, tenant};
 
-/// Blocks of the first level.
+/// Number of blocks in a level 1 window.
 const DAY: i64 = 12;
 
-/// All that a query of all time reads of a series: times, bits and starts, and the same of histograms.
+/// Everything that a query over all time returns per series: timestamps, values and start timestamps of floats and
+/// histograms.
 type Whole = BTreeMap<LabelSet, (Vec<(i64, u64, i64)>, Vec<(i64, PackedHistogram, i64)>)>;
 
 async fn whole(node: &TestNode) -> Whole {
@@ -54,17 +55,17 @@ fn series(name: &str) -> LabelSet {
     labels(&[("__name__", name), ("job", "a")])
 }
 
-/// Whole windows of the first level, and what closes them.
+/// Seals `days` complete level 1 windows, plus the blocks that close the last one.
 async fn sealed(node: &TestNode, days: i64) -> Dump {
     sealed_blocks(node, 0..days * DAY + 2).await
 }
 
-/// Three files of one window, and what closes it.
+/// Seals three files in one window, plus the blocks that close it.
 async fn sealed_few(node: &TestNode) -> Dump {
     sealed_blocks(node, [0, 3, 7, DAY, DAY + 1].into_iter()).await
 }
 
-/// One series throughout, one that begins in the middle, one of a single block.
+/// Seals blocks with three series: one in every block, one that starts midway, and one in a single block.
 async fn sealed_blocks(node: &TestNode, blocks: impl Iterator<Item = i64>) -> Dump {
     for block in blocks {
         for ts in (0..BLOCK_MS).step_by(25_000).map(|offset| block * BLOCK_MS + offset) {
@@ -217,7 +218,7 @@ async fn delete_as(owner: WriterTerm, node: &TestNode, name: &str, range: TimeRa
     deletion.run(&node.reader(), &*node.log(), owner, 0).await.unwrap();
 }
 
-/// Nothing but what the manifest names is left of data files once the grace is over, and all of that is there.
+/// Checks that, after the grace period, the data files in the store are exactly those in the manifest.
 async fn check_objects(node: &TestNode, owner: WriterTerm) {
     for now_ms in [10 * GRACE_MS, 20 * GRACE_MS] {
         node.sealer().run(&tenant(), owner, now_ms).await.unwrap();
@@ -228,8 +229,8 @@ async fn check_objects(node: &TestNode, owner: WriterTerm) {
     assert_eq!(there.into_iter().collect::<BTreeSet<_>>(), named);
 }
 
-/// The sweep: a merge fails at its k-th write, with or without that write taking effect. The same leader tries again, or the next one after a
-/// restart. At every point a query reads every sample once.
+/// Fails a compaction at each of its writes in turn, with or without that write taking effect. Then the same leader
+/// retries, or the next leader after a restart. At every point a query reads every sample exactly once.
 #[tokio::test]
 async fn a_crash_at_any_write_loses_nothing_doubles_nothing_and_leaves_nothing() {
     for (takes_effect, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
@@ -252,7 +253,7 @@ async fn a_crash_at_any_write_loses_nothing_doubles_nothing_and_leaves_nothing()
             assert_eq!(levels(&node.manifest().await.files), [1, 0], "after {case}");
             assert_eq!(node.dump().await, expected, "after {case}, resumed");
             if !restarts {
-                // What the attempt left is found with the next one.
+                // The next attempt finds the leftovers of the failed attempt.
                 node.catalog.begin_compaction(&tenant(), next, 0).await.unwrap();
             }
             check_objects(&node, next).await;
@@ -265,7 +266,8 @@ async fn a_crash_at_any_write_loses_nothing_doubles_nothing_and_leaves_nothing()
     }
 }
 
-/// The sweep: an old leader stands still before each of its steps in turn, while another one compacts the same files; then it goes on.
+/// Pauses an old leader before each of its steps in turn while a new leader compacts the same files, then resumes the
+/// old leader.
 #[tokio::test]
 async fn two_leaders_join_the_same_files_once() {
     for new_owner in [WriterTerm { node: 2, term: 6 }, WriterTerm { node: 2, term: 5 }] {
@@ -291,7 +293,7 @@ async fn two_leaders_join_the_same_files_once() {
             let written = new.manifest().await;
             assert_eq!(levels(&written.files), [1, 0], "paused at {k}");
             pause.end();
-            // Refused, or there was nothing left to do.
+            // The old leader is either rejected or has nothing left to do.
             let _ = running.await;
             assert_eq!(new.manifest().await, written, "changed by {old_owner:?}, paused at {k}");
             assert_eq!(new.dump().await, expected, "paused at {k}");
@@ -326,7 +328,7 @@ async fn who_relies_on_samples_has_nothing_to_read_anew_but_what_was_deleted() {
     let (relied, _) = reader.changes_since(&tenant(), i64::MAX, None).await.unwrap();
     node.compact(owner(1)).await.unwrap();
     assert_eq!(reader.changes_since(&tenant(), i64::MAX, Some(relied)).await.unwrap().1, []);
-    // Another node that has not looked since before a deletion finds neither the tombstone nor the files.
+    // A node that last read the manifest before a deletion finds neither the tombstone nor the files.
     let node = TestNode::new();
     sealed(&node, 1).await;
     let elsewhere = node.peer();
@@ -338,7 +340,7 @@ async fn who_relies_on_samples_has_nothing_to_read_anew_but_what_was_deleted() {
     assert!(changed_ranges.iter().any(|range| range.contains(0)), "{changed_ranges:?}");
 }
 
-/// A list that a released node wrote, of files of the three released formats.
+/// Uses a manifest written by a released version, with files in the three released formats.
 #[tokio::test]
 async fn files_and_list_of_released_versions_are_joined() {
     let node = TestNode::new();
@@ -350,7 +352,7 @@ async fn files_and_list_of_released_versions_are_joined() {
     let mut files = Vec::new();
     for (file, index) in kept {
         let of = Index::open(index).unwrap();
-        // One block after the other in a window of the first level, though their samples are of the same time.
+        // List the files as consecutive blocks of one level 1 window, although their samples cover the same time.
         let start_ms = files.len() as i64 * BLOCK_MS;
         let key = data_key(&tenant(), PARTITION, BlockSpan::new(start_ms, start_ms + BLOCK_MS), 0, owner(1));
         node.bucket.put(&key, Bytes::from_static(file)).await.unwrap();
@@ -379,7 +381,7 @@ async fn files_and_list_of_released_versions_are_joined() {
     assert_eq!(whole(&node).await, expected);
 }
 
-/// The files have their indexes in memory; beyond that a merge needs no more for ten times the series.
+/// Apart from the indexes of the inputs, a compaction needs no more memory for ten times as many series.
 #[tokio::test]
 async fn memory_does_not_grow_with_the_number_of_series() {
     const BYTES_MAX: usize = 20 << 20;
@@ -405,7 +407,7 @@ async fn memory_does_not_grow_with_the_number_of_series() {
     }
 }
 
-/// The same data file under four names, with 200 noisy samples of each series.
+/// Writes the same data file under four names, with 200 noisy samples per series.
 async fn write_copies(node: &TestNode, series_count: usize) -> Vec<FileEntry> {
     let span = BlockSpan::new(0, BLOCK_MS);
     let encode = move |sink: UploadWriter, _: &CancelCheck| -> Result<_, CompactError> {
@@ -440,7 +442,7 @@ async fn write_copies(node: &TestNode, series_count: usize) -> Vec<FileEntry> {
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// So many samples of a series from where it is, so far apart.
+    /// Appends `count` samples to a series from its current time, `step_ms` apart.
     Append {
         series: usize,
         count: i64,
@@ -448,7 +450,7 @@ enum Op {
         histograms: bool,
         start_timestamps: bool,
     },
-    /// Nothing comes for so many blocks.
+    /// Lets the given number of blocks pass without samples.
     Wait(i64),
     Delete {
         series: usize,
@@ -492,7 +494,7 @@ fn histogram(i: i64) -> FloatHistogram {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// What a plain map says is what is read, and compacting files changes no bit of it, hints and start timestamps included.
+    /// Reads match a simple map model, and compaction changes no bit of them, including hints and start timestamps.
     #[test]
     fn random_histories_read_the_same_before_and_after(ops in ops()) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

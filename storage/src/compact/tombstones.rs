@@ -1,7 +1,7 @@
-//! Finds the files that have deleted samples, so that their bytes leave the store.
+//! Finds the files that contain deleted samples, so that compaction can remove those bytes from the store.
 //!
-//! A tombstone applies to every file of its time. Those without a matching series are not written anew: the manifest notes that they were
-//! looked at, and the tombstone goes once it applies to none.
+//! A tombstone applies to every file in its time range. Files without a matching series are not rewritten: the manifest
+//! records that they were checked. A tombstone is dropped once it applies to no file.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::read::run_blocking;
 use crate::select::open_files;
 
 impl Compactor {
-    /// The key of the first data file that has deleted samples. Reads indexes, one at a time.
+    /// Returns the key of the first data file that contains deleted samples. Reads the indexes one at a time.
     pub(super) async fn next_with_deleted(
         &self,
         tenant: &TenantId,
@@ -28,9 +28,9 @@ impl Compactor {
         for file in files {
             match self.has_deleted(manifest, &file).await {
                 Some(false) => keys.push(file.key),
-                // A copy that cannot be read and has outlived its file is for `pharos store repair`.
+                // An unreadable downsampled file that has outlived its raw file is left to `pharos store repair`.
                 None if file.resolution_ms > 0 => {}
-                // What keeps an index from being read fails the rewrite too, which says so and is tried again later.
+                // If the index is unreadable, the rewrite fails too. It reports the error and is retried later.
                 Some(true) | None => _ = found.get_or_insert(file.key),
             }
         }
@@ -42,7 +42,7 @@ impl Compactor {
         Ok(found)
     }
 
-    /// `None` where its index cannot be read.
+    /// Returns whether a tombstone matches a row of the file, or `None` if its index is unreadable.
     async fn has_deleted(&self, manifest: &Arc<Manifest>, file: &FileEntry) -> Option<bool> {
         let opened = open_files(self.catalog.bucket(), &self.cache, manifest, vec![file.clone()]).await.ok()?.pop()?;
         let any_row = move || {

@@ -1,34 +1,38 @@
-//! What the samples of a downsampled file stand for: how many there were, their sum, the least and the greatest.
+//! The aggregates of a downsampled file: count, sum, minimum and maximum of the raw samples that each kept sample
+//! represents.
 //!
-//! Most are written as a distance from the sample's own mantissa, which is small where its series moves slowly, and nothing at all where a sample
-//! says it by itself: of a constant, or the greatest of a counter. The layout is in `docs/format/data-file.md`.
+//! Most aggregates are stored as a delta from the mantissa of the kept sample, which is small if the series changes
+//! slowly. Nothing is stored if the kept sample implies the aggregate, as for a constant series or the maximum of a
+//! counter. Layout: `docs/format/data-file.md`.
 
 use super::decimal::{join, split, split_near};
 use super::schema::{DEF_NULL_ELEMENT, DEF_VALUE, SampleColumn};
 use crate::read::SampleColumns;
 
-/// Sum, least and greatest value: the column of mantissas, and that of values that have none.
+/// The columns of sum, minimum and maximum. Each has a column of mantissas and a column for values without a mantissa.
 pub(super) const AGGREGATES: [[SampleColumn; 2]; 3] = [
     [SampleColumn::SumMantissas, SampleColumn::Sums],
     [SampleColumn::MinMantissas, SampleColumn::Mins],
     [SampleColumn::MaxMantissas, SampleColumn::Maxs],
 ];
 
-/// What each sample of a row stands for: itself, and those between it and the one before that were left out.
+/// The aggregates of one row. Each kept sample represents itself and the samples omitted since the previous kept
+/// sample.
 ///
-/// Staleness markers count as none, and all there is of histograms is how many.
+/// Staleness markers are not counted. Histograms have only a count.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Aggregates {
-    /// One for each float, as are the three lists behind it.
+    /// One count per float sample. `sums`, `mins` and `maxs` have the same length.
     pub counts: Vec<i64>,
     pub sums: Vec<f64>,
     pub mins: Vec<f64>,
     pub maxs: Vec<f64>,
-    /// One for each histogram.
+    /// One count per histogram sample.
     pub histogram_counts: Vec<i64>,
-    /// Of a counter of floats, one for each: how long before it the first was that it stands for. That one has the least value. Else empty.
+    /// For a float counter, the time from the first represented sample to each kept sample. That first sample has the
+    /// minimum value. Empty for other series.
     pub durations_ms: Vec<i64>,
-    /// Where there are durations: no window lacks a sample of its last so many seconds.
+    /// No sample is omitted from the last `tail_secs` seconds of any window. Only meaningful if the row has durations.
     pub tail_secs: u8,
 }
 
@@ -43,17 +47,17 @@ impl Aggregates {
         self.tail_secs = 0;
     }
 
-    /// All values that are to be exact at the scale of the row.
+    /// Returns `values` with the minima and maxima: all values that the scale of the row should represent exactly.
     pub(super) fn with_extremes(&self, values: &[f64]) -> Vec<f64> {
         [values, &self.mins, &self.maxs].concat()
     }
 }
 
-/// A list of a row that may have nulls.
+/// A list column of one row whose elements may be null.
 #[derive(Debug, Default)]
 pub(super) struct NullableList<T> {
     pub values: Vec<T>,
-    /// One for each sample.
+    /// The Parquet definition level of each sample.
     pub def: Vec<i16>,
 }
 
@@ -69,18 +73,18 @@ impl<T> NullableList<T> {
     }
 }
 
-/// The lists of one row, in the order of [`AGGREGATES`].
+/// The aggregate columns of one row, in the order of [`AGGREGATES`].
 #[derive(Debug, Default)]
 pub(crate) struct AggregateLists {
     pub(super) counts: NullableList<i64>,
     pub(super) mantissas: [NullableList<i64>; 3],
     pub(super) doubles: [NullableList<f64>; 3],
     pub(super) durations: NullableList<i64>,
-    /// Where there are durations.
+    /// Set if the row has durations.
     pub(super) tail_secs: Option<u8>,
 }
 
-/// A sample that others are written beside.
+/// A kept sample, relative to which its aggregates are encoded.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Base {
     pub value: f64,
@@ -97,7 +101,8 @@ impl AggregateLists {
         self.tail_secs = None;
     }
 
-    /// Takes what the samples of a row stand for, which are split already: `defs` say which have a mantissa and which are histograms.
+    /// Encodes the aggregates of a row whose samples are already split. The definition levels indicate which samples
+    /// have a mantissa and which are histograms.
     pub(super) fn split(
         &mut self,
         scale: Option<u8>,
@@ -131,22 +136,22 @@ impl AggregateLists {
 }
 
 impl Base {
-    /// What an aggregate is where neither column has it.
+    /// Returns the implied value of an aggregate, which applies when both of its columns are null.
     fn own(self, aggregate: usize) -> f64 {
         if aggregate == 0 { self.value * self.count as f64 } else { self.value }
     }
 
-    /// The mantissa that a distance is counted from.
+    /// Returns the mantissa from which the delta of an aggregate is measured.
     fn own_mantissa(self, aggregate: usize) -> Option<i64> {
         if aggregate == 0 { self.mantissa?.checked_mul(self.count) } else { self.mantissa }
     }
 
-    /// An aggregate as the two columns have it.
+    /// Encodes an aggregate as the values of its two columns: a mantissa delta, a double, or neither.
     fn distance_of(self, aggregate: usize, value: f64, scale: Option<u8>) -> (Option<i64>, Option<f64>) {
         if value.to_bits() == self.own(aggregate).to_bits() {
             return (None, None);
         }
-        // Sums are rounded as it is.
+        // Sums already carry rounding errors, so a near match is good enough for them.
         let to_mantissa: fn(f64, u8) -> Option<i64> = if aggregate == 0 { split_near } else { split };
         let mantissa = scale.and_then(|scale| to_mantissa(value, scale));
         match self.own_mantissa(aggregate).zip(mantissa).and_then(|(own, mantissa)| mantissa.checked_sub(own)) {
@@ -155,7 +160,7 @@ impl Base {
         }
     }
 
-    /// The aggregate that the two columns have.
+    /// Decodes an aggregate from its two columns. Returns `None` if they are invalid.
     #[inline]
     pub(super) fn join(self, aggregate: usize, distance: Option<i64>, double: Option<f64>, scale: u8) -> Option<f64> {
         match (distance, double) {

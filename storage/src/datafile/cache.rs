@@ -1,8 +1,8 @@
-//! Open data files, kept while there is room.
+//! An in-memory LRU cache of open data files.
 //!
-//! What is kept of a file is its index, all that is needed to find and check its pages. Queries hold the files they use
-//! by `Arc`, so the limit bounds what is kept for the next query, and eviction is by least recent use. Tables that indexes have in
-//! common are held once.
+//! The cache holds the index of each file, which is all that is needed to locate and verify its pages. Queries hold
+//! their files by `Arc`, so the limit bounds only the memory retained for later queries. Tables that are identical
+//! across indexes are stored once.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -18,17 +18,17 @@ use crate::metrics::StorageMetrics;
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
 
-/// Default limit of memory for kept files, in bytes.
+/// Default memory limit of the cache, in bytes.
 pub const FILE_CACHE_BYTES_MAX: usize = 256 << 20;
 
-/// Open files of all partitions of a node.
+/// The open data files of all partitions of a node.
 #[derive(Debug)]
 pub struct FileCache {
     bytes_max: usize,
     metrics: StorageMetrics,
     kept: Mutex<CacheState>,
     disk: Option<Arc<DiskCache>>,
-    /// Downsampled copies that could not be read, by key, with the version of the manifest that named them then.
+    /// The keys of unreadable downsampled files, each with the manifest version at which the read failed.
     unreadable: Mutex<HashMap<String, u64>>,
 }
 
@@ -36,16 +36,16 @@ pub struct FileCache {
 struct CacheState {
     files: HashMap<String, Entry>,
     tables: SharedTables,
-    /// Of all files, with each table once.
+    /// Total memory of all files in bytes, counting each shared table once.
     bytes: usize,
-    /// Counts uses; the entry with the smallest is the least recently used.
+    /// A logical clock for LRU order. The entry with the smallest value is the least recently used.
     uses: u64,
 }
 
 #[derive(Debug)]
 struct Entry {
     file: Arc<DataFile>,
-    /// Besides tables that other files may have too.
+    /// Memory of the file in bytes, excluding the tables that it may share with other files.
     own_bytes: usize,
     used: u64,
 }
@@ -55,7 +55,7 @@ impl FileCache {
         Self { bytes_max, metrics, kept: Mutex::default(), disk: None, unreadable: Mutex::default() }
     }
 
-    /// What is not in memory is looked for on disk, before the bucket is asked.
+    /// Adds a disk cache, which is checked after memory and before the bucket.
     #[must_use]
     pub fn with_disk(self, disk: Option<Arc<DiskCache>>) -> Self {
         Self { disk, ..self }
@@ -65,7 +65,8 @@ impl FileCache {
         self.disk.is_some()
     }
 
-    /// Has the disk keep the indexes of these files, the first ones up to half of its size, and nothing of any other file.
+    /// Prefetches the indexes of `files` into the disk cache, in order, up to half its size. Evicts the data of all
+    /// other files from it.
     pub(crate) async fn keep_on_disk(&self, bucket: &Bucket, files: &[(FileIdentity, u64)]) -> Result<(), ReadError> {
         let Some(disk) = self.disk.clone() else { return Ok(()) };
         let named: HashSet<_> = files.iter().map(|(file, _)| file.index_piece().file).collect();
@@ -82,7 +83,7 @@ impl FileCache {
             if !disk.touch(file.index_piece()) {
                 match bucket.get(&file.index_key).await {
                     Ok(bytes) => disk.put(file.index_piece(), bytes).await,
-                    // It is rebuilt when somebody asks.
+                    // A missing index is rebuilt when the file is opened.
                     Err(ObjectError::NotFound { .. }) => {}
                     Err(error) => return Err(error.into()),
                 }
@@ -91,7 +92,7 @@ impl FileCache {
         Ok(())
     }
 
-    /// The open file, from memory if it is there.
+    /// Opens a file, or returns it from the cache.
     pub(crate) async fn open(&self, bucket: &Bucket, identity: &FileIdentity) -> Result<Arc<DataFile>, ReadError> {
         if let Some(file) = self.kept.lock().mark_recent(&identity.key) {
             self.metrics.index_cache_hits.inc();
@@ -108,11 +109,12 @@ impl FileCache {
         Ok(file)
     }
 
-    /// Has a downsampled copy left alone as long as this version of the manifest is current: others are read in its place.
+    /// Marks a downsampled file as unreadable while this manifest version is current, so that queries read other files
+    /// instead.
     pub(crate) fn set_unreadable(&self, key: &str, version: u64, error: &ReadError) {
         if self.unreadable.lock().insert(key.to_owned(), version) != Some(version) {
             self.metrics.downsampled_unreadable.inc();
-            warn!(%error, key, "cannot read a downsampled data file, reading the one with all samples. Slower, and nothing is lost");
+            warn!(%error, key, "cannot read a downsampled data file, reading the raw file instead. Queries are slower, but no data is lost");
         }
     }
 
@@ -120,7 +122,7 @@ impl FileCache {
         self.unreadable.lock().get(key) != Some(&version)
     }
 
-    /// Forgets files that are no longer in any manifest.
+    /// Evicts files that are no longer in any manifest.
     pub fn evict(&self, keys: &[String]) {
         let mut kept = self.kept.lock();
         keys.iter().for_each(|key| kept.remove(key));

@@ -1,16 +1,17 @@
-//! Splits a series' values into exact decimals and the rest.
+//! Splits the values of a series into exact decimals and exceptions.
 //!
-//! A column of `mantissa / 10^scale` compresses to a fraction of a column of doubles, because what instruments report
-//! are decimals. Every value is checked for its exact bits: one that no mantissa reproduces (NaN with its payload, a
-//! staleness marker, infinity, `-0`, a double of 17 digits) is an *exception* and is kept as a double, at its position.
-//! One scale serves a series; it is the one that makes the series smallest, so a few noisy doubles do not widen the rest.
+//! Instruments mostly report decimals, and a column of `mantissa / 10^scale` compresses to a fraction of the size of a
+//! column of doubles. Every value is checked bit for bit. A value that no mantissa reproduces (NaN with its payload, a
+//! staleness marker, infinity, `-0`, a double with 17 digits) is an *exception* and is stored as a double at its
+//! position. Each series uses the one scale that minimizes its size, so a few noisy doubles do not widen the other
+//! values.
 
-/// Largest scale: 10^22 is the last power of ten that a double holds exactly, so `m / 10^scale` rounds once, as a
-/// parser of the decimal does.
+/// The largest scale. 10^22 is the largest power of ten that a double represents exactly, so `m / 10^scale` rounds
+/// once, as parsing the decimal does.
 pub(crate) const SCALE_MAX: u8 = 22;
-/// Integers up to here are exact in a double, so are quotients of two of them correctly rounded.
+/// A double represents integers up to this value exactly, so the quotient of two such integers is correctly rounded.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
-/// What an exception is reckoned to cost, in bytes: its double and its place.
+/// Estimated cost of an exception in bytes: the double and its position.
 const EXCEPTION_COST_BYTES: f64 = 9.0;
 
 const POWERS: [f64; SCALE_MAX as usize + 1] = [
@@ -18,13 +19,13 @@ const POWERS: [f64; SCALE_MAX as usize + 1] = [
     1e21, 1e22,
 ];
 
-/// The value of a mantissa. `scale` is at most [`SCALE_MAX`].
+/// Returns the value of a mantissa. `scale` must be at most [`SCALE_MAX`].
 #[inline]
 pub(crate) fn join(mantissa: i64, scale: u8) -> f64 {
     mantissa as f64 / POWERS[usize::from(scale)]
 }
 
-/// [`join`] of many.
+/// Appends the result of [`join`] for each mantissa to `out`.
 pub(crate) fn join_all(mantissas: &[i64], scale: u8, out: &mut Vec<f64>) {
     match scale {
         0 => out.extend(mantissas.iter().map(|mantissa| *mantissa as f64)),
@@ -32,11 +33,11 @@ pub(crate) fn join_all(mantissas: &[i64], scale: u8, out: &mut Vec<f64>) {
     }
 }
 
-/// The mantissa that reproduces `value` bit for bit at this scale.
+/// Returns the mantissa that reproduces `value` bit for bit at this scale, if there is one.
 #[inline]
 pub(crate) fn split(value: f64, scale: u8) -> Option<i64> {
     let scaled = value * POWERS[usize::from(scale)];
-    // At scale 0 any integer that fits the mantissa will do: a double is its own nearest double.
+    // At scale 0 no division rounds, so any integer that fits the mantissa converts back exactly.
     let limit = if scale == 0 { 9.2e18 } else { EXACT_MAX };
     if scaled.is_nan() || scaled.abs() > limit {
         return None;
@@ -45,22 +46,23 @@ pub(crate) fn split(value: f64, scale: u8) -> Option<i64> {
     (join(mantissa, scale).to_bits() == value.to_bits()).then_some(mantissa)
 }
 
-/// `round_ties_even`, which is a call into the C library on the oldest x86-64.
+/// Rounds like `round_ties_even`, but avoids its call into the C library on baseline x86-64.
 #[inline]
 fn rounded(value: f64) -> f64 {
-    // From here on doubles are whole numbers, so the sum rounds.
+    // Doubles from 2^52 upwards are integers, so adding this constant rounds.
     const WHOLE: f64 = 4_503_599_627_370_496.0;
     if value.abs() < WHOLE { (value.abs() + WHOLE - WHOLE).copysign(value) } else { value }
 }
 
-/// The mantissa of a value that was rounded on its way here: it differs by as little as the last digits of a double.
+/// Returns the mantissa of a value that carries rounding errors. The mantissa may differ from it in the last digits of
+/// a double.
 pub(crate) fn split_near(value: f64, scale: u8) -> Option<i64> {
     let scaled = (value * POWERS[usize::from(scale)]).round_ties_even();
     let is_near = |mantissa: &i64| (join(*mantissa, scale) - value).abs() <= value.abs() * (4.0 * f64::EPSILON);
     (scaled.abs() <= EXACT_MAX).then_some(scaled as i64).filter(is_near)
 }
 
-/// The scale that stores `values` in the fewest bytes; `None` when plain doubles are no worse.
+/// Returns the scale that stores `values` in the fewest bytes, or `None` if plain doubles are no larger.
 pub(crate) fn best_scale(values: &[f64]) -> Option<u8> {
     let mut needing = [0_u32; SCALE_MAX as usize + 1];
     let (mut low, mut high) = (f64::INFINITY, f64::NEG_INFINITY);
@@ -87,12 +89,13 @@ pub(crate) fn best_scale(values: &[f64]) -> Option<u8> {
     best.1
 }
 
-/// Bytes that vary among mantissas that lie this far apart; the others compress away.
+/// Estimates how many bytes vary among mantissas with this spread. The other bytes compress away.
 fn mantissa_bytes(spread: f64) -> f64 {
     ((spread + 1.0).log2() / 8.0).min(8.0)
 }
 
-/// The smallest scale that reproduces the value, searched from one near by: neighbours mostly agree.
+/// Returns the smallest scale that reproduces the value. The search starts at `near`, because adjacent values usually
+/// have the same scale.
 fn smallest_scale(value: f64, near: u8) -> Option<u8> {
     if split(value, 0).is_some() {
         return Some(0);

@@ -1,4 +1,4 @@
-//! Real scrapes for tests, read from the folder that `PHAROS_SCRAPES` names.
+//! Real scrapes for tests, read from the directory in `PHAROS_SCRAPES`.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -10,10 +10,11 @@ use crate::read::SampleColumns;
 
 /// Time between two scrapes of the archive.
 pub(crate) const SCRAPE_INTERVAL_MS: i64 = 2_000;
-/// A block border: the scrapes start here.
+/// Timestamp of the first scrape, which is on a block boundary.
 pub(crate) const FIRST_SCRAPE_MS: i64 = 1_699_999_200_000;
 
-/// The series of `node_exporter-240x2s.tar.xz` as one target; `None`, with a printed reason, where they cannot be had.
+/// Returns the series of `node_exporter-240x2s.tar.xz` as one target. Prints a reason and returns `None` if the archive
+/// is unavailable.
 pub(crate) fn node_exporter(instance: &str) -> Option<BTreeMap<LabelSet, SampleColumns>> {
     let Ok(folder) = std::env::var("PHAROS_SCRAPES") else {
         let _ = writeln!(std::io::stderr(), "skipped: PHAROS_SCRAPES is not set");
@@ -41,7 +42,7 @@ pub(crate) fn node_exporter(instance: &str) -> Option<BTreeMap<LabelSet, SampleC
     Some(series)
 }
 
-/// Enough of the text format for what node_exporter writes.
+/// Parses the subset of the text format's label syntax that node_exporter uses.
 fn parse_labels(series: &str, instance: &str) -> LabelSet {
     let (name, labels) = series.split_once('{').unwrap_or((series, ""));
     let mut pairs = vec![("__name__", name.to_owned()), ("job", "node".to_owned()), ("instance", instance.to_owned())];

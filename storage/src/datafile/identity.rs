@@ -1,8 +1,8 @@
-//! By what a data file is known, and checked against the list that names it.
+//! The identity of a data file, used to verify the file against the manifest.
 
 use crate::disk_cache::{FileId, Piece};
 
-/// What the manifest says that a file is.
+/// The properties that a file has according to the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FileIdentity {
     pub key: String,

@@ -1,13 +1,16 @@
-//! The index object: which rows of a data file match, what their labels are, and where their pages lie.
+//! The index object of a data file: finds the matching rows, their labels and the locations of their pages.
 //!
-//! A column store of label values. For each label the file has a sorted table of its values and, for the rows that
-//! have the label, the number of the value: one or two bytes a row. Rows are sorted by labels, so rows of one shape (one
-//! list of label names) come in runs. A matcher is decided once for each distinct value, then rows are
-//! scanned, which costs about a nanosecond each; posting lists would take three times the space to save microseconds.
-//! The same columns give a row's labels back without touching the Parquet file. Byte layout: `docs/format/index-object.md`.
+//! The index is a column store of label values. Each label has a sorted dictionary of its values and a value id of one
+//! or two bytes for each row that has the label. Rows are sorted by labels, so rows with the same shape (list of label
+//! names) form runs. A matcher is evaluated once per distinct value, and then the rows are scanned at about a
+//! nanosecond each. Postings lists would take three times the space to save microseconds. The same columns reconstruct
+//! the labels of a row without reading the Parquet file. Byte layout: `docs/format/index-object.md`.
 //!
-//! Invariants of an opened index, whatever the bytes were: value numbers are within their table, runs cover the
-//! rows exactly, every row's labels are a canonical label set, every row's times lie between `min_ts` and `max_ts`.
+//! Invariants of an opened index, for any input bytes:
+//! - Value ids are within their dictionary.
+//! - The runs cover the rows exactly.
+//! - The labels of every row are a canonical label set.
+//! - The timestamps of every row are between `min_ts` and `max_ts`.
 
 mod builder;
 mod codec;
@@ -36,14 +39,14 @@ use crate::read::share_within;
 /// An opened index object.
 #[derive(Debug)]
 pub struct Index {
-    /// What the data file must be, so that a pair of other origin is noticed.
+    /// The expected size and checksum of the data file, to detect an index that belongs to another file.
     pub(crate) file: FileChecksum,
     pub(crate) min_ts: TimestampMs,
     pub(crate) max_ts: TimestampMs,
-    /// Sorted by label name.
+    /// The label columns, sorted by label name.
     labels: Vec<LabelColumn>,
     runs: Vec<LabelRun>,
-    /// The labels of all runs, one after the other.
+    /// The labels of all runs, concatenated.
     run_labels: Vec<RunLabel>,
     rows: RowTable,
     pages: [Vec<PageMetadata>; SampleColumn::ALL.len()],
@@ -57,10 +60,10 @@ pub(crate) struct FileChecksum {
     pub samples: u64,
 }
 
-/// What is known of a row besides its labels.
+/// The metadata of a row, apart from its labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Row {
-    /// From the file's `min_ts`.
+    /// Time of the first sample, as an offset from the file's `min_ts`.
     first_offset_ms: u32,
     last_offset_ms: u32,
     samples: u32,
@@ -78,22 +81,22 @@ pub(crate) struct RowLayout {
     pub histograms: bool,
     /// Whether the row has a list of start timestamps.
     pub start_timestamps: bool,
-    /// Where the row has a list of durations: see [`Aggregates`](super::Aggregates).
+    /// Set if the row has a list of durations: see [`Aggregates`](super::Aggregates).
     pub tail_secs: Option<u8>,
 }
 
-/// One label's values and which row has which.
+/// The dictionary of one label and the value id of each row.
 #[derive(Debug)]
 struct LabelColumn {
     name: String,
     values: Arc<StringTable>,
-    /// Value numbers of the rows that have the label, in row order.
+    /// Value ids of the rows that have the label, in row order.
     ids: Arc<Ids>,
     /// The rows that have the label.
     segments: Vec<Segment>,
 }
 
-/// Rows `start..end`; the first has its value number at `base`.
+/// The rows `start..end`, whose value ids begin at position `base`.
 #[derive(Clone, Copy, Debug)]
 struct Segment {
     start: u32,
@@ -101,7 +104,7 @@ struct Segment {
     base: u32,
 }
 
-/// Rows from `start` on share their label names: `run_labels[labels_start..labels_end]`.
+/// Consecutive rows, beginning at `start`, that share the label names `run_labels[labels_start..labels_end]`.
 #[derive(Clone, Copy, Debug)]
 struct LabelRun {
     start: u32,
@@ -109,18 +112,18 @@ struct LabelRun {
     labels_end: u32,
 }
 
-/// One label of a run: its column, and where in it the run's first row is.
+/// One label of a run: its column, and the position of the run's first row in that column.
 #[derive(Clone, Copy, Debug)]
 struct RunLabel {
     column: u32,
     base: u32,
 }
 
-/// Sorted strings, one after the other.
+/// Sorted strings, concatenated into one buffer.
 #[derive(Debug, Default, PartialEq)]
 struct StringTable {
     bytes: String,
-    /// End of each string.
+    /// End offset of each string.
     ends: Vec<u32>,
 }
 
@@ -152,7 +155,7 @@ impl StringTable {
     }
 }
 
-/// Value numbers at the narrowest width that holds them.
+/// Value ids, stored at the narrowest width that fits them.
 #[derive(Debug, PartialEq)]
 enum Ids {
     /// Every row has value 0.
@@ -183,7 +186,7 @@ impl Ids {
 }
 
 impl Index {
-    /// Number of rows, that is of series.
+    /// Returns the number of rows, which is the number of series.
     pub fn len(&self) -> usize {
         self.rows.len()
     }
@@ -192,7 +195,7 @@ impl Index {
         self.rows.len() == 0
     }
 
-    /// Replaces `out` by the canonical label bytes of a row.
+    /// Replaces the contents of `out` with the canonical label bytes of a row.
     pub fn label_bytes(&self, row: u32, out: &mut Vec<u8>) {
         out.clear();
         let run = self.run_of(row);
@@ -203,7 +206,7 @@ impl Index {
         }
     }
 
-    /// Time of the first and the last sample of a row.
+    /// Returns the time range from the first to the last sample of a row.
     pub fn row_range(&self, row: u32) -> TimeRange {
         let row = self.rows.get(row as usize);
         let at = |offset: u32| self.min_ts + i64::from(offset);
@@ -214,14 +217,15 @@ impl Index {
         self.rows.get(row as usize).samples
     }
 
-    /// Samples of a row in a range, as if they lay evenly in time.
+    /// Estimates the number of samples of a row in `range`, assuming that they are evenly spaced.
     pub(crate) fn samples_within(&self, row: u32, range: TimeRange) -> u64 {
         let (times, samples) = (self.row_range(row), u64::from(self.row_samples(row)));
         let has_all = range.start_ms <= times.start_ms && times.end_ms <= range.end_ms;
         if has_all { samples } else { share_within(range, times, samples) }
     }
 
-    /// Samples of a row in a range and their bytes in the data file, as if both lay evenly in time and file.
+    /// Estimates the number of samples of a row in `range` and their size in the data file, assuming even spacing and
+    /// equal size.
     pub(crate) fn estimate(&self, row: u32, range: TimeRange) -> (u64, u64) {
         let samples = self.samples_within(row, range);
         (samples, samples.saturating_mul(self.file.bytes) / self.file.samples.max(1))
@@ -235,7 +239,7 @@ impl Index {
         &self.pages[column as usize]
     }
 
-    /// Adds the rows to a census.
+    /// Adds the labels of all rows to the frequency counts.
     pub(crate) fn count_labels(&self, census: &mut LabelFrequency) {
         let rows_with =
             |column: &LabelColumn| column.segments.iter().map(|rows| u64::from(rows.end - rows.start)).sum::<u64>();
@@ -243,23 +247,23 @@ impl Index {
             .count_rows(self.len() as u64, self.labels.iter().map(|column| (column.name.as_str(), rows_with(column))));
     }
 
-    /// Whether the data file has a column of start timestamps.
+    /// Returns whether the data file has a column of start timestamps.
     pub(crate) fn has_start_timestamps(&self) -> bool {
         !self.pages(SampleColumn::StartTimestamps).is_empty()
     }
 
-    /// Whether samples of the data file stand for others.
+    /// Returns whether the data file is downsampled.
     pub(crate) fn is_downsampled(&self) -> bool {
         !self.pages(SampleColumn::Counts).is_empty()
     }
 
-    /// Bytes held in memory.
+    /// Returns the memory usage in bytes.
     pub fn memory_bytes(&self) -> usize {
         let tables = self.labels.iter().map(|column| column.values.memory_bytes() + column.ids.memory_bytes());
         self.own_bytes() + tables.sum::<usize>()
     }
 
-    /// Bytes held in memory besides the tables that other indexes may have too.
+    /// Returns the memory usage in bytes, excluding the tables that may be shared with other indexes.
     pub(crate) fn own_bytes(&self) -> usize {
         let labels = self
             .labels

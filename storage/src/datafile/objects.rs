@@ -1,7 +1,7 @@
-//! Writes a data file and its index as objects of a store, while the file is still being encoded.
+//! Uploads a data file to the object store while it is still being encoded, followed by its index.
 //!
-//! Encoding runs on a blocking thread; what is finished goes through a short queue to the upload. Memory is one row group, the queue and
-//! one part of the upload, whatever the file holds.
+//! Encoding runs on a blocking thread and passes its output to the upload through a short queue. Memory use is bounded
+//! by one row group, the queue and one upload part, regardless of the size of the file.
 
 use std::io::{self, Write};
 
@@ -14,11 +14,12 @@ use crate::keys::index_key;
 use crate::object::{Bucket, ObjectError, Upload};
 use crate::read::{CancelCheck, ReadError, off_thread_for};
 
-/// Pieces of the file that wait for the upload.
+/// Maximum number of pieces that are queued for upload.
 const QUEUE_PIECES: usize = 4;
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Writes data file and index, durably, of what `encode` puts into the sink. `None` when there was no sample; then no object exists.
+/// Durably writes the data file that `encode` produces, and its index. If there are no samples, creates no object and
+/// returns `None`.
 pub(crate) async fn write_objects<E>(
     bucket: &Bucket,
     key: &str,
@@ -33,7 +34,8 @@ where
     Ok(write_together(bucket, &[key.to_owned()], encode).await?.pop())
 }
 
-/// As [`write_objects`], several files that are encoded together. All of them have samples, or none is there.
+/// Writes several files that are encoded together, like [`write_objects`]. If any of them has no samples, none is
+/// created.
 pub(crate) async fn write_together<E>(
     bucket: &Bucket,
     keys: &[String],
@@ -69,7 +71,7 @@ where
     Ok(summaries)
 }
 
-/// The queue goes when the upload fails, which an encoder sees that still has pieces.
+/// Uploads the queued pieces. A failure drops the queue, which makes the encoder's next send fail.
 async fn send_all(mut queue: mpsc::Receiver<Vec<u8>>, upload: &mut Upload) -> Result<(), ObjectError> {
     while let Some(piece) = queue.recv().await {
         upload.write(&piece).await?;
@@ -77,7 +79,7 @@ async fn send_all(mut queue: mpsc::Receiver<Vec<u8>>, upload: &mut Upload) -> Re
     Ok(())
 }
 
-/// Hands what is written to the upload, a piece at a time.
+/// A writer that passes its bytes to an upload, one piece at a time.
 pub(crate) struct UploadWriter {
     pieces: mpsc::Sender<Vec<u8>>,
     piece: Vec<u8>,
@@ -99,7 +101,7 @@ impl Write for UploadWriter {
         Ok(bytes.len())
     }
 
-    /// Sends what is left. The Parquet writer flushes at its end only.
+    /// Sends the buffered bytes. The Parquet writer flushes only when it finishes.
     fn flush(&mut self) -> io::Result<()> {
         if self.piece.is_empty() { Ok(()) } else { self.send() }
     }

@@ -25,12 +25,12 @@ use self::levels::{EncodedLevels, Rows};
 use self::values::Values;
 use super::schema::SampleColumn;
 
-/// Where a data page is and what its bytes must hash to. `rows` whole rows start and end in it.
+/// The location and checksum of a data page. The page holds exactly `rows` complete rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PageMetadata {
-    /// From the start of the file; while a column chunk is being collected, from the start of the chunk.
+    /// Offset from the start of the file, or from the start of the column chunk while that is still being collected.
     pub offset: u64,
-    /// Header and body.
+    /// Length of the header and body in bytes.
     pub len: u32,
     pub rows: u32,
     pub crc: u32,
@@ -40,7 +40,7 @@ pub(crate) struct PageMetadata {
 #[derive(Debug, Default)]
 pub(crate) struct ChunkBuffer {
     pub bytes: Vec<u8>,
-    /// Data pages only, without their rows: those are known when the chunk is closed.
+    /// The data pages. Their row counts are only known when the chunk is closed.
     pub pages: Vec<PageMetadata>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct ChunkBuffer {
 pub(crate) struct ChunkSink(Arc<Mutex<ChunkBuffer>>);
 
 impl ChunkSink {
-    /// Takes what was collected. The column writer must be closed before.
+    /// Takes the collected pages. The column writer must be closed first.
     pub(crate) fn take(&self) -> ChunkBuffer {
         std::mem::take(&mut self.0.lock())
     }
@@ -86,7 +86,7 @@ fn to_i32(n: usize) -> Result<i32> {
     i32::try_from(n).map_err(|_| ParquetError::General(format!("page of {n} bytes")))
 }
 
-/// Types of Thrift's compact protocol, as the low half of a field header.
+/// Type ids of the Thrift compact protocol, stored in the low four bits of a field header.
 const I32: u8 = 5;
 const STRUCT: u8 = 12;
 const TRUE: u8 = 1;
@@ -118,7 +118,8 @@ fn put_header(out: &mut Vec<u8>, page: &CompressedPage) -> Result<()> {
             int(out, 1, *encoding as i32);
             field(out, 1, if *is_sorted { TRUE } else { FALSE });
         }
-        // The writer asks for version 1 pages: they compress the levels too, which are most of a constant series.
+        // The writer uses version 1 pages because they also compress the levels, which make up most of a constant
+        // series.
         Page::DataPageV2 { .. } => return Err(ParquetError::General("unexpected version 2 page".to_owned())),
     }
     out.extend_from_slice(&[STOP, STOP]);
@@ -133,7 +134,7 @@ pub(crate) struct Levels<T> {
     pub values: Vec<T>,
 }
 
-/// A page of a sample column without its compression: its rows, and the bytes of their values.
+/// A decompressed page of a sample column: its row boundaries and its still encoded values.
 #[derive(Debug)]
 pub(crate) struct DecompressedPage<V> {
     pub rows: Rows,
@@ -143,7 +144,7 @@ pub(crate) struct DecompressedPage<V> {
 impl<V: Values> DecompressedPage<V> {
     /// Opens a page of `rows` rows. The caller has verified its CRC.
     pub(crate) fn new(column: SampleColumn, page: Bytes, rows: u32) -> Result<Self> {
-        let wrong = |what: &str| ParquetError::General(format!("{what} of a page of {}", column.path()));
+        let wrong = |what: &str| ParquetError::General(format!("invalid {what} in a page of {}", column.path()));
         let descriptor = column.descriptor();
         let meta = ColumnChunkMetaData::builder(Arc::clone(&descriptor))
             .set_compression(Compression::ZSTD(Default::default()))
@@ -178,7 +179,7 @@ impl<V: Values> DecompressedPage<V> {
     }
 }
 
-/// Decodes all pages of a column chunk that starts at the first of `bytes`, to which the offsets in `meta` are relative.
+/// Decodes all pages of a column chunk. `bytes` starts with the chunk, and the offsets in `meta` are relative to it.
 pub(crate) fn decode_chunk<T: DataType>(meta: &ColumnChunkMetaData, bytes: Bytes, rows: usize) -> Result<Levels<T::T>> {
     let reader = SerializedPageReader::new(Arc::new(bytes), meta, rows, None)?;
     let mut column = ColumnReaderImpl::<T>::new(meta.column_descr_ptr(), Box::new(reader));

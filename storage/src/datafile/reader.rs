@@ -1,8 +1,8 @@
-//! Reads rows of a data file: their pages by range, checked, decoded off the async threads.
+//! Reads rows of a data file. Pages are fetched with range requests, verified, and decoded off the async threads.
 //!
-//! Rows are asked for in ascending order over many calls. A page is fetched once, some further ones that later rows
-//! will want with it, and the page that the last row was in stays, open too unless there are too many files for that. Of an open page the
-//! bytes are held, and each row is decoded when it is asked for.
+//! Callers request rows in ascending order over many calls. Each page is fetched once, together with some pages that
+//! later rows will need. The page of the last row is retained, and stays decompressed unless too many files are open. A
+//! decompressed page holds encoded bytes, and each row is decoded on demand.
 
 mod aggregates;
 mod decoded;
@@ -32,15 +32,15 @@ use crate::read::{Aggregate, ReadError, SampleColumns};
 use bytes::Bytes;
 use pharos_model::TimeRange;
 
-/// Pages of one file, fetched and not yet used up, and one of each column open.
+/// A reader of one file. It holds the fetched pages that are still needed and at most one open page per column.
 #[derive(Debug)]
 pub(crate) struct RowReader {
     file: Arc<DataFile>,
     /// Whether start timestamps are read.
     with_start_timestamps: bool,
-    /// What is read of samples that stand for others.
+    /// The aggregate to read if the file is downsampled.
     aggregate: Aggregate,
-    /// Verified pages by column and number.
+    /// Verified pages, by column and page number.
     fetched: [BTreeMap<usize, Bytes>; SampleColumn::ALL.len()],
     timestamps: Option<RowPage<DeltaBinaryPacked>>,
     mantissas: Option<RowPage<ByteStreamSplit>>,
@@ -49,11 +49,11 @@ pub(crate) struct RowReader {
     start_timestamps: Option<RowPage<DeltaBinaryPacked>>,
     aggregates: AggregatePages,
     durations: Option<RowPage<DeltaBinaryPacked>>,
-    /// Only where a copy is read as a whole.
+    /// Set only if a downsampled file is read with all its aggregates.
     all_aggregates: Option<AllAggregatePages>,
 }
 
-/// The page of a column that a row is in, and the number of the page's first row.
+/// The page of a column that contains a row, and the number of the page's first row.
 #[derive(Clone, Copy, Debug)]
 struct RowPosition {
     page: usize,
@@ -82,8 +82,8 @@ impl RowReader {
         &self.file
     }
 
-    /// The pages that have to be fetched before the first `needed` of `rows` can be read, and up to `ahead_bytes` more for
-    /// the others. The needed rows ascend.
+    /// Returns the pages to fetch before the first `needed` of `rows` can be read, plus up to `ahead_bytes` of
+    /// read-ahead for the other rows. The needed rows must ascend.
     pub(crate) fn missing(&self, rows: &[u32], needed: usize, ahead_bytes: u64) -> Vec<(SampleColumn, usize)> {
         let is_fetched = |row: &u32| {
             let has_page = |column: SampleColumn| {
@@ -91,7 +91,7 @@ impl RowReader {
             };
             self.columns_of(*row).all(has_page)
         };
-        // What is fetched ahead comes with a request that has to be made anyway.
+        // Read ahead only if a request is needed anyway.
         if rows.iter().take(needed).all(is_fetched) {
             return Vec::new();
         }
@@ -117,7 +117,7 @@ impl RowReader {
         wanted
     }
 
-    /// The columns that a row is read from.
+    /// Returns the columns needed to read a row.
     fn columns_of(&self, row: u32) -> impl Iterator<Item = SampleColumn> {
         let with_start_timestamps = self.with_start_timestamps;
         let own = self
@@ -127,19 +127,19 @@ impl RowReader {
         own.chain(self.aggregate_columns(row).iter().copied()).chain(self.whole_copy_columns(row))
     }
 
-    /// Whether a row comes as floats without start timestamps.
+    /// Returns whether reading a row yields only floats without start timestamps.
     pub(crate) fn reads_plain_floats(&self, row: u32) -> bool {
         self.columns_of(row).all(|column| !matches!(column, SampleColumn::Histograms | SampleColumn::StartTimestamps))
     }
 
-    /// How many floats of a row are reckoned to be read in a range.
+    /// Estimates the number of floats that reading a row yields in `range`.
     pub(crate) fn floats_within(&self, row: u32, range: TimeRange) -> usize {
         let (index, has_ends) = (self.file.index(), self.aggregate_columns(row).contains(&SampleColumn::Durations));
         let samples = if index.row_layout(row).histograms { 0 } else { index.samples_within(row, range) as usize };
         if has_ends { 2 * samples } else { samples }
     }
 
-    /// Bytes held in memory: of pages that were fetched, and of open ones.
+    /// Returns the memory usage of the fetched and the open pages, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         let fetched = self.fetched.iter().flat_map(BTreeMap::values).map(Bytes::len).sum::<usize>();
         fetched
@@ -152,7 +152,7 @@ impl RowReader {
             + self.durations.as_ref().map_or(0, RowPage::memory_bytes)
     }
 
-    /// Gives up the open pages, which are what takes memory.
+    /// Drops the open pages, which account for most of the memory.
     pub(crate) fn close_pages(&mut self) {
         self.timestamps = None;
         self.mantissas = None;
@@ -163,14 +163,14 @@ impl RowReader {
         self.durations = None;
     }
 
-    /// Takes pages that [`DataFile::fetch`] has verified.
+    /// Stores pages that [`DataFile::fetch`] has fetched and verified.
     pub(crate) fn fetch_pages(&mut self, pages: Vec<(SampleColumn, usize, Bytes)>) {
         for (column, page, bytes) in pages {
             self.fetched[column as usize].insert(page, bytes);
         }
     }
 
-    /// Appends the samples of a row that are wanted to `out`. Its pages have been supplied. CPU work.
+    /// Appends the requested samples of a row to `out`. The pages of the row must have been fetched. This is CPU-bound.
     pub(crate) fn read(
         &mut self,
         row: u32,
@@ -189,7 +189,7 @@ impl RowReader {
         self.timestamp_page(row)?.append_row(row, &mut out.ts)?;
         let ts = &out.ts[before.0..];
         if ts.len() != samples || ts.first() != Some(&times.start_ms) || ts.last() != Some(&times.end_ms) {
-            return Err(format!("times of row {row} are not those of the index"));
+            return Err(format!("timestamps of row {row} do not match the index"));
         }
         let kept = ts.partition_point(|ts| *ts < range.start_ms)..ts.partition_point(|ts| *ts <= range.end_ms);
         if kept.is_empty() {
@@ -254,7 +254,7 @@ impl RowReader {
         Ok(self.start_timestamps.insert(page))
     }
 
-    /// The page of a column that a row is in: the one that is open already, or another.
+    /// Returns the page of a column that contains `row`, reusing `open` if it is that page.
     fn page_with<V: Values>(
         &mut self,
         column: SampleColumn,
@@ -269,8 +269,8 @@ impl RowReader {
         RowPage::open(column, position, mark, bytes)
     }
 
-    /// A fetched page for decoding. It stays at hand, for when the decoded one is given up; those before it, which no later
-    /// row wants, do not.
+    /// Returns a fetched page for decoding. The page is retained in case its decompressed form is dropped. Earlier
+    /// pages are discarded, because no later row needs them.
     fn page(&mut self, column: SampleColumn, page: usize) -> Result<(PageMetadata, Bytes), String> {
         let fetched = &mut self.fetched[column as usize];
         *fetched = fetched.split_off(&page);
@@ -279,16 +279,16 @@ impl RowReader {
     }
 }
 
-/// Which of a row's samples are wanted.
+/// The requested range of a row's samples.
 #[derive(Debug)]
 struct WantedSamples {
-    /// Samples that the row has.
+    /// Total number of samples in the row.
     len: usize,
     kept: Range<usize>,
 }
 
 impl WantedSamples {
-    /// Leaves the wanted ones of a list whose elements from `start` on are those of the row.
+    /// Removes the unrequested samples of the row from `list`, in which the row begins at `start`.
     fn keep(&self, list: &mut Vec<i64>, start: usize) {
         list.truncate(start + self.kept.end);
         list.drain(start..start + self.kept.start);
@@ -322,7 +322,7 @@ impl DataFile {
         RowPosition { page, first_row: firsts[page] }
     }
 
-    /// The page that has most of a row, and its compressed bytes.
+    /// Returns the number and compressed size of the page that holds most of a row's data.
     pub(crate) fn main_page(&self, row: u32) -> (usize, u64) {
         let of_values = self.columns_of(row).filter(|column| *column != SampleColumn::StartTimestamps);
         let column = of_values.last().unwrap_or(SampleColumn::Timestamps);

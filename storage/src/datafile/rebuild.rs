@@ -1,7 +1,7 @@
-//! Makes the index of a data file from the data file alone.
+//! Rebuilds the index of a data file from the data file alone.
 //!
-//! Reads the file from front to back, a row group at a time, twice: first for its checksum, because nothing is parsed
-//! before the whole file is known to be what the manifest names, if there is one.
+//! The file is read sequentially twice: first to compute its checksum, then to parse it one row group at a time. If a
+//! manifest lists the file, nothing is parsed until the checksum matches the manifest.
 
 use std::collections::BTreeMap;
 
@@ -23,15 +23,15 @@ use super::writer::FILE_SPAN_MS_MAX;
 use crate::object::Bucket;
 use crate::read::{ReadError, run_blocking};
 
-/// Bytes of the trailer: the footer's length and the magic.
+/// Size of the Parquet trailer: the footer length and the magic number.
 const TRAILER_BYTES: u64 = 8;
 const MAGIC_BYTES: u64 = 4;
-/// Bytes that are fetched at a time for the checksum.
+/// Number of bytes fetched per request while computing the checksum.
 const CHECKSUM_READ_BYTES: u64 = 8 << 20;
-/// Largest footer that is read.
+/// Maximum accepted size of a footer, in bytes.
 const FOOTER_BYTES_MAX: u64 = 256 << 20;
 
-/// The index of a file that a manifest names; an error where the file is not what that says.
+/// Rebuilds the index of a file that a manifest lists. Fails if the file does not match the manifest.
 pub(crate) async fn rebuild_index(bucket: &Bucket, identity: &FileIdentity) -> std::result::Result<Index, ReadError> {
     let damaged = |reason: String| ReadError::DataFile { file: identity.key.clone(), reason };
     let size = bucket.size(&identity.key).await?;
@@ -49,18 +49,18 @@ pub(crate) async fn rebuild_index(bucket: &Bucket, identity: &FileIdentity) -> s
     }
 }
 
-/// The index of a file that no manifest describes any more. Whether the file is what was written, the checksums of its pages tell.
+/// Rebuilds the index of a file that no manifest lists any more. Only the page checksums verify the contents.
 pub(crate) async fn index_of(bucket: &Bucket, key: &str) -> std::result::Result<Index, ReadError> {
     let size = bucket.size(key).await?;
     let crc = checksum(bucket, key, size).await?;
     read_index(bucket, key, size, crc).await
 }
 
-/// Makes the index of a file of this size and checksum.
+/// Builds the index of a file with the given size and checksum.
 async fn read_index(bucket: &Bucket, key: &str, size: u64, crc: u32) -> std::result::Result<Index, ReadError> {
     let damaged = |reason: String| ReadError::DataFile { file: key.to_owned(), reason };
     if size < MAGIC_BYTES + TRAILER_BYTES {
-        return Err(damaged(format!("{size} bytes are too few")));
+        return Err(damaged(format!("{size} bytes is too short for a Parquet file")));
     }
     let metadata = read_footer(bucket, key, size).await?.map_err(|error| damaged(error.to_string()))?;
     let mut builder = IndexBuilder::default();
@@ -113,7 +113,7 @@ async fn read_footer(bucket: &Bucket, key: &str, size: u64) -> std::result::Resu
         let (parsed, returned) = run_blocking(parse).await?;
         reader = returned;
         match parsed {
-            // The page index lies before the footer.
+            // The page index precedes the footer, so fetch more of the file.
             Err(ParquetError::NeedMoreData(needed))
                 if (needed as u64) < size && size - (needed as u64) < tail_start =>
             {
@@ -125,7 +125,7 @@ async fn read_footer(bucket: &Bucket, key: &str, size: u64) -> std::result::Resu
     }
 }
 
-/// The bytes of a row group. Its columns are written one after the other.
+/// Returns the byte range of a row group, whose column chunks are contiguous.
 fn group_range(group: &RowGroupMetaData, size: u64) -> Result<std::ops::Range<u64>> {
     let chunks = || group.columns().iter().map(chunk_range);
     let start = chunks().map(|(start, _)| start).min().unwrap_or(0);
@@ -141,7 +141,7 @@ fn chunk_range(chunk: &ColumnChunkMetaData) -> (u64, u64) {
     (start.max(0) as u64, chunk.compressed_size().max(0) as u64)
 }
 
-/// Offset, length and first row of each page of each sample column of a row group.
+/// Returns the offset, length and first row of each page of each sample column of a row group.
 fn offset_index(metadata: &ParquetMetaData, group: usize) -> [Vec<(u64, u32, u64)>; SampleColumn::ALL.len()] {
     SampleColumn::ALL.map(|column| {
         let columns = metadata.row_group(group).columns();
@@ -161,7 +161,7 @@ struct GroupBytes {
 }
 
 impl GroupBytes {
-    /// Adds the rows and pages to the index; says how many samples they have.
+    /// Adds the rows and pages of this row group to the index. Also returns the number of samples.
     fn index_into(
         &self,
         mut builder: IndexBuilder,
@@ -204,7 +204,7 @@ impl GroupBytes {
         let is_there = |column: SampleColumn| match column {
             SampleColumn::Timestamps | SampleColumn::Mantissas | SampleColumn::Doubles => true,
             SampleColumn::Histograms | SampleColumn::StartTimestamps | SampleColumn::Durations => has(column),
-            // All of them or none.
+            // A file has either all of the aggregate columns or none.
             _ => has(SampleColumn::Counts),
         };
         for (column, pages) in SampleColumn::ALL.into_iter().zip(pages).filter(|(column, _)| is_there(*column)) {
@@ -213,7 +213,7 @@ impl GroupBytes {
         Ok((builder, samples))
     }
 
-    /// Of each row that has durations.
+    /// Returns the `tail` value of each row, or `None` for rows without durations.
     fn tails(&self, rows: usize) -> Result<Vec<Option<u8>>> {
         let has_durations = self.rows_of_optional::<Int64Type>(SampleColumn::Durations, rows)?;
         if !has_durations.contains(&true) {
@@ -223,8 +223,8 @@ impl GroupBytes {
         Ok(tails.into_iter().zip(has_durations).map(|(secs, has)| u8::try_from(secs).ok().filter(|_| has)).collect())
     }
 
-    /// For each row, whether it has values in a column that the file may lack: `h` in files of the first version, `st` where
-    /// there are no start timestamps.
+    /// Returns whether each row has values in an optional column. Files of the first version lack `h`, and files
+    /// without start timestamps lack `st`.
     fn rows_of_optional<T: DataType>(&self, column: SampleColumn, rows: usize) -> Result<Vec<bool>> {
         match self.chunk(column.path()) {
             Some(_) => of_each_row(column.path(), rows, rows_with_values(&self.levels::<T>(column.path(), rows)?)),
@@ -232,7 +232,7 @@ impl GroupBytes {
         }
     }
 
-    /// The pages of a column. They have to cover the rows, one page after the other.
+    /// Returns the metadata of the pages of a column. The pages must cover the rows consecutively.
     fn pages(&self, column: SampleColumn, pages: &[(u64, u32, u64)], rows: usize) -> Result<Vec<PageMetadata>> {
         let gap = || ParquetError::General(format!("pages of column {} do not cover its rows", column.path()));
         let mut covered = 0;
@@ -307,7 +307,7 @@ impl GroupBytes {
     }
 }
 
-/// A column that has a value in every row.
+/// Checks that a column has exactly one value per row.
 fn of_each_row<T>(path: &str, rows: usize, values: Vec<T>) -> Result<Vec<T>> {
     if values.len() != rows {
         return Err(ParquetError::General(format!("column {path} has {} values in {rows} rows", values.len())));
@@ -315,7 +315,7 @@ fn of_each_row<T>(path: &str, rows: usize, values: Vec<T>) -> Result<Vec<T>> {
     Ok(values)
 }
 
-/// For each row, whether its list has an element that is not null.
+/// Returns whether the list of each row has a non-null element.
 fn rows_with_values<T>(levels: &Levels<T>) -> Vec<bool> {
     let mut rows = Vec::new();
     for (rep, def) in levels.rep.iter().zip(&levels.def) {

@@ -1,4 +1,4 @@
-//! A row group in the making: one open column writer for each column.
+//! Writes one row group, with an open column writer for each column.
 
 use parquet::column::writer::{ColumnCloseResult, ColumnWriterImpl};
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, DoubleType, Int32Type, Int64Type};
@@ -15,7 +15,8 @@ use super::schema::{
 };
 use super::split::RowColumns;
 
-/// Label and fact columns are handed to their writers this many rows at a time: a call costs more than a value.
+/// Label and metadata columns are passed to their writers in batches of this many rows, because a call costs more than
+/// a value.
 const BUFFERED_ROWS: usize = 1_024;
 /// Scale of a row without mantissas.
 pub(crate) const NO_SCALE: i32 = 0;
@@ -40,7 +41,7 @@ pub(crate) struct RowGroup {
     aggregates: Option<AggregateColumns>,
 }
 
-/// Those of downsampled files.
+/// The additional columns of downsampled files.
 struct AggregateColumns {
     counts: Column<Int64Type>,
     mantissas: [Column<Int64Type>; 3],
@@ -53,7 +54,7 @@ struct AggregateColumns {
 pub(crate) struct ClosedColumn {
     pub chunk: ChunkBuffer,
     pub close: ColumnCloseResult,
-    /// Which of the columns that the index lists, if any.
+    /// Set if this is a sample column, whose pages the index lists.
     pub sample_column: Option<SampleColumn>,
 }
 
@@ -105,7 +106,7 @@ impl RowGroup {
         self.samples
     }
 
-    /// Appends one row, which is not empty.
+    /// Appends one row, which must not be empty.
     pub(crate) fn append(&mut self, labels: &LabelSet, values: &RowColumns) -> Result<()> {
         let ts = &values.ts;
         self.append_labels(labels);
@@ -151,7 +152,7 @@ impl RowGroup {
         }
     }
 
-    /// Hands what is buffered to the column writers.
+    /// Passes the buffered values to the column writers.
     fn flush(&mut self) -> Result<()> {
         let rows = match self.rows % BUFFERED_ROWS {
             0 if self.rows > 0 => BUFFERED_ROWS,
@@ -219,7 +220,7 @@ impl AggregateColumns {
     }
 }
 
-/// A column writer with the values and levels it has not been given yet.
+/// A column writer and its buffered values and levels.
 struct Column<T: DataType> {
     writer: ColumnWriterImpl<'static, T>,
     sink: ChunkSink,
@@ -240,14 +241,14 @@ impl<T: DataType> Column<T> {
         self.values.push(value);
     }
 
-    /// Buffers a value of an optional column for the row at `position` of the buffer; rows passed over have none.
+    /// Buffers a value of an optional column for the row at `position` in the buffer. Skipped rows are null.
     fn push_optional(&mut self, value: T::T, position: usize) {
         self.def.resize(position, 0);
         self.def.push(1);
         self.values.push(value);
     }
 
-    /// Buffers an element of a repeated group; `first` of its row or not.
+    /// Buffers an element of a repeated group. `first` is set for the first element of a row.
     fn push_repeated(&mut self, value: T::T, first: bool) {
         self.def.push(1);
         self.rep.push(i16::from(!first));

@@ -11,20 +11,24 @@ use parquet::schema::parser::parse_message_type;
 use parquet::schema::types::{ColumnDescPtr, SchemaDescriptor, TypePtr};
 use pharos_model::labels::{METRIC_NAME, is_legacy_label_name};
 
-/// A label that at least this share of the rows has gets a column of its own.
+/// A label gets its own column if at least this fraction of the rows has it.
 const PROMOTED_SHARE: f64 = 0.05;
-/// Most labels with a column of their own: each costs some 100 bytes of footer, and time to open, whether read or not.
+/// Maximum number of labels with their own column. Each column adds about 100 bytes to the footer and slows down
+/// opening, even if it is not read.
 pub const PROMOTED_LABELS_MAX: usize = 150;
-/// Level 6 is 3 % smaller than 3 at twice its time, which is still a tenth of ingesting a sample; 9 gains nothing more.
+/// Level 6 is 3% smaller than level 3 and takes twice as long, which is still a tenth of the cost of ingesting a
+/// sample. Level 9 gains nothing more.
 const ZSTD_LEVEL: i32 = 6;
-/// Sample pages are cut at this many uncompressed bytes. Larger ones compress better (byte planes are longer), smaller
-/// ones waste less when a query wants few series.
+/// Uncompressed size at which a sample page is cut. Larger pages compress better because their byte planes are longer.
+/// Smaller pages waste less when a query reads few series.
 const SAMPLE_PAGE_BYTES: usize = 512 << 10;
-/// Timestamps are delta-coded: this makes a page of them cover about the rows that a page of values does.
+/// Page size of delta-encoded columns, chosen so that a page of timestamps covers about as many rows as a page of
+/// values.
 const TIMESTAMP_PAGE_BYTES: usize = 96 << 10;
-/// A page of short series is cut by rows.
+/// Maximum number of rows in a sample page. This limit applies to short series.
 const SAMPLE_PAGE_ROWS: usize = 2_048;
-/// Samples of a page of a copy, and its rows at least. Most of its columns take next to no bytes, but whoever wants one row opens a page of each.
+/// Target number of samples and minimum number of rows in a page of a downsampled file. Most of its columns take almost
+/// no space, but reading one row opens a page of each.
 const COPY_PAGE_SAMPLES: usize = 16 << 10;
 const COPY_PAGE_ROWS_MIN: usize = 8;
 const LABEL_PAGE_BYTES: usize = 256 << 10;
@@ -41,12 +45,12 @@ const FACT_COLUMNS: &str = "
     optional group h (LIST) { repeated group list { optional binary element; } }
 ";
 
-/// The column behind them, in files where a sample has a start timestamp.
+/// The next column, in files where any sample has a start timestamp.
 const START_TIMESTAMPS_COLUMN: &str = "
     optional group st (LIST) { repeated group list { optional int64 element; } }
 ";
 
-/// The columns behind those, in [downsampled](crate::downsample) files: what each sample stands for.
+/// The last columns, in [downsampled](crate::downsample) files: the aggregates of each sample.
 const AGGREGATE_COLUMNS: &str = "
     optional group count (LIST) { repeated group list { optional int64 element; } }
     optional group sum_m (LIST) { repeated group list { optional int64 element; } }
@@ -59,7 +63,7 @@ const AGGREGATE_COLUMNS: &str = "
     required int32 tail (INTEGER(8, false));
 ";
 
-/// Definition level of a value in `m`, `v`, `h` and `st`: list there, element there, not null.
+/// Definition level of a non-null element in `m`, `v`, `h` and `st`.
 pub(crate) const DEF_VALUE: i16 = 3;
 /// Definition level of a null element in `m`, `v`, `h` and `st`.
 pub(crate) const DEF_NULL_ELEMENT: i16 = 2;
@@ -130,7 +134,7 @@ impl SampleColumn {
         }
     }
 
-    /// The column as the schema of every file that has it describes it.
+    /// Returns the Parquet descriptor of the column, which is the same in every file that has it.
     pub(crate) fn descriptor(self) -> ColumnDescPtr {
         static COLUMNS: LazyLock<SchemaDescriptor> = LazyLock::new(|| {
             let columns = FileColumns {
@@ -158,7 +162,7 @@ impl LabelFrequency {
         self.count_rows(1, labels.iter().map(|label| (label.name, 1)));
     }
 
-    /// Counts some rows, with how many of them have each label.
+    /// Counts `rows` rows. `labels` gives the number of those rows that have each label.
     pub(crate) fn count_rows<'a>(&mut self, rows: u64, labels: impl Iterator<Item = (&'a str, u64)>) {
         self.rows += rows;
         for (name, rows) in labels.filter(|(name, _)| *name != METRIC_NAME) {
@@ -169,8 +173,8 @@ impl LabelFrequency {
         }
     }
 
-    /// The labels worth a column, the most frequent first in line. Names that SQL engines would take for one
-    /// (they ignore case) or would have to quote stay in the map.
+    /// Returns the labels that get their own column, preferring the most frequent. A name stays in the map column if
+    /// SQL engines would have to quote it, or would confuse it with another name because they ignore case.
     pub fn labels_with_column(&self) -> BTreeSet<String> {
         let mut frequent: Vec<_> = self
             .labels
@@ -184,14 +188,15 @@ impl LabelFrequency {
     }
 }
 
-/// What columns a file has beyond those that every file has.
+/// The optional columns of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FileColumns {
     /// The labels that get a column of their own: see [`LabelFrequency`].
     pub labels_with_column: BTreeSet<String>,
     /// Whether samples have start timestamps.
     pub start_timestamps: bool,
-    /// Where samples stand for others, as in [downsampled](crate::downsample) files: how many a row is reckoned to have.
+    /// Set for [downsampled](crate::downsample) files, which have aggregate columns: the estimated number of samples
+    /// per row.
     pub aggregates: Option<NonZeroUsize>,
 }
 
@@ -230,17 +235,18 @@ impl FileSchema {
     }
 }
 
-/// The column of a promoted label.
+/// Returns the column name of a promoted label.
 pub(crate) fn label_column(label: &str) -> String {
     format!("l_{label}")
 }
 
-/// The label of a column, if it is one of a promoted label.
+/// Returns the label name if `column` belongs to a promoted label.
 pub(crate) fn label_of_column(column: &str) -> Option<&str> {
     column.strip_prefix("l_")
 }
 
-/// How label and fact columns are written: dictionaries, and statistics that let an engine skip row groups and pages.
+/// Returns the writer properties of label and metadata columns: dictionary encoding, and statistics that let query
+/// engines skip row groups and pages.
 pub(crate) fn label_properties() -> WriterPropertiesPtr {
     Arc::new(
         common_properties()
@@ -252,7 +258,7 @@ pub(crate) fn label_properties() -> WriterPropertiesPtr {
     )
 }
 
-/// How sample columns are written: no dictionary and no statistics.
+/// Returns the writer properties of sample columns: no dictionary and no statistics.
 pub(crate) fn sample_properties(columns: &FileColumns) -> WriterPropertiesPtr {
     let of_copy =
         |row_samples: NonZeroUsize| (COPY_PAGE_SAMPLES / row_samples).clamp(COPY_PAGE_ROWS_MIN, SAMPLE_PAGE_ROWS);
@@ -273,7 +279,8 @@ pub(crate) fn sample_properties(columns: &FileColumns) -> WriterPropertiesPtr {
     )
 }
 
-/// Version 1 pages everywhere: version 2 keeps the levels out of the compression, at 12 bytes a series.
+/// Returns the properties of all columns. Pages use version 1, because version 2 leaves the levels uncompressed, which
+/// costs 12 bytes per series.
 fn common_properties() -> parquet::file::properties::WriterPropertiesBuilder {
     let level = ZstdLevel::try_new(ZSTD_LEVEL).expect("the level is one zstd has");
     WriterProperties::builder()

@@ -1,4 +1,4 @@
-//! One row's samples as the columns `ts`, `m`, `v`, `h` and `st` take them.
+//! Splits the samples of one row into the columns `ts`, `m`, `v`, `h` and `st`.
 
 use parquet::data_type::ByteArray;
 use pharos_model::FloatHistogram;
@@ -11,36 +11,36 @@ use super::index::RowLayout;
 use super::schema::{DEF_NULL_ELEMENT, DEF_VALUE};
 use crate::read::SampleColumns;
 
-/// Times, mantissas, exceptions, histograms and start timestamps of one series, with the definition levels of all but the first. Reused from
-/// row to row.
+/// Times, mantissas, exceptions, histograms and start timestamps of one series, with the definition levels of all but
+/// the first. Reused from row to row.
 #[derive(Debug, Default)]
 pub(crate) struct RowColumns {
     pub ts: Vec<i64>,
     pub scale: Option<u8>,
     pub mantissas: Vec<i64>,
     pub doubles: Vec<f64>,
-    /// Each as what changed since the one before.
+    /// Each histogram is encoded as a delta from the previous one.
     pub histograms: Vec<ByteArray>,
     pub start_timestamps: Vec<i64>,
-    /// One for each sample: whether `m` has it.
+    /// The definition level of each sample in `m`.
     pub mantissa_def: Vec<i16>,
-    /// One for each sample: whether `v` has it.
+    /// The definition level of each sample in `v`.
     pub double_def: Vec<i16>,
-    /// One for each sample: whether `h` has it.
+    /// The definition level of each sample in `h`.
     pub histogram_def: Vec<i16>,
-    /// One for each sample: whether `st` has its start. Empty when it has none.
+    /// The definition level of each sample in `st`. Empty if the row has no start timestamps.
     pub start_def: Vec<i16>,
     /// Empty in files that are not downsampled.
     pub aggregates: AggregateLists,
 }
 
 impl RowColumns {
-    /// Splits the samples of one series: each is in exactly one of the lists, with its exact bits.
+    /// Splits the samples of one series. Each sample goes to exactly one value column, with its exact bits.
     pub(crate) fn split(&mut self, samples: &SampleColumns) -> Result<(), PackError> {
         self.split_at(best_scale(&samples.values), samples)
     }
 
-    /// As [`Self::split`], with what the samples stand for.
+    /// Splits the samples like [`Self::split`], and also their aggregates.
     pub(crate) fn split_downsampled(
         &mut self,
         samples: &SampleColumns,
@@ -75,7 +75,7 @@ impl RowColumns {
         Ok(())
     }
 
-    /// In the order of the samples, which are split already.
+    /// Merges the start timestamps of floats and histograms in sample order. The samples must already be split.
     fn split_start_timestamps(&mut self, samples: &SampleColumns) {
         let (mut floats, mut histograms) = (samples.start_ts.iter(), samples.histogram_start_ts.iter());
         for def in &self.histogram_def {
@@ -99,7 +99,7 @@ impl RowColumns {
         self.aggregates.clear();
     }
 
-    /// As [`Self::push_float`] of each. Most have a mantissa, and many the one before.
+    /// A bulk version of [`Self::push_float`], optimized for values that have a mantissa or repeat the previous value.
     fn push_floats(&mut self, ts: &[i64], values: &[f64]) {
         let mut at = self.ts.len();
         self.ts.extend_from_slice(ts);
@@ -132,7 +132,8 @@ impl RowColumns {
         }
     }
 
-    /// The first one of a row says nothing of what was before it: that is in another file, which may be gone.
+    /// Appends a histogram. The first histogram of a row must not depend on its predecessor, which is in another file
+    /// that may be deleted.
     fn push_histogram(
         &mut self,
         ts: i64,

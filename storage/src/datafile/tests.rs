@@ -43,7 +43,7 @@ fn identity(summary: &FileSummary) -> FileIdentity {
     FileIdentity { key: KEY.to_owned(), index_key: index_key(KEY), bytes, crc, rows }
 }
 
-/// A bucket with a file, and its index if there is one.
+/// Returns a bucket that contains a data file and, optionally, its index.
 async fn bucket_with(file: Vec<u8>, index: Option<Vec<u8>>) -> Bucket {
     let bucket = memory_bucket(Arc::new(InMemory::new()));
     bucket.put(KEY, file.into()).await.unwrap();
@@ -80,7 +80,7 @@ async fn read_rows(
     Ok(out)
 }
 
-/// Opens and reads everything.
+/// Opens a file and reads all its rows.
 async fn read_all(bucket: &Bucket, identity: &FileIdentity) -> Result<(Rows, IndexOrigin), ReadError> {
     let (file, origin) = DataFile::open(bucket, None, identity).await?;
     let mut sets = Vec::new();
@@ -94,7 +94,8 @@ async fn read_all(bucket: &Bucket, identity: &FileIdentity) -> Result<(Rows, Ind
     Ok((sets.into_iter().zip(samples).collect(), origin))
 }
 
-/// A row's labels, times and bits of floats, times of histograms and histograms, start timestamps of both.
+/// The labels of a row, the timestamps and bits of its floats, its histograms with their timestamps, and the start
+/// timestamps of both.
 type RowBits<'a> = (&'a LabelSet, &'a [i64], Vec<u64>, &'a [i64], Vec<PackedHistogram>, [&'a [i64]; 2]);
 
 fn bits(rows: &Rows) -> Vec<RowBits<'_>> {
@@ -112,7 +113,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
 }
 
-/// Decimals mostly; and everything that is none.
+/// Generates mostly decimals, and every kind of value that is not a decimal.
 fn value() -> impl Strategy<Value = f64> {
     prop_oneof![
         6 => (-1_000_000_i64..1_000_000, 0..7).prop_map(|(m, scale)| format!("{m}e-{scale}").parse().unwrap()),
@@ -149,7 +150,7 @@ fn samples() -> impl Strategy<Value = SampleColumns> {
         .prop_filter("a row has samples", |columns| !columns.is_empty())
 }
 
-/// Adds histograms where there is no float, some of which know that nothing was reset.
+/// Adds histograms at timestamps without a float. Some have the hint that there was no counter reset.
 fn push_histograms(columns: &mut SampleColumns, histograms: Vec<(i64, FloatHistogram)>) {
     for (ts, mut histogram) in histograms {
         let ts = ts - 5_000_000;
@@ -164,7 +165,7 @@ fn push_histograms(columns: &mut SampleColumns, histograms: Vec<(i64, FloatHisto
     }
 }
 
-/// The starts by turns; none at all if none of those that come is known.
+/// Cycles through the given start timestamps. Returns an empty list if all the chosen values are unknown (0).
 fn start_timestamps_of(start_timestamps: &[i64], samples: usize) -> Vec<i64> {
     let all: Vec<_> = start_timestamps.iter().copied().cycle().take(samples).collect();
     if all.iter().all(|start| *start == 0) { Vec::new() } else { all }
@@ -221,7 +222,7 @@ proptest! {
     }
 }
 
-/// Enough rows and samples for many pages, of uneven length.
+/// Returns rows of varying length, with enough samples to fill many pages.
 fn many_pages() -> Rows {
     let mut rows = Rows::new();
     for i in 0..3_000_usize {
@@ -281,7 +282,7 @@ async fn rows_beyond_the_first_row_group_are_found() {
     assert!(rebuilt.index().encode() == summary.index, "the rebuilt index is another");
 }
 
-/// A flipped bit anywhere in the file either changes nothing that is read or is an error. Never another value.
+/// A flipped bit anywhere in the file causes an error or has no effect on reads. It never yields a different value.
 #[tokio::test]
 async fn a_flipped_bit_never_gives_another_value() {
     let rows: Rows = many_pages().into_iter().step_by(60).collect();
@@ -368,7 +369,7 @@ fn frequent_labels_get_columns_and_rare_or_odd_ones_do_not() {
     assert_eq!(Vec::from_iter(census.labels_with_column()), ["job"]);
 }
 
-/// What was written once is read for ever: before there were histograms.
+/// Every released format stays readable. Version 1 has no histograms.
 #[tokio::test]
 async fn the_kept_file_of_version_one_is_read() {
     let file = include_bytes!("../../testdata/v1.parquet");
@@ -376,7 +377,7 @@ async fn the_kept_file_of_version_one_is_read() {
     check_kept(file, None, &kept_rows()).await;
 }
 
-/// Before there were start timestamps; and still what is written where there are none.
+/// Version 2 has no start timestamps, and is still written for data without any.
 #[tokio::test]
 async fn the_kept_file_of_version_two_is_read() {
     let file = include_bytes!("../../testdata/v2.parquet");
@@ -384,7 +385,7 @@ async fn the_kept_file_of_version_two_is_read() {
     check_kept(file, None, &kept_rows_with_histograms()).await;
 }
 
-/// The kept file of this version of the format.
+/// Version 3 is the current format.
 #[tokio::test]
 async fn the_kept_file_of_version_three_is_read() {
     let file = include_bytes!("../../testdata/v3.parquet");
@@ -406,7 +407,7 @@ async fn check_kept(file: &[u8], index: Option<&[u8]>, expected: &Rows) {
     assert_eq!(bits(&rows), bits(expected));
 }
 
-/// The rows of the first kept file.
+/// Returns the rows of the version 1 fixture.
 fn kept_rows() -> Rows {
     let ts = || (0..5).map(|i| 1_700_000_000_000 + i * 15_000).collect();
     let row = |pairs: &[(&str, &str)], values: Vec<f64>| {
@@ -419,7 +420,7 @@ fn kept_rows() -> Rows {
     ])
 }
 
-/// The rows of the second kept file.
+/// Returns the rows of the version 2 fixture.
 fn kept_rows_with_histograms() -> Rows {
     let mut rows = kept_rows();
     let (start, mut mixed) = (1_700_000_000_000, rows.values().next().unwrap().clone());
@@ -434,8 +435,8 @@ fn kept_rows_with_histograms() -> Rows {
     rows
 }
 
-/// The rows of the kept file of this version. To make one for a new version: write these, and keep the old file and its
-/// test.
+/// Returns the rows of the current fixture. For a new format version, write these rows to a new fixture and keep the
+/// old fixture and its test.
 fn kept_rows_with_starts() -> Rows {
     let mut rows = kept_rows_with_histograms();
     for (i, samples) in rows.values_mut().enumerate().skip(1) {

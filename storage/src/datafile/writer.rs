@@ -1,8 +1,8 @@
 //! Writes one data file, a row at a time.
 //!
-//! Rows come in label order, each with all samples of one series in the file's block. Memory is bounded by one row
-//! group of compressed pages plus the index; nothing depends on the number of samples in the block. The time this takes
-//! is CPU time: run it on a blocking thread.
+//! Rows arrive in label order, each with all samples of one series in the file's block. Memory is bounded by one row
+//! group of compressed pages plus the index, independent of the number of samples in the block. Writing is CPU-bound,
+//! so run it on a blocking thread.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -22,20 +22,20 @@ use super::schema::{FileColumns, FileSchema, SampleColumn, label_properties};
 use super::split::RowColumns;
 use crate::read::SampleColumns;
 
-/// A row group is closed at this many rows or samples, whichever comes first; some 10 MB compressed.
+/// A row group is closed at this many rows or samples, whichever comes first. That is about 10 MB compressed.
 const GROUP_ROWS_MAX: usize = 65_536;
 const GROUP_SAMPLES_MAX: u64 = 16 << 20;
-/// Longest time that one file covers: times in the index are 32 bits from the first.
+/// Maximum time span of one file. The index stores timestamps as 32-bit offsets from the first sample.
 pub const FILE_SPAN_MS_MAX: i64 = u32::MAX as i64;
 
-/// Why a data file cannot be written.
+/// The reason why a data file cannot be written.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
     #[error("series {labels} does not come after the one before it")]
     Unsorted { labels: LabelSet },
     #[error("samples of series {labels} are empty, uneven or not ascending")]
     Samples { labels: LabelSet },
-    #[error("series {labels} has start timestamps, and the file no column for them")]
+    #[error("series {labels} has start timestamps, but the file has no column for them")]
     StartTimestamps { labels: LabelSet },
     #[error("series {labels}")]
     Histogram { labels: LabelSet, source: PackError },
@@ -47,7 +47,7 @@ pub enum WriteError {
     Parquet(#[from] ParquetError),
 }
 
-/// What a finished file is.
+/// The properties of a finished file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileSummary {
     pub rows: u64,
@@ -55,13 +55,13 @@ pub struct FileSummary {
     pub bytes: u64,
     /// CRC-32 of all bytes of the data file.
     pub crc: u32,
-    /// `None` when the file has no row.
+    /// The first and last timestamp, or `None` if the file has no rows.
     pub times: Option<(TimestampMs, TimestampMs)>,
-    /// The index object.
+    /// The encoded index object.
     pub index: Vec<u8>,
 }
 
-/// Writes rows to `W`. Dropped before [`Writer::finish`], it leaves bytes that are no Parquet file.
+/// Writes rows to `W`. If it is dropped before [`Writer::finish`], the output is not a valid Parquet file.
 pub struct Writer<W: Write + Send> {
     file: SerializedFileWriter<CrcSink<W>>,
     columns: FileColumns,
@@ -99,14 +99,14 @@ impl<W: Write + Send> Writer<W> {
         })
     }
 
-    /// Appends a row. Every value is kept bit for bit.
+    /// Appends a row. Every value is preserved bit for bit.
     pub fn append(&mut self, labels: &LabelSet, samples: &SampleColumns) -> Result<(), WriteError> {
         let times = self.check(labels, samples)?;
         self.split.split(samples).map_err(|source| WriteError::Histogram { labels: labels.clone(), source })?;
         self.append_split(labels, times, samples.len())
     }
 
-    /// Appends a row whose samples stand for others.
+    /// Appends a downsampled row with its aggregates.
     pub(crate) fn append_downsampled(
         &mut self,
         labels: &LabelSet,
@@ -143,7 +143,7 @@ impl<W: Write + Send> Writer<W> {
         Ok(())
     }
 
-    /// First and last time of a row that may be appended.
+    /// Validates a row and returns its first and last timestamp.
     fn check(&mut self, labels: &LabelSet, samples: &SampleColumns) -> Result<(TimestampMs, TimestampMs), WriteError> {
         if self.last.as_ref().is_some_and(|last| last >= labels) {
             return Err(WriteError::Unsorted { labels: labels.clone() });
@@ -190,7 +190,7 @@ impl<W: Write + Send> Writer<W> {
         Ok(())
     }
 
-    /// Writes the footer and makes the index.
+    /// Writes the footer and builds the index.
     pub fn finish(mut self) -> Result<(FileSummary, W), WriteError> {
         self.close_group()?;
         let sink = self.file.into_inner()?;
@@ -209,14 +209,14 @@ fn with_rows(mut marks: Vec<PageMetadata>, start_timestamps: &[u64], rows: u64) 
     marks
 }
 
-/// First and last time of samples of both kinds.
+/// Returns the first and last timestamp over floats and histograms.
 fn extent(samples: &SampleColumns) -> Option<(TimestampMs, TimestampMs)> {
     let first = samples.ts.first().into_iter().chain(samples.histogram_ts.first()).min()?;
     let last = samples.ts.last().into_iter().chain(samples.histogram_ts.last()).max()?;
     Some((*first, *last))
 }
 
-/// Whether there is a value for each time, and times ascend.
+/// Returns whether the columns have matching lengths and the timestamps are ascending and unique.
 fn is_even(samples: &SampleColumns) -> bool {
     let ascend = |ts: &[TimestampMs]| ts.is_sorted_by(|a, b| a < b);
     let apart = || samples.histogram_ts.iter().all(|ts| samples.ts.binary_search(ts).is_err());
@@ -237,7 +237,7 @@ fn chunk_start(group: &RowGroupMetaData, column: SampleColumn) -> u64 {
     chunk.expect("a column that was written is in the metadata").data_page_offset() as u64
 }
 
-/// Counts and hashes what passes.
+/// A writer that counts and checksums the bytes passing through it.
 struct CrcSink<W> {
     inner: W,
     crc: crc32fast::Hasher,

@@ -1,15 +1,15 @@
-//! Which pieces the disk cache has, which come in and which go. No IO.
+//! The admission and eviction policy of the disk cache. Does no I/O.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use twox_hash::XxHash3_128;
 
-/// What a file takes at least, and grows by. It bounds the number of pieces too.
+/// The allocation unit of a file, in bytes. Rounding up to it also bounds the number of pieces.
 const BLOCK_BYTES: u64 = 4096;
-/// Pages that found the cache full are remembered up to this number.
+/// Maximum number of remembered pages that were rejected because the cache was full.
 const REJECTED_MAX: usize = 16_384;
 
-/// Stands for the content of a data file.
+/// Identifies the content of a data file by a hash of its key and checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct FileId(u128);
 
@@ -17,7 +17,7 @@ pub(crate) struct FileId(u128);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Piece {
     pub file: FileId,
-    /// Of a page in its file.
+    /// The offset of the page in its file, or `None` for the index.
     pub offset: Option<u64>,
 }
 
@@ -32,7 +32,7 @@ impl Piece {
         self.offset.is_none()
     }
 
-    /// With its length, so that a listing says all.
+    /// Returns the file name. It includes the length, so that a directory listing is enough to restore the cache.
     pub(super) fn name(self, len: u64) -> String {
         let what = self.offset.map_or_else(|| "index".to_owned(), |offset| offset.to_string());
         format!("{:032x}-{what}-{len}", self.file.0)
@@ -53,7 +53,7 @@ pub(crate) fn allocated(len: u64) -> u64 {
 pub(super) struct Lru {
     bytes_max: u64,
     bytes: u64,
-    /// Each with its length and the number of its last use.
+    /// The length of each piece and the logical time of its last use.
     pieces: HashMap<Piece, (u64, u64)>,
     by_use: BTreeMap<u64, Piece>,
     uses: u64,
@@ -73,7 +73,7 @@ impl Lru {
         self.bytes_max
     }
 
-    /// Its length, if it is there.
+    /// Marks a piece as recently used and returns its length, if it is cached.
     pub(super) fn touch(&mut self, piece: Piece) -> Option<u64> {
         let (len, used) = self.pieces.get_mut(&piece)?;
         self.by_use.remove(used);
@@ -83,7 +83,8 @@ impl Lru {
         Some(*len)
     }
 
-    /// A full cache takes a page when it is read for the second time, so that one query of all data does not empty it.
+    /// Returns whether to cache a piece. A full cache admits a page only on its second read, so that one full scan does
+    /// not flush the cache.
     pub(super) fn admits(&mut self, piece: Piece, len: u64) -> bool {
         if piece.is_index() || self.bytes + allocated(len) <= self.bytes_max || self.rejected.remove(&piece) {
             return true;
@@ -95,7 +96,7 @@ impl Lru {
         false
     }
 
-    /// Answers with the pieces that have to go for it.
+    /// Inserts a piece and returns the evicted pieces.
     pub(super) fn insert(&mut self, piece: Piece, len: u64) -> Vec<(Piece, u64)> {
         let mut gone: Vec<_> = self.remove(piece).filter(|(_, before)| *before != len).into_iter().collect();
         if allocated(len) > self.bytes_max {
@@ -121,7 +122,7 @@ impl Lru {
         Some((piece, len))
     }
 
-    /// Answers with the pieces of other files, which go.
+    /// Removes and returns the pieces of all files that are not in `files`.
     pub(super) fn retain(&mut self, files: &HashSet<FileId>) -> Vec<(Piece, u64)> {
         let others: Vec<_> = self.pieces.keys().filter(|piece| !files.contains(&piece.file)).copied().collect();
         others.into_iter().filter_map(|piece| self.remove(piece)).collect()

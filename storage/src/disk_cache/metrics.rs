@@ -19,21 +19,21 @@ impl DiskCacheMetrics {
         let counter = |name, help| register(registry, IntCounter::new(name, help)?);
         let gauge = |name, help| register(registry, IntGauge::new(name, help)?);
         let requests =
-            Opts::new("pharos_storage_disk_cache_requests_total", "Indexes and pages looked for in the disk cache.");
+            Opts::new("pharos_storage_disk_cache_requests_total", "Lookups of indexes and pages in the disk cache.");
         let requests = register(registry, IntCounterVec::new(requests, &["kind", "result"])?)?;
         for kind in ["index", "page"] {
             ["hit", "miss"].iter().for_each(|result| drop(requests.with_label_values(&[kind, result])));
         }
         Ok(Self {
-            bytes: gauge("pharos_storage_disk_cache_bytes", "Disk that indexes and pages of the bucket take.")?,
-            bytes_max: gauge("pharos_storage_disk_cache_max_bytes", "Disk that they may take: --storage.cache.size.")?,
+            bytes: gauge("pharos_storage_disk_cache_bytes", "Disk space used by cached indexes and pages of the object store.")?,
+            bytes_max: gauge("pharos_storage_disk_cache_max_bytes", "Size limit of the disk cache, set by --storage.cache.size.")?,
             damaged: counter(
                 "pharos_storage_disk_cache_damaged_total",
-                "Indexes and pages that were gone from the disk cache or damaged there, and were read from the bucket.",
+                "Indexes and pages that were missing or corrupt in the disk cache and were read from the object store instead.",
             )?,
             skipped: counter(
                 "pharos_storage_disk_cache_skipped_total",
-                "Indexes and pages that were not written to the disk cache, because the disk was behind or failed.",
+                "Indexes and pages that were not written to the disk cache, because the disk was too slow or a write failed.",
             )?,
             requests,
         })

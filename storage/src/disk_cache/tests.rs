@@ -9,7 +9,7 @@ use crate::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
 use crate::object::faults::Operation;
 use crate::test_node::{BLOCK_MS, Dump, TestNode, labels, owner, tenant};
 
-/// With three data files.
+/// Returns a node with three data files.
 async fn sealed() -> (TestNode, Dump) {
     let node = TestNode::new();
     for ts in (0..4 * BLOCK_MS).step_by(20_000) {

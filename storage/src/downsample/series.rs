@@ -1,4 +1,4 @@
-//! Fewer samples of one series.
+//! Downsamples one series.
 
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::sample::is_stale;
@@ -7,28 +7,28 @@ use pharos_model::{CounterResetHint, FloatHistogram, LabelSet, TimestampMs};
 use crate::datafile::Aggregates;
 use crate::read::{SampleColumns, histograms};
 
-/// Names of counters end so, and so do those of a histogram's and a summary's series, which are counters too.
+/// Name suffixes of counters, including the series of classic histograms and summaries.
 const COUNTER_SUFFIXES: [&str; 4] = ["_total", "_count", "_sum", "_bucket"];
-/// Where the name does not say it, a series is a counter that falls in at most one of so many windows.
+/// A series without a counter suffix is treated as a counter if it decreases at most once per this many windows.
 const WINDOWS_PER_RESET_MIN: usize = 12;
 
-/// The samples of a series that are kept, and what they stand for. Reused from series to series.
+/// The kept samples of one series and their aggregates. Reused from series to series.
 #[derive(Debug, Default)]
 pub(crate) struct Downsampled {
     pub samples: SampleColumns,
     pub aggregates: Aggregates,
-    /// Whether resets are kept.
+    /// Whether the samples around counter resets are kept.
     is_counter: bool,
 }
 
 impl Downsampled {
-    /// Replaces what is here by fewer samples of a series.
+    /// Downsamples the raw samples of a series into `self`.
     pub(crate) fn take(&mut self, labels: &LabelSet, samples: &SampleColumns, resolution_ms: i64) {
         self.is_counter = is_counter(labels, samples, resolution_ms);
         self.fill(samples, None, resolution_ms);
     }
 
-    /// Replaces what is here by fewer samples of a series that has fewer already, at a resolution that divides this one.
+    /// Downsamples `finer` further into `self`. The resolution of `finer` must divide `resolution_ms`.
     pub(crate) fn take_from(&mut self, finer: &Self, resolution_ms: i64) {
         self.is_counter = finer.is_counter;
         self.fill(&finer.samples, Some(&finer.aggregates), resolution_ms);
@@ -37,7 +37,7 @@ impl Downsampled {
     fn fill(&mut self, from: &SampleColumns, parts: Option<&Aggregates>, resolution_ms: i64) {
         self.samples.clear();
         self.aggregates.clear();
-        // One kind may come between two samples of the other: all of them stay.
+        // Floats and histograms may interleave, so a series that has both keeps all its samples.
         let resolution_ms = if from.ts.is_empty() || from.histogram_ts.is_empty() { resolution_ms } else { 1 };
         self.fill_floats(from, parts, resolution_ms);
         self.fill_histograms(from, parts, resolution_ms);
@@ -96,7 +96,7 @@ impl Downsampled {
     }
 }
 
-/// Says when the samples were that the kept ones of a counter stand for.
+/// Computes the durations and the tail of a counter, which locate the represented samples in time.
 fn fill_durations(
     (from, parts): (&SampleColumns, Option<&Aggregates>),
     kept: &[usize],
@@ -104,7 +104,7 @@ fn fill_durations(
     out: &mut Aggregates,
 ) {
     let is_live = |i: &usize| !is_stale(from.values[*i]);
-    // Each window ends with one of the finer resolution.
+    // Each window ends with a window of the finer resolution, so the finer tail is an upper bound.
     let mut tail_ms = i64::from(parts.map_or(u8::MAX, |parts| parts.tail_secs)) * 1_000;
     let mut next = 0;
     for &at in kept {
@@ -118,8 +118,8 @@ fn fill_durations(
     out.tail_secs = (tail_ms / 1_000) as u8;
 }
 
-/// Places of the samples that are kept, ascending: the first, the last of each window, the staleness marker behind that, and those on both
-/// sides of a break.
+/// Returns the positions of the samples to keep, ascending: the first sample, the last of each window, a staleness
+/// marker that ends a window, and both sides of each break.
 fn kept(
     ts: &[TimestampMs],
     resolution_ms: i64,
@@ -135,7 +135,7 @@ fn kept(
             match before.replace(at) {
                 None => kept.push(at),
                 Some(before) if is_break(before, at) => {
-                    // That of an earlier window is there already.
+                    // If `before` is in an earlier window, it was already kept as the last sample there.
                     if before >= start && kept.last() != Some(&before) {
                         kept.push(before);
                     }
@@ -152,13 +152,13 @@ fn kept(
     kept
 }
 
-/// The end of the window that a time is in, which is in it too.
+/// Returns the inclusive end of the window that contains `ts`.
 pub(crate) fn window_end(ts: TimestampMs, resolution_ms: i64) -> TimestampMs {
     let over_ms = ts.rem_euclid(resolution_ms);
     if over_ms == 0 { ts } else { ts.saturating_add(resolution_ms - over_ms) }
 }
 
-/// Whether the resets of a series are worth keeping. Gauges fall all the time.
+/// Returns whether the resets of a series are worth keeping. They are not for gauges, which decrease all the time.
 fn is_counter(labels: &LabelSet, samples: &SampleColumns, resolution_ms: i64) -> bool {
     let name = labels.get(METRIC_NAME).unwrap_or_default();
     if COUNTER_SUFFIXES.iter().any(|suffix| name.ends_with(suffix)) {
@@ -173,12 +173,12 @@ fn is_reset(before: &FloatHistogram, histogram: &FloatHistogram) -> bool {
     histogram.counter_reset_hint != CounterResetHint::Gauge && histogram.detect_reset(before)
 }
 
-/// Floats that one of them stands for.
+/// An accumulator for the floats that one kept sample represents.
 #[derive(Debug, Default)]
 struct Window {
     count: i64,
     sum: f64,
-    /// What the sum has lost by rounding.
+    /// The accumulated rounding error of `sum`, for compensated summation.
     lost: f64,
     extremes: Option<(f64, f64)>,
 }
@@ -205,13 +205,14 @@ impl Window {
         }
         self.sum = sum;
         let (low, high) = self.extremes.unwrap_or((f64::NAN, f64::NAN));
-        // NaN counts only where there is nothing else.
+        // NaN is the minimum or maximum only if there is no other value.
         let low = if min < low || low.is_nan() { min } else { low };
         let high = if max > high || high.is_nan() { max } else { high };
         self.extremes = Some((low, high));
     }
 
-    /// `own` is the value that stands for them; a staleness marker stands for nothing.
+    /// Appends the aggregates to `out`. `own` is the value of the kept sample. A staleness marker represents no
+    /// samples.
     fn finish(self, own: f64, out: &mut Aggregates) {
         let (min, max) = self.extremes.unwrap_or((own, own));
         out.counts.push(self.count);

@@ -1,4 +1,4 @@
-//! Fewer samples against all of them.
+//! Compares downsampled series with their raw samples.
 
 use pharos_model::LabelSet;
 use pharos_model::sample::{NORMAL_NAN_BITS, STALE_NAN_BITS, is_stale};
@@ -17,7 +17,7 @@ fn series(name: &str) -> LabelSet {
     labels(&[("__name__", name)])
 }
 
-/// Counters that are reset now and then, with gaps, NaN and staleness markers.
+/// Generates counters with occasional resets, gaps, NaN and staleness markers.
 fn floats() -> impl Strategy<Value = SampleColumns> {
     let step = prop_oneof![8 => 90_i64..110, 1 => Just(100), 1 => 500_i64..9_000];
     let value = prop_oneof![
@@ -43,7 +43,7 @@ fn take(name: &str, samples: &SampleColumns, resolution_ms: i64) -> Downsampled 
     fewer
 }
 
-/// What a range selector sees: count, sum, least and greatest of the samples after `start` and up to `end`.
+/// Returns the count, sum, minimum and maximum of the samples in `(start, end]`, as a range selector sees them.
 fn aggregates_in(ts: &[i64], of: &Aggregates, start: i64, end: i64) -> (i64, f64, u64, u64) {
     let inside: Vec<_> = (0..ts.len()).filter(|i| start < ts[*i] && ts[*i] <= end && of.counts[*i] > 0).collect();
     let least = inside.iter().fold(f64::NAN, |least, i| f64::min(least, of.mins[*i]));
@@ -64,7 +64,7 @@ fn newest(samples: &SampleColumns, end: i64, takes_markers: bool) -> Option<(i64
     wanted.next_back().map(|(ts, value)| (*ts, value.to_bits()))
 }
 
-/// What a counter went up by from the first sample to the last, as `increase` has it but for the edges.
+/// Returns the increase of a counter from its first to its last sample, like `increase` without extrapolation.
 fn increase(samples: &SampleColumns) -> f64 {
     let live: Vec<f64> = samples.values.iter().copied().filter(|value| !is_stale(*value)).collect();
     live.windows(2).map(|pair| if pair[1] < pair[0] { pair[1] } else { pair[1] - pair[0] }).sum()
@@ -97,7 +97,7 @@ proptest! {
 
     #[test]
     fn the_first_sample_of_each_window_of_a_counter_is_known_and_its_tail_is_whole(samples in floats()) {
-        // Seconds apart, so that there are tails.
+        // Space the samples seconds apart, so that tails are not zero.
         let samples = SampleColumns { ts: samples.ts.iter().map(|ts| ts * 50).collect(), ..samples };
         let fine = take("a_total", &samples, 50 * FINE_MS);
         let mut coarse = Downsampled::default();

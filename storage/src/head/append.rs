@@ -1,7 +1,7 @@
-//! Applying an append record: the verdict on each sample, and where an accepted one goes.
+//! Applies an append record: decides whether to accept each sample, and stores the accepted samples.
 //!
-//! The verdict is a function of the head and the record alone. Bounds come from the head as it was before the record,
-//! so that a batch of history is not refused because of its own newest samples.
+//! Invariant: the decision depends only on the head and the record. The time bounds come from the state of the head
+//! before the record, so that a batch of historical samples is not rejected because of its own newest samples.
 
 use pharos_append::{RejectReason, SamplePosition};
 use pharos_model::histogram::packed::PackedHistogram;
@@ -15,14 +15,13 @@ use crate::chunk::files::ChunkFiles;
 use crate::index::{Slot, push_tight};
 use crate::record::{AppendLimits, AppendRecord, AppendResponse, RecordTime, RejectedSample, SeriesRef};
 
-/// A sample that is in order for its series may be this far behind the head's newest one even where late samples are
-/// not taken.
+/// How far an in-order sample may be behind the newest sample of the head, even if out-of-order ingestion is disabled.
 pub(super) const IN_ORDER_SLACK_MS: i64 = 3_600_000;
 
-/// What a record did, for the metrics.
+/// The effects of one record, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AppendCounts {
-    /// Late ones included.
+    /// Number of stored samples, including out-of-order samples.
     pub(crate) samples: u64,
     pub(crate) out_of_order_samples: u64,
     pub(crate) series_created: u64,
@@ -32,38 +31,39 @@ pub(crate) struct AppendCounts {
     pub(crate) damaged_chunks: u64,
 }
 
-/// From when on samples are taken while one record is applied.
+/// The time bounds for accepting samples while one record is applied.
 #[derive(Clone, Copy, Debug)]
 struct Bounds {
     in_order_from: TimestampMs,
-    /// Late samples too; `None` takes none.
+    /// The oldest accepted timestamp of an out-of-order sample, or `None` if they are disabled.
     out_of_order_from: Option<TimestampMs>,
     newest_allowed: TimestampMs,
-    /// Series whose newest sample is later take those of now as late ones, whatever the window.
+    /// A series whose newest sample is after this time accepts current samples as out-of-order samples, regardless of
+    /// the window.
     future_from: TimestampMs,
 }
 
-/// One record on its way in.
+/// The state for applying one record.
 #[derive(Debug)]
 struct RecordAppender<'a, 'b> {
     bounds: Bounds,
-    /// Samples are added to the newest one of their series.
+    /// Whether the samples are deltas, which are added to the newest value of their series.
     is_delta: bool,
     series_max: usize,
     counts: AppendCounts,
     shared: &'a mut Shared<'b>,
 }
 
-/// A sample on its way in.
+/// A sample to be stored.
 #[derive(Clone, Copy, Debug)]
 struct NewSample<'a> {
     ts: TimestampMs,
     value: SampleValue<'a>,
-    /// When its counter began, 0 if that is not to be stored.
+    /// The start timestamp of its counter, or 0 if none is to be stored.
     start_ts: TimestampMs,
 }
 
-/// The values of a record, asked for in the order of its samples.
+/// A cursor over the values of a record. Values must be requested in sample order.
 struct Values<'a> {
     histograms: std::slice::Iter<'a, (u32, PackedHistogram)>,
     next: Option<&'a (u32, PackedHistogram)>,
@@ -76,7 +76,7 @@ impl<'a> Values<'a> {
         Self { histograms, next }
     }
 
-    /// The value at a position, if it is a float of these bits.
+    /// Returns the histogram at `position` if there is one, and otherwise the float with the given bits.
     #[inline]
     fn at(&mut self, position: usize, bits: u64) -> SampleValue<'a> {
         match self.next {
@@ -89,7 +89,7 @@ impl<'a> Values<'a> {
     }
 }
 
-/// The start timestamps of a record that are to be looked at, each list empty when none is.
+/// The start timestamps of a record, by purpose. A list is empty if its purpose does not apply.
 struct StartTimestamps<'a> {
     stored: &'a [TimestampMs],
     zero_samples: &'a [TimestampMs],
@@ -105,25 +105,25 @@ impl<'a> StartTimestamps<'a> {
         self.stored.get(position).copied().unwrap_or(0)
     }
 
-    /// Where a sample of value 0 is wanted before the one at a position.
+    /// Returns the time at which a zero sample should precede the sample at `position`, if any.
     #[inline]
     fn created_zero_sample(&self, position: usize) -> Option<TimestampMs> {
         self.zero_samples.get(position).copied().filter(|start| *start != 0)
     }
 }
 
-/// Where a sample belongs.
+/// How a sample is handled, depending on its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AppendPath {
     InOrder,
-    /// At the time of the newest sample.
+    /// The sample has the timestamp of the newest sample of its series.
     Newest,
     OutOfOrder,
-    /// Late samples are not taken, but what is there already was taken: it comes again with a write that is repeated.
+    /// Out-of-order ingestion is disabled, but the sample may already be stored, as it is when a write is retried.
     Known,
 }
 
-/// What became of a sample that was not refused.
+/// The outcome for a sample that was not rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum StoredAs {
     InOrder,
@@ -146,7 +146,7 @@ impl Bounds {
     }
 
     fn route(&self, ts: TimestampMs, newest: Option<TimestampMs>) -> Result<AppendPath, RejectReason> {
-        // The smallest time stands for "no sample" in an open chunk.
+        // An open chunk uses the minimum timestamp to mean "no sample".
         if ts > self.newest_allowed || ts == TimestampMs::MIN {
             return Err(RejectReason::OutOfBounds);
         }
@@ -196,7 +196,7 @@ impl Head {
             let position = record.known_refs.len() + at;
             let value = values.at(position, fresh.value_bits);
             let sample = NewSample { ts: fresh.ts, value, start_ts: start_timestamps.stored(position) };
-            // The samples of one series come together: its labels are looked up once.
+            // Samples of one series are adjacent, so look up its labels only once.
             let known = last.filter(|(labels, _)| **labels == fresh.labels).map(|(_, slot)| Ok(slot));
             let found = known.unwrap_or_else(|| self.find_or_create(fresh.labels.as_bytes(), fresh.ts, &mut round));
             let taken = match found {
@@ -224,7 +224,8 @@ impl Head {
         (answer, round.counts)
     }
 
-    /// The series of a fresh sample. It is not created for a sample that would be refused.
+    /// Finds or creates the series of a sample that came with labels. No series is created for a sample that would be
+    /// rejected.
     fn find_or_create(
         &mut self,
         labels: &[u8],
@@ -287,7 +288,8 @@ impl Head {
         }
     }
 
-    /// Adds a sample to the newest one of its series. One whose time the series has came again: it was added before.
+    /// Adds a delta sample to the newest value of its series. If the series already has its timestamp, the sample is a
+    /// retry and is not added again.
     fn add_up(
         &mut self,
         slot: Slot,
@@ -300,7 +302,7 @@ impl Head {
         match path {
             AppendPath::InOrder => {
                 let total = self.total_with(slot, value);
-                // Its start is that of the difference, not that of the total.
+                // The start timestamp belongs to the delta, not to the total, so it is not stored.
                 let sample = NewSample { ts, value: total.as_value(), start_ts: 0 };
                 self.append_in_order(slot, sample, round.shared.files);
                 Ok(StoredAs::InOrder)
@@ -309,18 +311,18 @@ impl Head {
             AppendPath::OutOfOrder | AppendPath::Known => {
                 let sought = SampleLookup { ts, value };
                 let found = self.find_sample(slot, sought, round.shared.files.list(), damaged);
-                // The totals behind it are read already, and stay.
+                // Later totals have already been read and must not change, so an out-of-order delta is rejected.
                 found.map(|_| StoredAs::Duplicate).ok_or(RejectReason::OutOfOrder)
             }
         }
     }
 
-    /// Adds a sample of value 0 where the counter of `sample` began, if that is newer than everything of the series. Mostly it is not:
-    /// the same start comes with every sample.
+    /// Inserts a zero sample at the start timestamp of `sample`, if that is newer than every sample of the series.
+    /// Usually it is not, because every sample repeats the same start timestamp.
     fn take_zero(&mut self, slot: Slot, start: TimestampMs, sample: NewSample<'_>, round: &mut RecordAppender<'_, '_>) {
         let newest = self.newest_ts(slot);
         let in_order = start < sample.ts && round.bounds.route(start, newest) == Ok(AppendPath::InOrder);
-        // Each difference has a start of its own, but only the first one is that of the total.
+        // Each delta has its own start timestamp, but only the first one is the start of the total.
         if !in_order || round.is_delta && newest.is_some() {
             return;
         }
@@ -369,7 +371,7 @@ impl Head {
         self.extend_time_range(ts);
     }
 
-    /// Samples in the open chunk of a series.
+    /// Returns the number of samples in the open chunk of a series.
     pub(super) fn open_count(&self, slot: Slot) -> u8 {
         match self.series[slot.0 as usize].chunk.count() {
             0 => self.histograms.get(&slot).map_or(0, |open| open.count()),
@@ -402,7 +404,7 @@ impl Head {
         }
     }
 
-    /// The live series of a reference.
+    /// Returns the reference of the live series in `slot`.
     pub(super) fn series_at(&self, slot: Slot) -> SeriesRef {
         self.series[slot.0 as usize].series
     }

@@ -1,7 +1,7 @@
-//! A head as bytes: its part of a checkpoint. Layout: `docs/format/head-snapshot.md`.
+//! Serialization of a head as part of a checkpoint. Layout: `docs/format/head-snapshot.md`.
 //!
-//! Series are written in the order of their references and pairs in the order in which series use them, so that
-//! reading back fills every table front to back. Reading back is also how a head sheds the remains of removed series.
+//! Series are written in reference order and label pairs in order of first use, so that decoding fills every table
+//! sequentially. Encoding and decoding a head is also how it reclaims the memory of removed series.
 
 mod histograms;
 mod start_timestamps;
@@ -45,7 +45,7 @@ impl Head {
         self.encode_start_timestamps(out);
     }
 
-    /// Writes the pieces of the pairs that the series use. Returns the number of each pair in the snapshot.
+    /// Writes the label pairs that the series use. Returns the number that each pair has in the checkpoint.
     fn encode_pairs(&self, slots: &[Slot], out: &mut Vec<u8>) -> Vec<u32> {
         const UNUSED: u32 = u32::MAX;
         let mut numbers = vec![UNUSED; self.index.pair_limit()];
@@ -122,7 +122,7 @@ impl Head {
         }
     }
 
-    /// Reads a head back and puts its series into the table.
+    /// Decodes a head and registers its series in `refs`.
     pub(crate) fn decode(
         reader: &mut Reader<'_>,
         head_number: u32,
@@ -232,7 +232,7 @@ impl Head {
         Ok(())
     }
 
-    /// The slot of a series that is named by reference.
+    /// Reads a series reference and returns the slot of that series.
     fn decode_live(
         &self,
         reader: &mut Reader<'_>,
@@ -244,10 +244,10 @@ impl Head {
     }
 }
 
-/// What reading one series after the other needs.
+/// Buffers that are reused while decoding series.
 #[derive(Default)]
 struct Scratch {
-    /// By number in the snapshot: the pair's number in the index.
+    /// Maps the number of a pair in the checkpoint to its number in the index.
     known_pairs: Vec<u32>,
     pairs: Vec<u32>,
     labels: Vec<u8>,
@@ -269,7 +269,7 @@ fn decode_open_chunk(reader: &mut Reader<'_>, pool: &mut ChunkArena) -> Result<O
     OpenChunk::restore(pool, state, reader.bytes(usize::from(bits).div_ceil(8), FIELD)?)
 }
 
-/// A count of items of at least one byte each.
+/// Reads a count of items that take at least one byte each, and rejects it if it exceeds the remaining input.
 fn bounded(reader: &mut Reader<'_>, field: &'static str) -> Result<usize, Malformed> {
     let count = reader.varint32(field)? as usize;
     if count > reader.rest().len() { Err(Malformed(field)) } else { Ok(count) }

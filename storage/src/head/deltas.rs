@@ -1,4 +1,4 @@
-//! Samples that say what was counted since the one before: what a series comes to with them.
+//! Accumulates delta samples into cumulative totals.
 
 use pharos_model::histogram::packed::PackedHistogram;
 use pharos_model::sample::is_stale;
@@ -8,15 +8,15 @@ use super::Head;
 use super::lookup::SampleValue;
 use crate::index::Slot;
 
-/// Buckets of one side that a sum of exponential histograms may span; beyond it gets coarser ones, as with the processor
-/// `deltatocumulative` of OpenTelemetry.
+/// Maximum number of buckets that one side of an accumulated exponential histogram may span. Beyond it the resolution
+/// is reduced, as in OpenTelemetry's `deltatocumulative` processor.
 const SPANNED_BUCKETS_MAX: i64 = 160;
 /// The coarsest schema of exponential histograms.
 const SCHEMA_MIN: i32 = -4;
-/// Empty buckets in a row that cost less than another span.
+/// Maximum number of consecutive empty buckets that are cheaper to keep than starting a new span.
 const EMPTY_BUCKETS_MAX: u32 = 2;
 
-/// What a series has counted.
+/// The cumulative value of a series.
 #[derive(Debug)]
 pub(super) enum Total {
     Float(f64),
@@ -33,8 +33,8 @@ impl Total {
 }
 
 impl Head {
-    /// The newest value of a series and one more. Counting begins anew behind a staleness marker, and where the newest value is
-    /// of another kind.
+    /// Returns the newest value of a series plus `more`. The total restarts after a staleness marker, and when the
+    /// sample type changes.
     pub(super) fn total_with(&self, slot: Slot, more: SampleValue<'_>) -> Total {
         match more {
             SampleValue::Float(bits) => {
@@ -50,7 +50,7 @@ impl Head {
     }
 }
 
-/// `None` where the two cannot be added up.
+/// Adds two histograms, or returns `None` if they cannot be added.
 fn sum(newest: &PackedHistogram, more: &PackedHistogram) -> Option<PackedHistogram> {
     let is_marker = |histogram: &PackedHistogram| is_stale(f64::from_bits(histogram.sum_bits));
     if is_marker(newest) || is_marker(more) || newest.layout.custom_bound_bits != more.layout.custom_bound_bits {
@@ -66,7 +66,7 @@ fn sum(newest: &PackedHistogram, more: &PackedHistogram) -> Option<PackedHistogr
     PackedHistogram::try_from(&total).ok()
 }
 
-/// From the first to the last bucket of the wider side.
+/// Returns the number of buckets from the first to the last bucket of the wider side.
 fn spanned_buckets(histogram: &FloatHistogram) -> i64 {
     let sides = [&histogram.positive_spans, &histogram.negative_spans];
     let spanned: [i64; 2] = sides.map(|spans| {

@@ -1,4 +1,4 @@
-//! Exemplars: the newest ones of a tenant, in a ring.
+//! A ring buffer of the newest exemplars of a tenant.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -10,7 +10,7 @@ use super::refs::SeriesRefTable;
 use crate::index::{RegexMatches, Slot, Undecided};
 use crate::record::{SeriesExemplar, SeriesRef};
 
-/// Longest labels of an exemplar, names and values together, in characters; as Prometheus.
+/// Maximum combined length of the label names and values of an exemplar, in characters, as in Prometheus.
 const EXEMPLAR_LABEL_CHARS_MAX: usize = 128;
 
 /// Exemplars of one series, ascending by time.
@@ -23,11 +23,11 @@ pub struct SeriesExemplars {
 #[derive(Debug)]
 pub(crate) struct ExemplarRing {
     max: usize,
-    /// In the order of arrival.
+    /// The exemplars in order of arrival.
     ring: VecDeque<(SeriesRef, Exemplar)>,
-    /// Exemplars that have left the front; the one at `ring[i]` has number `evicted + i`.
+    /// Number of evicted exemplars. `ring[i]` has the sequence number `evicted + i`.
     evicted: u64,
-    /// Number of the newest exemplar of each series that has any.
+    /// The sequence number of the newest exemplar of each series that has one.
     newest: HashMap<SeriesRef, u64>,
 }
 
@@ -44,7 +44,7 @@ impl ExemplarRing {
         self.ring.iter()
     }
 
-    /// Adds an exemplar unless it is too long, the same as the newest of its series, or older than it.
+    /// Adds an exemplar, unless its labels are too long or it is not newer than the newest exemplar of its series.
     pub(super) fn push(&mut self, series: SeriesRef, exemplar: &Exemplar) -> bool {
         let chars: usize = exemplar.labels.iter().map(|l| l.name.chars().count() + l.value.chars().count()).sum();
         let newest = self.newest.get(&series).map(|number| &self.ring[(number - self.evicted) as usize].1);
@@ -55,7 +55,7 @@ impl ExemplarRing {
         true
     }
 
-    /// Adds an exemplar that was in a ring before.
+    /// Adds a previously accepted exemplar without validating it.
     pub(super) fn restore(&mut self, series: SeriesRef, exemplar: Exemplar) {
         if self.max == 0 {
             return;
@@ -76,7 +76,7 @@ impl ExemplarRing {
         }
     }
 
-    /// Keeps the exemplars of the series that `is_live` names.
+    /// Keeps only the exemplars of series for which `is_live` returns true.
     pub(super) fn retain(&mut self, is_live: impl Fn(SeriesRef) -> bool) {
         if self.newest.keys().all(|&series| is_live(series)) {
             return;
@@ -91,7 +91,7 @@ impl ExemplarRing {
 }
 
 impl Head {
-    /// Keeps an exemplar of a series that is in the head.
+    /// Stores an exemplar if its series is in the head. Returns whether it was stored.
     pub(super) fn append_exemplar(&mut self, exemplar: &SeriesExemplar) -> bool {
         match self.index.find(exemplar.series.as_bytes()) {
             Some(slot) => self.exemplars.push(self.series_at(slot), &exemplar.exemplar),
@@ -99,7 +99,7 @@ impl Head {
         }
     }
 
-    /// Exemplars in the range of the series that satisfy all matchers of any of the sets, ordered by labels.
+    /// Returns the exemplars in `range` of the series that satisfy any of the matcher sets, ordered by labels.
     pub(crate) fn select_exemplars(
         &self,
         matcher_sets: &[Vec<Matcher>],

@@ -1,4 +1,4 @@
-//! What a head loses: sealed blocks that take no more samples, blocks that data files hold, deleted samples.
+//! Removes data from a head: raises the seal floor, drops blocks that are stored in data files, and deletes samples.
 
 use pharos_model::{TimeRange, TimestampMs};
 
@@ -7,20 +7,22 @@ use crate::index::Slot;
 use crate::record::DeleteCommand;
 
 impl Head {
-    /// Refuses samples before `until_ms` from now on.
+    /// Raises the seal floor, so that samples before `until_ms` are rejected.
     pub(crate) fn seal_floor(&mut self, until_ms: TimestampMs) {
         self.sealed_until_ms = self.sealed_until_ms.max(until_ms);
     }
 
-    /// Forgets samples before `until_ms`, and series without later ones. Returns how many series went. Full chunks go
-    /// with their segments, which the partition forgets; until then reading leaves out what is too old.
+    /// Drops the samples before `until_ms`, and the series that have no later samples. Returns the number of removed
+    /// series. Full chunks remain until the partition removes their segments, and reads filter out their old samples in
+    /// the meantime.
     pub(crate) fn drop_sealed(&mut self, until_ms: TimestampMs, shared: &mut Shared<'_>) -> u64 {
         if until_ms <= self.dropped_until_ms {
             return 0;
         }
         self.dropped_until_ms = until_ms;
         self.seal_floor(until_ms);
-        // A series' late samples are older than its newest one, so that one decides.
+        // Out-of-order samples are older than the newest sample of their series, so checking the newest sample
+        // suffices.
         let empty = |slot: &Slot| self.series[slot.0 as usize].chunk.newest_ts() < until_ms;
         let gone: Vec<Slot> = self.index.live_slots().iter().map(Slot).filter(empty).collect();
         for &slot in &gone {
@@ -61,12 +63,12 @@ impl Head {
         self.index.remove(slot);
     }
 
-    /// Hides samples that the series have now. Returns how many series were touched.
+    /// Adds tombstones for the existing samples of the matching series. Returns the number of affected series.
     pub(crate) fn delete(&mut self, command: &DeleteCommand) -> u64 {
         let mut touched = 0;
         for slot in self.index.select(&command.matchers) {
             let series = &self.series[slot as usize];
-            // Samples that are still to come are not deleted.
+            // Samples that arrive later with newer timestamps are not deleted.
             let end_ms = command.range.end_ms.min(series.chunk.newest_ts());
             let range = TimeRange::new(command.range.start_ms, end_ms);
             if !range.is_empty() {
@@ -77,7 +79,7 @@ impl Head {
         touched
     }
 
-    /// Whether so much of the memory is left over from removed series that the head should be built anew.
+    /// Returns whether removed series occupy so much memory that the head should be rebuilt.
     pub(crate) fn needs_rebuild(&self) -> bool {
         let (live, held) = self.pool.bytes();
         const POOL_SLACK_BYTES: usize = 1 << 20;
@@ -85,7 +87,7 @@ impl Head {
     }
 }
 
-/// Adds a range to ranges that are apart and ascending.
+/// Merges `range` into a list of disjoint, ascending ranges.
 fn add_range(ranges: &mut Vec<TimeRange>, range: TimeRange) {
     let from = ranges.partition_point(|other| other.end_ms < range.start_ms.saturating_sub(1));
     let to = ranges.partition_point(|other| other.start_ms <= range.end_ms.saturating_add(1));

@@ -1,7 +1,7 @@
-//! Native histograms of a head. They lie beside the series, because few series have any.
+//! Native histograms in a head. They are stored outside the series table because few series have any.
 //!
-//! Invariant: a series has one open chunk at most, of floats or of histograms, so that its chunks follow each other in time.
-//! While it is one of histograms, the newest sample of the series is its newest.
+//! Invariant: a series has at most one open chunk, either of floats or of histograms, so its chunks are ordered in
+//! time. While the open chunk holds histograms, it has the newest sample of the series.
 
 use pharos_model::TimestampMs;
 use pharos_model::histogram::packed::PackedHistogram;
@@ -12,14 +12,14 @@ use crate::chunk::files::ChunkFiles;
 use crate::chunk::histogram::OpenHistogramChunk;
 use crate::index::Slot;
 
-/// Late histograms of a series that wait for their chunk.
+/// Number of buffered out-of-order histograms of a series at which they are cut into a chunk.
 pub(super) const OUT_OF_ORDER_HISTOGRAMS_MAX: usize = 16;
 
-/// Ascending, one for each time.
+/// Buffered histograms, in ascending time order with unique timestamps.
 pub(super) type OutOfOrderHistograms = Vec<(TimestampMs, PackedHistogram)>;
 
 impl Head {
-    /// Takes a histogram that is newer than every sample of the series.
+    /// Appends a histogram that is newer than every sample of the series.
     pub(super) fn append_histogram(
         &mut self,
         slot: Slot,
@@ -39,7 +39,7 @@ impl Head {
         self.series[at].chunk.pass_newest(ts);
     }
 
-    /// Moves the open chunk of histograms to the files, if the series has one.
+    /// Moves the open histogram chunk of a series to the chunk files, if it has one.
     pub(super) fn cut_histograms(&mut self, slot: Slot, files: &mut ChunkFiles) {
         if let Some(chunk) = self.histograms.remove(&slot) {
             let start_timestamps = self.start_timestamps.cut(slot, chunk.count());
@@ -48,7 +48,7 @@ impl Head {
         }
     }
 
-    /// Takes a late histogram at a time that the series does not have.
+    /// Inserts an out-of-order histogram at a timestamp that the series does not have yet.
     pub(super) fn insert_out_of_order_histogram(
         &mut self,
         slot: Slot,
@@ -80,7 +80,7 @@ impl Head {
         }
     }
 
-    /// Writes a late chunk of samples at `times`, which are empty then.
+    /// Writes an out-of-order chunk whose samples are at `times`, and clears `times`.
     fn write_out_of_order_histograms(
         &mut self,
         slot: Slot,
@@ -93,7 +93,7 @@ impl Head {
         self.write_histograms(slot, chunk, (true, &start_timestamps), files);
     }
 
-    /// Writes a chunk: whether it is late, and its start timestamps.
+    /// Appends a histogram chunk to the chunk files, with its out-of-order flag and its start timestamps.
     fn write_histograms(
         &mut self,
         slot: Slot,

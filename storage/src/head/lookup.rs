@@ -1,4 +1,4 @@
-//! Walking the full chunks of a series, newest first, and finding the sample at one time.
+//! Iterates over the full chunks of a series, newest first, and looks up a sample by timestamp.
 
 use pharos_model::TimestampMs;
 use pharos_model::histogram::packed::PackedHistogram;
@@ -11,10 +11,10 @@ use crate::chunk::histogram;
 use crate::index::Slot;
 use crate::record::SeriesRef;
 
-/// The full chunks of one series that can have samples at or after a time, from the one that was cut last on.
+/// An iterator over the full chunks of one series that may have samples at or after `from`, most recently cut first.
 ///
-/// A late chunk lies among the ones that were cut before it. So once a chunk in order ends before that time, all
-/// before it do too.
+/// An out-of-order chunk only overlaps chunks that were cut before it. Once an in-order chunk ends before `from`, all
+/// earlier chunks do too, so the iteration stops.
 #[derive(Debug)]
 pub(super) struct ChunkWalk<'a> {
     segments: &'a ChunkFileList,
@@ -28,7 +28,7 @@ impl<'a> ChunkWalk<'a> {
         Self { segments, series, next: last_chunk, from }
     }
 
-    /// Replaces `chunk` by the next one. `None` at the end.
+    /// Reads the next chunk into `chunk`. Returns `None` at the end.
     pub(super) fn next(&mut self, chunk: &mut ChunkBytes) -> Option<Result<ChunkHeader, ChunkDamage>> {
         loop {
             let at = self.next;
@@ -36,7 +36,7 @@ impl<'a> ChunkWalk<'a> {
                 Ok(header) if header.series != self.series => {
                     Err(ChunkDamage { at, reason: "chunk of another series" })
                 }
-                Ok(header) if header.prev >= at => Err(ChunkDamage { at, reason: "chunks point in a circle" }),
+                Ok(header) if header.prev >= at => Err(ChunkDamage { at, reason: "chunk pointers form a cycle" }),
                 other => other,
             };
             let header = match header {
@@ -58,13 +58,13 @@ impl<'a> ChunkWalk<'a> {
     }
 }
 
-/// Time of the first sample of a chunk's stream.
+/// Returns the timestamp of the first sample in a chunk's stream.
 pub(super) fn first_ts(stream: &[u8]) -> Option<TimestampMs> {
     stream.first_chunk::<8>().map(|bytes| i64::from_be_bytes(*bytes))
 }
 
 impl Head {
-    /// Whether the newest sample of a series is `value`.
+    /// Returns whether the newest sample of a series equals `value`.
     pub(super) fn newest_equals(&self, slot: Slot, value: SampleValue<'_>) -> bool {
         match self.histograms.get(&slot) {
             Some(open) => value.is_histogram(open.newest()),
@@ -72,8 +72,9 @@ impl Head {
         }
     }
 
-    /// Looks for a sample of a series before its newest one; says whether it is the one sought if there is one at its time. A chunk that cannot be read counts as damaged and as
-    /// not having it: a committed record must be applied, and readers get the error.
+    /// Looks up a sample that is older than the newest sample of its series. Returns whether the stored value equals
+    /// the sought one, or `None` if there is no sample at that time. An unreadable chunk is counted in `damaged` and
+    /// treated as not containing the sample, because a committed record must be applied. Readers get the error instead.
     pub(super) fn find_sample(
         &self,
         slot: Slot,
@@ -109,7 +110,7 @@ impl Head {
         None
     }
 
-    /// Looks among the late samples that are in no chunk yet.
+    /// Looks up a sample among the buffered out-of-order samples.
     fn find_out_of_order(&self, slot: Slot, SampleLookup { ts, value }: SampleLookup<'_>) -> Option<bool> {
         if let Some(buffer) = self.out_of_order.get(&slot)
             && let Ok(at) = buffer.binary_search_by_key(&ts, |&(other, _)| other)
@@ -122,7 +123,7 @@ impl Head {
     }
 }
 
-/// What is to be stored at a time.
+/// The value of a sample: the bits of a float, or a histogram.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SampleValue<'a> {
     Float(u64),
@@ -139,7 +140,7 @@ impl SampleValue<'_> {
     }
 }
 
-/// A sample that may be there already.
+/// A sample that may already be stored.
 #[derive(Clone, Copy)]
 pub(super) struct SampleLookup<'a> {
     pub(super) ts: TimestampMs,
@@ -147,7 +148,7 @@ pub(super) struct SampleLookup<'a> {
 }
 
 impl SampleLookup<'_> {
-    /// Whether the sample at its time is this one; `None` when there is none.
+    /// Returns whether the stream has this value at this timestamp, or `None` if it has no sample there.
     fn find_in(self, stream: &[u8], count: u8, kind: ChunkKind, damaged: &mut u64) -> Option<bool> {
         if first_ts(stream).is_none_or(|first| first > self.ts) {
             return None;

@@ -1,4 +1,5 @@
-//! Late floats: older than the newest one of their series. They wait in a sorted buffer and go to chunks of their own.
+//! Out-of-order floats, which are older than the newest sample of their series. They are collected in a sorted buffer
+//! and then cut into separate chunks.
 
 use pharos_model::TimestampMs;
 
@@ -8,14 +9,14 @@ use crate::chunk::codec::OpenChunk;
 use crate::chunk::files::ChunkFiles;
 use crate::index::Slot;
 
-/// Late samples of a series that wait for their chunk.
+/// Number of buffered out-of-order floats of a series at which they are cut into a chunk.
 pub(super) const OUT_OF_ORDER_SAMPLES_MAX: usize = 32;
 
-/// Time and value bits, ascending, one for each time.
+/// Buffered timestamps and value bits, in ascending time order with unique timestamps.
 pub(super) type OutOfOrderBuffer = Vec<(TimestampMs, u64)>;
 
 impl Head {
-    /// Takes a late float whose time the series does not have.
+    /// Inserts an out-of-order float at a timestamp that the series does not have yet.
     pub(super) fn insert_out_of_order(&mut self, slot: Slot, ts: TimestampMs, value_bits: u64, files: &mut ChunkFiles) {
         let buffer = self.out_of_order.entry(slot).or_default();
         let at = buffer.partition_point(|&(other, _)| other < ts);
@@ -25,7 +26,7 @@ impl Head {
         }
     }
 
-    /// Moves the waiting late samples of a series to chunks in the files.
+    /// Moves the buffered out-of-order floats of a series to the chunk files.
     fn cut_out_of_order(&mut self, slot: Slot, files: &mut ChunkFiles) {
         let Some(samples) = self.out_of_order.remove(&slot) else { return };
         let mut chunk = OpenChunk::EMPTY;
@@ -41,7 +42,7 @@ impl Head {
         self.write_out_of_order(slot, &mut chunk, &mut times, files);
     }
 
-    /// Writes a chunk of samples at `times`; both are empty then.
+    /// Writes a chunk whose samples are at `times`, and clears both.
     fn write_out_of_order(
         &mut self,
         slot: Slot,

@@ -1,7 +1,9 @@
-//! Series references of a partition: numbers that are never used twice.
+//! Allocates the series references of a partition.
 //!
-//! References are given out in pages of 256, each page to one head, so that a reference of another tenant's series is
-//! stale rather than wrong. A page is freed when all of its series are gone.
+//! References are allocated in pages of 256. Each page belongs to one head, so a reference to another tenant's series
+//! resolves as stale instead of to the wrong series. A page is freed when all of its series are removed.
+//!
+//! Invariant: a reference is never reused.
 
 use pharos_model::binary::{Malformed, Reader, put_varint};
 
@@ -26,17 +28,17 @@ impl Page {
     }
 }
 
-/// From references to slots of heads.
+/// Maps series references to slots in heads.
 #[derive(Debug, Default)]
 pub(crate) struct SeriesRefTable {
-    /// Every page that was ever opened; `None` once all of its series are gone.
+    /// Every page that was ever opened. An entry becomes `None` once all of its series are removed.
     pages: Vec<Option<Box<Page>>>,
-    /// By head: the page it takes references from.
+    /// The page from which each head allocates references.
     open: Vec<Option<u32>>,
 }
 
 impl SeriesRefTable {
-    /// The slot of a live series of this head.
+    /// Returns the slot of a series, if it is live and belongs to this head.
     #[inline]
     pub(crate) fn resolve(&self, head: u32, series: SeriesRef) -> Option<Slot> {
         let page = self.pages.get(series.0 as usize / PAGE_REFS)?.as_ref()?;
@@ -44,7 +46,7 @@ impl SeriesRefTable {
         (page.head == head && slot != GONE).then_some(Slot(slot))
     }
 
-    /// A reference that was never given out before; `None` when all are used up.
+    /// Allocates a new reference for `slot`. Returns `None` if the references are exhausted.
     pub(crate) fn assign(&mut self, head: u32, slot: Slot) -> Option<SeriesRef> {
         let number = self.page_with_space(head)?;
         let page = self.pages[number as usize].as_mut().expect("an open page is there");
@@ -74,7 +76,7 @@ impl SeriesRefTable {
         Some(number)
     }
 
-    /// The series is gone: its reference is stale from now on.
+    /// Releases the reference of a removed series. The reference is stale afterwards.
     pub(crate) fn release(&mut self, series: SeriesRef) {
         let page_slot = &mut self.pages[series.0 as usize / PAGE_REFS];
         let page = page_slot.as_mut().expect("the page of a live series is there");
@@ -87,8 +89,8 @@ impl SeriesRefTable {
         }
     }
 
-    /// The series has moved within its head, or was read back from a checkpoint. `false` when no such reference was
-    /// given out.
+    /// Sets the slot of a series that moved within its head or was restored from a checkpoint. Returns `false` if the
+    /// reference was never allocated to this head.
     pub(crate) fn set_slot(&mut self, head: u32, series: SeriesRef, slot: Slot) -> bool {
         let number = series.0 as usize / PAGE_REFS;
         let Some(page_slot) = self.pages.get_mut(number) else { return false };
@@ -102,12 +104,12 @@ impl SeriesRefTable {
         true
     }
 
-    /// How far references are given out; the series themselves are in the heads' snapshots.
+    /// Encodes the allocation state. The series themselves are encoded with their heads.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_varint(out, self.pages.len() as u64);
         put_varint(out, self.open.len() as u64);
         for open in &self.open {
-            // Page numbers start at 0, so 0 stands for none.
+            // Page numbers are stored plus one, so that 0 means no page.
             put_varint(out, open.map_or(0, |number| u64::from(number) + 1));
             let assigned = open
                 .and_then(|number| self.pages[number as usize].as_ref())
@@ -116,7 +118,7 @@ impl SeriesRefTable {
         }
     }
 
-    /// Reads what [`Self::encode`] wrote; [`Self::set_slot`] brings the series.
+    /// Decodes the output of [`Self::encode`]. The caller then adds the series with [`Self::set_slot`].
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         const FIELD: &str = "series reference table";
         let pages = reader.varint32(FIELD)? as usize;

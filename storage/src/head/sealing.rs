@@ -1,57 +1,60 @@
-//! Where a head stands in time, and which of its blocks can take no more samples.
+//! The time extent of a head, and the rule that decides which of its blocks are closed to new samples.
 
 use pharos_model::{BlockSpan, TimestampMs};
 
 use super::append::IN_ORDER_SLACK_MS;
 use super::{CELL_MS, Head};
 
-/// Most blocks that one call of [`closed_blocks`] names. The rest comes with the next call.
+/// Maximum number of blocks that one call of [`closed_blocks`] returns. The next call returns the rest.
 const BLOCKS_MAX: usize = 64;
 
-/// Where a head stands in time.
+/// The time range, floors and size of a head.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeadExtent {
-    /// No sample is older; `None` when the head has no series.
+    /// A lower bound on all timestamps, or `None` if the head has no series.
     pub min_ts: Option<TimestampMs>,
-    /// The newest sample ever taken.
+    /// The newest timestamp ever accepted.
     pub max_ts: Option<TimestampMs>,
-    /// Samples before are refused.
+    /// The seal floor: earlier samples are rejected.
     pub sealed_until_ms: TimestampMs,
-    /// Samples before are gone from the head: data files have them.
+    /// Earlier samples are stored in data files and were dropped from the head.
     pub dropped_until_ms: TimestampMs,
     pub series: usize,
-    /// Full and open ones.
+    /// Number of full and open chunks.
     pub chunks: usize,
 }
 
-/// What decides when a block is closed.
+/// The parameters that determine when a block is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealRule {
     /// Width of a block; blocks are aligned to the epoch. Default 2 h.
     pub block_ms: i64,
-    /// How late samples may be. Default 1 h.
+    /// The out-of-order window. Default 1 h.
     pub out_of_order_window_ms: i64,
-    /// How far behind samples in the order of their series may be, whatever the window. Default: what the head takes, 1 h.
+    /// How far in-order samples may be behind, regardless of the out-of-order window. The default is what the head
+    /// accepts, 1 h.
     pub in_order_slack_ms: i64,
-    /// Grace beyond that for senders whose clocks or queues lag. Default 5 min.
+    /// Additional grace period for senders whose clocks or queues lag. Default 5 min.
     pub grace_ms: i64,
-    /// Grace beyond that for senders that have gone silent. What such a one has kept meanwhile would be refused for good, and its
-    /// samples here are safe in log and checkpoint, so nothing is in a hurry. Default 24 h.
+    /// Further grace period for senders that have stopped sending. Samples that such a sender has buffered would be
+    /// rejected permanently after a seal. The head's samples are safe in the WAL and the checkpoint, so sealing is not
+    /// urgent. Default 24 h.
     pub idle_grace_ms: i64,
-    /// The head took no sample for [`Self::idle_seal_delay_ms`]: only then may the wall clock close blocks. A head that is fed
-    /// history of years ago is behind the clock all the time, and not done.
+    /// Whether the head has accepted no sample for [`Self::idle_seal_delay_ms`]. Only then may the wall clock close
+    /// blocks. A head that is being backfilled with old data is always behind the clock, but not finished.
     pub idle: bool,
-    /// No later time closes anything, neither a sample's nor the clock's: it may come from a clock that is ahead. Default: no limit.
+    /// An upper bound on the sample time and the wall-clock time used to close blocks, because a later time may come
+    /// from a clock that is ahead. Default: no limit.
     pub settled_ms: TimestampMs,
 }
 
 impl SealRule {
-    /// How far beyond a block's end the newest sample has to be.
+    /// Returns how far the newest sample must be past the end of a block to close it.
     fn seal_delay_ms(&self) -> i64 {
         self.out_of_order_window_ms.max(self.in_order_slack_ms).saturating_add(self.grace_ms)
     }
 
-    /// How far beyond a block's end the clock of an idle head has to be.
+    /// Returns how far the wall clock must be past the end of a block to close it in an idle head.
     pub fn idle_seal_delay_ms(&self) -> i64 {
         self.seal_delay_ms().saturating_add(self.idle_grace_ms)
     }
@@ -71,10 +74,12 @@ impl Default for SealRule {
     }
 }
 
-/// The blocks that can be sealed now, oldest first. A block is ready when the head's newest sample is so far beyond
-/// its end that what is missing would be refused, or when the wall clock is even farther: a source that has gone silent
-/// must be sealed as well. Empty blocks between full ones are named too: whoever seals skips them, but raises the floor over
-/// them.
+/// Returns the blocks that can be sealed, oldest first.
+///
+/// A block is ready when the newest sample of the head is so far past its end that any missing samples would be
+/// rejected. It is also ready when the head is idle and the wall clock is even further past, because data of a source
+/// that has stopped must be sealed too. Empty blocks between non-empty blocks are included: the sealer skips them but
+/// raises the seal floor past them.
 pub fn closed_blocks(extent: &HeadExtent, rule: &SealRule, now_ms: TimestampMs) -> Vec<BlockSpan> {
     let (Some(min_ts), Some(max_ts)) = (extent.min_ts, extent.max_ts) else { return Vec::new() };
     let by_sample = max_ts.min(rule.settled_ms).saturating_sub(rule.seal_delay_ms());
@@ -91,7 +96,7 @@ pub fn closed_blocks(extent: &HeadExtent, rule: &SealRule, now_ms: TimestampMs) 
 }
 
 impl Head {
-    /// The blocks that may have samples, oldest first. Stretches without any are skipped, however long.
+    /// Returns the blocks that may have samples, oldest first. Gaps of any length are skipped.
     pub(crate) fn occupied_blocks(&self, block_ms: i64) -> impl Iterator<Item = BlockSpan> {
         let block_from = move |from: TimestampMs| {
             let cell = *self.occupied.range(from.div_euclid(CELL_MS)..).next()?;

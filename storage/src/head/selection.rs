@@ -1,8 +1,8 @@
-//! Reading a head: series that were selected together, and their samples.
+//! Reads from a head: a set of selected series and their samples.
 //!
-//! A selection copies under the partition's lock what can still change (labels, open chunks, late samples), which is a
-//! few hundred bytes a series. Full chunks never change, so it only notes where they are. Decoding happens later,
-//! without a lock.
+//! While holding the partition's lock, a selection copies the mutable state (labels, open chunks and out-of-order
+//! samples), which is a few hundred bytes per series. Full chunks are immutable, so it records only their locations.
+//! Decoding happens later, without a lock.
 
 mod copying;
 mod decoding;
@@ -26,32 +26,33 @@ pub(crate) use salvage::Loss;
 
 use decoding::{SelectedStartTimestamps, StoredChunk, decode_into, push};
 
-/// Series whose chunks are looked at for an estimate of all.
+/// Maximum number of series whose chunks are sampled to estimate the cost of a whole selection.
 const ESTIMATED_FROM_MAX: usize = 32;
-/// What a waiting late histogram is reckoned to take.
+/// Estimated size of a buffered out-of-order histogram, in bytes.
 const OUT_OF_ORDER_HISTOGRAM_BYTES: usize = 512;
 
-/// Series of one head that were selected together: labels, open samples and where the full chunks are, taken at one
-/// moment. Owns all it needs: later appends, drops and checkpoints do not change what it reads. `Send + Sync`.
+/// A point-in-time view of some series of one head: their labels, open chunks and the locations of their full chunks.
+/// It owns everything it needs, so later appends, drops and checkpoints do not affect its results. It is `Send + Sync`.
 #[derive(Debug)]
 pub struct HeadSelection {
     segments: ChunkFileList,
     range: TimeRange,
-    /// Whether buckets may be left out.
+    /// Whether histogram buckets may be omitted.
     totals_only: bool,
     complete_from_ms: TimestampMs,
     min_ts: Option<TimestampMs>,
     series: Vec<SelectedSeries>,
-    /// Canonical label bytes, open streams and waiting late samples, of all series.
+    /// The canonical label bytes of all series, concatenated. Open chunks and buffered out-of-order samples follow in
+    /// the same form.
     labels: Vec<u8>,
     streams: Vec<u8>,
     out_of_order: Vec<(TimestampMs, u64)>,
     out_of_order_histograms: HashMap<SeriesRef, OutOfOrderHistograms>,
     start_timestamps: HashMap<SeriesRef, SelectedStartTimestamps>,
-    /// Whether any sample may have a start timestamp that counts.
+    /// Whether start timestamps were requested and the head may have any.
     has_start_timestamps: bool,
     tombstones: HashMap<SeriesRef, Vec<TimeRange>>,
-    /// Looked for only where chunks are damaged.
+    /// The result of a full scan, computed only if a chunk is corrupt.
     found: OnceLock<RecoveredChunks>,
 }
 
@@ -70,7 +71,7 @@ struct SelectedSeries {
 }
 
 impl HeadSelection {
-    /// A selection of nothing from a head that has nothing.
+    /// Returns the selection of an empty head.
     pub(crate) fn empty(range: TimeRange) -> Self {
         Self {
             segments: ChunkFileList::default(),
@@ -90,7 +91,7 @@ impl HeadSelection {
         }
     }
 
-    /// The same with all buckets of histograms.
+    /// Returns this selection, changed to read all histogram buckets.
     pub(crate) fn with_buckets(self) -> Self {
         Self { totals_only: false, ..self }
     }
@@ -103,7 +104,7 @@ impl HeadSelection {
         self.series.is_empty()
     }
 
-    /// Canonical label bytes of series `i`.
+    /// Returns the canonical label bytes of series `i`.
     pub fn label_bytes(&self, i: usize) -> &[u8] {
         let series = &self.series[i];
         &self.labels[series.labels_at..][..series.labels_len as usize]
@@ -113,22 +114,22 @@ impl HeadSelection {
         LabelSet::from_canonical_trusted(self.label_bytes(i))
     }
 
-    /// The head holds every sample at or after this time; below it data files are the only source.
+    /// Returns the time from which the head holds every sample. Earlier samples are only in data files.
     pub fn complete_from_ms(&self) -> TimestampMs {
         self.complete_from_ms
     }
 
-    /// No sample is older; `None` where no series was selected.
+    /// Returns a lower bound on all timestamps, or `None` if no series was selected.
     pub fn min_ts(&self) -> Option<TimestampMs> {
         self.min_ts.filter(|_| !self.is_empty())
     }
 
-    /// Whether any sample may have a start timestamp that counts.
+    /// Returns whether start timestamps were requested and the head may have any.
     pub fn has_start_timestamps(&self) -> bool {
         self.has_start_timestamps
     }
 
-    /// Orders the series as label sets are ordered, which is what a data file wants.
+    /// Sorts the series by label set, which is the order of rows in a data file.
     pub fn sort_by_labels(&mut self) {
         let labels = &self.labels;
         let of = |series: &SelectedSeries| {
@@ -137,7 +138,7 @@ impl HeadSelection {
         self.series.sort_unstable_by(|a, b| of(a).cmp(of(b)));
     }
 
-    /// Bytes that the selection holds in memory, for the query's memory limit.
+    /// Returns the memory usage in bytes, which counts against the query's memory limit.
     pub fn memory_bytes(&self) -> usize {
         self.series.len() * size_of::<SelectedSeries>()
             + self.labels.len()
@@ -151,7 +152,7 @@ impl HeadSelection {
             + self.start_timestamps.values().map(SelectedStartTimestamps::memory_bytes).sum::<usize>()
     }
 
-    /// What reading all of it is reckoned to take, from the chunks of some series, evenly picked.
+    /// Estimates the cost of reading the whole selection from the chunks of evenly spaced series.
     pub fn estimate(&self) -> Estimate {
         let every = self.series.len().div_ceil(ESTIMATED_FROM_MAX).max(1);
         let mut seen = Estimate::default();
@@ -164,9 +165,9 @@ impl HeadSelection {
         Estimate { series: all, samples: scaled(seen.samples), bytes: scaled(seen.bytes) }
     }
 
-    /// Samples and bytes. A damaged chunk ends the count: whoever reads it gets the error.
+    /// Estimates the samples and bytes of one series. Counting stops at a corrupt chunk, which the actual read reports.
     fn estimate_series(&self, series: &SelectedSeries) -> (u64, u64) {
-        // Files have what is before.
+        // Earlier samples are read from data files.
         let asked = TimeRange::new(self.range.start_ms.max(self.complete_from_ms), self.range.end_ms);
         let out_of_order_histograms = self.out_of_order_histograms.get(&series.series).map_or(0, Vec::len);
         let mut samples = u64::from(series.out_of_order_len) + out_of_order_histograms as u64;
@@ -190,13 +191,14 @@ impl HeadSelection {
         (samples, bytes)
     }
 
-    /// Replaces `out` by the samples of series `i` within `range` and the range that was selected: ascending, one for
-    /// each timestamp, deleted ones left out. A damaged chunk is an error, and `out` is not to be used then.
+    /// Replaces `out` with the samples of series `i` that are in both `range` and the selected range. Timestamps are
+    /// ascending and unique, and deleted samples are omitted. A corrupt chunk causes an error, and the caller must then
+    /// discard `out`.
     pub fn read(&self, i: usize, range: TimeRange, out: &mut SampleColumns) -> Result<(), ReadError> {
         self.read_chunks(i, range, None, out)
     }
 
-    /// `found` are the chunks to read where they are not to lead to one another.
+    /// Reads the samples of series `i`. If `found` is given, its chunks are read instead of following the linked list.
     fn read_chunks(
         &self,
         i: usize,
@@ -236,7 +238,8 @@ impl HeadSelection {
         if out_of_order.histograms && out.histogram_ts.len() > 1 {
             histograms::sort(out);
         }
-        // What comes before is read from files, which may have lost it.
+        // The preceding sample comes from data files, which may have lost it, so the counter reset hint must not rely
+        // on it.
         if start_ms == self.complete_from_ms
             && let Some(first) = out.histograms.first_mut()
         {
@@ -248,14 +251,14 @@ impl HeadSelection {
         Ok(())
     }
 
-    /// What is read of the histograms of a series, whose full chunks are known.
+    /// Returns how much of each histogram to read for a series. `out_of_order` describes its full chunks.
     fn form(&self, series: &SelectedSeries, out_of_order: NeedsSort) -> HistogramDetail {
         let in_order = !out_of_order.histograms && !self.out_of_order_histograms.contains_key(&series.series);
         let complete = !self.tombstones.contains_key(&series.series);
         if self.totals_only && in_order && complete { HistogramDetail::Totals } else { HistogramDetail::Whole }
     }
 
-    /// Adds late floats that are in no chunk. Whether there were any.
+    /// Appends the buffered out-of-order floats in `range`. Returns whether there were any.
     fn read_out_of_order(&self, series: &SelectedSeries, range: TimeRange, out: &mut SampleColumns) -> bool {
         let before = out.ts.len();
         for &(ts, bits) in &self.out_of_order[series.out_of_order_at..][..usize::from(series.out_of_order_len)] {
@@ -266,11 +269,11 @@ impl HeadSelection {
         out.ts.len() > before
     }
 
-    /// As [`Self::read_out_of_order`], of histograms.
+    /// Appends the buffered out-of-order histograms, like [`Self::read_out_of_order`].
     fn read_out_of_order_histograms(&self, series: &SelectedSeries, range: TimeRange, out: &mut SampleColumns) -> bool {
         let before = out.histogram_ts.len();
         let waiting = self.out_of_order_histograms.get(&series.series).map_or(&[][..], Vec::as_slice);
-        // One that is all there is has nothing to be compared with.
+        // A single histogram is not compared with any other, so its buckets are not needed.
         let is_alone = waiting.len() == 1 && series.last_chunk == ChunkPtr::NONE && series.open_count == 0;
         let form = if self.totals_only && is_alone { HistogramDetail::Totals } else { HistogramDetail::Whole };
         for (ts, histogram) in waiting.iter().filter(|(ts, _)| range.contains(*ts)) {
@@ -279,7 +282,8 @@ impl HeadSelection {
         out.histogram_ts.len() > before
     }
 
-    /// Decodes the full chunks, those that were found or else those that lead to one another, oldest first. Whether any of them was late.
+    /// Decodes the full chunks of a series, oldest first: those in `found` if given, and otherwise the linked list.
+    /// Returns which sample types had out-of-order chunks.
     fn read_full_chunks(
         &self,
         series: &SelectedSeries,
@@ -337,15 +341,15 @@ impl HeadSelection {
     }
 }
 
-/// Whether samples of a kind are to be sorted, because some of them were late.
+/// Whether the floats and the histograms need sorting because some were out of order.
 #[derive(Clone, Copy, Default)]
 struct NeedsSort {
     floats: bool,
     histograms: bool,
 }
 
-/// Orders by time. Of samples at one time the one that was stored first stays: there are none unless a chunk was
-/// damaged while a late sample came.
+/// Sorts the floats by time. Among equal timestamps the first stored sample wins. Duplicates exist only if a chunk was
+/// unreadable when an out-of-order sample arrived.
 fn sort_columns(out: &mut SampleColumns) {
     let SampleColumns { ts, values, start_ts, .. } = out;
     start_timestamps::sort_by_time(ts, values, start_ts);

@@ -1,4 +1,5 @@
-//! Start timestamps of a head. They lie beside the series, as few samples have any; those of full chunks are in the files.
+//! Start timestamps in a head. They are stored outside the series table because few samples have one. The start
+//! timestamps of full chunks are in the chunk files.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,22 +8,22 @@ use pharos_model::TimestampMs;
 use crate::index::Slot;
 use crate::start_timestamps::StartTimestampColumn;
 
-/// By time of the sample.
+/// Start timestamps, keyed by sample timestamp.
 pub(super) type OutOfOrderStartTimestamps = BTreeMap<TimestampMs, TimestampMs>;
 
-/// The start timestamps of samples that are in no full chunk.
+/// The start timestamps of the samples that are not yet in a full chunk.
 #[derive(Debug, Default)]
 pub(super) struct HeadStartTimestamps {
-    /// Whether the head ever took one: then there may be some in its full chunks.
+    /// Whether the head has ever stored a start timestamp, in which case its full chunks may have some.
     pub(super) any: bool,
-    /// Of the open chunk of a series; shorter than it where the newest samples have none.
+    /// The column of each open chunk. It is shorter than the chunk if the newest samples have no start timestamp.
     pub(super) open: HashMap<Slot, StartTimestampColumn>,
-    /// Of late samples that wait for their chunk.
+    /// The start timestamps of buffered out-of-order samples.
     pub(super) out_of_order: HashMap<Slot, OutOfOrderStartTimestamps>,
 }
 
 impl HeadStartTimestamps {
-    /// Notes the start of the newest sample, which is the one behind `before` others in its chunk.
+    /// Records the start timestamp of the newest sample, which is at position `before` in its chunk.
     pub(super) fn record(&mut self, slot: Slot, before: usize, start: TimestampMs) {
         self.any = true;
         let column = self.open.entry(slot).or_default();
@@ -35,7 +36,7 @@ impl HeadStartTimestamps {
         self.out_of_order.entry(slot).or_default().insert(ts, start);
     }
 
-    /// Takes the starts of an open chunk of `count` samples that goes to the files.
+    /// Removes and encodes the start timestamps of an open chunk of `count` samples that is being cut.
     pub(super) fn cut(&mut self, slot: Slot, count: u8) -> Vec<u8> {
         if self.open.is_empty() {
             return Vec::new();
@@ -43,7 +44,7 @@ impl HeadStartTimestamps {
         self.open.remove(&slot).map_or_else(Vec::new, |column| column.into_bytes(count.into()))
     }
 
-    /// Takes the starts of a late chunk that goes to the files, of samples at these times.
+    /// Removes and encodes the start timestamps of an out-of-order chunk whose samples are at `times`.
     pub(super) fn cut_out_of_order(&mut self, slot: Slot, times: &[TimestampMs]) -> Vec<u8> {
         let Some(waiting) = self.out_of_order.get_mut(&slot) else { return Vec::new() };
         let mut column = StartTimestampColumn::default();
@@ -59,12 +60,12 @@ impl HeadStartTimestamps {
         column.into_bytes(times.len())
     }
 
-    /// The start of the newest sample of an open chunk of `count`, 0 if it is not known.
+    /// Returns the start timestamp of the newest sample in an open chunk of `count` samples, or 0 if it is unknown.
     pub(super) fn newest(&self, slot: Slot, count: u8) -> TimestampMs {
         self.open.get(&slot).filter(|column| column.len() == usize::from(count)).map_or(0, StartTimestampColumn::last)
     }
 
-    /// Forgets waiting late samples before a time.
+    /// Drops the start timestamps of buffered out-of-order samples before `until_ms`.
     pub(super) fn drop_out_of_order_before(&mut self, until_ms: TimestampMs) {
         self.out_of_order.retain(|_, waiting| {
             *waiting = waiting.split_off(&until_ms);

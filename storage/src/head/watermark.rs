@@ -1,11 +1,12 @@
-//! Samples that are taken though their time had passed for somebody who reads the head in order of time.
+//! Reports samples that are accepted behind a watermark, which a reader that consumes the head in time order has
+//! already passed.
 
 use pharos_model::TimestampMs;
 
 use super::Head;
 use crate::index::Slot;
 
-/// Up to where samples are noted that are taken, and those of the record that is applied.
+/// The watermark, and the samples at or before it that the current record has added.
 #[derive(Debug)]
 pub(super) struct Watermark {
     until_ms: TimestampMs,
@@ -13,7 +14,7 @@ pub(super) struct Watermark {
 }
 
 impl Default for Watermark {
-    /// Notes none: no sample has this time.
+    /// Returns a watermark that records nothing, because no sample has the minimum timestamp.
     fn default() -> Self {
         Self { until_ms: TimestampMs::MIN, behind: Vec::new() }
     }
@@ -29,12 +30,12 @@ impl Watermark {
 }
 
 impl Head {
-    /// Has the samples up to a time noted that the next record adds.
+    /// Starts recording the samples at or before `until_ms` that the next record adds.
     pub(crate) fn set_watermark(&mut self, until_ms: TimestampMs) {
         self.watermark.until_ms = until_ms;
     }
 
-    /// Canonical labels and times of those, in the order in which they were added. None is noted after this.
+    /// Returns the canonical labels and timestamps of the recorded samples in insertion order, and stops recording.
     pub(crate) fn take_behind_watermark(&mut self) -> Vec<(Vec<u8>, TimestampMs)> {
         let Watermark { behind, .. } = std::mem::take(&mut self.watermark);
         let with_labels = |(slot, ts)| {

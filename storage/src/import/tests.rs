@@ -20,7 +20,7 @@ fn position(until_ms: i64, series: u64) -> ImportPosition {
     ImportPosition { until_ms, series }
 }
 
-/// A part with two series that have a sample each 10 s.
+/// Returns a part with two series that have a sample every 10 s.
 fn part(window: BlockSpan, from: Option<ImportPosition>, to: ImportPosition) -> ImportPart {
     let read = move |i: usize, samples: &mut SampleColumns| {
         samples.ts = (window.start_ms..window.end_ms).step_by(10_000).collect();
@@ -74,14 +74,14 @@ async fn a_block_is_imported_once() {
     assert_eq!((manifest.files.len(), manifest.import_position(BLOCK)), (2, Some(position(2 * DAY_MS, 0))));
     assert_eq!(manifest.import_position("01HF8Q2ZZZ000000000000TEST_1"), None);
     assert_eq!(node.metrics.samples_imported.get(), 4 * 120);
-    // The note outlives garbage collection and the files.
+    // The import position outlives garbage collection and the files.
     node.catalog.collect_garbage(&tenant(), 10 * GRACE_MS).await.unwrap();
     let keys = manifest.files.iter().map(|file| file.key.clone()).collect();
     let gone = node.catalog.begin_change(&tenant()).await.commit(&Edit::RemoveFiles(keys), owner(1), 0).await.unwrap();
     assert_eq!(gone.import_position(BLOCK), Some(position(2 * DAY_MS, 0)));
 }
 
-/// A block that the head has yet is not taken for sealed because an imported file is of the same time.
+/// A block that is still in the head does not count as sealed just because an imported file covers the same time.
 #[tokio::test]
 async fn what_the_head_has_of_the_same_time_is_sealed_all_the_same() {
     let node = TestNode::new();
@@ -120,7 +120,7 @@ async fn deletions_hide_what_was_there_and_not_what_is_imported_later() {
     assert_eq!(node.dump().await.len(), 1);
 }
 
-/// Whoever keeps results reads them anew, also where it has not seen the version in between.
+/// A results cache is invalidated by an import, even if it has not seen the intermediate manifest version.
 #[tokio::test]
 async fn who_relies_on_samples_is_told_what_was_imported() {
     let node = TestNode::new();
@@ -164,7 +164,7 @@ async fn check_objects(node: &TestNode, owner: WriterTerm) {
     assert!(left.is_empty(), "{left:?}");
 }
 
-/// The sweep: a failure at each write, with and without effect, by a process that lives on or not.
+/// Fails each write in turn, with and without the write taking effect, and with and without a restart.
 #[tokio::test]
 async fn a_crash_at_any_write_loses_nothing_doubles_nothing_and_leaves_nothing() {
     for (takes_effect, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
@@ -197,7 +197,8 @@ async fn a_crash_at_any_write_loses_nothing_doubles_nothing_and_leaves_nothing()
     }
 }
 
-/// An old leader stands still before each of its steps in turn, while another one imports the same part; then it goes on.
+/// Pauses an old leader before each of its steps in turn while a new leader imports the same part, then resumes the old
+/// leader.
 #[tokio::test]
 async fn two_leaders_import_a_part_once() {
     let (old_owner, new_owner) = (WriterTerm { node: 1, term: 5 }, WriterTerm { node: 2, term: 6 });
@@ -288,7 +289,7 @@ async fn copies_of_imported_days_neither_hide_nor_repeat_what_the_head_has_of_th
     let imported = 2 * DAY_MS / 10_000;
     node.append(&series("live"), 2 * DAY_MS, 1.0);
     assert_eq!(counts().await, (vec![1, imported, imported], BLOCK_MS));
-    // Both servers scraped for a while.
+    // Both servers scraped the same target for a while.
     let ts = 2 * DAY_MS - 30_000;
     node.append(&series("only_here"), ts, 1.0);
     node.append(&series("old"), ts, value(0, ts));

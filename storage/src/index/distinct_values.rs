@@ -1,16 +1,17 @@
-//! How many different values several indexes have together, without a list of them all.
+//! A mergeable cardinality sketch (k minimum values) that counts the distinct label values across several indexes.
 
 use twox_hash::XxHash64;
 
-/// Hashes that are kept of a label. Fewer values are counted exactly, more within about 3 %.
+/// Number of hashes kept per label. Fewer values are counted exactly, and more are estimated to within about 3%.
 const HASHES_MAX: usize = 1024;
 
-/// The smallest hashes of what was counted, ascending. Of all hashes they are as dense as any others, which tells how many there are.
+/// The smallest hashes of the counted values, ascending. Hashes are uniformly distributed, so their density gives the
+/// total count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DistinctValues(Vec<u64>);
 
 impl DistinctValues {
-    /// Takes what another node has sent.
+    /// Builds a sketch from the hashes that another node sent.
     pub fn from_hashes(mut hashes: Vec<u64>) -> Self {
         hashes.sort_unstable();
         hashes.dedup();
@@ -33,7 +34,7 @@ impl DistinctValues {
         }
     }
 
-    /// Adds those of another index; what both have counts once.
+    /// Merges the sketch of another index. Values in both are counted once.
     pub fn merge(&mut self, other: Self) {
         self.0.extend(other.0);
         *self = Self::from_hashes(std::mem::take(&mut self.0));

@@ -1,11 +1,11 @@
-//! Cutting canonical label bytes into the pieces that belong to one label each.
+//! Splits canonical label bytes into pieces of one label each.
 
 use pharos_model::labels::{Label, iter_canonical};
 
-/// Names and values of this many bytes or more have four bytes of length in front, shorter ones have one.
+/// Names and values of at least this many bytes have a four-byte length prefix. Shorter ones have a one-byte prefix.
 const LONG_BYTES: usize = 255;
 
-/// The pieces of valid canonical bytes, in order.
+/// Returns the pieces of valid canonical label bytes, in order.
 pub(super) fn split(mut labels: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let label = iter_canonical(labels).next()?;
@@ -15,7 +15,7 @@ pub(super) fn split(mut labels: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Name and value of one piece.
+/// Returns the name and value of one piece.
 pub(super) fn parse(piece: &[u8]) -> Label<'_> {
     iter_canonical(piece).next().expect("a piece holds a label")
 }

@@ -1,4 +1,4 @@
-//! Label pairs, each stored once, and the pairs of each label name.
+//! The interned label pairs of an index, also grouped by label name.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,17 +13,18 @@ use super::{PairId, labels, push_tight};
 
 #[derive(Debug)]
 pub(super) struct Pairs {
-    /// Nobody else's pairs have these numbers.
+    /// Identifies this table, because pair numbers are only meaningful within it.
     pub(super) identity: Arc<()>,
     seed: u64,
-    /// Canonical pieces, one behind the other in the order of their numbers.
+    /// The canonical pieces, concatenated in the order of their pair numbers.
     text: Vec<u8>,
-    /// By pair number: where its piece ends.
+    /// The end offset of each piece, indexed by pair number.
     ends: Vec<u32>,
     table: HashTable<u32>,
     by_name: BTreeMap<Box<str>, Named>,
     unused_bytes: usize,
-    /// A bit for each pair number: whether it has series. Far smaller than their sets, which lie all over the memory.
+    /// One bit per pair that is set if the pair has series. This is much more compact than the postings, which are
+    /// scattered in memory.
     has_series: Vec<u64>,
 }
 
@@ -41,7 +42,7 @@ impl Pairs {
         }
     }
 
-    /// Pairs, those without series included.
+    /// Returns the number of pairs, including those without series.
     pub(super) fn len(&self) -> usize {
         self.ends.len()
     }
@@ -84,7 +85,7 @@ impl Pairs {
         self.find_piece(&piece)
     }
 
-    /// The number of a piece. A new pair counts as dead until [`Self::revive`].
+    /// Interns a piece and returns its number. A new pair counts as unused until [`Self::mark_used`] is called.
     pub(super) fn intern(&mut self, piece: &[u8]) -> PairId {
         if let Some(found) = self.find_piece(piece) {
             return found;
@@ -112,43 +113,44 @@ impl Pairs {
         PairId(pair)
     }
 
-    /// The pair has its first series.
+    /// Records that the pair has gained its first series.
     pub(super) fn mark_used(&mut self, pair: PairId) {
         self.unused_bytes -= self.text(pair).len();
         self.has_series[pair.0 as usize / 64] |= 1 << (pair.0 % 64);
     }
 
-    /// The pair has lost its last series.
+    /// Records that the pair has lost its last series.
     pub(super) fn mark_unused(&mut self, pair: PairId) {
         self.unused_bytes += self.text(pair).len();
         self.has_series[pair.0 as usize / 64] &= !(1 << (pair.0 % 64));
     }
 
-    /// Whether the pair has any series.
+    /// Returns whether the pair has any series.
     pub(super) fn has_series(&self, pair: PairId) -> bool {
         self.has_series[pair.0 as usize / 64] & (1 << (pair.0 % 64)) != 0
     }
 
-    /// Pairs of one name, those without series included.
+    /// Returns the pairs of one label name, including those without series.
     pub(super) fn of_name(&self, name: &str) -> &[u32] {
         self.by_name.get(name).map_or(&[], |named| &named.pairs)
     }
 
-    /// Values of one name in order, with their pairs, those without series included.
+    /// Returns the sorted values of one label name with their pairs, including pairs without series.
     pub(super) fn sorted_values(&self, name: &str) -> Option<Arc<SortedValues>> {
         self.by_name.get(name).map(|named| named.sorted(|pair| self.value(pair)))
     }
 
-    /// Values of some pairs of one name, and maybe of others of it.
+    /// Returns the sorted values of `pairs`, which all have this label name. The result may include other values of the
+    /// label.
     pub(super) fn values_of(&self, name: &str, pairs: &RoaringBitmap) -> Arc<SortedValues> {
         match self.sorted_values(name) {
-            // To copy them takes more than to match the others.
+            // Copying most of the values would cost more than also matching the others.
             Some(all) if pairs.len() > self.of_name(name).len() as u64 / 2 => all,
             _ => Arc::new(SortedValues::of(&pairs.iter().collect::<Vec<_>>(), |pair| self.value(pair))),
         }
     }
 
-    /// Names in order, with their pairs.
+    /// Returns the label names in sorted order, each with its pairs.
     pub(super) fn names(&self) -> impl Iterator<Item = (&str, &[u32])> {
         self.by_name.iter().map(|(name, named)| (&**name, &*named.pairs))
     }

@@ -1,19 +1,19 @@
-//! The series of one label pair.
+//! Postings: the set of series that have one label pair.
 
 use roaring::RoaringBitmap;
 
 const FEW: usize = 3;
-/// Up to here a sorted list is smaller than a bitmap with its containers.
+/// Up to this length, a sorted list is smaller than a bitmap with its containers.
 const SORTED_MAX: usize = 48;
 
-/// A set of slots. Most pairs have a few series or very many; the first kind needs no memory of its own.
+/// A set of slots. Most pairs have either a few series or very many, and a few are stored inline without an allocation.
 #[derive(Clone, Debug)]
 pub(super) enum Postings {
     Few {
         len: u8,
         slots: [u32; FEW],
     },
-    // Boxed, so that all kinds fit 16 bytes.
+    // Boxed, so that every variant fits in 16 bytes.
     #[expect(clippy::box_collection, reason = "keeps the enum at 16 bytes; there is one for each label pair")]
     Sorted(Box<Vec<u32>>),
     Bitmap(Box<RoaringBitmap>),
@@ -40,7 +40,7 @@ impl Postings {
         }
     }
 
-    /// The slots where they are a list: ascending for `Sorted`, in no order for `Few`.
+    /// Returns the slots of the list variants: ascending for `Sorted` and unordered for `Few`.
     fn list(&self) -> &[u32] {
         match self {
             Self::Few { len, slots } => &slots[..usize::from(*len)],
@@ -49,7 +49,7 @@ impl Postings {
         }
     }
 
-    /// Adds a slot that is not there yet.
+    /// Adds a slot, which must not be in the set yet.
     pub(super) fn insert(&mut self, slot: u32) {
         match self {
             Self::Few { len, slots } if usize::from(*len) < FEW => {

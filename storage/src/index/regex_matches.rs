@@ -1,7 +1,8 @@
-//! Patterns that need an engine, matched against label values while no lock is held on the head that has them.
+//! Matches expensive regular expressions against label values without holding the lock of the head.
 //!
-//! Such a match may take milliseconds, and a label may have a hundred thousand values: nobody else would read or write meanwhile. So a
-//! selection gives up where it would have to match more than a few values, says which, and is made once more when they are matched.
+//! One match can take milliseconds and a label can have a hundred thousand values, which would block all other reads
+//! and writes. A selection therefore stops if it would have to match more than a few values, and returns those values.
+//! The caller matches them without the lock and retries the selection.
 
 use std::sync::Arc;
 
@@ -11,23 +12,23 @@ use roaring::RoaringBitmap;
 use super::Index;
 use super::values::SortedValues;
 
-/// Values that a selection matches itself.
+/// Maximum number of values that a selection matches itself, under the lock.
 const MATCHED_AT_ONCE_MAX: usize = 16;
 
-/// What is known of the values of one index.
+/// The regex results computed so far for the values of an index.
 #[derive(Debug, Default)]
 pub(crate) struct RegexMatches(Vec<Verdict>);
 
 #[derive(Debug)]
 struct Verdict {
-    /// Whose numbers the pairs have.
+    /// The identity of the index that the pair numbers belong to.
     index: Arc<()>,
     matcher: Matcher,
     decided: RoaringBitmap,
     matching: RoaringBitmap,
 }
 
-/// Values that a pattern has to be matched against before a selection can be made.
+/// The values that a pattern must be matched against before a selection can proceed.
 #[derive(Debug)]
 pub(crate) struct Undecided {
     index: Arc<()>,
@@ -36,8 +37,8 @@ pub(crate) struct Undecided {
 }
 
 impl RegexMatches {
-    /// Repeats a look until it leaves no pattern undecided. A lock that `look` takes and gives back is not held while values are matched;
-    /// `check` comes before each of them and may end it.
+    /// Calls `look` until it leaves no pattern undecided. Values are matched between the calls, so a lock that `look`
+    /// acquires and releases is not held meanwhile. `check` runs before each match and can cancel the work.
     pub(crate) fn settle<T, E>(
         check: impl Fn() -> Result<(), E>,
         look: impl Fn(&Self) -> Result<T, Undecided>,
@@ -55,7 +56,7 @@ impl RegexMatches {
         self.0.iter().find(|verdict| Arc::ptr_eq(&verdict.index, index) && is_same(&verdict.matcher, matcher))
     }
 
-    /// Matches the values. `check` comes before each and may end it.
+    /// Matches the undecided values and stores the results. `check` runs before each match and can cancel the work.
     pub(crate) fn decide<E>(&mut self, undecided: Undecided, check: impl Fn() -> Result<(), E>) -> Result<(), E> {
         let Undecided { index, matcher, values } = undecided;
         let pattern = matcher.regex().expect("only patterns are left undecided");
@@ -73,13 +74,13 @@ impl RegexMatches {
     }
 }
 
-/// Whether two matchers have the same pattern for the same label.
+/// Returns whether two matchers have the same pattern for the same label.
 fn is_same(one: &Matcher, other: &Matcher) -> bool {
     one.name == other.name && one.value == other.value
 }
 
 impl Index {
-    /// Those of the pairs, all of the matcher's label, whose values match its pattern.
+    /// Returns the subset of `pairs` whose values match the pattern. All pairs must belong to the matcher's label.
     pub(super) fn matching(
         &self,
         matcher: &Matcher,

@@ -1,8 +1,8 @@
-//! From matchers to series: algebra on the postings.
+//! Resolves matchers to series with set operations on the postings.
 //!
-//! A matcher that an absent label cannot satisfy keeps the series of the pairs that satisfy it. One that an absent
-//! label satisfies takes away the series of the pairs that do not. The first kind goes first, the cheapest of it
-//! before the rest.
+//! A matcher that requires the label to be present intersects the result with the series of its matching pairs. A
+//! matcher that also accepts an absent label subtracts the series of its non-matching pairs. Intersections run first,
+//! starting with the cheapest.
 
 use std::collections::{BTreeSet, HashMap};
 use std::convert::Infallible;
@@ -14,14 +14,14 @@ use super::PairId;
 use super::{Index, RegexMatches, Slot, Undecided};
 
 impl Index {
-    /// The series that satisfy all matchers, for whoever needs no more than an index.
+    /// Returns the series that satisfy all matchers. All patterns are matched within this call.
     pub(crate) fn select(&self, matchers: &[Matcher]) -> RoaringBitmap {
         let Ok(selected) =
             RegexMatches::settle(|| Ok::<_, Infallible>(()), |regex_matches| self.select_by(matchers, regex_matches));
         selected
     }
 
-    /// The same where patterns are matched elsewhere, as far as it takes long: see [`RegexMatches`].
+    /// Selects series like `select`, but leaves expensive pattern matching to the caller: see [`RegexMatches`].
     pub(crate) fn select_by(
         &self,
         matchers: &[Matcher],
@@ -47,7 +47,7 @@ impl Index {
         Ok(selected)
     }
 
-    /// Whether the table of values alone tells that no series satisfies all matchers. Takes a few look-ups.
+    /// Returns whether the table of pairs alone proves that no series satisfies all matchers. Takes only a few lookups.
     pub(crate) fn is_certainly_empty(&self, matchers: &[Matcher]) -> bool {
         let is_missing =
             |value: &str, name: &str| self.pairs.find(name, value).is_none_or(|pair| !self.has_series(pair, None));
@@ -90,7 +90,8 @@ impl Index {
         Ok(())
     }
 
-    /// Looking at the label of each selected series costs about as much as looking at a value.
+    /// Returns whether checking each selected series is cheaper than checking each value of the label. Both cost about
+    /// the same per item.
     fn should_scan_series(&self, selected: &RoaringBitmap, matcher: &Matcher) -> bool {
         let values = match literals(matcher) {
             Some(literals) => literals.len(),
@@ -124,7 +125,7 @@ impl Index {
         Ok(selected.iter().filter(is_kept).collect())
     }
 
-    /// All series that have the label with a value that satisfies the matcher, or with one that does not.
+    /// Returns the series that have the label with a value for which the matcher's result equals `satisfied`.
     fn union_of(
         &self,
         matcher: &Matcher,
@@ -134,7 +135,7 @@ impl Index {
         let mut union = RoaringBitmap::new();
         let mut add = |pair: PairId| self.postings[pair.0 as usize].union_into(&mut union);
         let listed = literals(matcher);
-        // `!=` and `!~` name the values that do not satisfy them.
+        // The literals of `!=` and `!~` are the values that do not satisfy the matcher.
         let names_satisfied = matches!(matcher.op, MatchOp::Equal | MatchOp::Regex);
         match listed {
             Some(values) if names_satisfied == satisfied => {
@@ -168,7 +169,7 @@ impl Index {
         self.pairs_of(slot).find(|&pair| self.pairs.name(pair) == name)
     }
 
-    /// Sorted names of the labels that any of the series has.
+    /// Returns the sorted label names of the series in `among`, or of all series.
     pub(crate) fn label_names(&self, among: Option<&RoaringBitmap>) -> BTreeSet<&str> {
         match among {
             Some(slots) if (slots.len() as usize) < self.pairs.len() => {
@@ -182,7 +183,7 @@ impl Index {
         }
     }
 
-    /// Sorted values of one label among the series.
+    /// Returns the sorted values of one label for the series in `among`, or for all series.
     pub(crate) fn label_values(&self, name: &str, among: Option<&RoaringBitmap>) -> StringList {
         if let Some(slots) = among.filter(|slots| (slots.len() as usize) < self.pairs.of_name(name).len()) {
             let pairs: BTreeSet<PairId> = slots.iter().filter_map(|slot| self.pair_of(Slot(slot), name)).collect();
@@ -201,7 +202,7 @@ impl Index {
     }
 }
 
-/// Matchers that look a value up go before those that look through values.
+/// Returns a sort key that orders matchers that look up literals before matchers that scan values.
 fn selection_cost(matcher: &Matcher) -> usize {
     literals(matcher).filter(|_| matches!(matcher.op, MatchOp::Equal | MatchOp::Regex)).map_or(usize::MAX, |l| l.len())
 }
@@ -210,7 +211,7 @@ fn needs_engine(matcher: &Matcher) -> bool {
     matcher.regex().is_some_and(|pattern| !pattern.is_cheap())
 }
 
-/// The values that the matcher names, where it names them all.
+/// Returns the values that the matcher lists, if it is a finite set of literals.
 fn literals(matcher: &Matcher) -> Option<Vec<&str>> {
     match matcher.op {
         MatchOp::Equal | MatchOp::NotEqual => Some(vec![&matcher.value]),

@@ -1,4 +1,4 @@
-//! What of the index is large, for `/api/v1/status/tsdb`.
+//! Cardinality statistics of the index, for `/api/v1/status/tsdb`.
 
 use pharos_model::labels::METRIC_NAME;
 
@@ -6,26 +6,26 @@ use super::Index;
 use super::PairId;
 pub use super::distinct_values::DistinctValues;
 
-/// A name and what was counted for it.
+/// A name and its count.
 pub type NamedCount = (String, u64);
 
-/// The values that a label has.
+/// The number of distinct values of one label.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LabelValues {
     pub name: String,
     pub count: u64,
-    /// For the count of several indexes.
+    /// A sketch for counting distinct values across several indexes.
     pub distinct: DistinctValues,
 }
 
-/// The largest of everything; each list of counts is ordered from the largest down.
+/// The top entries of each cardinality statistic. Each list of counts is in descending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IndexStats {
     pub series: usize,
     pub label_pairs: usize,
     pub series_by_metric: Vec<NamedCount>,
     pub values_by_label: Vec<NamedCount>,
-    /// Of all labels.
+    /// The value counts of all labels, not only the top entries.
     pub label_values: Vec<LabelValues>,
     /// Bytes of all values of a label, counted once for each series that has them.
     pub value_bytes_by_label: Vec<NamedCount>,
@@ -34,7 +34,7 @@ pub struct IndexStats {
 }
 
 impl Index {
-    /// The `limit` largest of each list.
+    /// Returns the statistics, with the `limit` largest entries in each list.
     pub(crate) fn stats(&self, limit: usize) -> IndexStats {
         let mut stats = IndexStats { series: self.len(), ..IndexStats::default() };
         for (name, pairs) in self.pairs.names() {
@@ -66,7 +66,7 @@ impl Index {
     }
 }
 
-/// Puts a count into an ordered list when it is among the `limit` largest.
+/// Inserts a count into a descending list if it is among the `limit` largest.
 fn insert_if_larger(list: &mut Vec<NamedCount>, limit: usize, count: u64, name: impl FnOnce() -> String) {
     let at = list.partition_point(|(_, other)| *other >= count);
     if at < limit {

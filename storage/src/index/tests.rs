@@ -32,7 +32,7 @@ fn labels_of(index: &Index, slot: Slot) -> LabelSet {
     LabelSet::from_canonical(&bytes).unwrap()
 }
 
-/// An index and the naive map it must agree with, after inserts and removals.
+/// Applies inserts and removals to an index and to the simple map that it must agree with.
 fn build(steps: Vec<(bool, LabelSet)>) -> (Index, BTreeMap<LabelSet, Slot>) {
     let mut index = Index::new(7);
     let mut model = BTreeMap::new();
@@ -141,7 +141,7 @@ fn an_index_of_removed_series_asks_to_be_rebuilt() {
     assert!(index.is_mostly_dead());
 }
 
-/// Many values, an engine for the pattern: a selection under a lock matches next to none of them itself.
+/// With many values and an expensive pattern, a selection matches almost none of them under the lock.
 #[test]
 fn a_pattern_that_takes_long_is_matched_before_the_selection() {
     let mut index = Index::new(1);
@@ -162,7 +162,7 @@ fn a_pattern_that_takes_long_is_matched_before_the_selection() {
         }
     }
 
-    // A few that came meanwhile are matched there, many and those of an index that was made anew are not.
+    // A few newly added values are matched under the lock. Many new values, or those of a rebuilt index, are not.
     let matchers = [Matcher::new(MatchOp::Regex, "i", "[0-9]+[02468]").unwrap()];
     let mut regex_matches = RegexMatches::default();
     regex_matches.decide(index.select_by(&matchers, &regex_matches).unwrap_err(), || Ok::<_, ()>(())).unwrap();

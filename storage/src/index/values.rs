@@ -1,4 +1,5 @@
-//! The values of one label name in order, so that they need not be sorted for each answer, and a pattern need not look at each.
+//! The cached, sorted values of one label name. Requests need not sort them again, and a pattern need not examine every
+//! value.
 
 use std::sync::Arc;
 
@@ -10,16 +11,16 @@ use roaring::RoaringBitmap;
 
 use super::PairId;
 
-/// The pairs of one name.
+/// The pairs of one label name.
 #[derive(Debug, Default)]
 pub(super) struct Named {
-    /// In the order of their numbers; pairs without series included.
+    /// The pair numbers in ascending order, including pairs without series.
     pub(super) pairs: Vec<u32>,
-    /// Made when they are asked for; pairs that came since are added then.
+    /// Built on demand. Each request merges in the pairs that were added since the last one.
     sorted: Mutex<Arc<SortedValues>>,
 }
 
-/// Values in order, and whose they are. Pairs without series are among them.
+/// Sorted values with their pair numbers, including pairs without series.
 #[derive(Debug, Default)]
 pub(super) struct SortedValues {
     texts: StringList,
@@ -31,7 +32,7 @@ impl Named {
         Self { pairs: vec![first], sorted: Mutex::default() }
     }
 
-    /// `value_of` tells the value of a pair.
+    /// Returns the sorted values. `value_of` returns the value of a pair.
     pub(super) fn sorted<'a>(&self, value_of: impl Fn(PairId) -> &'a str) -> Arc<SortedValues> {
         let mut sorted = self.sorted.lock();
         let new = &self.pairs[sorted.pairs.len()..];
@@ -68,7 +69,7 @@ impl SortedValues {
         self.texts.iter().zip(self.pairs.iter().map(|&pair| PairId(pair)))
     }
 
-    /// Pairs whose values match the pattern, or those whose values do not.
+    /// Returns the pairs whose values match the pattern, or those that do not if `wanted` is false.
     pub(super) fn matching(&self, pattern: &LabelRegex, wanted: bool) -> impl Iterator<Item = PairId> {
         let matching = self.positions(pattern);
         let mut left = matching.iter().copied().peekable();
@@ -77,7 +78,7 @@ impl SortedValues {
         wanted.into_iter().map(|place| PairId(self.pairs[place]))
     }
 
-    /// Pairs whose values match the pattern. `check` comes before each match and may end it.
+    /// Returns the pairs whose values match the pattern. `check` runs before each match and can cancel the work.
     pub(super) fn matching_while<E>(
         &self,
         pattern: &LabelRegex,
@@ -93,7 +94,7 @@ impl SortedValues {
         Ok(matching)
     }
 
-    /// Places of the values that match, ascending.
+    /// Returns the positions of the matching values, ascending.
     fn positions(&self, pattern: &LabelRegex) -> Vec<usize> {
         let prefix = pattern.prefix();
         let positions = self.with_prefix(prefix);
@@ -109,7 +110,8 @@ impl SortedValues {
         start..self.end_of(start, |value| value.starts_with(prefix))
     }
 
-    /// Where the values from `start` on that satisfy a condition end, which none does after the first that does not.
+    /// Returns the position of the first value from `start` for which `holds` is false. It must be false for all later
+    /// values too.
     fn end_of(&self, start: usize, holds: impl Fn(&str) -> bool) -> usize {
         let (mut low, mut high) = (start, self.pairs.len());
         while low < high {
@@ -119,7 +121,7 @@ impl SortedValues {
         low
     }
 
-    /// Places in a range whose values contain a literal: one search through the text of all.
+    /// Returns the positions in `range` whose values contain `literal`, with one search over the concatenated values.
     fn containing(&self, literal: &str, range: std::ops::Range<usize>) -> Vec<usize> {
         let mut found = Vec::new();
         if range.is_empty() {
@@ -134,7 +136,7 @@ impl SortedValues {
                 found.push(place);
                 at = value_end;
             } else {
-                // It began in one value and ended in another.
+                // This hit spans two values, so it is not a match.
                 at += hit + 1;
             }
         }

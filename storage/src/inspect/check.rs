@@ -1,4 +1,4 @@
-//! Whether a data file and its index are what the manifest says.
+//! Verifies a data file and its index against the manifest.
 
 use pharos_model::TimestampMs;
 use serde::{Deserialize, Serialize};
@@ -8,22 +8,22 @@ use crate::manifest::FileEntry;
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
 
-/// How closely files are looked at.
+/// How thoroughly files are verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckDepth {
-    /// That the data file is there with its size; the index as a whole.
+    /// Verifies the existence and size of the data file, and the whole index.
     Index,
-    /// All bytes of the data file too.
+    /// Also verifies every byte of the data file.
     Data,
 }
 
-/// What is wrong with a file of a manifest.
+/// A problem with a file that a manifest lists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     pub kind: FindingKind,
     pub key: String,
     pub reason: String,
-    /// First and last sample of the data file.
+    /// The timestamp of the first sample in the data file. `max_ts` is that of the last.
     #[serde(rename = "min_time_ms")]
     pub min_ts: TimestampMs,
     #[serde(rename = "max_time_ms")]
@@ -34,22 +34,22 @@ pub struct Finding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FindingKind {
-    /// Its samples are lost, unless the object is put back.
+    /// The samples are lost unless the object is restored.
     DataMissing,
     DataDamaged,
-    /// Nothing is lost: it is made of the data file.
+    /// No data is lost, because the index can be rebuilt from the data file.
     IndexMissing,
     IndexDamaged,
 }
 
 impl FindingKind {
-    /// Whether samples cannot be read.
+    /// Returns whether this problem makes samples unreadable.
     pub fn is_loss(self) -> bool {
         matches!(self, Self::DataMissing | Self::DataDamaged)
     }
 }
 
-/// The worst that is found of one file; `None` where it is whole.
+/// Returns the most severe problem of one file, or `None` if it is intact.
 pub async fn check_file(bucket: &Bucket, file: &FileEntry, depth: CheckDepth) -> Result<Option<Finding>, ReadError> {
     let found = match check_data(bucket, file, depth).await? {
         None => check_index(bucket, file).await?,

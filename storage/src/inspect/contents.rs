@@ -1,4 +1,4 @@
-//! All objects of a store, and the manifests that are current.
+//! Lists all objects of a store and loads its current manifests.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -8,7 +8,7 @@ use crate::keys::{ROOT, copy_key};
 use crate::manifest::{Manifest, ManifestError, ManifestPointer, Retired};
 use crate::object::{Bucket, ObjectError};
 
-/// Why a store cannot be looked at.
+/// The reason why a store cannot be inspected.
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
     #[error(transparent)]
@@ -17,19 +17,19 @@ pub enum InspectError {
     NoStore,
 }
 
-/// What lies in a store at one moment.
+/// The contents of a store at one point in time.
 #[derive(Debug)]
 pub struct StoreContents {
-    /// Bytes of each object.
+    /// The size of each object in bytes.
     pub objects: BTreeMap<String, u64>,
-    /// By tenant and partition.
+    /// The current manifests, ordered by tenant and partition.
     pub manifests: Vec<Manifest>,
     pub unreadable: Vec<UnreadableManifest>,
-    /// Keys of the current manifests, their copies and pointers.
+    /// The keys of the current manifests, their redundant copies and their pointers.
     lists: HashSet<String>,
 }
 
-/// A partition of a tenant whose data files are not known.
+/// A tenant's partition whose manifest cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreadableManifest {
     pub tenant: String,
@@ -37,7 +37,7 @@ pub struct UnreadableManifest {
     pub reason: String,
 }
 
-/// The pointers of a partition, by tenant and folder.
+/// The keys of the pointer objects, by tenant and partition directory.
 type PointerKeys<'a> = BTreeMap<(&'a str, &'a str), Vec<&'a str>>;
 
 impl StoreContents {
@@ -62,8 +62,8 @@ impl StoreContents {
         Ok(Self { objects, manifests, unreadable, lists })
     }
 
-    /// Objects that belong to nothing that is current, with their bytes. A running cluster may just be writing them, and deletes what is left
-    /// over by itself.
+    /// Returns the unreferenced objects and their sizes. A running cluster may still be writing them, and deletes
+    /// orphans by itself.
     pub fn unnamed(&self) -> impl Iterator<Item = (&str, u64)> {
         let files = self.manifests.iter().flat_map(Manifest::all_files);
         let mut named: HashSet<String> = files.flat_map(|file| [file.key.clone(), file.index_key()]).collect();
@@ -73,7 +73,8 @@ impl StoreContents {
         self.objects.iter().filter(move |(key, _)| is_unnamed(key)).map(|(key, bytes)| (key.as_str(), *bytes))
     }
 
-    /// Objects that were replaced or are out of retention, and stay until queries that may read them are over.
+    /// Returns the objects that were replaced or have expired, but are retained until the queries that may read them
+    /// have finished.
     pub fn retired(&self) -> impl Iterator<Item = (&str, u64)> {
         let retired = self.manifests.iter().flat_map(|manifest| &manifest.retired);
         let retired = retired.filter(|retired| retired.since_ms != Retired::NEVER_DELETED);
@@ -81,7 +82,7 @@ impl StoreContents {
     }
 }
 
-/// `v1/TENANT/PARTITION/pointers/VERSION.json`, the newest last.
+/// Groups the keys of the form `v1/TENANT/PARTITION/pointers/VERSION.json`, with the newest last in each group.
 fn pointers<'a>(keys: impl Iterator<Item = &'a String>) -> PointerKeys<'a> {
     let mut found = PointerKeys::new();
     for key in keys {
@@ -93,14 +94,15 @@ fn pointers<'a>(keys: impl Iterator<Item = &'a String>) -> PointerKeys<'a> {
     found
 }
 
-/// The manifest that the newest readable pointer names, and the keys of both; or why there is none.
+/// Returns the manifest of the newest readable pointer and the keys involved. The inner error explains why there is
+/// none.
 async fn newest(bucket: &Bucket, keys: &[&str]) -> Result<Result<(Manifest, Vec<String>), String>, ObjectError> {
     for key in keys.iter().rev() {
         let pointer = match bucket.get(key).await {
             Err(ObjectError::NotFound { .. }) => continue,
             read => serde_json::from_slice::<ManifestPointer>(&read?),
         };
-        // Torn by a power loss: the one before is current.
+        // The pointer was torn by a power loss, so the previous pointer is current.
         let Ok(pointer) = pointer else { continue };
         let read = read_manifest(bucket, &pointer).await?;
         let named = vec![copy_key(&pointer.key), pointer.key, (*key).to_owned()];

@@ -1,4 +1,4 @@
-//! Mends what a check has found of one data file: an index is made anew, a data file that is lost is taken out of the list.
+//! Repairs one data file after a failed check: rebuilds its index, or removes a lost file from the manifest.
 
 use bytes::Bytes;
 use pharos_model::{TenantId, TimestampMs};
@@ -11,18 +11,18 @@ use crate::manifest::{Catalog, CommitError, Edit, FileEntry, WriterTerm};
 use crate::object::ObjectError;
 use crate::read::{ReadError, run_blocking};
 
-/// What was done.
+/// The outcome of a repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Repaired {
-    /// It is whole, or is no longer in the list.
+    /// The file is intact or no longer in the manifest.
     Nothing,
     IndexRebuilt,
-    /// Queries of its time say from now on that samples are lost.
+    /// The file was removed from the manifest. Queries over its time range report that samples are lost.
     DataTakenOut,
 }
 
-/// Why a file stays as it is. It can be tried again.
+/// The reason why a repair failed. It can be retried.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
     #[error(transparent)]
@@ -33,7 +33,7 @@ pub enum RepairError {
     Commit(#[from] CommitError),
 }
 
-/// Looks at the file once more, all of it, and mends it. Only the partition's leader does so.
+/// Verifies the whole file again and repairs it. Only the partition's leader may call this.
 pub async fn repair_file(
     catalog: &Catalog,
     cache: &FileCache,
@@ -41,7 +41,8 @@ pub async fn repair_file(
     owner: WriterTerm,
     now_ms: TimestampMs,
 ) -> Result<Repaired, RepairError> {
-    // Where the whole store is gone, as a folder that is not mounted, nothing is lost.
+    // If the whole store is missing, for example because a directory is not mounted, the file must not be declared
+    // lost.
     catalog.bucket().check_claim().await?;
     let manifest = catalog.current(tenant).await?;
     let Some(file) = manifest.all_files().find(|file| file.key == key || file.index_key() == key) else {
@@ -53,7 +54,7 @@ pub async fn repair_file(
     match finding.kind {
         FindingKind::IndexMissing | FindingKind::IndexDamaged => {
             write_index(catalog, file).await?;
-            info!(key = finding.key, "made the index of a data file anew");
+            info!(key = finding.key, "rebuilt the index of a data file");
             Ok(Repaired::IndexRebuilt)
         }
         FindingKind::DataMissing | FindingKind::DataDamaged => {
@@ -62,7 +63,7 @@ pub async fn repair_file(
             change.commit(&Edit::TakeOut(vec![file.key.clone()]), owner, now_ms).await?;
             cache.evict(std::slice::from_ref(&file.key));
             let (samples, reason) = (finding.samples, finding.reason);
-            warn!(key = finding.key, reason, samples, "took a lost data file out of the list");
+            warn!(key = finding.key, reason, samples, "removed a lost data file from the manifest");
             Ok(Repaired::DataTakenOut)
         }
     }

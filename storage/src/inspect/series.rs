@@ -1,4 +1,4 @@
-//! The samples of data files, series by series: for whoever takes them elsewhere.
+//! Reads the samples of data files series by series, for export.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,22 +15,23 @@ use crate::object::Bucket;
 use crate::read::{CancelCheck, ReadError, SampleSlices, run_blocking};
 use crate::select::{SeriesInOrder, open_files};
 
-/// What is read of a tenant.
+/// The series and time range to read from a tenant.
 #[derive(Clone, Debug)]
 pub struct SeriesRequest {
-    /// Series that satisfy all matchers of one of these; all series where there are none.
+    /// A series is read if it satisfies all matchers of any set. Without any sets, all series are read.
     pub matcher_sets: Vec<Vec<Matcher>>,
-    /// Samples outside are left out.
+    /// Samples outside this range are omitted.
     pub range: TimeRange,
 }
 
-/// Series of all partitions in the order of their labels, each with the samples that a query reads. Memory is the files' indexes, a page or two of each
-/// file, and one series.
+/// A cursor over the series of all partitions in label order, each with the samples that a query would read. It holds
+/// the indexes of the files, one or two pages per file, and one series in memory.
 #[derive(Debug)]
 pub struct StoredSeries(SeriesInOrder);
 
 impl StoredSeries {
-    /// `files` by the manifest that names them, in its order. Downsampled ones are files like others.
+    /// Opens `files`, which are grouped by manifest and in manifest order. Downsampled files are read like any other
+    /// file.
     pub async fn open(
         bucket: &Bucket,
         files: Vec<(Arc<Manifest>, Vec<FileEntry>)>,
@@ -64,18 +65,19 @@ impl StoredSeries {
         .await
     }
 
-    /// Names and values of all labels. CPU work.
+    /// Returns all label names and values. This is CPU-bound.
     pub fn label_texts(&self) -> BTreeSet<String> {
         self.0.label_texts()
     }
 
-    /// Goes to the next series that has samples; `None` after the last. Waits for the object store, so it is called on a blocking thread.
+    /// Advances to the next series that has samples, or returns `None` at the end. It blocks on the object store, so
+    /// call it on a blocking thread.
     #[expect(clippy::should_implement_trait, reason = "samples are read in place")]
     pub fn next(&mut self) -> Result<Option<LabelSet>, ReadError> {
         self.0.next()
     }
 
-    /// The samples of the series that [`Self::next`] went to.
+    /// Returns the samples of the series that [`Self::next`] returned last.
     pub fn samples(&self) -> SampleSlices<'_> {
         self.0.samples().slices()
     }

@@ -1,4 +1,4 @@
-//! What takes the room: bytes of data files by the value of a label.
+//! Reports the space used by data files, grouped by the value of a label.
 
 use std::collections::BTreeMap;
 use std::ops::AddAssign;
@@ -13,10 +13,10 @@ use crate::read::{ReadError, run_blocking};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Usage {
-    /// A series in two data files counts twice.
+    /// Number of series. A series in two data files counts twice.
     pub series: u64,
     pub samples: u64,
-    /// Of data files and indexes. What series have in common is shared out evenly.
+    /// Size in data files and indexes. Shared overhead is divided evenly among the series.
     pub bytes: u64,
 }
 
@@ -28,7 +28,8 @@ impl AddAssign for Usage {
     }
 }
 
-/// Of one data file; the empty value is that of series without the label. Reads the index alone.
+/// Returns the usage of one data file by label value. Series without the label are under the empty value. Reads only
+/// the index.
 pub async fn usage_by_label(
     bucket: &Bucket,
     file: &FileEntry,

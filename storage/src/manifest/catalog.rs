@@ -1,4 +1,4 @@
-//! Reads the manifests of one partition, and hands out the right to change them.
+//! Reads and caches the manifests of one partition, and serializes changes to them.
 
 mod change;
 mod compaction;
@@ -24,7 +24,7 @@ use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::object::{Bucket, ObjectError};
 use crate::read::ReadError;
 
-/// Why a change of the list did not happen, or is not known to have happened. Repeating it is safe.
+/// The reason why a manifest change failed or has an unknown outcome. Retrying is safe.
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
     #[error(transparent)]
@@ -37,20 +37,20 @@ pub enum CommitError {
         #[source]
         source: ManifestError,
     },
-    #[error("manifest {key} and its copy are lost, the leader of the partition writes it again from the data files")]
+    #[error("manifest {key} and its copy are lost, the leader of the partition rebuilds it from the data files")]
     Lost {
         key: String,
         #[source]
         source: Box<CommitError>,
     },
-    #[error("cannot read the data files to list them again")]
+    #[error("cannot read the data files to rebuild the manifest")]
     Read(#[from] ReadError),
     #[error(
-        "manifest of tenant `{tenant}`, partition {partition} was changed by another writer again and again: retried later"
+        "manifest of tenant `{tenant}`, partition {partition} was repeatedly changed by another writer: the change is retried later"
     )]
     Contended { tenant: TenantId, partition: PartitionId },
     #[error(
-        "no longer the leader of partition {partition} (term {term} is over): the new leader continues, no action needed"
+        "no longer the leader of partition {partition} (term {term} has ended): the new leader continues, no action needed"
     )]
     Deposed { partition: PartitionId, term: u64 },
 }
@@ -66,13 +66,13 @@ impl From<CommitError> for ReadError {
     }
 }
 
-/// The manifests of one partition. Many read; only the partition's leader changes them.
+/// The manifests of one partition. Any node may read them, but only the partition's leader changes them.
 #[derive(Debug)]
 pub struct Catalog {
     partition: PartitionId,
     bucket: Bucket,
     pointers: Arc<dyn PointerStore>,
-    /// Retired objects are deleted after this long: the longest time a query may take, and more.
+    /// The grace period after which retired objects are deleted. It is longer than the longest possible query.
     retired_grace_ms: i64,
     garbage: Garbage,
     published: Published,
@@ -101,13 +101,13 @@ impl Catalog {
         }
     }
 
-    /// The right to change a tenant's manifest, once whoever has it is done.
+    /// Waits for and returns the exclusive right to change a tenant's manifest.
     pub async fn begin_change(&self, tenant: &TenantId) -> Change<'_> {
         let lock = Arc::clone(self.changes.lock().entry(tenant.clone()).or_default());
         Change::new(self, tenant.clone(), lock.lock_owned().await)
     }
 
-    /// Forgets what is to be tried again: this node leads the partition no more, and who does finds it anew.
+    /// Drops all pending retries because this node no longer leads the partition. The new leader rediscovers the work.
     pub fn resign(&self) {
         self.garbage.resign();
         self.published.resign();
@@ -123,22 +123,22 @@ impl Catalog {
         &self.bucket
     }
 
-    /// Tenants that have data files here.
+    /// Returns the tenants that have a manifest in this partition.
     pub async fn tenants(&self) -> Result<Vec<TenantId>, PointerError> {
         self.pointers.tenants(self.partition).await
     }
 
-    /// The newest manifest that was read here, without asking whether there is a newer one.
+    /// Returns the cached manifest without checking for a newer version.
     pub(crate) fn known(&self, tenant: &TenantId) -> Option<Arc<Manifest>> {
         self.cached.lock().get(tenant).cloned()
     }
 
-    /// The current manifest. Asks for the pointer, and reads an object only when that has moved.
+    /// Returns the current manifest. Always reads the pointer, but reads the object only if the pointer has changed.
     pub async fn current(&self, tenant: &TenantId) -> Result<Arc<Manifest>, CommitError> {
         self.current_with_pointer(tenant).await.map(|(manifest, _)| manifest)
     }
 
-    /// The current manifest and the pointer to it; `None` before the first.
+    /// Returns the current manifest and its pointer. The pointer is `None` before the first change.
     async fn current_with_pointer(
         &self,
         tenant: &TenantId,
@@ -147,7 +147,8 @@ impl Catalog {
         Ok((self.at(tenant, pointer.as_ref()).await?, pointer))
     }
 
-    /// The current manifests of several partitions, whose pointers are in one store and asked for together.
+    /// Returns the current manifests of several partitions with one pointer lookup. The catalogs must share a pointer
+    /// store.
     pub async fn current_of(catalogs: &[&Arc<Self>], tenant: &TenantId) -> Result<Vec<Arc<Manifest>>, CommitError> {
         let Some(first) = catalogs.first() else { return Ok(Vec::new()) };
         assert!(
@@ -164,7 +165,7 @@ impl Catalog {
         Ok(self.pointers.get(tenant, &[self.partition]).await?.pop().flatten())
     }
 
-    /// The manifest that a pointer names; the empty one where there is none.
+    /// Returns the manifest that `pointer` refers to, or the empty manifest if there is no pointer.
     async fn at(&self, tenant: &TenantId, pointer: Option<&ManifestPointer>) -> Result<Arc<Manifest>, CommitError> {
         let Some(pointer) = pointer else { return Ok(Arc::new(Manifest::empty(tenant, self.partition))) };
         let known = self.cached.lock().get(tenant).filter(|known| known.version == pointer.version).cloned();
@@ -188,8 +189,8 @@ impl Catalog {
         changed.into_iter().for_each(|range| self.change_log.note(tenant, range));
     }
 
-    /// Has changes of what the files say at or before a time noted from now on, see [`ChangeLog`]. Those that were made elsewhere
-    /// are seen here first.
+    /// Starts recording changes to the samples in data files at or before `until_ms`: see [`ChangeLog`]. First loads
+    /// the current manifest, to pick up changes made by other nodes.
     pub(crate) async fn track_changes(
         &self,
         tenant: &TenantId,

@@ -1,16 +1,17 @@
-//! Blocks of other stores: data files that are made of them, and how far each has come.
+//! Manifest support for imported blocks: their data files and their import progress.
 //!
-//! An imported file stands for no block of the head, or one that is still there would pass for sealed: its span is the time of its last sample,
-//! which is also what its age is counted by. How far a block has come is noted among the retired objects, under a key that no object
-//! has, so that releases before imports keep it: it changes in the same version that names the files.
+//! An imported file must not cover a block of the head, or that block would appear to be sealed. Its span is therefore
+//! just the time of its last sample, which also determines its age for retention. The progress of a block is stored in
+//! the retired list under a key that no object has, so that releases without imports preserve it. It is updated in the
+//! same version that adds the files.
 
 use pharos_model::{BlockSpan, TimestampMs};
 
 use super::{FileEntry, Manifest, Retired};
 use crate::keys::{ROOT, is_imported};
 
-/// Up to where the series of a partition in a block are imported: their samples before a time, and those of the first few series in the part that
-/// begins there. Whoever imports says what a part is.
+/// The import progress of one block in one partition. All samples before `until_ms` are imported, and so are the first
+/// `series` series of the part that starts there. The importing client defines the parts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ImportPosition {
     pub until_ms: TimestampMs,
@@ -18,7 +19,7 @@ pub struct ImportPosition {
 }
 
 impl Manifest {
-    /// How far a block has come; `None` before its first part.
+    /// Returns the import progress of a block, or `None` before its first part.
     pub fn import_position(&self, block: &str) -> Option<ImportPosition> {
         let prefix = self.note_prefix(block);
         let position = self.retired.iter().find_map(|retired| retired.key.strip_prefix(&prefix))?;
@@ -39,13 +40,13 @@ impl Manifest {
 }
 
 impl FileEntry {
-    /// Whether it is made of blocks of another store alone, and stands for none of the head.
+    /// Returns whether the file contains only imported data, and so represents no block of the head.
     pub fn is_imported(&self) -> bool {
         is_imported(&self.key)
     }
 }
 
-/// What an imported file stands for.
+/// Returns the span of an imported file whose last sample is at `max_ts`.
 pub(crate) fn imported_span(max_ts: TimestampMs) -> BlockSpan {
     BlockSpan { start_ms: max_ts, end_ms: max_ts.saturating_add(1) }
 }

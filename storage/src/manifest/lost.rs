@@ -1,7 +1,8 @@
-//! Data files that cannot be read any more, taken out of the list on request. What was in them is noted, so that queries of that time say what
-//! they lack.
+//! Removes unreadable data files from the manifest on request, and records their samples as lost so that queries over
+//! that time can report it.
 //!
-//! The note is an entry of the retired objects under a key that no object has, as that of imports: earlier releases keep it.
+//! As with import progress, the record is an entry in the retired list under a key that no object has, which earlier
+//! releases preserve.
 
 use pharos_model::{TimeRange, TimestampMs};
 use serde::Serialize;
@@ -12,22 +13,22 @@ use crate::keys::ROOT;
 /// Samples that were in a lost data file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct LostSamples {
-    /// Time of the first and the last.
+    /// The timestamp of the first lost sample. `max_ts` is that of the last.
     pub min_ts: TimestampMs,
     pub max_ts: TimestampMs,
     pub samples: u64,
 }
 
 impl Manifest {
-    /// What is lost of a time.
+    /// Returns the losses that overlap `range`.
     pub fn lost_in(&self, range: TimeRange) -> impl Iterator<Item = LostSamples> {
         let prefix = self.lost_prefix();
         let lost = self.retired.iter().filter_map(move |retired| read(retired.key.strip_prefix(&prefix)?));
         lost.filter(move |lost| TimeRange::new(lost.min_ts, lost.max_ts).overlaps(range))
     }
 
-    /// Leaves out files with these keys, whose objects stay for whoever can read a part of them. Of a downsampled copy nothing is lost. Says how
-    /// many there were.
+    /// Removes the files with these keys and returns their number. Their objects are kept because they may be partly
+    /// readable. Removing a downsampled file records no loss.
     pub(super) fn take_out(&mut self, keys: &[String]) -> usize {
         let (lost, kept): (Vec<FileEntry>, Vec<_>) = self.files.drain(..).partition(|file| keys.contains(&file.key));
         self.files = kept;

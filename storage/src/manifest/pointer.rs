@@ -1,4 +1,4 @@
-//! The pointer to the current manifest, and the port to where it is kept.
+//! The pointer to the current manifest, and the interface to the store that holds it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use pharos_model::{PartitionId, TenantId};
 use serde::{Deserialize, Serialize};
 
-/// Names one version of a manifest.
+/// A reference to one version of a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ManifestPointer {
@@ -19,12 +19,12 @@ pub struct ManifestPointer {
     pub checksum: u32,
 }
 
-/// The store of pointers could not answer. The swap may or may not have happened.
+/// The pointer store did not respond. A swap may or may not have happened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("manifest pointer: {0}")]
 pub struct PointerError(pub String);
 
-/// How a swap ended.
+/// The result of a compare-and-swap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SwapOutcome {
     Done,
@@ -32,18 +32,19 @@ pub enum SwapOutcome {
     Conflict,
 }
 
-/// Where the current pointer of each (tenant, partition) is kept, linearizable. Implementations: the node's, over the
-/// metadata group; [`MemoryPointers`], for tests and snapshots.
+/// A linearizable store for the current pointer of each tenant and partition. The node implements it on the metadata
+/// group, and [`MemoryPointers`] implements it for tests and backups.
 #[async_trait]
 pub trait PointerStore: fmt::Debug + Send + Sync {
-    /// The tenant's current pointer in each of the partitions, all at one moment; `None` before the first.
+    /// Atomically reads the tenant's current pointer in each of the partitions. An entry is `None` before the first
+    /// change.
     async fn get(
         &self,
         tenant: &TenantId,
         partitions: &[PartitionId],
     ) -> Result<Vec<Option<ManifestPointer>>, PointerError>;
 
-    /// Tenants that have a pointer in the partition, sorted.
+    /// Returns the sorted tenants that have a pointer in the partition.
     async fn tenants(&self, partition: PartitionId) -> Result<Vec<TenantId>, PointerError>;
 
     /// Makes `next` current if the current version is `expected` (0 for none).
@@ -56,7 +57,7 @@ pub trait PointerStore: fmt::Debug + Send + Sync {
     ) -> Result<SwapOutcome, PointerError>;
 }
 
-/// Pointers of one process, gone with it.
+/// A pointer store in the memory of one process.
 #[derive(Debug, Default)]
 pub struct MemoryPointers(Mutex<BTreeMap<(PartitionId, TenantId), ManifestPointer>>);
 

@@ -62,9 +62,9 @@ fn tombstones_concern_files_read_before_them_and_go_with_the_last() {
     let one = empty().apply(&Edit::AddFile(entry(100, 0)), 0).unwrap();
     let two = one.apply(&delete, 0).unwrap();
     assert_eq!(two.tombstones[0].matchers().unwrap(), matchers);
-    // Begun before the deletion, committed after it.
+    // This file was started before the deletion and is committed after it.
     let three = two.apply(&Edit::AddFile(entry(0, 1)), 0).unwrap();
-    // Begun after it.
+    // This file was started after the deletion.
     let four = three.apply(&Edit::AddFile(entry(200, 2)), 0).unwrap();
     let concerned: Vec<_> = four.files.iter().map(|file| four.tombstones[0].applies_to(file)).collect();
     assert_eq!(concerned, [true, true, false]);
@@ -109,7 +109,7 @@ async fn a_commit_over_a_stale_view_reads_again_and_keeps_both_changes() {
     assert_eq!(theirs.current(&tenant()).await.unwrap(), done);
 }
 
-/// Pointers under which another commit of the same owner takes place right after the first look.
+/// A pointer store that lets another commit of the same owner happen right after the first read.
 #[derive(Debug)]
 struct Overtaken {
     inner: Arc<MemoryPointers>,

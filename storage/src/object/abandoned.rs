@@ -1,8 +1,8 @@
-//! Removes what uploads left that a crash cut off. In S3 these are the parts of multipart uploads. In a directory it is `NAME#NUMBER`,
-//! which the store puts in place when it is whole, and never lists.
+//! Removes the leftovers of uploads that a crash interrupted. In S3 these are the parts of multipart uploads. In a
+//! directory they are staging files named `NAME#NUMBER`, which the store renames on completion and never lists.
 //!
-//! Nodes may share the directory, and another one may be writing such a file at this moment. So a node takes away its own, and others
-//! only once nobody has written to them for long.
+//! Several nodes may share the directory, and another node may be writing such a file right now. A node therefore
+//! removes its own staging files at once, and those of other nodes only if they have not been modified for a long time.
 
 use std::io;
 use std::path::Path;
@@ -16,14 +16,16 @@ use super::multipart::{MultipartClient, MultipartConfig, UnfinishedUpload};
 use super::{Bucket, LocalRoot, ObjectError, within};
 use crate::keys::{ROOT, owner_of};
 
-/// No upload pauses for so long.
+/// The age after which an upload counts as abandoned. No active upload pauses for this long.
 const ABANDONED_AFTER_MS: i64 = 24 * 3_600_000;
-/// Bounds of one search in S3, where a page has up to 1,000 uploads. What is left is for the next one.
+/// Limits of one search in S3, where a page has up to 1,000 uploads. The next search handles what remains.
 const PAGES_MAX: usize = 100;
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl Bucket {
-    /// Comes before this node writes data files, and after it was found out that the store is its cluster's. What cannot be removed costs room, and is left for the next start.
+    /// Removes abandoned staging files from a local store. Call it after verifying that the store belongs to this
+    /// cluster and before this node writes data files. A file that cannot be removed only wastes space until the next
+    /// start.
     pub fn remove_abandoned_uploads(&self, node: u64, now_ms: TimestampMs) {
         let Some(LocalRoot { dir, files }) = &self.local else { return };
         let is_abandoned = |path: &Path, name: &str| -> io::Result<bool> {
@@ -33,8 +35,8 @@ impl Bucket {
         remove_below(&**files, &dir.join(ROOT), &is_abandoned);
     }
 
-    /// Aborts the multipart uploads to S3 that began a day ago or earlier, whoever began them; does nothing in other stores. A failure is
-    /// logged and left for the next call. The future may be dropped at any time.
+    /// Aborts the S3 multipart uploads that any node started at least a day ago. Does nothing for other stores. A
+    /// failure is logged and left to the next call. The future may be dropped at any time.
     pub async fn abort_abandoned_uploads(&self, now_ms: TimestampMs) {
         let Some(config) = &self.multipart else { return };
         match within(SEARCH_TIMEOUT, ROOT, self.abort_uploads(config, now_ms)).await {
@@ -57,7 +59,7 @@ impl Bucket {
         for _ in 0..PAGES_MAX {
             let page = self.is_durable("list_multipart", ROOT, client.list(&prefix, marker.as_ref()).await)?;
             for upload in &page.uploads {
-                // Without a time it may be under way, and outside the prefix it is somebody else's.
+                // An upload without a start time may be in progress, and an upload outside the prefix is not ours.
                 let is_old = upload.initiated_ms().is_some_and(|ms| now_ms.saturating_sub(ms) >= ABANDONED_AFTER_MS);
                 if let Some(below_root) = upload.key.strip_prefix(&prefix).filter(|_| is_old) {
                     self.abort_upload(&client, upload, &format!("{ROOT}/{below_root}")).await?;
@@ -68,7 +70,7 @@ impl Bucket {
                 _ => return Ok(()),
             }
         }
-        info!(pages = PAGES_MAX, "the bucket has more unfinished uploads than one search looks at");
+        info!(pages = PAGES_MAX, "the bucket has more unfinished uploads than one search covers");
         Ok(())
     }
 
@@ -80,7 +82,7 @@ impl Bucket {
     ) -> Result<(), ObjectError> {
         match self.is_durable("abort_multipart", key, client.abort(upload).await) {
             Ok(()) => info!(key, "removed an unfinished upload"),
-            // Another node was first.
+            // Another node aborted it first.
             Err(ObjectError::NotFound { .. }) => {}
             Err(error) => return Err(error),
         }
@@ -90,10 +92,10 @@ impl Bucket {
 
 fn remove_below(files: &dyn FileSystem, dir: &Path, is_abandoned: &impl Fn(&Path, &str) -> io::Result<bool>) {
     let names = match files.list(dir) {
-        // A new store, or an object.
+        // The store is new, or the path is an object.
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => return,
         Err(error) => {
-            return warn!(dir = %dir.display(), %error, "cannot search a folder for unfinished uploads");
+            return warn!(dir = %dir.display(), %error, "cannot search a directory for unfinished uploads");
         }
         Ok(names) => names,
     };
@@ -103,7 +105,7 @@ fn remove_below(files: &dyn FileSystem, dir: &Path, is_abandoned: &impl Fn(&Path
             .rsplit_once('#')
             .filter(|(_, number)| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()));
         let Some((name, _)) = staged else {
-            // Objects have an extension, folders have none.
+            // Objects have an extension, and directories have none.
             if !name.contains('.') {
                 remove_below(files, &path, is_abandoned);
             }
@@ -114,7 +116,7 @@ fn remove_below(files: &dyn FileSystem, dir: &Path, is_abandoned: &impl Fn(&Path
         {
             Ok(true) => info!(path = %path.display(), "removed an unfinished upload"),
             Ok(false) => {}
-            // Finished or removed by whoever writes it.
+            // Its writer has finished or removed it.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => warn!(path = %path.display(), %error, "cannot remove an unfinished upload"),
         }

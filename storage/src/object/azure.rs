@@ -1,4 +1,4 @@
-//! Opens a container of Azure Blob Storage by the `AZURE_*` variables.
+//! Opens an Azure Blob Storage container, configured by the `AZURE_*` environment variables.
 
 use object_store::ClientConfigKey;
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
@@ -25,7 +25,7 @@ pub(super) fn open(url: &str, container: &str, environment: &Environment) -> Res
 
 fn key_of(variable: &str) -> Option<AzureConfigKey> {
     match variable {
-        // As the `az` program has them.
+        // These are the names that the `az` CLI uses.
         "AZURE_STORAGE_ACCOUNT" => Some(AzureConfigKey::AccountName),
         "AZURE_STORAGE_KEY" => Some(AzureConfigKey::AccessKey),
         "IDENTITY_ENDPOINT" => Some(AzureConfigKey::MsiEndpoint),

@@ -1,6 +1,7 @@
-//! Whose store it is: one object at the root names the cluster.
+//! Ownership of the store: an object at its root names the cluster that it belongs to.
 //!
-//! Two clusters in one store would write over each other's manifests. So does a node that lost its disk and begins a cluster anew.
+//! Two clusters that shared a store would overwrite each other's manifests. So would a node that lost its disk and
+//! bootstrapped a new cluster.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -8,11 +9,11 @@ use tracing::warn;
 
 use super::{Bucket, ObjectError, PutOutcome};
 
-/// Beside the folders of tenants, whose names have no dot.
+/// The key of the claim. It cannot collide with a tenant directory, because tenant ids contain no dot.
 const CLAIM_KEY: &str = "v1/cluster.json";
 const FORMAT: u32 = 1;
 
-/// Why a store cannot be used.
+/// The reason why a store cannot be claimed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClaimError {
     #[error(transparent)]
@@ -23,11 +24,10 @@ pub enum ClaimError {
     )]
     OtherCluster { found: String, ours: String },
     #[error(
-        "the object store replaces an object although it is told not to (`If-None-Match: *`), so that two clusters could take it at once: \
-         use one with conditional writes"
+        "the object store ignores `If-None-Match: *` and overwrites objects, so two clusters could claim it at once: use one with conditional writes"
     )]
     Unconditional,
-    #[error("cannot write to the object store on condition (`If-None-Match: *`), which not every store knows")]
+    #[error("a conditional write (`If-None-Match: *`) to the object store failed, and not every store supports them")]
     Create(#[source] ObjectError),
     #[error("the bucket of --object-store does not exist: create it, or check its name and the endpoint")]
     NoBucket,
@@ -41,18 +41,19 @@ pub enum ClaimError {
 struct Claim {
     format: u32,
     cluster: String,
-    /// Drawn when the store was taken; stores from before that have none.
+    /// A random token generated when the store was claimed. Claims written by older releases have none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     mark: String,
 }
 
 impl Bucket {
-    /// Makes sure that the store is the cluster's: takes it when it is nobody's, with a mark that was drawn for that. Returns the mark
-    /// that it has, by which two nodes know that they mean the same store. Comes before everything else.
+    /// Verifies that the store belongs to `cluster`, or claims it with the random token `fresh_mark` if it is
+    /// unclaimed. Returns the token of the store, which lets two nodes check that they use the same store. Call this
+    /// before any other operation.
     pub async fn claim(&self, cluster: &str, fresh_mark: &str) -> Result<String, ClaimError> {
         let claim = Claim { format: FORMAT, cluster: cluster.to_owned(), mark: fresh_mark.to_owned() };
         let bytes = Bytes::from(serde_json::to_vec(&claim).expect("a claim is plain data"));
-        // Read first: a node whose disk is full has to come up all the same, and an attempt to create needs room.
+        // Read first, because a node with a full disk must still start and an attempt to create needs space.
         let found = match self.get(CLAIM_KEY).await {
             Err(ObjectError::NotFound { .. }) => {
                 let created = self.create(CLAIM_KEY, bytes.clone()).await;
@@ -63,7 +64,7 @@ impl Bucket {
                     }
                     return Ok(claim.mark);
                 }
-                // Somebody else came first, just now.
+                // Another node has just created the claim.
                 self.get(CLAIM_KEY).await?
             }
             found => found?,
@@ -74,15 +75,15 @@ impl Bucket {
                 Err(ClaimError::OtherCluster { found, ours: cluster.to_owned() })
             }
             Ok(claim) if !claim.mark.is_empty() => {
-                // The store is taken, and nothing else depends on it: no reason to stay down.
+                // The store is already claimed and nothing else needs conditional writes, so a warning is enough.
                 if let Ok(false) = self.keeps_conditions(found).await {
                     warn!(
-                        "the object store has no conditional writes: another cluster that is started with it at the same moment is not noticed"
+                        "the object store has no conditional writes: a second cluster that starts on it at the same time would not be detected"
                     );
                 }
                 Ok(claim.mark)
             }
-            // From before there were marks, or torn by a power loss before it was durable, so nobody has gone past it.
+            // The claim is from a release without tokens, or a power loss tore it before any node could rely on it.
             Ok(_) | Err(_) => {
                 self.put(CLAIM_KEY, bytes).await?;
                 Ok(claim.mark)
@@ -90,8 +91,8 @@ impl Bucket {
         }
     }
 
-    /// An error where the claim is not there: then the store is not either, as a shared folder whose mount is gone, and what it lacks is
-    /// not lost.
+    /// Fails if the claim is missing. The whole store is then unavailable, like a shared directory that is not mounted,
+    /// and missing objects must not be treated as lost.
     pub(crate) async fn check_claim(&self) -> Result<(), ObjectError> {
         self.size(CLAIM_KEY).await.map(drop)
     }
@@ -106,7 +107,7 @@ impl Bucket {
         }
     }
 
-    /// Whether the store leaves an object alone that is there already. `claim` is what the claim is now.
+    /// Returns whether the store honors conditional writes. `claim` is the current content of the claim object.
     async fn keeps_conditions(&self, claim: Bytes) -> Result<bool, ObjectError> {
         Ok(self.is_local() || self.create(CLAIM_KEY, claim).await? == PutOutcome::Existed)
     }

@@ -1,4 +1,4 @@
-//! How a service of any kind is asked: how many requests at a time, for how long, and how often again.
+//! Client settings for all remote stores: concurrency, timeouts and retries.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,30 +11,31 @@ use super::multipart::MultipartConfig;
 use super::upload::UPLOAD_PART_BYTES;
 use super::url_error::UrlError;
 
-/// Requests under way at one time, reads and writes apart.
+/// Maximum number of requests in flight, counted separately for reads and writes.
 const CONCURRENCY_MAX: usize = 64;
-/// A request is tried again this often, and not after this long.
+/// Maximum number of retries of a request. The next constants limit the total time spent on retries.
 const RETRIES_MAX: usize = 10;
 const READ_RETRY_MAX: Duration = Duration::from_secs(60);
-/// Credentials are not renewed between tries, so it is less than 5 minutes.
+/// Less than 5 minutes, because credentials are not refreshed between attempts.
 const WRITE_RETRY_MAX: Duration = Duration::from_secs(240);
-/// A request that writes a part may take as long as that takes at the least rate.
+/// The timeout of a write is this duration plus the time to upload one part at the minimum throughput.
 const WRITE_ANSWER_MAX: Duration = Duration::from_secs(30);
 const UPLOAD_BYTES_PER_SECOND_MIN: usize = 64 << 10;
 
-/// Variables of the process, without empty ones.
+/// The non-empty environment variables of the process.
 pub(super) type Environment = BTreeMap<String, String>;
 
-/// One bucket, with a client for each direction.
+/// The clients of one bucket, one for reads and one for writes.
 pub(super) struct Clients {
     pub reads: Arc<dyn ObjectStore>,
     pub writes: Arc<dyn ObjectStore>,
-    /// Where unfinished uploads can be listed.
+    /// Set if the store supports listing unfinished uploads.
     pub multipart: Option<MultipartConfig>,
 }
 
 impl Clients {
-    /// `build` gets the timeout of a request as the crate's configuration has it, where its default will not do.
+    /// Builds both clients. `build` receives the request timeout in the configuration syntax of `object_store`, or
+    /// `None` for the default.
     pub(super) fn open<S: ObjectStore>(
         url: &str,
         build: impl Fn(RetryConfig, Option<String>) -> object_store::Result<S>,

@@ -1,4 +1,5 @@
-//! Stores that stop working at a chosen operation, as a process does that is killed there, or that refuse what they are told to.
+//! Fault injection for tests: stores that fail from a chosen operation onwards, as if the process were killed there, or
+//! that reject chosen operations.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,28 +20,28 @@ use tokio::sync::Notify;
 use crate::manifest::{ManifestPointer, PointerError, PointerStore, SwapOutcome};
 use crate::seal::{HeadLog, HeadLogError};
 
-/// Shared by everything that fails together.
+/// The fault schedule, shared by all components that fail together.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Faults(Arc<Mutex<Countdown>>);
 
 #[derive(Debug, Default)]
 struct Countdown {
-    /// Operations that still succeed; `None` is no fault.
+    /// Number of operations that still succeed, or `None` if no fault is scheduled.
     left: Option<usize>,
-    /// Whether the operation that fails happens all the same.
+    /// Whether the first failing operation still takes effect.
     takes_effect: bool,
     pause: Option<(&'static str, Arc<Pause>)>,
-    /// Operations until one stands still, reads among them.
+    /// Number of operations, including reads, before one is paused.
     pause_after: Option<(usize, Arc<Pause>)>,
-    /// Objects cannot be written, only deleted.
+    /// Whether the store is full, so that objects can be deleted but not written.
     full: bool,
-    /// Objects are written whatever is there.
+    /// Whether the conditions of writes are ignored.
     unconditional: bool,
-    /// What fails on objects with a part in their key, until it is cleared.
+    /// Operations that fail on keys containing the given substring, until the faults are cleared.
     broken: Vec<(Operation, &'static str)>,
 }
 
-/// What can be refused object by object.
+/// An operation that can be rejected for individual objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     Get,
@@ -49,7 +50,7 @@ pub(crate) enum Operation {
     Delete,
 }
 
-/// A write that stands still until the test lets it go on.
+/// An operation that is paused until the test resumes it.
 #[derive(Debug, Default)]
 pub(crate) struct Pause {
     reached: Notify,
@@ -57,7 +58,7 @@ pub(crate) struct Pause {
 }
 
 impl Pause {
-    /// Returns when the write is there.
+    /// Waits until the operation has reached the pause.
     pub(crate) async fn reached(&self) {
         self.reached.notified().await;
     }
@@ -75,26 +76,27 @@ enum Verdict {
 }
 
 impl Faults {
-    /// The operation after the next `working` ones fails, with or without effect; so does every one after it, without.
+    /// Lets `working` operations succeed and fails the next one, with or without effect. All later operations fail
+    /// without effect.
     pub(crate) fn fail_after(&self, working: usize, takes_effect: bool) {
         *self.0.lock() = Countdown { left: Some(working), takes_effect, ..Countdown::default() };
     }
 
-    /// The next write of an object whose key has this part stands still.
+    /// Pauses the next write of an object whose key contains `key_part`.
     pub(crate) fn pause_at(&self, key_part: &'static str) -> Arc<Pause> {
         let pause = Arc::new(Pause::default());
         self.0.lock().pause = Some((key_part, Arc::clone(&pause)));
         pause
     }
 
-    /// The operation after the next `working` ones stands still, whatever it does.
+    /// Lets `working` operations pass and pauses the next one, of any kind.
     pub(crate) fn pause_after(&self, working: usize) -> Arc<Pause> {
         let pause = Arc::new(Pause::default());
         self.0.lock().pause_after = Some((working, Arc::clone(&pause)));
         pause
     }
 
-    /// From now on an operation fails on objects whose key has this part.
+    /// Makes `operation` fail on all objects whose key contains `key_part`.
     pub(crate) fn reject(&self, operation: Operation, key_part: &'static str) {
         self.0.lock().broken.push((operation, key_part));
     }
@@ -105,7 +107,7 @@ impl Faults {
         if is_broken { Err(injected()) } else { Ok(()) }
     }
 
-    /// Comes before every operation.
+    /// Runs before every operation and pauses it if scheduled.
     async fn step(&self) {
         let pause = {
             let mut countdown = self.0.lock();
@@ -124,12 +126,12 @@ impl Faults {
         }
     }
 
-    /// From now on the store has no room.
+    /// Makes the store behave as if it were full.
     pub(crate) fn reject_writes(&self) {
         self.0.lock().full = true;
     }
 
-    /// From now on the store takes no notice of conditions.
+    /// Makes the store ignore the conditions of writes.
     pub(crate) fn ignore_conditions(&self) {
         self.0.lock().unconditional = true;
     }
@@ -163,7 +165,7 @@ impl Faults {
     }
 }
 
-/// An upload in parts that cannot be completed where writes are refused.
+/// A multipart upload that fails to complete if writes to its key are rejected.
 #[derive(Debug)]
 struct FaultyUpload {
     inner: Box<dyn MultipartUpload>,
@@ -187,7 +189,7 @@ impl MultipartUpload for FaultyUpload {
     }
 }
 
-/// An object store with faults in its writes; reads go through, so that what is left can be looked at.
+/// An object store with injected write faults. Reads pass through, so that a test can inspect the remaining state.
 #[derive(Debug)]
 pub(crate) struct FaultyStore {
     pub inner: Arc<dyn ObjectStore>,
@@ -261,7 +263,7 @@ impl ObjectStore for FaultyStore {
     }
 }
 
-/// Pointers with faults in their swaps.
+/// A pointer store with injected faults in its swaps.
 #[derive(Debug)]
 pub(crate) struct FaultyPointers {
     pub inner: Arc<dyn PointerStore>,
@@ -301,7 +303,7 @@ impl PointerStore for FaultyPointers {
     }
 }
 
-/// A log with faults.
+/// A Raft log with injected faults.
 #[derive(Debug)]
 pub(crate) struct FaultyLog {
     pub inner: Arc<dyn HeadLog>,

@@ -1,4 +1,4 @@
-//! Opens a bucket of Google Cloud Storage by the `GOOGLE_*` variables.
+//! Opens a Google Cloud Storage bucket, configured by the `GOOGLE_*` environment variables.
 
 use object_store::ClientConfigKey;
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
@@ -13,7 +13,7 @@ pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result
             builder = builder.with_config(GoogleConfigKey::Client(ClientConfigKey::Timeout), timeout);
         }
         for (name, value) in environment.iter().filter(|(name, _)| name.starts_with("GOOGLE_")) {
-            // Variables that are not the store's (GOOGLE_CLOUD_PROJECT) are no keys.
+            // Skip variables that are not store settings, such as GOOGLE_CLOUD_PROJECT.
             let Ok(key) = name.to_ascii_lowercase().parse() else { continue };
             builder = builder.with_config(key, value);
         }

@@ -1,4 +1,5 @@
-//! Counts what is asked of the store, and for whom: what a tenant's data costs where requests and traffic are paid for.
+//! Counts requests and bytes of the object store, in total and by tenant, to attribute the cost of requests and
+//! traffic.
 
 use pharos_model::metrics;
 use prometheus::{IntCounterVec, IntGauge, Registry};
@@ -6,7 +7,7 @@ use prometheus::{IntCounterVec, IntGauge, Registry};
 use crate::keys::ROOT;
 use crate::tenant_labels::TenantLabels;
 
-/// Of what belongs to no tenant.
+/// The tenant label of objects that belong to no tenant.
 const NOBODY: &str = "";
 
 /// Counters of the object store.
@@ -17,18 +18,18 @@ pub struct ObjectMetrics {
     tenant_operations: IntCounterVec,
     tenant_bytes: IntCounterVec,
     tenants: TenantLabels,
-    /// What failed beside the traffic and is tried again.
+    /// Number of failed background operations that await a retry.
     pub(crate) retries: IntGauge,
 }
 
 impl ObjectMetrics {
-    /// Registers the counters. Fails only when they are registered already.
+    /// Registers the counters. Fails only if they are already registered.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         let counters = |name: &str, help: &str, labels: &[&str]| metrics::counters(registry, name, help, labels);
         let retries = metrics::gauge(
             registry,
             "pharos_object_store_pending_retries",
-            "Objects that could not be deleted, listed or copied and are tried again. Nothing waits for them.",
+            "Objects that could not be deleted, listed or copied and await a retry. They block no other work.",
         )?;
         Ok(Self {
             retries,

@@ -1,6 +1,6 @@
-//! Lists the unfinished multipart uploads of an S3 bucket, which `object_store` cannot, and aborts them.
+//! Lists and aborts the unfinished multipart uploads of an S3 bucket. `object_store` cannot list them.
 //!
-//! Which of them are abandoned is decided in [`super::abandoned`].
+//! [`super::abandoned`] decides which of them are abandoned.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use object_store::{ClientOptions, Error, Result};
 use pharos_model::TimestampMs;
 use serde::Deserialize;
 
-/// What a client is made of. It is needed once a day, so none is kept.
+/// The settings for building a client. A client is needed only once a day, so none is cached.
 #[derive(Clone)]
 pub(super) struct MultipartConfig {
     pub builder: AmazonS3Builder,
-    /// The same that the builder has, as are the two below.
+    /// This field and the next two duplicate settings of the builder.
     pub options: ClientOptions,
     pub region: String,
     pub is_requester_paying: bool,
@@ -30,7 +30,7 @@ pub(super) struct MultipartClient<'a> {
     http: HttpClient,
 }
 
-/// One answer to `ListMultipartUploads`.
+/// One response to `ListMultipartUploads`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct UploadPage {
@@ -47,13 +47,13 @@ pub(super) struct UploadPage {
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct UnfinishedUpload {
-    /// With the prefix of the store.
+    /// The object key, including the prefix of the store.
     pub key: String,
     upload_id: String,
     initiated: Option<String>,
 }
 
-/// After which upload a page begins.
+/// The upload after which a page starts.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct PageMarker {
     key: String,
@@ -68,9 +68,10 @@ impl MultipartConfig {
 }
 
 impl MultipartClient<'_> {
-    /// One page of the uploads whose keys begin with `prefix`. It is asked for once.
+    /// Returns one page of the uploads whose keys start with `prefix`. The request is not retried.
     pub(super) async fn list(&self, prefix: &str, after: Option<&PageMarker>) -> Result<UploadPage> {
-        // The only way to learn where the store takes the bucket to be. The signature in the query is of no use.
+        // Signing a URL is the only way to get the bucket's URL from the store. The signature in the query is
+        // discarded.
         let mut url = self.store.signed_url(Method::GET, &Path::default(), Duration::ZERO).await?;
         url.query_pairs_mut().clear().append_key_only("uploads").append_pair("prefix", prefix);
         if let Some(PageMarker { key, upload_id }) = after {
@@ -82,7 +83,7 @@ impl MultipartClient<'_> {
             .with_request_payer(self.config.is_requester_paying)
             .authorize(&mut request, None);
         let response = self.http.execute(request).await.map_err(failed)?;
-        let status = format!("the service answers {}", response.status());
+        let status = format!("the service responded with {}", response.status());
         match response.status() {
             StatusCode::OK => {
                 let body = response.into_body().bytes().await.map_err(failed)?;
@@ -99,14 +100,14 @@ impl MultipartClient<'_> {
 }
 
 impl UploadPage {
-    /// `None` for the last page.
+    /// Returns the marker of the next page, or `None` for the last page.
     pub(super) fn next_marker(self) -> Option<PageMarker> {
         self.is_truncated.then_some(PageMarker { key: self.next_key_marker, upload_id: self.next_upload_id_marker })
     }
 }
 
 impl UnfinishedUpload {
-    /// `None` where the service does not say it.
+    /// Returns the start time of the upload, or `None` if the service does not report it.
     pub(super) fn initiated_ms(&self) -> Option<TimestampMs> {
         Some(chrono::DateTime::parse_from_rfc3339(self.initiated.as_ref()?).ok()?.timestamp_millis())
     }

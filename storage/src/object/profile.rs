@@ -1,7 +1,8 @@
-//! What the files `~/.aws/config` and `~/.aws/credentials` say about a profile, as the usual tools read them.
+//! Reads an AWS profile from `~/.aws/config` and `~/.aws/credentials`, as the standard AWS tools do.
 //!
-//! A profile with keys is read here. For any other (`credential_process`, single sign-on, roles) a command gives the keys, the AWS
-//! command-line tool's own where the profile names none: it has the tokens of whoever signed in.
+//! Static keys are read directly. For any other profile (`credential_process`, single sign-on, roles) a command
+//! provides the keys. If the profile names no command, the AWS CLI is used, because it has the tokens of the signed-in
+//! user.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,10 +19,10 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-/// Keys are asked for again after this long. The command gives none that end sooner.
+/// How long keys from a command are cached. The command returns no keys that expire sooner.
 const KEYS_AGE_MAX: Duration = Duration::from_secs(300);
 const COMMAND_MAX: Duration = Duration::from_secs(60);
-/// Variables by which credentials come otherwise. They win over a profile.
+/// Environment variables that provide credentials in another way. They take precedence over a profile.
 const OTHER_SOURCES: [&str; 5] = [
     "AWS_ACCESS_KEY_ID",
     "AWS_SECRET_ACCESS_KEY",
@@ -30,7 +31,7 @@ const OTHER_SOURCES: [&str; 5] = [
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
 ];
 
-/// Why the profile's files cannot be used.
+/// The reason why a profile cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ProfileError {
     #[error("{}", .path.display())]
@@ -44,7 +45,7 @@ pub enum ProfileError {
     NoCredentials,
 }
 
-/// What a profile says of what is asked here.
+/// The settings of a profile that Pharos uses.
 #[derive(Debug, Default)]
 pub(super) struct Profile {
     pub region: Option<String>,
@@ -58,7 +59,7 @@ pub(super) enum Credentials {
     Command(CredentialCommand),
 }
 
-/// The profile that `AWS_PROFILE` names, else `default` if there is one.
+/// Reads the profile that `AWS_PROFILE` names, or else the `default` profile if it exists.
 pub(super) fn read(environment: &BTreeMap<String, String>) -> Result<Profile, ProfileError> {
     let named = ["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].iter().find_map(|name| environment.get(*name));
     let name = named.map_or("default", String::as_str);
@@ -85,8 +86,8 @@ pub(super) fn read(environment: &BTreeMap<String, String>) -> Result<Profile, Pr
     Ok(Profile { region: fields.remove("region"), endpoint: fields.remove("endpoint_url"), credentials: found })
 }
 
-/// A file that does not exist says nothing, nor does one that may not be read where no profile is asked for: a service has no business in
-/// its user's home.
+/// Reads a profile file, treating a missing file as empty. A file without read permission is also treated as empty
+/// unless a profile was requested, because a service often has no access to its user's home directory.
 fn read_file(path: &PathBuf, is_asked_for: bool) -> Result<String, ProfileError> {
     match std::fs::read_to_string(path) {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
@@ -97,7 +98,7 @@ fn read_file(path: &PathBuf, is_asked_for: bool) -> Result<String, ProfileError>
     }
 }
 
-/// The fields of a section. Indented lines belong to the field above them, none of which is asked for.
+/// Returns the fields of a section. Indented lines are skipped: they are nested under fields that Pharos does not use.
 fn section_of(text: &str, name: &str) -> Option<BTreeMap<String, String>> {
     let mut fields = None;
     let mut is_inside = false;
@@ -155,15 +156,15 @@ impl CredentialCommand {
         let group = Pid::from_child(&child);
         let running = tokio::task::spawn_blocking(move || child.wait_with_output());
         let Ok(ended) = tokio::time::timeout(self.timeout, running).await else {
-            // With all that it has started, so that the thread which waits for it comes back.
+            // Kill the whole process group, so that the thread that waits for the output returns.
             let _ = kill_process_group(group, Signal::KILL);
-            return Err(format!("no answer within {:?}", self.timeout));
+            return Err(format!("no response within {:?}", self.timeout));
         };
         let output = ended.map_err(|panicked| panicked.to_string())?.map_err(|error| error.to_string())?;
         if !output.status.success() {
             return Err(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim()));
         }
-        // The output itself is a secret, and not in the text.
+        // The output contains secrets, so keep it out of the error message.
         let printed: Printed =
             serde_json::from_slice(&output.stdout).map_err(|_| "its output has no credentials".to_owned())?;
         let Printed { access_key_id: key_id, secret_access_key: secret_key, session_token: token } = printed;
@@ -248,6 +249,6 @@ mod tests {
         assert!(error.ends_with("its output has no credentials"), "{error}");
         let slow = CredentialCommand { timeout: Duration::from_millis(10), ..command("sleep 600; echo") };
         let error = slow.get_credential().await.unwrap_err().to_string();
-        assert!(error.ends_with("no answer within 10ms"), "{error}");
+        assert!(error.ends_with("no response within 10ms"), "{error}");
     }
 }

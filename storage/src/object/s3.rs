@@ -1,4 +1,4 @@
-//! Opens a bucket of an S3 service by the variables and files that the usual tools read.
+//! Opens an S3 bucket, configured by the environment variables and files that the standard AWS tools read.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::multipart::MultipartConfig;
 use super::profile::{self, Credentials, ProfileError};
 use super::url_error::UrlError;
 
-/// That of the store where none is named.
+/// The region that `object_store` uses if none is configured.
 const DEFAULT_REGION: &str = "us-east-1";
 
 pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result<Clients, UrlError> {
@@ -24,9 +24,10 @@ pub(super) fn open(url: &str, bucket: &str, environment: &Environment) -> Result
     Ok(Clients { multipart: multipart_config(builder, options), ..clients })
 }
 
-/// `None` where requests are not signed: a listing would look for credentials that there are not.
+/// Returns the settings for listing uploads, or `None` if requests are unsigned. A listing would then look for
+/// credentials that do not exist.
 fn multipart_config(builder: AmazonS3Builder, options: ClientOptions) -> Option<MultipartConfig> {
-    // The words that the store takes for yes.
+    // These are the strings that `object_store` parses as true.
     let is_on = |key| {
         let value = builder.get_config_value(&key).unwrap_or_default();
         ["1", "true", "on", "yes", "y"].iter().any(|word| value.eq_ignore_ascii_case(word))
@@ -39,7 +40,8 @@ fn multipart_config(builder: AmazonS3Builder, options: ClientOptions) -> Option<
     Some(MultipartConfig { builder, options, region, is_requester_paying })
 }
 
-/// What the variables say, and where they say nothing, the profile. The builder has the options too, but does not give them back.
+/// Configures a builder from the environment, falling back to the profile. The options are returned separately because
+/// the builder does not expose them.
 fn configured(bucket: &str, environment: &Environment) -> Result<(AmazonS3Builder, ClientOptions), ProfileError> {
     let mut options = ClientOptions::new();
     let mut builder = AmazonS3Builder::new().with_bucket_name(bucket);
@@ -53,7 +55,7 @@ fn configured(bucket: &str, environment: &Environment) -> Result<(AmazonS3Builde
         builder = builder.with_endpoint(endpoint);
     }
     for (name, value) in environment.iter().filter(|(name, _)| name.starts_with("AWS_")) {
-        // Variables that are not the store's (AWS_PAGER) are no keys.
+        // Skip variables that are not store settings, such as AWS_PAGER.
         let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>() else { continue };
         if matches!(key, AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint) {
             endpoints.push(value.clone());

@@ -18,7 +18,7 @@ fn metrics() -> ObjectMetrics {
 }
 
 fn open(url: &str, environment: &[(&str, &str)]) -> Result<Bucket, UrlError> {
-    // No test looks for credentials at the machine's own address.
+    // Tests must never query the instance metadata service for credentials.
     let environment = environment
         .iter()
         .chain(&[("AWS_EC2_METADATA_DISABLED", "true")])
@@ -26,7 +26,7 @@ fn open(url: &str, environment: &[(&str, &str)]) -> Result<Bucket, UrlError> {
     Bucket::open(url, environment, Arc::new(Disk), metrics())
 }
 
-/// What every store must do; run on each kind.
+/// Checks the behavior that every kind of store must have.
 async fn conforms(bucket: &Bucket) {
     bucket.put("a/b.x", Bytes::from_static(b"one")).await.unwrap();
     bucket.put("a/b.x", Bytes::from_static(b"three")).await.unwrap();

@@ -1,15 +1,15 @@
-//! Writes an object whose size is not known before: small ones in one request, larger ones in parts.
+//! Writes an object of unknown size: a small object in one request, and a larger one as a multipart upload.
 
 use bytes::{Bytes, BytesMut};
 use object_store::{MultipartUpload, ObjectStoreExt, PutPayload};
 
 use super::{Bucket, ObjectError};
 
-/// Size of a part; what is smaller goes in one request. Services want at least 5 MiB.
+/// Size of an upload part in bytes. Smaller objects take one request. Services require at least 5 MiB.
 pub const UPLOAD_PART_BYTES: usize = 8 << 20;
 
-/// An object being written. It does not exist before [`Upload::finish`]; call [`Upload::abort`] rather than drop it, so
-/// that the service does not keep its parts.
+/// An upload in progress. The object does not exist until [`Upload::finish`]. Call [`Upload::abort`] instead of
+/// dropping the upload, so that the service does not keep its parts.
 pub struct Upload {
     bucket: Bucket,
     key: String,
@@ -51,7 +51,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Makes the object exist, durably. What cannot be finished is given up.
+    /// Completes the upload and makes the object durable. Aborts the upload on failure.
     pub async fn finish(mut self) -> Result<(), ObjectError> {
         let finished = self.complete().await;
         if finished.is_err() {
@@ -75,7 +75,7 @@ impl Upload {
         self.bucket.sync(&self.key).await
     }
 
-    /// Writes `bytes`, of which there are more than in a part, and makes the object exist.
+    /// Uploads `bytes`, which are larger than one part, and completes the upload.
     pub(super) async fn finish_with(mut self, mut bytes: Bytes) -> Result<(), ObjectError> {
         while !bytes.is_empty() {
             let part = bytes.split_to(UPLOAD_PART_BYTES.min(bytes.len()));
@@ -87,10 +87,10 @@ impl Upload {
         self.finish().await
     }
 
-    /// Gives the object up.
+    /// Aborts the upload.
     pub async fn abort(mut self) {
         if let Some(parts) = &mut self.parts {
-            // The parts of an upload that cannot be aborted are the service's to expire.
+            // If the abort fails, it is left to the service to expire the parts.
             let _ = self.bucket.is_durable("abort_multipart", &self.key, parts.abort().await);
         }
     }

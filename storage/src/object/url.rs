@@ -1,4 +1,5 @@
-//! Opens the store that a URL names: `file:///DIR`, `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`.
+//! Opens the store that a URL names: `file:///DIR`, `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or
+//! `az://CONTAINER/PREFIX`.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,9 +11,9 @@ use super::clients::Clients;
 use super::{Bucket, LocalRoot, ObjectMetrics, UrlError, azure, gcs, s3};
 
 impl Bucket {
-    /// Opens a store. `environment` gives the `AWS_*` variables as the usual tools name them, a profile and an endpoint override
-    /// (`AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`, `AWS_ENDPOINT`) included; an endpoint with `http:` is allowed. The same goes for `GOOGLE_*` and `AZURE_*`.
-    /// A directory is created.
+    /// Opens a store, and creates the directory of a local store. `environment` provides the standard `AWS_*`
+    /// variables, including the profile and endpoint overrides (`AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`,
+    /// `AWS_ENDPOINT`). An `http:` endpoint is allowed. `GOOGLE_*` and `AZURE_*` work the same way.
     pub fn open(
         url: &str,
         environment: impl IntoIterator<Item = (String, String)>,

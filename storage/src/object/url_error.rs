@@ -1,11 +1,11 @@
-//! Why a store does not open.
+//! Errors from opening a store.
 
 use std::io;
 use std::path::PathBuf;
 
 use super::ProfileError;
 
-/// Why a URL does not open.
+/// The reason why a store URL cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum UrlError {
     #[error(

@@ -1,4 +1,4 @@
-//! The bytes of a checkpoint. Layout: `docs/format/head-snapshot.md`.
+//! Encoding and decoding of checkpoints. Layout: `docs/format/head-snapshot.md`.
 
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
@@ -17,20 +17,20 @@ pub(super) const TRANSFER_MAGIC: &[u8; 8] = b"PHMOVE01";
 pub(super) const SECTION_CHECKPOINT: u8 = 1;
 pub(super) const SECTION_SEGMENT: u8 = 2;
 
-/// A segment as a checkpoint names it.
+/// The entry of a segment in a checkpoint.
 #[derive(Clone, Debug)]
 pub(super) struct SegmentRecord {
     pub(super) id: u32,
-    /// Bytes that belong to the checkpoint.
+    /// The length of the segment in bytes at the time of the checkpoint.
     pub(super) len: usize,
     pub(super) coverage: Vec<Coverage>,
 }
 
-/// A checkpoint that was read.
+/// A decoded checkpoint.
 #[derive(Debug)]
 pub(super) struct DecodedCheckpoint {
     pub(super) raft_state: Bytes,
-    /// Consecutive ids.
+    /// The segments, which have consecutive ids.
     pub(super) segments: Vec<SegmentRecord>,
     pub(super) next_segment: u32,
     pub(super) refs: SeriesRefTable,
@@ -87,7 +87,7 @@ pub(super) fn decode(bytes: &[u8], options: HeadOptions) -> Result<DecodedCheckp
     Ok(DecodedCheckpoint { raft_state, segments, next_segment, refs, heads })
 }
 
-/// The chunk files that a checkpoint lists.
+/// Decodes only the list of chunk files in a checkpoint.
 pub(super) fn decode_segment_list(bytes: &[u8]) -> Result<Vec<SegmentRecord>, Malformed> {
     let sections = read_sections(bytes, CHECKPOINT_MAGIC)?;
     let (mut reader, heads) = split(&sections)?;
@@ -96,7 +96,7 @@ pub(super) fn decode_segment_list(bytes: &[u8]) -> Result<Vec<SegmentRecord>, Ma
 
 type Sections<'a> = [(u8, &'a [u8])];
 
-/// The section of the partition, and those of the heads.
+/// Splits the sections into the partition section and the head sections.
 fn split<'a, 'b>(sections: &'b Sections<'a>) -> Result<(Reader<'a>, &'b Sections<'a>), Malformed> {
     match sections.split_first() {
         Some((&(SECTION_PARTITION, partition), heads)) => Ok((Reader::new(partition), heads)),
@@ -104,7 +104,7 @@ fn split<'a, 'b>(sections: &'b Sections<'a>) -> Result<(Reader<'a>, &'b Sections
     }
 }
 
-/// What stands first in the section of the partition.
+/// The leading fields of the partition section.
 struct Files {
     raft_state: Bytes,
     next_segment: u32,

@@ -1,10 +1,13 @@
-//! Checkpoints on disk: which file is the newest whole one, which chunk files belong to it, what can be removed.
+//! Manages the checkpoints of a partition on disk: finds the newest intact one and its chunk files, and removes unused
+//! files.
 //!
 //! A partition's directory has `<sequence>-<generation>.checkpoint` files and one `chunks-<generation>` directory. The
-//! generation changes only when a checkpoint from another node replaces everything. The two newest checkpoints are
-//! kept; a chunk file is removed when neither needs it. A checkpoint that is damaged is renamed to `.damaged` and
-//! reported, and its chunk files are copied before anything is cut off them; neither is ever deleted. Where both have lost chunk files,
-//! the newest is opened with what is left of them.
+//! generation changes only when a Raft snapshot from another node replaces the state. The two newest checkpoints are
+//! retained, and a chunk file is removed when neither needs it.
+//!
+//! A corrupt checkpoint is renamed to `.damaged` and reported, and its chunk files are copied before they are
+//! truncated. Neither the checkpoint nor that copy is ever deleted. If both checkpoints have lost chunk files, the
+//! newest is opened with the remaining chunks.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
@@ -35,14 +38,14 @@ pub(super) struct CheckpointStore {
     files: Arc<dyn FileSystem>,
     options: PartitionOptions,
     generation: u32,
-    /// The newest one that a copy from another node was ever written to.
+    /// The highest generation that was ever allocated, including for incoming Raft snapshots.
     newest_generation: u32,
     next_sequence: u64,
-    /// Checkpoints that are kept, oldest first.
+    /// The retained checkpoints, oldest first.
     kept: VecDeque<LoadedCheckpoint>,
 }
 
-/// A later capture has a later name, in whatever order they are saved.
+/// The name of a checkpoint. Names are ordered by capture time, regardless of the order in which they are saved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CheckpointName {
     sequence: u64,
@@ -52,7 +55,7 @@ pub(super) struct CheckpointName {
 #[derive(Clone, Copy, Debug)]
 struct LoadedCheckpoint {
     name: CheckpointName,
-    /// The oldest segment it needs; 0 when that is not known.
+    /// The oldest segment that the checkpoint needs, or 0 if that is unknown.
     first_segment: u32,
 }
 
@@ -71,27 +74,27 @@ fn chunks_dir(dir: &Path, generation: u32) -> PathBuf {
     dir.join(format!("{CHUNKS_PREFIX}{generation:08}"))
 }
 
-/// What a directory was opened to.
+/// The result of opening a partition's directory.
 pub(super) struct OpenedStore {
     pub(super) store: CheckpointStore,
     pub(super) state: State,
     pub(super) raft_state: Option<Bytes>,
     pub(super) quarantined: Vec<Quarantined>,
-    /// What it means that there are some.
+    /// The consequence of the quarantine, for the log message.
     pub(super) consequence: &'static str,
 }
 
-/// A checkpoint that was read. Its chunk files may have more than it knows.
+/// A loaded checkpoint. Its chunk files may be longer than it records.
 struct Loaded {
     name: CheckpointName,
     state: State,
     raft_state: Bytes,
 }
 
-/// A checkpoint that is not whole, and why.
+/// A corrupt checkpoint and its error.
 type Damaged = (CheckpointName, io::Error);
 
-/// Opens a directory with its newest whole checkpoint, or empty.
+/// Opens a directory with its newest intact checkpoint, or with an empty state if there is none.
 pub(super) fn open(
     dir: &Path,
     files: Arc<dyn FileSystem>,
@@ -120,14 +123,14 @@ pub(super) fn open(
     let (whole, damaged) = store.newest_whole(&found).map_err(failed)?;
     let (loaded, passed_over, consequence) = match whole {
         Some(loaded) => {
-            (Some(loaded), &damaged[..], "nothing is lost: the one before it is used, and the log from there on")
+            (Some(loaded), &damaged[..], "nothing is lost: the previous checkpoint is loaded and the WAL is replayed from there")
         }
-        // The log does not reach back beyond the older one, so what is left of their chunks is all there is.
+        // The Raft log does not reach back beyond the older checkpoint, so the remaining chunks are the only data left.
         None if damaged.len() >= CHECKPOINTS_MAX => {
             let (left, passed_over) = store.newest_left(&damaged).map_err(failed)?;
-            (left, passed_over, "no other one is whole: what can be read of it is used")
+            (left, passed_over, "no checkpoint is intact: the data that is still readable is used")
         }
-        None => (None, &damaged[..], "there is no other one: the log has everything, or another replica"),
+        None => (None, &damaged[..], "there is no other checkpoint: the data is recovered from the WAL or from another replica"),
     };
     let quarantined: io::Result<_> = passed_over.iter().map(|(name, error)| store.quarantine(*name, error)).collect();
     let quarantined: Vec<_> = quarantined.map_err(failed)?;
@@ -145,7 +148,7 @@ pub(super) fn open(
     }
     store.generation = newest_generation + 1;
     store.newest_generation = store.generation;
-    // A damaged checkpoint's folder stays as it is, for whoever looks into it.
+    // Leave the chunk directory of a corrupt checkpoint untouched, so that an operator can inspect it.
     let left = (newest_generation > 0 && quarantined.is_empty()).then_some(newest_generation);
     let chunks = store.begin_chunks(left).map_err(failed)?;
     let state = State::new(ChunkFiles::new(chunks, store.options.segment_bytes_max), store.options.head());
@@ -153,8 +156,9 @@ pub(super) fn open(
 }
 
 impl CheckpointStore {
-    /// An empty folder for chunk files. Without a checkpoint nothing counts that an earlier start `left`: its folder is emptied and
-    /// renamed, because a full disk, on which a node has to start too, has no room for another.
+    /// Prepares an empty directory for chunk files. Without a checkpoint, the generation `left` by an earlier start is
+    /// useless. Its directory is emptied and renamed instead of creating a new one, because a node must also be able to
+    /// start on a full disk.
     fn begin_chunks(&self, left: Option<u32>) -> io::Result<PathBuf> {
         let chunks = chunks_dir(&self.dir, self.generation);
         match left.map(|generation| chunks_dir(&self.dir, generation)) {
@@ -171,19 +175,19 @@ impl CheckpointStore {
         Ok(chunks)
     }
 
-    /// The name of a checkpoint that is captured now.
+    /// Allocates the name of the next checkpoint.
     pub(super) fn next_name(&mut self) -> CheckpointName {
         let name = CheckpointName { sequence: self.next_sequence, generation: self.generation };
         self.next_sequence += 1;
         name
     }
 
-    /// Whether nothing from another node has replaced the state since the name was given.
+    /// Returns whether no Raft snapshot has replaced the state since `name` was allocated.
     pub(super) fn is_current(&self, name: CheckpointName) -> bool {
         name.generation == self.generation
     }
 
-    /// The newest checkpoint that is whole, and the damaged ones after it, newest first.
+    /// Returns the newest intact checkpoint, and the corrupt checkpoints after it, newest first.
     fn newest_whole(&self, found: &[CheckpointName]) -> io::Result<(Option<Loaded>, Vec<Damaged>)> {
         let mut damaged = Vec::new();
         for &name in found.iter().rev() {
@@ -200,8 +204,8 @@ impl CheckpointStore {
         Ok((None, damaged))
     }
 
-    /// The newest one whose chunk files alone are damaged: reads of what they lost are errors, and all else is there. With it come those
-    /// that are passed over.
+    /// Returns the newest checkpoint whose only corruption is in its chunk files, and the checkpoints skipped to reach
+    /// it. Reads of its lost chunks fail, but all other data is available.
     fn newest_left<'a>(&self, damaged: &'a [Damaged]) -> io::Result<(Option<Loaded>, &'a [Damaged])> {
         for (i, (name, _)) in damaged.iter().enumerate() {
             match self.load(*name) {
@@ -238,7 +242,8 @@ impl CheckpointStore {
         Ok(Quarantined { path: quarantine_path, reason: error.to_string() })
     }
 
-    /// Copies the chunk files that a damaged checkpoint belongs to: the one before it, and the log, may not have all they hold.
+    /// Copies the chunk files of a corrupt checkpoint, because the previous checkpoint and the Raft log may not cover
+    /// all their data.
     fn copy_chunks(&self, name: CheckpointName) -> io::Result<()> {
         let chunks = chunks_dir(&self.dir, name.generation);
         let copy = chunks
@@ -256,8 +261,8 @@ impl CheckpointStore {
         self.files.sync_dir(&copy)
     }
 
-    /// Makes a checkpoint durable whose chunks are, and reads it back, because the log before it goes next. `first_segment` is the
-    /// oldest it needs.
+    /// Durably writes a checkpoint whose chunks are already synced. Reads it back to verify it, because the Raft log
+    /// before it is purged next. `first_segment` is the oldest segment that it needs.
     pub(super) fn save(&mut self, name: CheckpointName, bytes: &[u8], first_segment: u32) -> io::Result<()> {
         let path = name.path(&self.dir);
         replace(&*self.files, &path, bytes)?;
@@ -271,9 +276,9 @@ impl CheckpointStore {
         Ok(())
     }
 
-    /// A place for a copy from another node, beside what is here.
+    /// Creates a directory for an incoming Raft snapshot, alongside the current state.
     pub(super) fn begin_import(&mut self) -> io::Result<Import> {
-        // The folder of the one in use may be missing: a backup may have left it out while it was empty.
+        // The directory of the current generation may be missing, because a backup can omit an empty directory.
         self.newest_generation = self.newest_generation.max(self.generation) + 1;
         let generation = self.newest_generation;
         let chunks = chunks_dir(&self.dir, generation);
@@ -281,12 +286,12 @@ impl CheckpointStore {
         Ok(Import::new(Arc::clone(&self.files), self.options, chunks, generation))
     }
 
-    /// Replaces everything by a copy that has come. Until its checkpoint is durable nothing old is touched.
+    /// Replaces the state with a received Raft snapshot. No old file is touched until the new checkpoint is durable.
     pub(super) fn install(&mut self, mut import: Import, raft_state: &[u8]) -> io::Result<State> {
         let Some(state) = import.state.take().filter(|_| import.generation > self.generation) else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                "the copy has not come as a whole, or a newer one has",
+                "the Raft snapshot is incomplete, or a newer one is already installed",
             ));
         };
         let generation = import.generation;
@@ -294,7 +299,7 @@ impl CheckpointStore {
         replace(&*self.files, &name.path(&self.dir), &checkpoint::encode(&state, raft_state))?;
         import.keep();
         self.generation = generation;
-        // The log before the new checkpoint is another one: older checkpoints are of no use any more.
+        // The Raft log does not connect the older checkpoints to the new one, so they are useless.
         for kept in std::mem::take(&mut self.kept) {
             let path = kept.name.path(&self.dir);
             self.report(self.files.remove_file(&path), &path);
@@ -304,8 +309,8 @@ impl CheckpointStore {
         Ok(state)
     }
 
-    /// Removes checkpoints beyond those that are kept, and chunk files that none of those needs. What cannot be
-    /// removed costs room, no more: it is reported and tried again next time.
+    /// Removes surplus checkpoints and the chunk files that no retained checkpoint needs. A failed removal only wastes
+    /// space: it is logged and retried next time.
     fn remove_unused(&mut self) {
         while self.kept.len() > CHECKPOINTS_MAX {
             let oldest = self.kept.pop_front().expect("more than none are kept");
@@ -319,12 +324,12 @@ impl CheckpointStore {
         self.remove_segments(|id| id < needed_from);
     }
 
-    /// Removes chunk files that were begun after the checkpoint: the log brings their chunks again.
+    /// Removes the chunk files that were created after the checkpoint. Replaying the Raft log restores their chunks.
     fn remove_orphans(&self, state: &State) {
         self.remove_segments(|id| id >= state.files.next_id());
     }
 
-    /// Removes copies from other nodes that did not come as a whole before the process ended.
+    /// Removes Raft snapshots that were incomplete when the previous process exited.
     fn remove_given_up(&self) {
         self.remove_generations(|generation| generation > self.generation);
     }
@@ -368,7 +373,7 @@ pub(super) fn first_segment(state: &State) -> u32 {
     state.files.list().iter().next().map_or(state.files.next_id(), |segment| segment.id())
 }
 
-/// Says from when to when there were samples in chunk files that are not whole.
+/// Logs the time range of each corrupt chunk file.
 fn log_losses(state: &State) {
     let mut from_ms = None;
     for (segment, coverage) in state.files.with_coverage() {
@@ -380,7 +385,7 @@ fn log_losses(state: &State) {
     }
 }
 
-/// Whether a file is not as it was written, or the disk has lost it, rather than not to be read at the moment.
+/// Returns whether an error means that a file is corrupt or lost, as opposed to temporarily unreadable.
 fn is_damage(error: &io::Error) -> bool {
     pharos_fs::is_lost(error)
         || matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)

@@ -1,7 +1,7 @@
-//! A copy of the whole state for another node, read piece by piece. Layout: `docs/format/head-snapshot.md`.
+//! Produces a Raft snapshot of a partition piece by piece. Layout: `docs/format/head-snapshot.md`.
 //!
-//! In memory are what a checkpoint takes and one chunk file. Samples are appended meanwhile: chunk files only grow, and those that are
-//! removed stay readable.
+//! Memory use is one checkpoint plus one chunk file. Appends can continue during the export, because chunk files only
+//! grow and removed files stay readable.
 
 use std::sync::Arc;
 
@@ -13,11 +13,11 @@ use super::sections::{put_end, put_section};
 use super::state::State;
 use crate::chunk::chunk_file::ChunkFile;
 
-/// The state of a partition at one moment.
+/// A point-in-time Raft snapshot of a partition.
 #[derive(Debug)]
 pub struct Export {
     head: Bytes,
-    /// Chunk files with as many bytes as belong to the copy.
+    /// Each chunk file with its length at the time of the snapshot.
     segments: Vec<(Arc<ChunkFile>, usize)>,
     damage: Mutex<Option<String>>,
 }
@@ -25,13 +25,14 @@ pub struct Export {
 impl Export {
     pub(super) fn new(state: &State) -> Self {
         let mut head = TRANSFER_MAGIC.to_vec();
-        // Its own state travels beside it.
+        // The Raft state is sent separately, so it is empty here.
         put_section(&mut head, SECTION_CHECKPOINT, |out| checkpoint::put(out, state, &[]));
         let segments = state.files.list().iter().map(|segment| (Arc::clone(segment), segment.len())).collect();
         Self { head: Bytes::from(head), segments, damage: Mutex::default() }
     }
 
-    /// The piece of a number, counted from 0; `None` after the last. They are the same whenever they are asked for.
+    /// Returns the piece with this number, counted from 0, or `None` after the last. Repeated calls return the same
+    /// bytes.
     pub fn piece(&self, number: usize) -> Option<Bytes> {
         let Some(at) = number.checked_sub(1) else { return Some(self.head.clone()) };
         let mut out = Vec::new();
@@ -49,7 +50,7 @@ impl Export {
         Some(Bytes::from(out))
     }
 
-    /// Why not all chunks in the pieces that were asked for are as they were written.
+    /// Returns the first corruption found in the pieces produced so far.
     pub fn damage(&self) -> Option<String> {
         self.damage.lock().clone()
     }

@@ -1,7 +1,8 @@
-//! A copy from another node on its way to the disk, piece by piece, beside what the partition has. Layout: `docs/format/head-snapshot.md`.
+//! Receives a Raft snapshot piece by piece and writes it to disk, alongside the current state. Layout:
+//! `docs/format/head-snapshot.md`.
 //!
-//! Its chunk files are written as they come, to a folder of their own. Nothing counts before the partition installs it; given up before
-//! that, it takes its files away.
+//! Chunk files are written to a separate directory as they arrive. The snapshot has no effect until the partition
+//! installs it, and its files are removed if it is dropped before that.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,17 +18,17 @@ use super::sections::{Part, SectionStream};
 use super::state::State;
 use crate::chunk::files::segment_path;
 
-/// What has come of a copy.
+/// A Raft snapshot that is being received.
 #[derive(Debug)]
 pub struct Import {
     sections: SectionStream,
     arrived: ReceivedSections,
     pub(super) generation: u32,
-    /// Once all of it has come and was found whole.
+    /// Set once the whole snapshot has arrived and is verified.
     pub(super) state: Option<State>,
 }
 
-/// Sections as they come. Takes its files away when it is dropped, unless they are in use.
+/// The sections received so far. Dropping this removes their files unless the snapshot was installed.
 #[derive(Debug)]
 struct ReceivedSections {
     files: Arc<dyn FileSystem>,
@@ -35,14 +36,14 @@ struct ReceivedSections {
     chunks: PathBuf,
     is_installed: bool,
     checkpoint: Vec<u8>,
-    /// Chunk files that the checkpoint lists, the next one last.
+    /// The chunk files of the checkpoint that have not arrived yet, in reverse order.
     awaited: Vec<SegmentRecord>,
-    /// The chunk file that comes, and how far it has.
+    /// The chunk file being received and its current length.
     open: Option<(Arc<dyn File>, u64)>,
 }
 
 impl Import {
-    /// `chunks` is an empty folder for it alone, of a `generation` that nothing else has.
+    /// Starts an import. `chunks` must be an empty directory of its own, and `generation` must be unused.
     pub(super) fn new(files: Arc<dyn FileSystem>, options: PartitionOptions, chunks: PathBuf, generation: u32) -> Self {
         let arrived = ReceivedSections {
             files,
@@ -56,17 +57,17 @@ impl Import {
         Self { sections: SectionStream::new(TRANSFER_MAGIC), arrived, generation, state: None }
     }
 
-    /// Takes the next bytes, cut anywhere.
+    /// Processes the next bytes of the snapshot, which may be split at any point.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         let arrived = &mut self.arrived;
         self.sections.feed(bytes, |kind, part| arrived.take(kind, part))
     }
 
-    /// All has come: checks that, and makes it durable.
+    /// Verifies that the snapshot is complete and makes it durable.
     pub fn finish(&mut self) -> io::Result<()> {
         let arrived = &self.arrived;
         if !self.sections.is_over() || !arrived.awaited.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a part of the copy did not come"));
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the Raft snapshot is truncated"));
         }
         arrived.files.sync_dir(&arrived.chunks)?;
         if let Some(dir) = arrived.chunks.parent() {
@@ -80,7 +81,7 @@ impl Import {
         Ok(())
     }
 
-    /// Its files belong to the partition now.
+    /// Transfers ownership of the files to the partition.
     pub(super) fn keep(&mut self) {
         self.arrived.is_installed = true;
     }
@@ -107,14 +108,14 @@ impl ReceivedSections {
                 Ok(())
             }
             (SECTION_SEGMENT, Part::End) => self.open.take().map_or(Ok(()), |(file, _)| file.sync_data()),
-            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "sections of a copy in a wrong order")),
+            _ => Err(io::Error::new(io::ErrorKind::InvalidData, "the sections of the Raft snapshot are out of order")),
         }
     }
 
     fn begin_segment(&mut self, len: u64) -> io::Result<()> {
         let record = self.awaited.pop().filter(|record| record.len as u64 == len);
         let Some(record) = record else {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "chunk files of a copy differ from its checkpoint"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the chunk files of the Raft snapshot do not match its checkpoint"));
         };
         let file = self.files.open_or_create(&segment_path(&self.chunks, record.id))?;
         file.set_len(0)?;
@@ -129,7 +130,7 @@ impl Drop for ReceivedSections {
             return;
         }
         if let Err(error) = self.files.remove_dir_all(&self.chunks) {
-            warn!(path = %self.chunks.display(), %error, "cannot remove an unfinished copy, the next start does");
+            warn!(path = %self.chunks.display(), %error, "cannot remove an incomplete Raft snapshot, it is removed on the next start");
         }
     }
 }

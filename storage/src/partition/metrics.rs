@@ -1,4 +1,4 @@
-//! What the partitions of a node count. Names are Prometheus' where the meaning is the same.
+//! Metrics of the partitions of a node. They use the names of Prometheus where the meaning is the same.
 
 use std::sync::{Arc, Weak};
 
@@ -13,7 +13,7 @@ use super::state::State;
 use crate::head::AppendCounts;
 use crate::record::AppendResponse;
 
-/// Value of the `type` label of Prometheus' sample counters; native histograms will be another.
+/// The value of the `type` label of Prometheus' sample counters. Native histograms are counted under it too.
 const FLOAT: &str = "float";
 
 /// The metrics of all partitions of a node. Cheap to clone.
@@ -47,7 +47,7 @@ pub(super) struct Counters {
 }
 
 impl Metrics {
-    /// Makes the metrics and registers them. Once for each registry.
+    /// Creates and registers the metrics. Call it once per registry.
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let counter = |name: &str, help: &str| metrics::counter(registry, name, help);
         let float_counter = |name: &str, help: &str| {
@@ -76,11 +76,11 @@ impl Metrics {
             )?,
             duplicates: counter(
                 "pharos_storage_duplicate_samples_total",
-                "Samples that the head had already with the same value.",
+                "Samples that the head already had with the same timestamp and value.",
             )?,
             conflicts: counter(
                 "pharos_storage_conflicting_samples_total",
-                "Samples refused because the head has another value at their time.",
+                "Samples refused because the head has a different value at their timestamp.",
             )?,
             over_series_limit: counter(
                 "pharos_storage_series_limit_refusals_total",
@@ -121,19 +121,19 @@ impl Metrics {
         })))
     }
 
-    /// Includes a partition in the gauges as long as it lives.
+    /// Includes a partition in the gauges until it is dropped.
     pub(super) fn watch(&self, state: &Arc<RwLock<State>>) {
         let mut heads = self.0.heads.lock();
         heads.retain(|head| head.strong_count() > 0);
         heads.push(Arc::downgrade(state));
     }
 
-    /// Samples that the heads took in since the process started, late ones too.
+    /// Returns the number of samples appended since the process started, including out-of-order samples.
     pub fn samples_appended(&self) -> u64 {
         self.0.samples.get()
     }
 
-    /// Series in the heads now.
+    /// Returns the current number of series in all heads.
     pub fn series(&self) -> u64 {
         let heads: Vec<_> = self.0.heads.lock().iter().filter_map(Weak::upgrade).collect();
         let series = |state: &Arc<RwLock<State>>| {
@@ -169,7 +169,7 @@ impl Metrics {
     }
 }
 
-/// Gauges that are read off the heads when asked for, so that they cannot drift.
+/// Gauges that are computed from the heads on each collection, so that they cannot drift.
 #[derive(Debug)]
 struct HeadGauges {
     heads: Arc<Mutex<Vec<Weak<RwLock<State>>>>>,
@@ -194,7 +194,7 @@ impl HeadGauges {
             max_time: IntGauge::new("prometheus_tsdb_head_max_time", "Newest time in the heads, in milliseconds.")?,
             min_time_seconds: Gauge::new("prometheus_tsdb_head_min_time_seconds", "Oldest time in the heads.")?,
             max_time_seconds: Gauge::new("prometheus_tsdb_head_max_time_seconds", "Newest time in the heads.")?,
-            exemplars: IntGauge::new("prometheus_tsdb_exemplar_exemplars_in_storage", "Exemplars kept.")?,
+            exemplars: IntGauge::new("prometheus_tsdb_exemplar_exemplars_in_storage", "Exemplars currently stored in the heads.")?,
             unwritten_bytes: IntGauge::new(
                 "pharos_storage_unwritten_chunk_bytes",
                 "Full chunks in memory that wait to be written.",

@@ -1,6 +1,6 @@
-//! Reading a partition beside whoever applies commands.
+//! Reads from a partition, concurrently with the application of commands.
 //!
-//! No lock is held while patterns are matched that may take long: see [`RegexMatches`].
+//! No lock is held while expensive patterns are matched: see [`RegexMatches`].
 
 use pharos_model::{BlockSpan, LabelSet, Matcher, StringList, TenantId, TimeRange};
 use roaring::RoaringBitmap;
@@ -12,7 +12,8 @@ use crate::index::{Index, RegexMatches, Undecided};
 use crate::read::{CancelCheck, ReadError, SampleColumns, SelectRequest};
 
 impl Partition {
-    /// The matching series where there are certainly none: seen at a glance, without waiting for a command that is applied.
+    /// Returns an empty selection if a quick check proves that no series matches. Returns `None` instead of waiting
+    /// while a command is being applied.
     pub(crate) fn select_none(&self, request: &SelectRequest) -> Option<HeadSelection> {
         let state = self.state.try_read()?;
         let has_none =
@@ -20,7 +21,8 @@ impl Partition {
         has_none.then(|| HeadSelection::empty(request.range))
     }
 
-    /// Looks at the state once no pattern is left that takes long to match: samples are taken, and others read, while that is done.
+    /// Runs `look` on the state, retrying until no expensive pattern is undecided. Appends and other reads continue
+    /// while patterns are matched.
     fn look<T>(
         &self,
         caller: &CancelCheck,
@@ -29,12 +31,12 @@ impl Partition {
         RegexMatches::settle(|| caller.check(), |regex_matches| look(&self.state.read(), regex_matches))
     }
 
-    /// Matching series at this moment. An unknown tenant has none.
+    /// Selects the series that currently match. An unknown tenant has none.
     pub fn select(&self, request: &SelectRequest) -> HeadSelection {
         self.select_for(request, &CancelCheck::default()).expect("the caller waits")
     }
 
-    /// The same; an error once nobody waits for it.
+    /// Selects series like `select`, but fails once the caller cancels.
     pub(crate) fn select_for(&self, request: &SelectRequest, caller: &CancelCheck) -> Result<HeadSelection, ReadError> {
         self.look(caller, |state, regex_matches| match state.head(&request.tenant) {
             Some(head) => head.select(request, state.files.list(), regex_matches),
@@ -42,7 +44,7 @@ impl Partition {
         })
     }
 
-    /// All series that may have samples in the span, ordered by labels: what a data file is made of.
+    /// Selects all series that may have samples in the span, ordered by labels, as the input of a data file.
     pub fn select_block(&self, tenant: &TenantId, span: BlockSpan) -> HeadSelection {
         let range = TimeRange::new(span.start_ms, span.end_ms.saturating_sub(1));
         let request = SelectRequest {
@@ -59,12 +61,12 @@ impl Partition {
         selection
     }
 
-    /// Sorted names of the labels that matching series have.
+    /// Returns the sorted label names of the matching series.
     pub(crate) fn label_names(&self, request: &SelectRequest, caller: &CancelCheck) -> Result<StringList, ReadError> {
         self.look_in_range(request, caller, |index, among| index.label_names(among).into_iter().collect())
     }
 
-    /// Sorted values of one label among the matching series.
+    /// Returns the sorted values of one label among the matching series.
     pub(crate) fn label_values(
         &self,
         name: &str,
@@ -74,8 +76,8 @@ impl Partition {
         self.look_in_range(request, caller, |index, among| index.label_values(name, among))
     }
 
-    /// Label queries look at a head as a whole: either all of its series count or, when it lies outside the range,
-    /// none.
+    /// Runs a label query. The time range is checked against the head as a whole: either all of its series count or, if
+    /// it lies outside the range, none.
     fn look_in_range<T: Default>(
         &self,
         request: &SelectRequest,
@@ -95,8 +97,8 @@ impl Partition {
         })
     }
 
-    /// Label sets of the matching series that have samples in the range, at most `limit`, in no particular order. An
-    /// error once nobody waits for them.
+    /// Returns the label sets of up to `limit` matching series that have samples in the range, in no particular order.
+    /// Fails once the caller cancels.
     pub(crate) fn series(
         &self,
         request: &SelectRequest,
@@ -119,7 +121,7 @@ impl Partition {
         Ok(found)
     }
 
-    /// Exemplars in the range of the series that satisfy all matchers of any of the sets, ordered by labels.
+    /// Returns the exemplars in `range` of the series that satisfy any of the matcher sets, ordered by labels.
     pub fn exemplars(
         &self,
         tenant: &TenantId,

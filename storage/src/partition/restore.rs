@@ -1,4 +1,4 @@
-//! From the bytes of a checkpoint to the state of a partition, whether they were on this disk or came from another node.
+//! Restores the state of a partition from a local checkpoint or a received Raft snapshot.
 
 use std::io;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ pub(super) fn decode(bytes: &[u8], options: &PartitionOptions) -> io::Result<Dec
     checkpoint::decode(bytes, options.head()).map_err(invalid)
 }
 
-/// The state of a checkpoint whose chunk files are in a folder. Neither checks them nor changes them.
+/// Restores the state of a checkpoint whose chunk files are in `chunks`, without verifying or modifying those files.
 pub(super) fn restore(
     files: &dyn FileSystem,
     options: &PartitionOptions,

@@ -1,6 +1,6 @@
-//! Files of sections: a magic number, then sections of kind, length, checksum and payload, then an end section.
+//! A container format: a magic number, then sections of kind, length, checksum and payload, then an end section.
 //!
-//! The checksum covers kind and length as well. A file without its end section was cut off.
+//! The checksum also covers the kind and the length. A file without an end section is truncated.
 
 use std::io;
 
@@ -31,7 +31,7 @@ fn checksum(kind: u8, len: u64, payload: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Of a section whose payload is still to come.
+/// Starts the checksum of a section, to be continued with its payload.
 fn begin_checksum(kind: u8, len: u64) -> crc32fast::Hasher {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&[kind]);
@@ -39,7 +39,7 @@ fn begin_checksum(kind: u8, len: u64) -> crc32fast::Hasher {
     hasher
 }
 
-/// Kind and payload of every section before the end section.
+/// Returns the kind and payload of every section before the end section.
 pub(super) fn read_sections<'a>(bytes: &'a [u8], magic: &[u8; 8]) -> Result<Vec<(u8, &'a [u8])>, Malformed> {
     let mut reader = Reader::new(bytes.strip_prefix(magic).ok_or(Malformed("magic number"))?);
     let mut sections = Vec::new();
@@ -60,18 +60,18 @@ pub(super) fn read_sections<'a>(bytes: &'a [u8], magic: &[u8; 8]) -> Result<Vec<
     }
 }
 
-/// Reads sections that come in pieces of any size, and keeps none of them.
+/// A streaming parser for sections. It accepts pieces of any size and buffers no payload.
 #[derive(Debug)]
 pub(super) struct SectionStream {
-    /// What has to come first, until it has.
+    /// The expected magic number, or `None` once it has been read.
     magic: Option<&'static [u8; 8]>,
-    /// Of the magic number or the header that comes.
+    /// The bytes received so far of the magic number or the next header.
     head: Vec<u8>,
     section: Option<Section>,
     is_over: bool,
 }
 
-/// A section whose payload comes.
+/// A section whose payload is being read.
 #[derive(Debug)]
 struct Section {
     kind: u8,
@@ -80,13 +80,13 @@ struct Section {
     hasher: crc32fast::Hasher,
 }
 
-/// Of one section, in this order.
+/// The events of one section, in the order in which they occur.
 #[derive(Debug)]
 pub(super) enum Part<'a> {
-    /// With the length of the payload.
+    /// The start of a section, with the length of its payload.
     Begin(u64),
     Bytes(&'a [u8]),
-    /// The checksum matches.
+    /// The end of a section whose checksum matches.
     End,
 }
 
@@ -95,12 +95,12 @@ impl SectionStream {
         Self { magic: Some(magic), head: Vec::new(), section: None, is_over: false }
     }
 
-    /// Whether the end section has come.
+    /// Returns whether the end section has been read.
     pub(super) fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// Hands what comes of each section to `take`, with its kind, but for the end section.
+    /// Parses `bytes` and calls `take` with the kind and each event of every section except the end section.
     pub(super) fn feed(
         &mut self,
         mut bytes: &[u8],
@@ -136,7 +136,7 @@ impl SectionStream {
         Ok(())
     }
 
-    /// Reads on in the magic number or a header, and returns what comes after.
+    /// Consumes bytes of the magic number or a header, and returns the remaining input.
     fn begin<'a>(&mut self, bytes: &'a [u8]) -> io::Result<&'a [u8]> {
         let wanted = self.magic.map_or(HEADER_BYTES, |magic| magic.len()) - self.head.len();
         let (head, rest) = bytes.split_at(wanted.min(bytes.len()));

@@ -1,4 +1,4 @@
-//! All that commands change: the heads, the references of their series, the segments of their chunks.
+//! The state that commands modify: the heads, their series references and their chunk segments.
 
 use std::collections::HashMap;
 use std::io;
@@ -11,7 +11,7 @@ use crate::chunk::files::ChunkFiles;
 use crate::head::refs::SeriesRefTable;
 use crate::head::{Head, HeadOptions, Shared};
 
-/// Chunks wait in memory until this many bytes are worth a write.
+/// Chunks are buffered in memory until they reach this many bytes.
 const FLUSH_BYTES: usize = 64 << 10;
 
 #[derive(Debug)]
@@ -21,7 +21,8 @@ pub(super) struct State {
     pub(super) refs: SeriesRefTable,
     pub(super) files: ChunkFiles,
     options: HeadOptions,
-    /// Waiting bytes that trigger the next write; moves up while writes fail, so that not every command tries.
+    /// The number of buffered bytes that triggers the next write. It rises while writes fail, so that not every command
+    /// retries.
     flush_at: usize,
 }
 
@@ -39,13 +40,13 @@ impl State {
         self.by_tenant.get(tenant).map(|&head_number| &self.heads[head_number as usize])
     }
 
-    /// The tenant's head and what it shares with others; `None` when there never was a sample to append.
+    /// Returns the tenant's head and the shared state, or `None` if nothing was ever appended for the tenant.
     pub(super) fn head_mut(&mut self, tenant: &TenantId) -> Option<(&mut Head, Shared<'_>)> {
         let head_number = *self.by_tenant.get(tenant)?;
         Some((&mut self.heads[head_number as usize], Shared { refs: &mut self.refs, files: &mut self.files }))
     }
 
-    /// As [`Self::head_mut`], with a head that is made when it is the first time.
+    /// Returns the head like [`Self::head_mut`], creating it on first use.
     pub(super) fn head_for_append(&mut self, tenant: &TenantId) -> (&mut Head, Shared<'_>) {
         if !self.by_tenant.contains_key(tenant) {
             let head_number = self.heads.len() as u32;
@@ -55,7 +56,7 @@ impl State {
         self.head_mut(tenant).expect("the head was just made")
     }
 
-    /// Drops what data files hold of a tenant. Returns how many series and chunks went.
+    /// Drops the samples of a tenant that data files cover. Returns the number of removed series and chunks.
     pub(super) fn drop_covered(&mut self, tenant: &TenantId, until_ms: TimestampMs) -> (u64, u64) {
         let Some((head, mut shared)) = self.head_mut(tenant) else { return (0, 0) };
         let head_number = head.head_number();
@@ -70,7 +71,7 @@ impl State {
         (series, chunks as u64)
     }
 
-    /// Builds a head anew from its own bytes, which leaves the remains of removed series behind.
+    /// Rebuilds a head by encoding and decoding it, which frees the leftovers of removed series.
     fn rebuild(&mut self, head_number: u32) {
         let mut bytes = Vec::new();
         self.heads[head_number as usize].encode(&mut bytes);
@@ -83,7 +84,7 @@ impl State {
         self.heads.iter_mut().for_each(Head::optimize);
     }
 
-    /// Writes waiting chunks when there are enough of them.
+    /// Writes the buffered chunks if they have reached the threshold.
     pub(super) fn flush_if_due(&mut self, files: &dyn FileSystem) -> io::Result<()> {
         if self.files.tail_bytes() < self.flush_at {
             return Ok(());

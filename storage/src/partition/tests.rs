@@ -1,4 +1,4 @@
-//! The partition against a naive model, and what happens to its files when disks fail.
+//! Tests of the partition against a simple model, and of its files under disk failures.
 
 mod copies;
 mod deltas;
@@ -42,13 +42,13 @@ fn labels(i: usize) -> LabelSet {
 }
 
 impl Partition {
-    /// A copy in one piece.
+    /// Exports a Raft snapshot as one buffer.
     fn export_checkpoint(&self) -> Vec<u8> {
         let export = self.export();
         (0..).map_while(|number| export.piece(number)).flatten().collect()
     }
 
-    /// Takes a copy in that is in one piece.
+    /// Installs a Raft snapshot from one buffer.
     fn install_checkpoint(&self, exported: &[u8], raft_state: &[u8]) -> Result<(), CheckpointError> {
         let mut import = self.import().map_err(CheckpointError::Install)?;
         import.write(exported).and_then(|()| import.finish()).map_err(CheckpointError::Install)?;
@@ -56,7 +56,7 @@ impl Partition {
     }
 }
 
-/// Small segments, so that a few hundred samples fill several.
+/// Returns options with small segments, so that a few hundred samples fill several.
 fn small() -> PartitionOptions {
     PartitionOptions { segment_bytes_max: 2_000, unwritten_bytes_max: 4_000, ..PartitionOptions::default() }
 }
@@ -69,7 +69,7 @@ fn open(dir: &Path) -> OpenedPartition {
     open_with(dir, Arc::new(Disk))
 }
 
-/// Appends with labels; the answer must be about these samples alone.
+/// Appends samples with their labels. The response must refer only to these samples.
 fn append(partition: &Partition, window_ms: i64, samples: &[(usize, i64, f64)]) -> AppendResponse {
     let mut builder = AppendRecordBuilder::new(tenant(), limits(window_ms));
     for &(series, ts, value) in samples {
@@ -78,7 +78,7 @@ fn append(partition: &Partition, window_ms: i64, samples: &[(usize, i64, f64)]) 
     AppendResponse::decode(&partition.apply(&builder.finish())).unwrap()
 }
 
-/// `count` samples of one series, 15 s apart.
+/// Appends `count` samples to one series, 15 s apart.
 fn append_run(partition: &Partition, series: usize, from_ts: i64, count: i64) {
     let samples: Vec<_> = (0..count).map(|i| (series, from_ts + i * 15_000, i as f64 * 1.1)).collect();
     let answer = append(partition, HOUR_MS, &samples);
@@ -97,10 +97,10 @@ fn request(matchers: Vec<Matcher>, range: TimeRange) -> SelectRequest {
     }
 }
 
-/// Stands for a histogram among the bits of floats.
+/// A tag that marks a histogram among the bits of floats.
 const HISTOGRAM_TAG: u64 = 0x7ff7_4849 << 32;
 
-/// The bits that stand for a histogram with so many observations in a bucket.
+/// Returns the bits that represent a histogram with `in_bucket` observations in one bucket.
 fn histogram_bits(in_bucket: u32) -> u64 {
     HISTOGRAM_TAG | u64::from(in_bucket)
 }
@@ -109,7 +109,7 @@ fn histogram_of(bits: u64) -> Option<PackedHistogram> {
     (bits >> 32 == HISTOGRAM_TAG >> 32).then(|| packed(&counter(bits as u32)))
 }
 
-/// Floats and histograms of one series, as bits.
+/// Returns the floats and histograms of one series as bits.
 fn bits_of(samples: &SampleColumns) -> Vec<(i64, u64)> {
     let floats = samples.ts.iter().copied().zip(samples.values.iter().map(|value| value.to_bits()));
     let histograms = samples.histogram_ts.iter().zip(&samples.histograms).map(|(ts, histogram)| {
@@ -122,7 +122,7 @@ fn bits_of(samples: &SampleColumns) -> Vec<(i64, u64)> {
     bits
 }
 
-/// All samples of every series, by labels, as bits.
+/// Returns all samples of every series as bits, ordered by labels.
 fn dump(partition: &Partition) -> Vec<(LabelSet, Vec<(i64, u64)>)> {
     let mut selection = partition.select(&request(Vec::new(), TimeRange::ALL));
     selection.sort_by_labels();
@@ -135,7 +135,7 @@ fn dump(partition: &Partition) -> Vec<(LabelSet, Vec<(i64, u64)>)> {
         .collect()
 }
 
-/// The start of every sample of every series, 0 where it is not known.
+/// Returns the start timestamp of every sample of every series, or 0 where it is unknown.
 fn dump_start_timestamps(partition: &Partition) -> Vec<(LabelSet, Vec<(i64, i64)>)> {
     let mut selection = partition.select(&request(Vec::new(), TimeRange::ALL));
     selection.sort_by_labels();

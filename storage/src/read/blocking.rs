@@ -1,33 +1,34 @@
-//! CPU work on blocking threads, which does not outlive whoever waits for it.
+//! Runs CPU-bound work on blocking threads, with cooperative cancellation when the caller stops waiting.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::ReadError;
 
-/// Whoever waits for work on another thread. Nothing can stop a thread, so long work asks now and then whether there still is one.
+/// A cancellation token for work on another thread. A thread cannot be stopped from outside, so long-running work
+/// checks it periodically.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CancelCheck {
     has_left: Arc<AtomicBool>,
 }
 
 impl CancelCheck {
-    /// An error once nobody waits.
+    /// Returns an error if the caller has stopped waiting.
     pub(crate) fn check(&self) -> Result<(), ReadError> {
         match self.has_left.load(Ordering::Relaxed) {
-            true => Err(ReadError::Stopped("nobody waits for it".into())),
+            true => Err(ReadError::Stopped("the caller cancelled the read".into())),
             false => Ok(()),
         }
     }
 
-    /// One that has left before the work began.
+    /// Returns a token that is already cancelled.
     #[cfg(test)]
     pub(crate) fn is_cancelled() -> Self {
         Self { has_left: Arc::new(AtomicBool::new(true)) }
     }
 }
 
-/// Says so when the caller leaves.
+/// A guard that cancels the token when it is dropped.
 struct CancelOnDrop(CancelCheck);
 
 impl Drop for CancelOnDrop {
@@ -36,15 +37,15 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Runs CPU work on a blocking thread. A panic in it is an error here. When the future is dropped, the work is not begun any more, or
-/// goes on to its end.
+/// Runs CPU-bound work on a blocking thread and converts a panic into an error. If the future is dropped, work that has
+/// not started is skipped and work in progress runs to completion.
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, ReadError> {
     off_thread_for(move |_| work()).await
 }
 
-/// As [`run_blocking`], for work that looks after its caller.
+/// Runs work like [`run_blocking`], and passes it a token to check for cancellation.
 pub(crate) async fn off_thread_for<T: Send + 'static>(
     work: impl FnOnce(&CancelCheck) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, ReadError> {
@@ -91,7 +92,7 @@ mod tests {
         let (free, waits) = mpsc::channel::<()>();
         let (begun, begins) = mpsc::channel();
         runtime.block_on(async {
-            // The only thread is busy until the second one has been given up.
+            // The only blocking thread stays busy until the second task has been cancelled.
             let mut first = Box::pin(run_blocking(move || {
                 waits.recv().unwrap();
                 Ok(())

@@ -1,5 +1,7 @@
-//! Histograms of one series, and their hints: a hint that there was no reset holds for the sample before, and is taken back
-//! when that may have become another one.
+//! Collects the histograms of one series and maintains their counter reset hints.
+//!
+//! A "no reset" hint is relative to the previous sample, so it is changed to "unknown" whenever that sample may have
+//! changed.
 
 use std::sync::Arc;
 
@@ -10,26 +12,27 @@ use pharos_model::{CounterResetHint, FloatHistogram, TimeRange, TimestampMs};
 use super::SampleColumns;
 use crate::start_timestamps;
 
-/// What is read of histograms.
+/// How much of each histogram is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HistogramDetail {
     Whole,
-    /// Count and sum, and buckets only where a reset is still to be looked for: at a hint that is unknown, and at the one before
-    /// it. Not for samples that others may come between: their hints are taken back.
+    /// Count and sum only. Buckets are read just where reset detection needs them: for a sample whose hint is unknown,
+    /// and for its predecessor. Not suitable if other samples may be merged in between, because that invalidates the
+    /// hints.
     Totals,
 }
 
-/// What is read of a run of samples.
+/// The time range and histogram detail to read from a run of samples.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HistogramRequest {
     pub range: TimeRange,
     pub form: HistogramDetail,
 }
 
-/// Takes the histograms of one chunk or row.
+/// A collector for the histograms of one chunk or row.
 pub(crate) struct HistogramRun<'a> {
     wanted: HistogramRequest,
-    /// Whether one was taken.
+    /// Whether a histogram has been collected.
     has_begun: bool,
     pub out: &'a mut SampleColumns,
 }
@@ -39,7 +42,7 @@ impl<'a> HistogramRun<'a> {
         Self { wanted, has_begun: false, out }
     }
 
-    /// Takes the next histogram, if it lies in the range; `before` is the one before it.
+    /// Collects the next histogram if it is in the range. `before` is its predecessor.
     pub(crate) fn push(
         &mut self,
         ts: TimestampMs,
@@ -50,7 +53,8 @@ impl<'a> HistogramRun<'a> {
         if !self.wanted.range.contains(ts) {
             return;
         }
-        // After a staleness marker, the sample before that is the one to compare with.
+        // Reset detection skips a staleness marker and compares with the sample before it, which therefore needs its
+        // buckets.
         let looks_back = histogram.hint == CounterResetHint::Unknown || is_stale(f64::from_bits(histogram.sum_bits));
         if let (Some(before), Some(last)) = (before, self.out.histograms.last_mut())
             && self.wanted.form == HistogramDetail::Totals
@@ -59,14 +63,14 @@ impl<'a> HistogramRun<'a> {
         {
             *last = Arc::new(before.to_float());
         }
-        // The first of the next run may look back to the last of this one.
+        // The first histogram of the next run may be compared with the last one of this run.
         let form = if looks_back || is_last { HistogramDetail::Whole } else { self.wanted.form };
         push(self.out, form, ts, histogram);
         self.has_begun = true;
     }
 }
 
-/// Adds one histogram.
+/// Appends one histogram to `out`.
 pub(crate) fn push(out: &mut SampleColumns, form: HistogramDetail, ts: TimestampMs, histogram: &PackedHistogram) {
     out.histogram_ts.push(ts);
     out.histograms.push(Arc::new(match form {
@@ -75,21 +79,21 @@ pub(crate) fn push(out: &mut SampleColumns, form: HistogramDetail, ts: Timestamp
     }));
 }
 
-/// Takes back what the hint says about the sample before.
+/// Changes a "no reset" hint to "unknown", because the previous sample may differ.
 pub(crate) fn forget_before(histogram: &mut Arc<FloatHistogram>) {
     if histogram.counter_reset_hint == CounterResetHint::NotCounterReset {
         Arc::make_mut(histogram).counter_reset_hint = CounterResetHint::Unknown;
     }
 }
 
-/// Orders histograms by time. Of those at one time the first stays.
+/// Sorts the histograms by time. Among equal timestamps the first one wins.
 pub(crate) fn sort(out: &mut SampleColumns) {
     let SampleColumns { histogram_ts, histograms, histogram_start_ts, .. } = out;
     start_timestamps::sort_by_time(histogram_ts, histograms, histogram_start_ts);
     histograms.iter_mut().for_each(forget_before);
 }
 
-/// Leaves out the histograms at times that are not kept.
+/// Removes the histograms whose timestamps `keep` rejects.
 pub(crate) fn retain(out: &mut SampleColumns, keep: impl Fn(TimestampMs) -> bool) {
     let mut behind_gap = false;
     let (mut ts, mut histograms, mut start_timestamps) = (Vec::new(), Vec::new(), Vec::new());

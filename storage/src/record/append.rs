@@ -1,4 +1,6 @@
-//! The append record: what one scrape or request brings to one partition, in columns.
+//! The append record: the samples of one scrape or request for one partition, in columns.
+//!
+//! A *known* sample identifies its series by reference, and a *fresh* sample carries the labels.
 
 mod decode;
 
@@ -14,38 +16,40 @@ use super::{
 };
 use crate::start_timestamps::StartTimestampMode;
 
-/// Largest body, decompressed, that is accepted. A builder says [`AppendRecordBuilder::is_full`] far below.
+/// Maximum accepted size of a decompressed body, in bytes. [`AppendRecordBuilder::is_full`] becomes true far below it.
 pub const RECORD_BODY_BYTES_MAX: u64 = 256 << 20;
-/// A builder is full at this many body bytes: the caller starts another record.
+/// The body size in bytes at which a builder is full and the caller starts another record.
 const RECORD_BODY_BYTES_FULL: usize = 768 << 10;
 const VALUE_BYTES: usize = 8;
 
-/// The bounds that samples are judged by. They travel in the record, because applying it must not ask a clock or a
+/// The limits for accepting samples. They are part of the record because applying it must not depend on a clock or
 /// configuration that differs between replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendLimits {
-    /// How far behind the head's newest sample a late one may be, in milliseconds; 0 takes none.
+    /// How far an out-of-order sample may be behind the newest sample of the head, in milliseconds. 0 disables
+    /// out-of-order ingestion.
     pub out_of_order_window_ms: i64,
-    /// Samples after this time are refused: the proposer's wall clock and its tolerance.
+    /// Later samples are rejected. This is the proposer's wall-clock time plus its tolerance.
     pub max_timestamp_ms: TimestampMs,
-    /// Series that the tenant may have in this partition's head.
+    /// Maximum number of series in the tenant's head in this partition.
     pub series_max: u32,
 }
 
-/// What time it is for the proposer, so that samples of the future make none of now old.
+/// The proposer's current time, which prevents samples from the future from making current samples too old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordTime {
-    /// The head's newest sample counts as no newer than this.
+    /// When judging the age of samples, the newest timestamp of the head is capped at this time.
     pub settled_ms: TimestampMs,
-    /// A series whose newest sample is later has it from a clock that was ahead: it takes those of now as late ones, whatever the window.
+    /// A series whose newest sample is after this time got it from a clock that was ahead. It accepts current samples
+    /// as out-of-order samples, regardless of the window.
     pub future_from_ms: TimestampMs,
 }
 
-/// Clocks of senders are ahead by less.
+/// How far the clock of a sender is assumed to be ahead at most.
 const SENDER_AHEAD_MAX_MS: i64 = 10_000;
 
 impl RecordTime {
-    /// Of a record that does not say it: samples are judged by the head alone.
+    /// The time of a record that carries none. Its samples are judged against the head alone.
     pub const UNKNOWN: Self = Self { settled_ms: TimestampMs::MAX, future_from_ms: TimestampMs::MAX };
 
     pub fn of(now_ms: TimestampMs, settled_ms: TimestampMs) -> Self {
@@ -53,12 +57,12 @@ impl RecordTime {
     }
 }
 
-/// The first sample of a series that the sender has no reference for.
+/// A sample that carries its labels because the sender has no reference for its series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FreshSeries {
     pub labels: LabelSet,
     pub ts: TimestampMs,
-    /// Bits of the value: a NaN's payload matters.
+    /// The bits of the value, which preserve the payload of a NaN.
     pub value_bits: u64,
 }
 
@@ -69,21 +73,21 @@ pub struct SeriesExemplar {
     pub exemplar: Exemplar,
 }
 
-/// A decoded append record. The three columns of known samples have one length.
+/// A decoded append record. The three `known_*` columns have the same length.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AppendRecord {
     pub tenant: TenantId,
     pub limits: AppendLimits,
     pub time: RecordTime,
-    /// Each sample is added to the newest one of its series.
+    /// Whether the samples are deltas, which are added to the newest value of their series.
     pub is_delta: bool,
     pub known_refs: Vec<SeriesRef>,
     pub known_ts: Vec<TimestampMs>,
     pub known_value_bits: Vec<u64>,
     pub fresh: Vec<FreshSeries>,
     pub exemplars: Vec<SeriesExemplar>,
-    /// The samples that are histograms, ascending by position: that of a known sample, or of a fresh one behind all known
-    /// ones. The value in the column means nothing.
+    /// The histogram samples, in ascending order of position. Positions count the known samples first and then the
+    /// fresh ones. The float value at such a position is meaningless.
     pub histograms: Vec<(u32, PackedHistogram)>,
     pub start_timestamps: SampleStartTimestamps,
 }
@@ -137,7 +141,7 @@ impl AppendRecordBuilder {
         }
     }
 
-    /// Makes room for so many samples of known series.
+    /// Reserves space for `samples` samples of known series.
     pub fn reserve_known(&mut self, samples: usize) {
         let samples = samples.min(RECORD_BODY_BYTES_FULL / VALUE_BYTES);
         self.refs.reserve(samples);
@@ -145,7 +149,7 @@ impl AppendRecordBuilder {
         self.known_values.reserve(samples);
     }
 
-    /// A sample of a series that the partition gave a reference for.
+    /// Adds a sample of a series for which the partition has returned a reference.
     #[inline]
     pub fn push_known(&mut self, series: SeriesRef, ts: TimestampMs, value: f64) {
         put_signed(&mut self.refs, i64::from(series.0) - i64::from(self.last_ref));
@@ -155,50 +159,53 @@ impl AppendRecordBuilder {
         self.known += 1;
     }
 
-    /// A sample that comes with its labels. Those of one series had better come together: their labels are written once.
+    /// Adds a sample with its labels. Push the samples of one series consecutively, so that their labels are encoded
+    /// only once.
     ///
-    /// # Panics Without any label: that is no series.
+    /// # Panics
+    ///
+    /// Panics if `labels` is empty.
     pub fn push_fresh(&mut self, labels: &LabelSet, ts: TimestampMs, value: f64) {
         put_series(&mut self.fresh_labels, &mut self.last_fresh, labels);
         self.fresh_ts.push(ts);
         self.fresh_values.push(value.to_bits());
     }
 
-    /// As [`Self::push_known`], with a histogram.
+    /// Adds a histogram sample, like [`Self::push_known`].
     pub fn push_known_histogram(&mut self, series: SeriesRef, ts: TimestampMs, histogram: &PackedHistogram) {
         self.known_histograms.push(self.known, histogram);
         self.push_known(series, ts, 0.0);
     }
 
-    /// As [`Self::push_fresh`], with a histogram.
+    /// Adds a histogram sample, like [`Self::push_fresh`].
     pub fn push_fresh_histogram(&mut self, labels: &LabelSet, ts: TimestampMs, histogram: &PackedHistogram) {
         self.fresh_histograms.push(self.fresh_len(), histogram);
         self.push_fresh(labels, ts, 0.0);
     }
 
-    /// Says what time it is. Programs that speak only the first version of the protocol between nodes do not read such a record.
+    /// Sets the proposer's time. Nodes that support only version 1 of the cluster protocol cannot decode such a record.
     pub fn set_time(&mut self, time: RecordTime) {
         self.time = time;
     }
 
-    /// Says whether each sample is to be added to the newest one of its series. Programs that do not speak version 6 of the protocol
-    /// between nodes do not read records in which it is.
+    /// Sets whether the samples are deltas. Nodes that do not support version 6 of the cluster protocol cannot decode
+    /// delta records.
     pub fn set_delta(&mut self, is_delta: bool) {
         self.is_delta = is_delta;
     }
 
-    /// What is to become of start timestamps. Without it they mean nothing.
+    /// Sets how start timestamps are handled. They are ignored unless this is called.
     pub fn use_start_timestamps(&mut self, rule: StartTimestampMode) {
         self.start_timestamps.rule = rule;
     }
 
-    /// When the counter of the known sample that was pushed last began.
+    /// Sets the start timestamp of the most recently pushed known sample.
     pub fn start_known(&mut self, start_ts: TimestampMs) {
         self.start_timestamps.known.pad(self.known - 1);
         self.start_timestamps.known.push(start_ts);
     }
 
-    /// As [`Self::start_known`], of the fresh sample that was pushed last.
+    /// Sets the start timestamp of the most recently pushed fresh sample, like [`Self::start_known`].
     pub fn start_fresh(&mut self, start_ts: TimestampMs) {
         self.start_timestamps.fresh.pad(self.fresh_len() - 1);
         self.start_timestamps.fresh.push(start_ts);
@@ -213,12 +220,12 @@ impl AppendRecordBuilder {
         self.exemplars += 1;
     }
 
-    /// Known samples so far: the next [`Self::push_known`] has this position in the answer.
+    /// Returns the number of known samples, which is the position of the next [`Self::push_known`] in the response.
     pub fn known_len(&self) -> usize {
         self.known
     }
 
-    /// Fresh samples so far: the next [`Self::push_fresh`] has this position in the answer.
+    /// Returns the number of fresh samples, which is the position of the next [`Self::push_fresh`] in the response.
     pub fn fresh_len(&self) -> usize {
         self.fresh_ts.len()
     }
@@ -227,8 +234,8 @@ impl AppendRecordBuilder {
         self.known == 0 && self.fresh_ts.is_empty() && self.exemplars == 0
     }
 
-    /// Whether the record has its size (768 KiB before compression, so that it fits into a log entry) and the next
-    /// sample belongs in another one.
+    /// Returns whether the next sample belongs in another record. A record is full at 768 KiB before compression, so
+    /// that it fits into a Raft log entry.
     pub fn is_full(&self) -> bool {
         self.body_bytes() >= RECORD_BODY_BYTES_FULL
     }
@@ -240,7 +247,7 @@ impl AppendRecordBuilder {
         floats + self.fresh_labels.len() + self.exemplar_bytes.len() + histograms + self.start_timestamps.byte_len()
     }
 
-    /// The encoded command.
+    /// Returns the encoded command.
     pub fn finish(mut self) -> Bytes {
         for &ts in &self.fresh_ts {
             self.known_ts.push(ts);
@@ -263,7 +270,7 @@ impl AppendRecordBuilder {
             (false, 0) => KIND_APPEND,
             (false, _) => KIND_APPEND_MIXED,
         };
-        // One kind says that another one follows.
+        // The delta and timed kinds are prefixes, each followed by another kind.
         let mut kinds = Vec::new();
         if self.is_delta {
             kinds.push(KIND_APPEND_DELTA);
@@ -293,7 +300,7 @@ impl AppendRecordBuilder {
         out.into()
     }
 
-    /// Returns how many there are.
+    /// Appends the histogram columns to `body` and returns the number of histograms.
     fn put_histograms(&self, body: &mut Vec<u8>) -> usize {
         let mut next = 0;
         self.known_histograms.put_positions(body, 0, &mut next);
@@ -304,7 +311,8 @@ impl AppendRecordBuilder {
     }
 }
 
-/// Timestamps as differences to the one before: a scrape's are all equal, so its column is zeros, which LZ4 folds.
+/// Delta-encoded timestamps. All samples of a scrape have the same timestamp, so the column is zeros, which LZ4
+/// compresses well.
 #[derive(Debug, Default)]
 struct TimestampColumn {
     last: TimestampMs,
@@ -319,7 +327,8 @@ impl TimestampColumn {
     }
 }
 
-/// Byte `k` of every value, for `k` from the highest down: signs and exponents alike lie together, zero mantissas too.
+/// Appends the values as byte planes, most significant first. This groups similar signs and exponents, and zero
+/// mantissa bytes.
 fn push_planes(out: &mut Vec<u8>, values: &[u64]) {
     for plane in (0..VALUE_BYTES).rev() {
         out.extend(values.iter().map(|bits| (bits >> (8 * plane)) as u8));
@@ -327,18 +336,18 @@ fn push_planes(out: &mut Vec<u8>, values: &[u64]) {
 }
 
 impl AppendRecord {
-    /// Times of all samples.
+    /// Returns the timestamps of all samples.
     fn times(&self) -> impl Iterator<Item = TimestampMs> {
         self.known_ts.iter().copied().chain(self.fresh.iter().map(|fresh| fresh.ts))
     }
 
-    /// Times at which applying the record may add or change samples.
+    /// Returns the timestamps at which applying the record may add or change samples.
     pub(crate) fn touched(&self) -> impl Iterator<Item = TimestampMs> {
         self.times().chain(self.start_timestamps.zero_samples().iter().copied().filter(|start| *start != 0))
     }
 }
 
-/// Labels, or the length 0 for those of the one before.
+/// Appends `labels`, or an empty string if they equal the previous labels.
 fn put_series(out: &mut Vec<u8>, last: &mut Option<LabelSet>, labels: &LabelSet) {
     assert!(!labels.as_bytes().is_empty(), "a series has labels");
     if last.as_ref() == Some(labels) {

@@ -1,4 +1,4 @@
-//! Commands other than appends: seal floor, drop, delete.
+//! The commands other than appends: seal floor, drop and delete.
 
 use bytes::Bytes;
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
@@ -6,7 +6,7 @@ use pharos_model::{MatchOp, Matcher, TenantId, TimeRange, TimestampMs};
 
 use super::{KIND_DELETE_SERIES, KIND_DROP_COVERED, KIND_SEAL_FLOOR, RecordError, begin};
 
-/// Most matchers that a delete command may have.
+/// Maximum number of matchers in a delete command.
 pub const MATCHERS_MAX: usize = 256;
 
 /// Hides the samples in `range` of series that satisfy all `matchers`.
@@ -17,13 +17,14 @@ pub struct DeleteCommand {
     pub range: TimeRange,
 }
 
-/// From now on the tenant's samples before `until_ms` are refused. Never lowers a floor. The answer is empty.
+/// Encodes a command that rejects the tenant's samples before `until_ms`. It never lowers the seal floor, and its
+/// response is empty.
 pub fn seal_floor(tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
     floor(KIND_SEAL_FLOOR, tenant, until_ms)
 }
 
-/// Data files hold the tenant's samples before `until_ms`: the head drops them, and series without any left. Raises
-/// the seal floor as well. The answer is empty.
+/// Encodes a command that drops the tenant's samples before `until_ms` from the head, along with series that become
+/// empty. Data files must hold those samples. It also raises the seal floor, and its response is empty.
 pub fn drop_covered(tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
     floor(KIND_DROP_COVERED, tenant, until_ms)
 }
@@ -34,15 +35,15 @@ fn floor(kind: u8, tenant: &TenantId, until_ms: TimestampMs) -> Bytes {
     out.into()
 }
 
-/// A delete command cannot have so many matchers.
+/// The error for a delete command with too many matchers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{matchers} matchers in one selector, a deletion takes at most {MATCHERS_MAX}")]
 pub struct TooManyMatchers {
     pub matchers: usize,
 }
 
-/// Deletes the samples in `range` of the series that satisfy all matchers. The answer is read by
-/// [`super::decode_delete_answer`].
+/// Encodes a command that deletes the samples in `range` of the series that satisfy all matchers.
+/// [`super::decode_delete_answer`] decodes its response.
 pub fn delete_series(tenant: &TenantId, matchers: &[Matcher], range: TimeRange) -> Result<Bytes, TooManyMatchers> {
     if matchers.len() > MATCHERS_MAX {
         return Err(TooManyMatchers { matchers: matchers.len() });

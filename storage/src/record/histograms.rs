@@ -1,4 +1,4 @@
-//! The histograms of an append record: a column beside the values, for the few samples that are one.
+//! The histograms of an append record, stored in a sparse column next to the float values.
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_varint};
 use pharos_model::histogram::packed::PackedHistogram;
@@ -6,11 +6,11 @@ use pharos_model::histogram::wire;
 
 use super::RecordError;
 
-/// Histograms by the positions of their samples, ascending.
+/// Histograms with the positions of their samples, ascending.
 #[derive(Debug, Default)]
 pub(super) struct HistogramColumn {
     positions: Vec<u32>,
-    /// Each with its length in front.
+    /// The encoded histograms, each with a length prefix.
     bytes: Vec<u8>,
 }
 
@@ -30,7 +30,7 @@ impl HistogramColumn {
         self.bytes.len() + self.len() * size_of::<u32>()
     }
 
-    /// Appends the positions, of which the first sample has `first`, as steps from `next`, which moves behind the last one.
+    /// Appends the positions, offset by `first`, as gaps from `next`. Advances `next` past the last position.
     pub(super) fn put_positions(&self, out: &mut Vec<u8>, first: usize, next: &mut u64) {
         for &position in &self.positions {
             let position = first as u64 + u64::from(position);

@@ -1,27 +1,28 @@
-//! What applying a command says back: the verdict on each sample that did not simply go in.
+//! The responses to commands. An append response reports the outcome of each sample that was not simply stored.
 
 use pharos_append::{RejectReason, SamplePosition};
 use pharos_model::binary::{Malformed, Reader, put_signed, put_varint};
 
 use super::{RecordError, SeriesRef};
 
-/// One refused sample.
+/// A rejected sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RejectedSample {
     pub position: SamplePosition,
     pub reason: RejectReason,
 }
 
-/// The verdict on an append record. Samples that are not named here are in the head.
+/// The response to an append record. Samples that it does not mention are in the head.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppendResponse {
-    /// For each fresh sample the reference of its series; `None` when no such series is in the head after all.
+    /// The series reference of each fresh sample, or `None` if its series is not in the head.
     pub fresh: Vec<Option<SeriesRef>>,
-    /// Positions of known samples whose reference is stale, ascending: not stored, to be sent again with labels.
+    /// The ascending positions of known samples with a stale reference. They were not stored and must be resent with
+    /// labels.
     pub unknown_refs: Vec<u32>,
-    /// In the order of the record.
+    /// The rejected samples, in record order.
     pub rejected: Vec<RejectedSample>,
-    /// Samples that were there already with the same value.
+    /// Number of samples that were already stored with the same value.
     pub duplicates: u32,
 }
 
@@ -30,7 +31,7 @@ const TAG_DELETE: u8 = 2;
 const TAG_MALFORMED: u8 = 0xff;
 
 impl AppendResponse {
-    /// No bytes at all when every sample was known and stored.
+    /// Encodes the response. The result is empty if every sample was known and stored.
     pub fn encode(&self) -> Vec<u8> {
         if *self == Self::default() {
             return Vec::new();
@@ -40,7 +41,7 @@ impl AppendResponse {
         put_varint(&mut out, self.fresh.len() as u64);
         let mut last = 0_i64;
         for series in &self.fresh {
-            // A step that no two 32-bit references have stands for "no series".
+            // "No series" is encoded as a delta that cannot occur between 32-bit references.
             let step = series.map_or(NO_SERIES_STEP, |series| i64::from(series.0) - last);
             put_signed(&mut out, step);
             last = series.map_or(last, |series| i64::from(series.0));
@@ -63,7 +64,7 @@ impl AppendResponse {
         out
     }
 
-    /// Takes what [`crate::partition::Partition::apply`] returned for an append record.
+    /// Decodes the bytes that [`crate::partition::Partition::apply`] returned for an append record.
     pub fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut reader = Reader::new(bytes);
         if reader.is_empty() {
@@ -81,7 +82,7 @@ impl AppendResponse {
 
 const NO_SERIES_STEP: i64 = i64::MAX;
 
-/// What a store refuses samples for, by its number in an answer.
+/// The rejection reasons of the store, indexed by their code in a response.
 const REJECT_REASONS: [RejectReason; 5] = [
     RejectReason::OutOfOrder,
     RejectReason::TooOld,
@@ -100,7 +101,7 @@ fn number(reason: RejectReason) -> u8 {
     }
 }
 
-/// A count of items that take at least a byte each, so that it bounds what is allocated for them.
+/// Reads a count of items that take at least one byte each, and rejects it if it exceeds the remaining input.
 fn bounded_count(reader: &mut Reader<'_>) -> Result<usize, Malformed> {
     let count = reader.varint32("count in an answer")? as usize;
     if count > reader.rest().len() { Err(Malformed("count in an answer")) } else { Ok(count) }
@@ -160,7 +161,7 @@ pub(crate) fn encode_delete_answer(series: u64) -> Vec<u8> {
     out
 }
 
-/// Series of the head that a delete command touched.
+/// Decodes the response to a delete command: the number of affected series in the head.
 pub fn decode_delete_answer(bytes: &[u8]) -> Result<u64, RecordError> {
     let mut reader = Reader::new(bytes);
     expect_tag(&mut reader, TAG_DELETE)?;

@@ -1,4 +1,4 @@
-//! The start timestamps of an append record: a column behind everything else, for records that have any.
+//! The start timestamps of an append record, stored in an optional last column.
 
 use pharos_model::TimestampMs;
 use pharos_model::binary::{Malformed, Reader};
@@ -24,7 +24,7 @@ impl StartTimestampMode {
     }
 }
 
-/// The start timestamps of a record's samples under way. Each column is as long as it has to be.
+/// The start timestamps of a record under construction. Each column extends only to its last start timestamp.
 #[derive(Debug, Default)]
 pub(super) struct StartColumns {
     pub(super) rule: StartTimestampMode,
@@ -49,16 +49,16 @@ impl StartColumns {
     }
 }
 
-/// When the counters of a record's samples began.
+/// The decoded start timestamps of a record's samples.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SampleStartTimestamps {
     pub rule: StartTimestampMode,
-    /// For each known sample, then for each fresh one; 0 where it is not known. Empty when the record has none.
+    /// One entry per known sample and then per fresh sample, or 0 if it is unknown. Empty if the record has none.
     pub all: Vec<TimestampMs>,
 }
 
 impl SampleStartTimestamps {
-    /// The caller has bounded the counts.
+    /// Decodes both columns. The caller must have validated the counts.
     pub(super) fn take(
         body: &mut Reader<'_>,
         rule: StartTimestampMode,
@@ -71,12 +71,12 @@ impl SampleStartTimestamps {
         Ok(Self { rule, all })
     }
 
-    /// Those that are stored with their samples.
+    /// Returns the start timestamps to store with their samples.
     pub(crate) fn stored(&self) -> &[TimestampMs] {
         if self.rule.stored { &self.all } else { &[] }
     }
 
-    /// Those at which a sample of value 0 is added.
+    /// Returns the start timestamps at which to insert a zero sample.
     pub(crate) fn zero_samples(&self) -> &[TimestampMs] {
         if self.rule.zero_samples { &self.all } else { &[] }
     }

@@ -166,7 +166,7 @@ proptest! {
     }
 }
 
-/// As `docs/format/append-record.md` has them: other versions read them.
+/// The codes must match `docs/format/append-record.md`, because other versions decode them.
 #[test]
 fn reject_reasons_keep_their_numbers() {
     let rejections = [
@@ -184,7 +184,7 @@ fn reject_reasons_keep_their_numbers() {
     assert_eq!(answer.encode(), [1, 0, 0, 0, 5, 3, 0, 5, 1, 7, 2, 9, 3, 11, 4]);
 }
 
-/// A record as it is written since it can say its time. The file never changes.
+/// A fixture of a record that carries the proposer's time. The file must never change.
 const TIMED: &[u8] = include_bytes!("../../testdata/append-timed.bin");
 
 #[test]
@@ -274,7 +274,7 @@ fn a_steady_scrape_takes_few_bytes_a_sample() {
     assert!(bytes < 800 * 5, "{bytes} bytes for 800 samples");
 }
 
-/// All counters of a process began with it.
+/// All counters of a process start with the process, so this is the common case.
 #[test]
 fn one_start_for_all_samples_takes_a_few_bytes() {
     let of = |start: Option<i64>| {

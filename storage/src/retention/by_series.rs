@@ -1,4 +1,4 @@
-//! How long each series of a tenant is kept, and how much of a data file that concerns.
+//! Per-series retention rules of a tenant, and the share of a data file that each rule covers.
 
 use std::sync::Arc;
 
@@ -9,38 +9,38 @@ use roaring::RoaringBitmap;
 use crate::datafile::Index;
 use crate::inspect::Usage;
 
-/// What holds for the series of one tenant.
+/// The retention rules for the series of one tenant.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SeriesRetention {
-    /// Of several that choose a series, the longest holds.
+    /// The selector rules. If several match a series, the longest retention applies.
     pub selectors: Vec<SelectorRetention>,
-    /// Of series that no selector chooses. `None` is for ever.
+    /// The retention of series that match no selector. `None` means forever.
     pub default_ms: Option<i64>,
 }
 
-/// What holds for the series that satisfy all matchers.
+/// The retention of the series that satisfy all matchers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SelectorRetention {
     pub matchers: Vec<Matcher>,
-    /// `None` is for ever.
+    /// `None` means forever.
     pub keep_ms: Option<i64>,
 }
 
 impl SeriesRetention {
-    /// How long the series of a rule are kept: the selectors in their order, then the rest.
+    /// Returns the retention of a rule. Rules are numbered in selector order, followed by the default.
     pub fn keep_ms(&self, rule: usize) -> Option<i64> {
         self.selectors.get(rule).map_or(self.default_ms, |selector| selector.keep_ms)
     }
 
-    /// The number of the rule that holds for a series.
+    /// Returns the number of the rule that applies to a series.
     pub fn rule_of(&self, labels: &LabelSet) -> usize {
         let chosen = self.selectors.iter().enumerate().filter(|(_, selector)| all_match(&selector.matchers, labels));
-        // For ever is longest; of equals the first.
+        // Forever is the longest retention. On a tie, the first selector wins.
         let longest = chosen.rev().max_by_key(|(_, selector)| selector.keep_ms.unwrap_or(i64::MAX));
         longest.map_or(self.selectors.len(), |(rule, _)| rule)
     }
 
-    /// How long the series are kept that stay longest.
+    /// Returns the longest retention of any rule, or `None` if that is forever.
     pub fn longest_ms(&self) -> Option<i64> {
         let keeps = (0..=self.selectors.len()).map(|rule| self.keep_ms(rule));
         keeps.max_by_key(|keep_ms| keep_ms.unwrap_or(i64::MAX)).flatten()
@@ -50,7 +50,8 @@ impl SeriesRetention {
         self.keep_ms(rule).is_some_and(|keep_ms| newest_ms.saturating_sub(last_ms) >= keep_ms)
     }
 
-    /// What each rule has of a data file, by its number. CPU work in proportion to the rows.
+    /// Returns the share of a data file that each rule covers, indexed by rule. CPU time is proportional to the number
+    /// of rows.
     pub(crate) fn shares(&self, index: &Index, file_bytes: u64) -> Vec<Usage> {
         let mut shares = vec![Usage::default(); self.selectors.len() + 1];
         for ((row, labels), bytes) in rows(index).zip(index.row_bytes(file_bytes)) {
@@ -68,21 +69,21 @@ fn rows(index: &Index) -> impl Iterator<Item = (u32, LabelSet)> {
     })
 }
 
-/// What of a tenant's data files is out of retention at one time.
+/// A tenant's retention rules, evaluated at one reference time.
 #[derive(Clone, Debug)]
 pub struct SeriesCutoff {
     pub rules: Arc<SeriesRetention>,
-    /// What age is counted from.
+    /// The reference time from which age is measured.
     pub newest_ms: TimestampMs,
 }
 
 impl SeriesCutoff {
-    /// Whether the series of a rule are out in a file that ends then.
+    /// Returns whether the series of a rule have expired in a file that ends at `end_ms`.
     pub fn is_out(&self, rule: usize, end_ms: TimestampMs) -> bool {
         self.rules.is_out(rule, end_ms, self.newest_ms)
     }
 
-    /// Of a file that ends then, what is out; `shares` are those of its rules.
+    /// Returns the expired part of a file that ends at `end_ms`, given its per-rule `shares`.
     pub(super) fn out_of(&self, shares: &[Usage], end_ms: TimestampMs) -> Usage {
         let mut out = Usage::default();
         let rules = shares.iter().enumerate().filter(|(rule, _)| self.is_out(*rule, end_ms));
@@ -90,7 +91,8 @@ impl SeriesCutoff {
         out
     }
 
-    /// The rows of which all samples are out, and how many samples they have. CPU work in proportion to the rows.
+    /// Returns the rows whose samples have all expired, and their total number of samples. CPU time is proportional to
+    /// the number of rows.
     pub(crate) fn rows_out(&self, index: &Index) -> (RoaringBitmap, u64) {
         let is_out = |(row, labels): &(u32, LabelSet)| {
             self.rules.is_out(self.rules.rule_of(labels), index.row_range(*row).end_ms, self.newest_ms)

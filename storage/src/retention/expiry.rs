@@ -1,7 +1,8 @@
-//! Takes what is out of retention by selector out of data files: a file goes when all of it is out, and is written anew without
-//! it once that is much.
+//! Applies per-series retention to data files. A file is deleted when all of it has expired, and rewritten when a large
+//! part has.
 //!
-//! Until then queries read it, as they read what Prometheus has not deleted yet: retention makes room, it hides nothing.
+//! Until then queries still return the expired samples, as they do in Prometheus before a block is deleted. Retention
+//! frees space and does not hide data.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,19 +22,19 @@ use crate::manifest::{Catalog, CommitError, Edit, FileEntry, Manifest, WriterTer
 use crate::metrics::StorageMetrics;
 use crate::read::{ReadError, run_blocking};
 
-/// A file is written anew once this part of it is out.
+/// A file is rewritten once its expired bytes reach its size divided by this number.
 const REWRITE_PARTS: u64 = 4;
-/// For [`ExpiryContext::reads_max`], where another look comes soon.
+/// The value of [`ExpiryContext::reads_max`] for passes that are repeated soon.
 pub const READS_MAX: usize = 64;
 const READS_AT_ONCE: usize = 4;
 
-/// A data file, and what rules have of it.
+/// A data file and its breakdown by retention rule.
 #[derive(Clone, Debug)]
 pub struct RetainedFile {
     pub file: FileEntry,
-    /// Of each rule, by its number.
+    /// The share of each rule, indexed by rule number.
     pub shares: Arc<[Usage]>,
-    /// What is out of retention.
+    /// The expired part of the file.
     out: Usage,
 }
 
@@ -47,7 +48,7 @@ impl RetainedFile {
     }
 }
 
-/// What is known of data files since their indexes were read, and since when much is out of retention.
+/// The state of per-series retention: the cached breakdown of each data file, and the delay of large deletions.
 #[derive(Debug, Default)]
 pub struct SeriesExpiry(Mutex<HashMap<(PartitionId, TenantId), TenantExpiry>>);
 
@@ -56,11 +57,11 @@ struct TenantExpiry {
     rules: Arc<SeriesRetention>,
     files: HashMap<String, Arc<[Usage]>>,
     notice: Notice,
-    /// What stays for now because of that.
+    /// Number of expired bytes whose deletion is delayed by `notice`.
     notice_bytes: u64,
 }
 
-/// Where one look takes place.
+/// The dependencies and settings of one retention pass.
 #[derive(Clone, Debug)]
 pub struct ExpiryContext {
     pub catalog: Arc<Catalog>,
@@ -69,21 +70,22 @@ pub struct ExpiryContext {
     pub clock: Arc<dyn Clock>,
     /// See [`Keep::downsampled_ms`].
     pub downsampled_ms: [Option<i64>; RESOLUTIONS_MS.len()],
-    /// Indexes that are read in one look, for what rules have of their files. The others are for the next.
+    /// Maximum number of indexes read in one pass to compute breakdowns. The remaining files wait for the next pass.
     pub reads_max: usize,
 }
 
-/// What is to be done next.
+/// The work that remains after a retention pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExpiryPlan {
-    /// Files that are to be written anew without what is out.
+    /// Keys of the files to rewrite without their expired series.
     pub rewrite: Vec<String>,
-    /// Rows stay for now, because much is out and nobody may have meant it.
+    /// Whether deletion is delayed because so much has expired that the rules may be a mistake.
     pub is_on_notice: bool,
 }
 
 impl SeriesExpiry {
-    /// Drops the files of which all is out, unless that is suddenly much, and says which ones are worth writing anew.
+    /// Deletes the fully expired files, unless a large amount has expired suddenly. Returns the files that are worth
+    /// rewriting.
     pub async fn run(
         &self,
         context: &ExpiryContext,
@@ -99,7 +101,7 @@ impl SeriesExpiry {
             return Ok(ExpiryPlan { is_on_notice: true, ..ExpiryPlan::default() });
         }
         let (whole, part): (Vec<_>, Vec<_>) = due.into_iter().partition(|file| file.is_whole());
-        // Copies stay as long as they are to, and never less than the longest rule says.
+        // Downsampled files have their own retention, but are kept at least as long as the longest rule requires.
         let keep = Keep { time_ms: cutoff.rules.longest_ms(), after_ms: None, downsampled_ms: context.downsampled_ms };
         let is_old = |copy: &&FileEntry| {
             keep.time_of(copy).is_some_and(|keep_ms| cutoff.newest_ms.saturating_sub(copy.end_ms) >= keep_ms)
@@ -117,19 +119,20 @@ impl SeriesExpiry {
         }
         let is_alone = |file: &FileEntry| {
             let is_like = |other: &&FileEntry| (other.start_ms, other.level) == (file.start_ms, file.level);
-            // Another place in the list would be another order among files of the same time.
+            // A rewrite could change the file's position in the manifest, and with it the precedence among files of the
+            // same time.
             !file.is_imported() && manifest.files.iter().filter(is_like).count() == 1
         };
         let rewrite = part.into_iter().filter(|out| is_alone(&out.file)).map(|out| out.file.key.clone());
         Ok(ExpiryPlan { rewrite: rewrite.collect(), is_on_notice: false })
     }
 
-    /// Forgets partitions that others lead.
+    /// Drops the state of partitions that this node no longer leads.
     pub fn retain(&self, is_leader: impl Fn(PartitionId) -> bool) {
         self.0.lock().retain(|(partition, _), _| is_leader(*partition));
     }
 
-    /// What rules have of each file. Those whose indexes are for another look are left out.
+    /// Returns the breakdown of each file by rule. Omits files whose indexes are left for a later pass.
     pub async fn find(
         &self,
         context: &ExpiryContext,
@@ -147,7 +150,7 @@ impl SeriesExpiry {
             known.files.retain(|key, _| manifest.files.iter().any(|file| file.key == *key));
             known.files.clone()
         };
-        // Owned: a closure over borrowed entries makes a future that cannot be boxed as `Send`.
+        // The entries are cloned because a closure over borrowed entries makes a future that cannot be boxed as `Send`.
         let unknown: Vec<FileEntry> = manifest
             .files
             .iter()
@@ -201,7 +204,7 @@ impl SeriesExpiry {
                 of_bytes = manifest.bytes(),
                 from_ms,
                 until_ms,
-                "more than half of the data is out of retention, it is deleted in a day unless retention.yml is changed"
+                "more than half of the data is out of retention and will be deleted in a day unless retention.yml is changed"
             );
         }
         verdict != Verdict::Delete

@@ -1,29 +1,29 @@
-//! Much is deleted for its size only after a day's notice: the limit may be new, and what goes does not come back.
+//! Delays large deletions by a day, because the limit may be newly misconfigured and deletion is irreversible.
 
 use std::time::Duration;
 
-/// How long files stay that are much too large together.
+/// How long a large deletion is delayed.
 const NOTICE: Duration = Duration::from_secs(24 * 3600);
 
-/// Since when too much is there, by the monotonic clock. A restart begins anew, which only keeps files for longer.
+/// The monotonic time at which a large excess was first seen. A restart resets it, which only retains files for longer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Notice {
     since: Option<Duration>,
 }
 
-/// What becomes of files for which there is no room.
+/// The decision on files that exceed a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Delete,
-    /// From now on or for some time already.
+    /// The deletion is delayed. `is_new` is set if the delay has just started.
     Keep {
         is_new: bool,
     },
 }
 
 impl Notice {
-    /// What was sealed since the last look is little. More than half of the limit has come by another way: the limit is new, or what
-    /// counts beside the files grew.
+    /// Decides whether to delete the excess. Sealing adds little between two checks. An excess of more than half the
+    /// limit therefore has another cause: the limit has changed, or other disk usage has grown.
     pub fn verdict(&mut self, excess_bytes: u64, bytes_max: u64, now: Duration) -> Verdict {
         if excess_bytes <= bytes_max / 2 {
             self.since = None;
@@ -47,7 +47,7 @@ mod tests {
         assert_eq!(verdict(51, 1), Verdict::Keep { is_new: true });
         assert_eq!(verdict(1000, 24), Verdict::Keep { is_new: false });
         assert_eq!(verdict(1000, 25), Verdict::Delete);
-        // The limit was raised meanwhile, and lowered again.
+        // The limit is raised and then lowered again.
         assert_eq!(verdict(10, 26), Verdict::Delete);
         assert_eq!(verdict(51, 27), Verdict::Keep { is_new: true });
     }

@@ -3,7 +3,7 @@ use pharos_model::{BlockSpan, PartitionId, TenantId};
 use super::*;
 use crate::manifest::{Edit, FileEntry, WriterTerm};
 
-/// Files of 100 ms and 10 bytes each, the first at 0.
+/// Returns a manifest with consecutive files of 100 ms and 10 bytes each, starting at 0.
 fn manifest(files: i64) -> Manifest {
     let empty = Manifest::empty(&TenantId::anonymous(), PartitionId(0));
     (0..files).fold(empty, |manifest, i| {
@@ -73,7 +73,7 @@ fn the_size_is_one_for_all_partitions_head_and_log() {
         let until_ms = excess(&both, bytes_max, other_bytes).map(|excess| excess.until_ms);
         assert_eq!(until_ms, expected, "{bytes_max} bytes, {other_bytes} taken");
     }
-    // The files that end at 100 and 200, of both.
+    // The excess is the files that end at 100 and 200, in both manifests.
     assert_eq!(excess(&both, 29, 0), Some(Excess { from_ms: 0, until_ms: 200, bytes: 40 }));
 }
 

@@ -1,6 +1,6 @@
 //! Writes one block of a head as a data file and an index object.
 //!
-//! Series by series, so that memory does not grow with what the block holds.
+//! Series are encoded one at a time, so that memory does not grow with the size of the block.
 
 use std::io::Write;
 
@@ -13,37 +13,37 @@ use crate::head::{HeadSelection, Loss};
 use crate::object::Bucket;
 use crate::read::{ReadError, SampleColumns};
 
-/// Damaged series of one block that are named in the log. The others are counted.
+/// Maximum number of corrupt series that are logged individually per block. The rest are only counted.
 const CUT_SERIES_LOGGED_MAX: usize = 10;
 
 /// The samples of one head in one block, to be written under a key.
 #[derive(Debug)]
 pub struct BlockFile {
     pub key: String,
-    /// Sorted by labels.
+    /// The series, sorted by labels.
     pub series: HeadSelection,
     pub range: TimeRange,
     pub damage: OnDamage,
 }
 
-/// What becomes of a block with chunks that cannot be read.
+/// How to handle a block that has unreadable chunks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnDamage {
-    /// It is not written: the disk may read them yet, or another replica has them.
+    /// Do not write the block, because the disk may recover or another replica may have the chunks.
     #[default]
     Fail,
-    /// It is written without them.
+    /// Write the block without the unreadable chunks.
     LeaveOut,
 }
 
 impl BlockFile {
-    /// Writes data file and index, durably. `None` when there was no sample; then no object exists.
+    /// Durably writes the data file and its index. If there are no samples, creates no object and returns `None`.
     pub async fn write(self, bucket: &Bucket) -> Result<Option<FileSummary>, SealError> {
         let key = self.key.clone();
         write_objects(bucket, &key, move |sink, _| self.encode(sink)).await
     }
 
-    /// CPU work: reads and encodes all series.
+    /// Reads and encodes all series. This is CPU-bound.
     fn encode(&self, sink: UploadWriter) -> Result<FileSummary, SealError> {
         let mut census = LabelFrequency::default();
         (0..self.series.len()).for_each(|i| census.count(&self.series.labels(i)));
@@ -68,7 +68,7 @@ impl BlockFile {
                 series,
                 start_ms,
                 end_ms,
-                "samples are lost: the disk cannot read them, the data file is written without. Check the disk"
+                "samples are lost: the disk cannot read them, the data file is written without them. Check the disk"
             );
         }
         let (summary, mut sink) = writer.finish()?;
@@ -92,7 +92,7 @@ impl BlockFile {
     }
 }
 
-/// What is left out of a data file.
+/// A summary of the samples that were omitted from a data file because they were unreadable.
 #[derive(Debug, Default)]
 struct Cut {
     series: usize,

@@ -1,4 +1,4 @@
-//! Why sealing failed.
+//! Sealing errors.
 
 use pharos_model::TenantId;
 
@@ -7,7 +7,7 @@ use crate::manifest::CommitError;
 use crate::object::ObjectError;
 use crate::read::ReadError;
 
-/// Why sealing stopped. It can be repeated from where it is.
+/// The reason why sealing stopped. A retry resumes at the same step.
 #[derive(Debug, thiserror::Error)]
 pub enum SealError {
     #[error("cannot read the samples for a data file")]
@@ -26,7 +26,7 @@ pub enum SealError {
     TooManyBlocks { tenant: TenantId, max: usize },
 }
 
-/// A command did not get through the partition's log, or is not known to have.
+/// A command was not committed to the partition's Raft log, or its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("partition log: {0}")]
 pub struct HeadLogError(pub String);

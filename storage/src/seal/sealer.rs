@@ -1,4 +1,4 @@
-//! Takes the steps that [`next_step`] decides.
+//! Executes the steps that [`next_step`] decides.
 
 use std::sync::Arc;
 
@@ -17,23 +17,23 @@ use crate::read::run_blocking;
 use crate::record;
 use crate::retention::{Keep, Newest, expired};
 
-/// Most steps of one run. What remains is left to the next.
+/// Maximum number of steps in one run. The next run handles what remains.
 const STEPS_MAX: usize = 256;
 
-/// How the sealer changes the head: through the partition's log, on every replica. Implementations: the node's, over
-/// the partition's proposer; a head applied to directly, in tests and tools.
+/// The interface through which the sealer changes the head on every replica. The node implements it with the
+/// partition's proposer. Tests and tools apply commands to a head directly.
 #[async_trait]
 pub trait HeadLog: std::fmt::Debug + Send + Sync {
-    /// Proposes one command of [`crate::record`]; returns when this replica has applied it.
+    /// Proposes one command from [`crate::record`] and waits until this replica has applied it.
     async fn propose(&self, partition: PartitionId, command: Bytes) -> Result<(), HeadLogError>;
 }
 
-/// What one run did.
+/// The result of one run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SealReport {
     pub files: usize,
     pub samples: u64,
-    /// Data files that fell out of retention.
+    /// Number of data files deleted by retention.
     pub expired: usize,
 }
 
@@ -50,7 +50,7 @@ pub struct Sealer {
     pub damage: OnDamage,
 }
 
-/// What one run is for.
+/// The parameters of one run.
 #[derive(Debug)]
 struct SealRun<'a> {
     tenant: &'a TenantId,
@@ -59,9 +59,9 @@ struct SealRun<'a> {
 }
 
 impl Sealer {
-    /// Applies retention, then seals every block of the tenant that is ready. In this order, because a disk without room for a new
-    /// file gets some by the old ones. After an error or a crash, in any term of any node, running it again completes what
-    /// was begun.
+    /// Applies retention, then seals every block of the tenant that is ready. Retention comes first so that a full disk
+    /// gains space for new files. After an error or a crash, another run completes the work, on any node and in any
+    /// term.
     #[tracing::instrument(
         level = "debug",
         name = "seal",
@@ -75,7 +75,7 @@ impl Sealer {
         now_ms: TimestampMs,
     ) -> Result<SealReport, SealError> {
         let run = SealRun { tenant, owner, now_ms };
-        // Fails where the manifest cannot be read, which is what the next step meets too.
+        // Ignore the error: this fails only if the manifest is unreadable, which the next call also detects.
         let _ = self.catalog.collect_garbage(tenant, now_ms).await;
         self.catalog.begin_change(tenant).await.fence_older_leaders(owner, now_ms).await?;
         self.catalog.publish(tenant, now_ms).await;
@@ -105,7 +105,8 @@ impl Sealer {
         Ok(report)
     }
 
-    /// The current manifest; counted as Prometheus counts its looks for new blocks.
+    /// Returns the current manifest and counts the call as a reload, the way Prometheus counts its checks for new
+    /// blocks.
     async fn reload(&self, tenant: &TenantId) -> Result<Arc<Manifest>, CommitError> {
         self.metrics.reloads.inc();
         self.catalog.current(tenant).await.inspect_err(|_| self.metrics.reloads_failed.inc())
@@ -120,12 +121,12 @@ impl Sealer {
         self.log.propose(self.catalog.partition(), command).await
     }
 
-    /// Writes and commits one block; says how many samples it had, `None` for none.
+    /// Writes and commits one block. Returns the number of samples, or `None` if no file was written.
     async fn write(&self, run: &SealRun<'_>, span: BlockSpan) -> Result<Option<u64>, SealError> {
         let change = self.catalog.begin_change(run.tenant).await;
         let manifest = self.catalog.current(run.tenant).await?;
         if manifest.covers(span, 0) {
-            // By a try whose answer was lost: the file is not written again, for it is in use.
+            // An earlier attempt succeeded but its response was lost. Do not rewrite the file, because it is in use.
             return Ok(None);
         }
         let read_at_version = manifest.version;
@@ -148,7 +149,7 @@ impl Sealer {
         Ok(Some(samples))
     }
 
-    /// Drops data files that are out of retention; says how many.
+    /// Removes the expired data files and returns their number.
     async fn expire(&self, run: &SealRun<'_>) -> Result<usize, SealError> {
         let change = self.catalog.begin_change(run.tenant).await;
         let manifest = self.catalog.current(run.tenant).await?;
@@ -166,7 +167,7 @@ impl Sealer {
     }
 }
 
-/// The manifest's entry of a file that has rows.
+/// Returns the manifest entry of a non-empty file.
 pub(crate) fn file_entry(
     key: String,
     span: BlockSpan,

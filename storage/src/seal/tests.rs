@@ -14,7 +14,8 @@ use crate::read::ReadError;
 use crate::retention::Keep;
 use crate::test_node::{BLOCK_MS, Dump, GRACE_MS, PARTITION, TestNode, labels, owner, rule, tenant};
 
-/// Four blocks of two series, one of which begins late and ends with a staleness marker, with a hole in the third block.
+/// Appends four blocks of two series, with a gap in the third block. One series starts late and ends with a staleness
+/// marker.
 fn fill(node: &TestNode) -> Dump {
     let steady = labels(&[("__name__", "steady"), ("job", "a")]);
     let late = labels(&[("__name__", "late"), ("job", "b")]);
@@ -48,8 +49,8 @@ async fn sealed_blocks_leave_the_head_and_read_the_same() {
     assert_eq!(again.files, 0);
 }
 
-/// The sweep: the process dies at its k-th write, with or without that write taking effect; the next one, in a later
-/// term, completes. At every point a query reads every sample once.
+/// Crashes the process at each of its writes in turn, with or without that write taking effect. A new process completes
+/// the seal in a later term. At every point a query reads every sample exactly once.
 #[tokio::test]
 async fn a_crash_at_any_write_loses_nothing_and_doubles_nothing() {
     for takes_effect in [false, true] {
@@ -74,7 +75,7 @@ async fn a_crash_at_any_write_loses_nothing_and_doubles_nothing() {
     }
 }
 
-/// Each block is covered once, its objects are there, the head holds the open block only.
+/// Checks that each block is covered once, that its objects exist, and that the head holds only the open block.
 async fn check_sealed(node: &TestNode) {
     let manifest = node.manifest().await;
     let spans: BTreeSet<_> = manifest.files.iter().map(|file| file.start_ms).collect();
@@ -103,8 +104,8 @@ async fn a_deposed_leader_does_not_bring_a_block_in_twice() {
     assert_eq!(node.dump().await, expected);
 }
 
-/// The sweep: an old leader stands still before each of its steps in turn, while another node takes over, deletes a series and seals;
-/// then the old one goes on.
+/// Pauses an old leader before each of its steps in turn. Meanwhile another node becomes the leader, deletes a series
+/// and seals. Then the old leader resumes.
 #[tokio::test]
 async fn an_old_leader_neither_replaces_nor_removes_what_a_newer_one_wrote() {
     let old_owner = WriterTerm { node: 1, term: 5 };
@@ -133,7 +134,7 @@ async fn an_old_leader_neither_replaces_nor_removes_what_a_newer_one_wrote() {
             new.sealer().run(&tenant, new_owner, 0).await.unwrap();
             let written = new.manifest().await;
             pause.end();
-            // Refused, or there was nothing left to do.
+            // The old leader is either rejected or has nothing left to do.
             let _ = running.await;
             assert_eq!(new.manifest().await, written, "changed by {old_owner:?}, paused at {k}");
             check_sealed(&new).await;
@@ -212,7 +213,7 @@ async fn a_list_that_is_made_anew_has_files_whose_index_is_lost() {
     node.restart();
     node.sealer().run(&tenant(), owner(3), 0).await.unwrap();
     assert_eq!(entries(&*node.manifest().await), whole[1..], "nothing is left of the other");
-    // The next leader deletes what earlier ones left.
+    // The next leader deletes the orphans of earlier leaders.
     for _ in 0..2 {
         node.sealer().run(&tenant(), owner(4), i64::MAX / 2).await.unwrap();
     }
@@ -225,7 +226,7 @@ async fn a_list_that_is_made_anew_has_both_parts_of_a_block_that_a_cluster_from_
     let mut after = before.peer();
     let steady = labels(&[("__name__", "steady")]);
     let times: Vec<_> = (0..4 * BLOCK_MS).step_by(5_000).collect();
-    // The copy was made in the middle of the first block, and its files have no more.
+    // The backup was made in the middle of the first block, so its files end there.
     let is_copied = |ts: i64| ts < BLOCK_MS / 2;
     for ts in &times {
         let node = if is_copied(*ts) || *ts >= 3 * BLOCK_MS { &before } else { &after };
@@ -245,7 +246,7 @@ async fn a_list_that_is_made_anew_has_both_parts_of_a_block_that_a_cluster_from_
     }
 }
 
-/// Loses every version of the list of files, and their copies.
+/// Deletes every manifest version and its copy.
 async fn lose_lists(node: &TestNode) {
     for part in ["manifests", "copies"] {
         for key in node.bucket.list(&format!("v1/anonymous/{PARTITION:05}/{part}")).await.unwrap() {
@@ -254,7 +255,7 @@ async fn lose_lists(node: &TestNode) {
     }
 }
 
-/// What a list says of its files, whenever they came into it and whatever more of their blocks they stand for.
+/// Returns the file entries of a manifest, normalized to ignore their versions and any span beyond their samples.
 fn entries(manifest: &Manifest) -> Vec<FileEntry> {
     let entry =
         |file: &FileEntry| FileEntry { read_at_version: 0, start_ms: file.min_ts, end_ms: file.max_ts, ..file.clone() };

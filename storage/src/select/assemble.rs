@@ -1,4 +1,4 @@
-//! Puts the samples that files and head have of some series together, series by series: files in order of time, then the head.
+//! Assembles each series of a batch from its sources: first the data files in time order, then the head.
 
 use pharos_model::{LabelSet, TimeRange};
 
@@ -11,7 +11,7 @@ use crate::head::HeadSelection;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
 use crate::read::{ReadError, SampleColumns};
 
-/// The series of one batch, and where they are.
+/// The series of one batch and their sources.
 pub(super) struct Assembly<'a> {
     pub head: Option<&'a HeadSelection>,
     pub files: &'a [SelectedFile],
@@ -20,7 +20,7 @@ pub(super) struct Assembly<'a> {
 }
 
 impl Assembly<'_> {
-    /// Of rows that were decoded file by file.
+    /// Assembles the batch from rows that were already decoded file by file.
     pub(super) fn of_parts(&self, parts: &[FileSamples]) -> Result<DecodedSeries, ReadError> {
         let mut of_series: Vec<Vec<(&FileSamples, &RowSamples)>> = vec![Vec::new(); self.sources.len()];
         for part in parts {
@@ -34,7 +34,8 @@ impl Assembly<'_> {
         })
     }
 
-    /// Of readers that have all pages, and in whose files the rows ascend with the series. Plain floats are decoded where they stay.
+    /// Assembles the batch directly from `readers`. They must have all pages, and the rows of each file must ascend
+    /// with the series. Plain floats are decoded straight into the output.
     pub(super) fn of_readers(
         &self,
         readers: &mut [RowReader],
@@ -46,7 +47,7 @@ impl Assembly<'_> {
         let all = (0..self.sources.len()).flat_map(in_files);
         let floats: usize =
             all.map(|source| readers[source.origin as usize].floats_within(source.row, self.range)).sum();
-        // The count is an estimate where a row reaches beyond the range.
+        // Add some slack, because the count is only an estimate for rows that extend beyond the range.
         batch.reserve(floats + floats / 16);
         self.assemble(batch, |member, labels, batch| {
             for source in in_files(member) {

@@ -1,4 +1,4 @@
-//! A run of series with their samples.
+//! A batch of series with their samples.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -13,9 +13,10 @@ use crate::start_timestamps;
 /// Some series of a selection, each with all its samples.
 #[derive(Debug)]
 pub enum SeriesBatch {
-    /// Of data files, and of the head where it has them too. About 1 MiB, unless one series alone has more.
+    /// Series from data files, merged with the head where it also has them. About 1 MiB, unless a single series is
+    /// larger.
     Decoded(DecodedSeries),
-    /// Of the head alone, decoded one by one as they are asked for. A series may turn out to have no samples.
+    /// Series from the head only, each decoded on demand. A series may turn out to have no samples.
     Head(HeadSeries),
 }
 
@@ -31,7 +32,7 @@ impl SeriesBatch {
         self.len() == 0
     }
 
-    /// Canonical label bytes of series `i`.
+    /// Returns the canonical label bytes of series `i`.
     pub fn label_bytes(&self, i: usize) -> &[u8] {
         match self {
             Self::Decoded(series) => series.label_bytes(i),
@@ -39,7 +40,7 @@ impl SeriesBatch {
         }
     }
 
-    /// The samples of series `i`: in place when they are decoded already, else in `scratch`.
+    /// Returns the samples of series `i`. They are decoded into `scratch` unless the batch is already decoded.
     pub fn samples<'a>(&'a self, i: usize, scratch: &'a mut SampleColumns) -> Result<SampleSlices<'a>, ReadError> {
         match self {
             Self::Decoded(series) => Ok(series.samples(i)),
@@ -50,7 +51,7 @@ impl SeriesBatch {
         }
     }
 
-    /// Bytes held in memory, those of the selection left out.
+    /// Returns the memory usage in bytes, excluding the memory of the selection.
     pub fn memory_bytes(&self) -> usize {
         match self {
             Self::Decoded(series) => series.memory_bytes(),
@@ -59,7 +60,7 @@ impl SeriesBatch {
     }
 }
 
-/// Series of the head by their places in its selection.
+/// A range of series in a head selection.
 #[derive(Debug)]
 pub struct HeadSeries {
     pub(super) head: Arc<HeadSelection>,
@@ -75,7 +76,7 @@ pub struct DecodedSeries {
     samples: SampleColumns,
 }
 
-/// Where a series ends in its batch.
+/// The end offsets of a series in the columns of its batch.
 #[derive(Clone, Copy, Debug, Default)]
 struct SeriesEnd {
     labels: usize,
@@ -112,30 +113,30 @@ impl DecodedSeries {
             + self.ends.len() * size_of::<SeriesEnd>()
     }
 
-    /// Forgets all series.
+    /// Removes all series.
     pub(super) fn clear(&mut self) {
         self.labels.clear();
         self.ends.clear();
         self.samples.clear();
     }
 
-    /// The samples of the series being built, where it is the first.
+    /// Returns the samples of the series being built, which must be the first series.
     pub(super) fn first_open(&self) -> &SampleColumns {
         debug_assert!(self.ends.is_empty(), "no series is complete");
         &self.samples
     }
 
-    /// Where the samples of the series being built begin.
+    /// Returns the offsets at which the series being built starts.
     fn open_start(&self) -> SeriesEnd {
         self.start(self.ends.len())
     }
 
-    /// Adds samples to the series being built: ascending, and for a time that is there already the first wins.
+    /// Merges samples into the series being built, in time order. For an existing timestamp, the earlier value wins.
     pub(super) fn merge(&mut self, more: SampleSlices<'_>) {
         let start = self.open_start();
         let SampleColumns { ts, values, start_ts, left_out, histogram_ts, histograms, histogram_start_ts } =
             &mut self.samples;
-        // Whoever wants to know what was left out does not look at starts.
+        // A reader that needs `left_out` never uses start timestamps, so only one of the two columns is merged.
         let (beside, more_beside) = if left_out.is_empty() && more.left_out.is_empty() {
             (start_ts, more.start_ts)
         } else {
@@ -154,19 +155,20 @@ impl DecodedSeries {
         }
     }
 
-    /// Makes room for so many floats, so that none is copied as more come.
+    /// Reserves space for `floats` floats, to avoid reallocations.
     pub(super) fn reserve(&mut self, floats: usize) {
         self.samples.ts.reserve(floats);
         self.samples.values.reserve(floats);
     }
 
-    /// Where floats that begin at a time can be put as they are: behind all of the series being built, and none has a start timestamp.
+    /// Returns the columns into which floats starting at `start_ms` can be decoded directly. This requires that they
+    /// follow all floats of the series being built, and that the batch has no start timestamps.
     pub(super) fn floats_from(&mut self, start_ms: i64) -> Option<&mut SampleColumns> {
         let follows = self.samples.ts[self.open_start().floats..].last().is_none_or(|last| *last < start_ms);
         (follows && self.samples.start_ts.is_empty()).then_some(&mut self.samples)
     }
 
-    /// Ends the series being built. One without samples is left out.
+    /// Finishes the series being built. A series without samples is omitted.
     pub(super) fn end_series(&mut self, labels: &LabelSet) {
         let start = self.open_start();
         let end = SeriesEnd { floats: self.samples.ts.len(), histograms: self.samples.histogram_ts.len(), ..start };
@@ -177,7 +179,7 @@ impl DecodedSeries {
     }
 }
 
-/// The samples of one kind, of which the series being built has those from `start` on.
+/// The columns of one sample type. The series being built begins at offset `start`.
 struct Column<'a, V> {
     start: usize,
     ts: &'a mut Vec<i64>,
@@ -186,7 +188,7 @@ struct Column<'a, V> {
 }
 
 impl<V: Clone> Column<'_, V> {
-    /// Adds samples. Whether all of them went to the end.
+    /// Merges samples into the columns. Returns whether all of them were appended at the end.
     fn merge(self, more_ts: &[i64], more_values: &[V], more_start_timestamps: &[i64]) -> bool {
         let Self { start, ts, values, start_timestamps } = self;
         if start_timestamps.is_empty() && more_start_timestamps.is_empty() {
@@ -212,7 +214,7 @@ impl<V: Clone> Column<'_, V> {
     }
 }
 
-/// Adds to what a column has from `start` on. Whether all of it went to the end.
+/// Merges samples into the part of a column from `start` onwards. Returns whether all of them were appended at the end.
 fn merge_column<V: Clone>(
     start: usize,
     (ts, values): (&mut Vec<i64>, &mut Vec<V>),

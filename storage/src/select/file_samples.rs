@@ -1,4 +1,4 @@
-//! What data files have for a batch, row by row, before it is merged.
+//! The rows decoded from data files for one batch, before they are merged.
 
 use std::ops::Range;
 
@@ -7,16 +7,16 @@ use pharos_model::TimeRange;
 use super::batch::DecodedSeries;
 use crate::read::{ReadError, SampleColumns, SampleSlices, histograms};
 
-/// What one file had for a batch.
+/// The rows of one file for a batch.
 #[derive(Debug)]
 pub(super) struct FileSamples {
     pub file: usize,
-    /// The series' place in the batch, and its samples.
+    /// The position of each series in the batch, and the location of its samples.
     pub rows: Vec<(usize, RowSamples)>,
     samples: SampleColumns,
 }
 
-/// Where the samples of one row are.
+/// The location of the samples of one row.
 #[derive(Clone, Debug)]
 pub(super) struct RowSamples {
     floats: Range<usize>,
@@ -28,7 +28,7 @@ impl FileSamples {
         Self { file, rows: Vec::new(), samples: SampleColumns::default() }
     }
 
-    /// Takes what `read` appends as the samples of a series.
+    /// Records the samples that `read` appends as those of the series `member`.
     pub(super) fn add(
         &mut self,
         member: usize,

@@ -1,4 +1,4 @@
-//! Opens the data files that are read, each with what tombstones hide of it.
+//! Opens data files for reading, each with the tombstones that apply to it.
 
 use std::sync::Arc;
 
@@ -13,22 +13,22 @@ use crate::manifest::{FileEntry, LostSamples, Manifest, ManifestError, Tombstone
 use crate::object::Bucket;
 use crate::read::{Aggregate, Downsampling, ReadError};
 
-/// Files whose indexes are opened at one time.
+/// Maximum number of indexes that are opened concurrently.
 const OPENS_AT_ONCE: usize = 16;
 
-/// Rows of an index that are gone through before it is asked whether anybody still waits: a few milliseconds.
+/// Number of index rows processed between cancellation checks, which takes a few milliseconds.
 pub(super) const ROWS_PER_CHECK: usize = 4_096;
 
-/// One file that takes part, and what has been deleted from it.
+/// An open file and the deletions that apply to it.
 #[derive(Debug)]
 pub(crate) struct SelectedFile {
     pub file: Arc<DataFile>,
-    /// The version that names the file: as long as it lives, the file is not deleted.
+    /// The manifest version that lists the file. Holding it prevents the file from being deleted.
     pub _manifest: Arc<Manifest>,
     pub hidden: Vec<(Vec<Matcher>, TimeRange)>,
-    /// Of a [downsampled](crate::downsample) copy; 0 where it has all samples.
+    /// The resolution of a [downsampled](crate::downsample) file, or 0 for a raw file.
     pub resolution_ms: i64,
-    /// Whether it is a copy, and the file that it is a copy of is still there.
+    /// Whether this is a downsampled file whose raw file (its original) still exists.
     pub has_original: bool,
 }
 
@@ -37,7 +37,8 @@ impl SelectedFile {
         self.resolution_ms > 0
     }
 
-    /// What is read of its samples. Ends mislead where a range begins in the middle of a window.
+    /// Returns the aggregate to read from this file. `Ends` falls back to `Last` if the file is coarser than requested,
+    /// because a range that starts within a window would give wrong results.
     pub(super) fn aggregate(&self, asked: Option<Downsampling>) -> Aggregate {
         match asked {
             Some(Downsampling { aggregate: Aggregate::Ends { .. }, resolution_ms })
@@ -49,12 +50,12 @@ impl SelectedFile {
         }
     }
 
-    /// Ranges of a series that are deleted.
+    /// Returns the deleted time ranges of a series.
     pub(crate) fn deleted_ranges(&self, labels: &LabelSet) -> Vec<TimeRange> {
         self.hidden.iter().filter(|(matchers, _)| all_match(matchers, labels)).map(|(_, range)| *range).collect()
     }
 
-    /// Leaves out the rows of which a deletion hides all that lies within `asked`.
+    /// Removes the rows for which one tombstone hides everything within `asked`.
     pub(super) fn drop_deleted(&self, rows: &mut Vec<u32>, asked: TimeRange) {
         if self.hidden.is_empty() {
             return;
@@ -71,11 +72,11 @@ impl SelectedFile {
     }
 }
 
-/// The files of one partition that a request is about.
+/// The open files of one partition for one request.
 #[derive(Debug, Default)]
 pub(super) struct OpenedFiles {
     pub files: Vec<SelectedFile>,
-    /// Whether each copy that has an original is followed by it.
+    /// Whether each downsampled file in `files` is followed by its raw file, if that still exists.
     pub with_originals: bool,
     /// See [`ResolutionRead::is_past_raw`].
     pub is_past_raw: bool,
@@ -83,12 +84,13 @@ pub(super) struct OpenedFiles {
 }
 
 impl OpenedFiles {
-    /// The copy that a file is there for, as its original.
+    /// Returns the downsampled file for which the file at `at` is included as the raw fallback.
     pub(super) fn copy_of(&self, at: usize) -> Option<&SelectedFile> {
         Some(&self.files[at.checked_sub(1)?]).filter(|before| self.with_originals && before.has_original)
     }
 
-    /// How fine the files are that these rows are read from. A copy that leaves all to its original does not count.
+    /// Returns the resolution of the files that `rows` are read from. A downsampled file is ignored if its raw file
+    /// serves all its rows.
     pub(super) fn resolution(&self, rows: &[Vec<u32>]) -> ResolutionRead {
         let is_read = |at: &usize| !(self.with_originals && self.files[*at].has_original && rows[*at].is_empty());
         let coarsest_ms = (0..self.files.len()).filter(is_read).map(|at| self.files[at].resolution_ms).max();
@@ -96,7 +98,7 @@ impl OpenedFiles {
     }
 }
 
-/// Opens files of a manifest, in their order.
+/// Opens files of a manifest and returns them in the order of `entries`.
 pub(crate) async fn open_files(
     bucket: &Bucket,
     cache: &FileCache,
@@ -121,10 +123,10 @@ pub(crate) async fn open_files(
     stream::iter(opens).buffered(OPENS_AT_ONCE).try_collect().await
 }
 
-/// What tombstones hide of a file.
+/// Returns the matchers and ranges of the tombstones that apply to a file.
 fn tombstones_in(manifest: &Manifest, entry: &FileEntry) -> Result<Vec<(Vec<Matcher>, TimeRange)>, ReadError> {
     let of_file = manifest.tombstones.iter().filter(|tombstone| tombstone.applies_to(entry));
-    // A sample that stands for a deleted one goes, too.
+    // Extend the range to the end of its window, to also hide any sample that represents a deleted one.
     let range = |tombstone: &Tombstone| match entry.resolution_ms {
         0 => tombstone.range(),
         resolution_ms => TimeRange::new(tombstone.start_ms, window_end(tombstone.end_ms, resolution_ms)),

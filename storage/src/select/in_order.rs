@@ -1,7 +1,7 @@
-//! All series of some data files in the order of their labels: what a file that replaces them is made of.
+//! Iterates over all series of several data files in label order, as the input of compaction.
 //!
-//! Each has the samples that a query of all time reads of these files, by the same merge. Memory is the files' indexes, a page or two of
-//! each column of each file, and one series.
+//! Each series has the samples that a query over all time would read from these files, produced by the same merge.
+//! Memory use is the indexes of the files, one or two pages per column and file, and one series.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use crate::object::Bucket;
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
 use crate::read::{Aggregate, ReadError, SampleColumns};
 
-/// Compressed bytes that are fetched ahead, over all files.
+/// Maximum compressed size of the read-ahead, in bytes, across all files.
 const AHEAD_BYTES_MAX: u64 = 4 << 20;
-/// Rows that are looked at for that.
+/// Maximum number of rows considered for read-ahead.
 const AHEAD_ROWS_MAX: u32 = 2_048;
 
-/// Reads on a blocking thread, and waits there for the pages that it needs.
+/// A cursor over the merged series. It runs on a blocking thread and blocks while it fetches pages.
 #[derive(Debug)]
 pub(crate) struct SeriesInOrder {
     bucket: Bucket,
@@ -36,38 +36,38 @@ pub(crate) struct SeriesInOrder {
     scratch: SampleColumns,
 }
 
-/// A file, and how far it is read.
+/// An input file and its read position.
 #[derive(Debug)]
 struct Input {
     selected: SelectedFile,
     reader: RowReader,
-    /// Rows that are passed over.
+    /// The rows to skip.
     left_out: RoaringBitmap,
     row: u32,
-    /// Labels of that row; `None` after the last.
+    /// The labels of the current row, or `None` after the last row.
     labels: Option<LabelSet>,
 }
 
 impl SeriesInOrder {
-    /// `files` in the order in which a manifest names them: of samples of one time, the first file's counts. Each comes with the rows that are
-    /// left out.
+    /// Creates a cursor over `files`, each with the rows to skip. They must be in manifest order, because the first
+    /// file wins for a duplicate timestamp.
     pub(crate) fn new(bucket: Bucket, runtime: Handle, files: Vec<(SelectedFile, RoaringBitmap)>) -> Self {
         let inputs = files.into_iter().map(|(file, left_out)| Input::new(file, left_out)).collect();
         let (series, scratch) = (DecodedSeries::default(), SampleColumns::default());
         Self { bucket, runtime, inputs, range: TimeRange::ALL, series, scratch }
     }
 
-    /// Without samples outside of a time.
+    /// Restricts the samples to `range`.
     pub(crate) fn within(self, range: TimeRange) -> Self {
         Self { range, ..self }
     }
 
-    /// Of all files.
+    /// Returns the indexes of all files.
     pub(crate) fn indexes(&self) -> impl Iterator<Item = &Index> {
         self.inputs.iter().map(|input| input.selected.file.index())
     }
 
-    /// Names and values of all labels that are still to come.
+    /// Returns all label names and values of the remaining series.
     pub(crate) fn label_texts(&self) -> BTreeSet<String> {
         let (mut texts, mut bytes) = (BTreeSet::new(), Vec::new());
         for input in &self.inputs {
@@ -84,7 +84,7 @@ impl SeriesInOrder {
         texts
     }
 
-    /// Goes to the next series that has samples; `None` after the last.
+    /// Advances to the next series that has samples, or returns `None` at the end.
     pub(crate) fn next(&mut self) -> Result<Option<LabelSet>, ReadError> {
         while let Some(labels) = self.inputs.iter().filter_map(|input| input.labels.as_ref()).min().cloned() {
             let has_it = |input: &Input| input.labels.as_ref() == Some(&labels);
@@ -107,18 +107,18 @@ impl SeriesInOrder {
         Ok(None)
     }
 
-    /// The samples of the series that [`Self::next`] went to.
+    /// Returns the samples of the series that [`Self::next`] returned last.
     pub(crate) fn samples(&self) -> &SampleColumns {
         self.series.first_open()
     }
 
-    /// Bytes held in memory besides the indexes.
+    /// Returns the memory usage in bytes, excluding the indexes.
     #[cfg(test)]
     pub(crate) fn memory_bytes(&self) -> usize {
         self.inputs.iter().map(|input| input.reader.memory_bytes()).sum()
     }
 
-    /// Has the pages at hand in which the next rows of some files are.
+    /// Fetches the missing pages for the current rows of the inputs in `members`.
     fn fetch(&mut self, members: &[usize]) -> Result<(), ReadError> {
         let ahead_bytes = AHEAD_BYTES_MAX / self.inputs.len() as u64;
         let lacking = members.iter().filter(|at| self.inputs[**at].lacks_pages());

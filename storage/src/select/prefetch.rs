@@ -1,4 +1,4 @@
-//! Has indexes on the node's disk before a query wants them.
+//! Prefetches indexes into the disk cache before queries need them.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use crate::object::Bucket;
 use crate::read::ReadError;
 
 impl FileCache {
-    /// Brings the disk cache up to date with all manifests that this node reads: indexes come, the newest first, and what they do not name goes.
+    /// Synchronizes the disk cache with all manifests that this node reads. Fetches their indexes, newest first, and
+    /// evicts the files that they do not list.
     pub async fn follow_manifests(&self, bucket: &Bucket, manifests: &[Arc<Manifest>]) -> Result<(), ReadError> {
         let mut files: Vec<_> = manifests.iter().flat_map(|manifest| manifest.all_files()).collect();
         files.sort_by_key(|file| Reverse(file.max_ts));

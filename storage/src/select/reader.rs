@@ -1,4 +1,4 @@
-//! What a query asks of one partition: samples, series, label names and values.
+//! Queries on one partition: samples, series, label names and label values.
 
 mod selection;
 
@@ -20,12 +20,14 @@ use crate::partition::Partition;
 use crate::read::{Aggregate, Downsampling, ReadError, SelectRequest};
 use crate::read::{CancelCheck, off_thread_for};
 
-/// Bytes of indexes, in memory, that selections which are made together need: they are held until the last of them is read.
+/// Maximum memory for the indexes of selections that are created together, in bytes. The indexes are held until the
+/// last of those selections is read.
 const INDEX_BYTES_TOGETHER_MAX: u64 = 24 << 20;
-/// What a row of an index is reckoned to take, and its place in a selection. An index object is compressed to a fraction of that.
+/// Estimated memory per index row, including its entry in a selection. An index object compresses to a fraction of
+/// this.
 const ROW_BYTES: u64 = 48;
 
-/// Bytes of heads' selections that are made together, the last of them left out.
+/// Maximum memory for head selections that are created together, in bytes. The last selection may exceed it.
 const HEAD_BYTES_TOGETHER_MAX: usize = 16 << 20;
 
 /// Reads one partition's head and data files as one. Cheap to clone.
@@ -36,7 +38,8 @@ pub struct PartitionReader {
     cache: Arc<FileCache>,
 }
 
-/// The state of a partition that a reader relies on. Means something to the process that said it alone.
+/// The revisions of a partition that a reader depends on. They are meaningful only within the process that returned
+/// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionVersion {
     pub head: Revision,
@@ -47,12 +50,12 @@ pub struct PartitionVersion {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FileStats {
     pub files: usize,
-    /// Of each file; a series in two files counts twice.
+    /// The sum of the rows of all files. A series in two files counts twice.
     pub rows: u64,
     pub samples: u64,
-    /// Data files and indexes.
+    /// The size of the data files and their indexes.
     pub bytes: u64,
-    /// First and last sample.
+    /// The first and last timestamp.
     pub times: Option<(TimestampMs, TimestampMs)>,
 }
 
@@ -69,8 +72,9 @@ impl PartitionReader {
         &self.partition
     }
 
-    /// Has changes to samples at or before a time noted from now on: what is selected after this has all that are not noted. `since`
-    /// is what an earlier call returned; the ranges are where samples have changed since.
+    /// Starts recording changes to samples at or before `until_ms`. Later selections include every change that was not
+    /// recorded. Returns the current version, and the time ranges that changed after `since`, the result of an earlier
+    /// call.
     pub async fn changes_since(
         &self,
         tenant: &TenantId,
@@ -83,14 +87,15 @@ impl PartitionReader {
         Ok((PartitionVersion { head: head.revision, files: files.revision }, files.changed_ranges))
     }
 
-    /// The matching series that may have samples in the range. Reads indexes, no samples.
+    /// Selects the matching series that may have samples in the range. Reads indexes but no samples.
     pub async fn select(&self, request: &SelectRequest) -> Result<Selection, ReadError> {
         let mut selections = Self::select_some(vec![self.clone()], request).await?;
         Ok(selections.pop().expect("there is a selection for each reader"))
     }
 
-    /// [`Self::select`] of several partitions, in their order: of the first ones, as many as may be held together. Goes to a blocking thread once for all heads that may have
-    /// something and once for all files, not once for each partition.
+    /// Runs [`Self::select`] on the longest prefix of `readers` that fits the memory limits, and returns the selections
+    /// in order. Uses one blocking task for all heads that may match and one for all files, instead of one per
+    /// partition.
     pub async fn select_some(readers: Vec<Self>, request: &SelectRequest) -> Result<Vec<Selection>, ReadError> {
         if let Some(selected) = Self::try_select(readers.clone(), request, false).await? {
             return Ok(selected);
@@ -98,14 +103,15 @@ impl PartitionReader {
         Ok(Self::try_select(readers, request, true).await?.expect("with originals nothing is missing"))
     }
 
-    /// `None` where copies do not have all that is asked for. Their originals are not opened before that is known.
+    /// Selects series, or returns `None` if downsampled files cannot serve the whole request. Their raw files are
+    /// opened only if `with_originals` is set.
     async fn try_select(
         mut readers: Vec<Self>,
         request: &SelectRequest,
         with_originals: bool,
     ) -> Result<Option<Vec<Selection>>, ReadError> {
         readers.truncate(count_within(readers.iter().map(|reader| reader.known_index_bytes(request))));
-        // Before the manifests: see the module.
+        // Read the heads before the manifests: see the documentation of the `select` module.
         let heads = Self::select_heads(&readers, request).await?;
         readers.truncate(heads.len());
         let files = Self::open_many(&readers, request, request.downsampling, with_originals).await?;
@@ -118,14 +124,14 @@ impl PartitionReader {
         if are_heads_alone { join(&CancelCheck::default()) } else { off_thread_for(join).await }
     }
 
-    /// Bytes of the indexes that a selection needs, as far as this node knows the files by now.
+    /// Estimates the memory for the indexes of a selection, based on the cached manifest.
     fn known_index_bytes(&self, request: &SelectRequest) -> u64 {
         let manifest = self.catalog.known(&request.tenant);
         let in_memory = |file: &FileEntry| file.index_bytes.max(file.rows * ROW_BYTES);
         manifest.map_or(0, |manifest| manifest.files_in(request.range).map(in_memory).sum())
     }
 
-    /// Selections of the heads of the first readers: as many as may be held together.
+    /// Selects from the heads of the longest prefix of `readers` that fits the memory limit.
     async fn select_heads(readers: &[Self], request: &SelectRequest) -> Result<Vec<HeadSelection>, ReadError> {
         let mut heads: Vec<_> = readers.iter().map(|reader| reader.partition.select_none(request)).collect();
         let left: Vec<_> = readers.iter().zip(&heads).filter(|(_, head)| head.is_none()).collect();
@@ -151,7 +157,7 @@ impl PartitionReader {
         Ok(heads.into_iter().map_while(|head| head).collect())
     }
 
-    /// Names of the labels that matching series of some partitions have, in sorted lists.
+    /// Returns the label names of the matching series in several partitions, as sorted lists.
     pub async fn label_names(readers: Vec<Self>, request: &SelectRequest) -> Result<Vec<StringList>, ReadError> {
         let of_head = |partition: &Partition, request: &SelectRequest, caller: &CancelCheck| {
             partition.label_names(request, caller)
@@ -163,7 +169,7 @@ impl PartitionReader {
         Ok(with_files(heads, &files))
     }
 
-    /// Values of one label among matching series of some partitions, in sorted lists.
+    /// Returns the values of one label among the matching series in several partitions, as sorted lists.
     pub async fn label_values(
         readers: Vec<Self>,
         name: &str,
@@ -183,7 +189,7 @@ impl PartitionReader {
         Ok(with_files(heads, &files))
     }
 
-    /// Sorted label sets of matching series of some partitions, at most `limit`.
+    /// Returns up to `limit` sorted label sets of the matching series in several partitions.
     pub async fn series(
         readers: Vec<Self>,
         request: &SelectRequest,
@@ -210,8 +216,8 @@ impl PartitionReader {
         Ok(series)
     }
 
-    /// Asks all heads, then lets `of_file` see the matching rows of every file that has any, some at a time. Goes to a blocking thread once for the
-    /// heads and once for the files.
+    /// Calls `of_head` on every head, then `of_file` on the matching rows of every file, in chunks. Uses one blocking
+    /// task for the heads and one for the files.
     async fn find_series<H: Send + 'static, F: Default + Send + 'static>(
         readers: Vec<Self>,
         request: &SelectRequest,
@@ -224,9 +230,9 @@ impl PartitionReader {
             let one = |partition: &Arc<Partition>| caller.check().and_then(|()| of_head(partition, &of_heads, caller));
             partitions.iter().map(one).collect()
         };
-        // Before the manifests: see the module.
+        // Read the heads before the manifests: see the documentation of the `select` module.
         let heads = off_thread_for(ask).await?;
-        // Series whose samples are out of retention are still there in downsampled files.
+        // Series whose raw samples have expired may still exist in downsampled files.
         let any = Downsampling { aggregate: Aggregate::Last, resolution_ms: 0 };
         let files = Self::open_many(&readers, request, Some(any), false).await?;
         if files.iter().all(|opened| opened.files.is_empty()) {
@@ -248,7 +254,7 @@ impl PartitionReader {
         Ok((heads, found.await?))
     }
 
-    /// Totals of the tenant's data files.
+    /// Returns the totals of the tenant's data files.
     pub async fn file_stats(&self, tenant: &TenantId) -> Result<FileStats, ReadError> {
         let manifest = self.catalog.current(tenant).await?;
         Ok(manifest.files.iter().fold(FileStats::default(), |stats, file| FileStats {
@@ -264,7 +270,7 @@ impl PartitionReader {
         }))
     }
 
-    /// Opens the files of some partitions that may have samples in the range, oldest first.
+    /// Opens the files that may have samples in the range, oldest first, for each of several partitions.
     async fn open_many(
         readers: &[Self],
         SelectRequest { tenant, range, .. }: &SelectRequest,
@@ -312,7 +318,7 @@ impl PartitionReader {
         }
     }
 
-    /// Has the copy that an error names left alone, if it names one.
+    /// Marks a downsampled file as unreadable if `error` refers to one.
     pub(super) fn record_unreadable(&self, tenant: &TenantId, error: &ReadError) {
         let manifest = self.catalog.known(tenant);
         if let (ReadError::DataFile { file, .. }, Some(manifest)) = (error, manifest)
@@ -323,7 +329,7 @@ impl PartitionReader {
     }
 }
 
-/// How many of the first needs fit together, at least one.
+/// Returns how many leading entries of `needs` fit the memory limit together, but at least one.
 pub(super) fn count_within(needs: impl Iterator<Item = u64>) -> usize {
     let mut sum = 0u64;
     let fit = needs.take_while(|bytes| {
@@ -333,7 +339,7 @@ pub(super) fn count_within(needs: impl Iterator<Item = u64>) -> usize {
     fit.count().max(1)
 }
 
-/// What heads and files answered.
+/// Combines the lists from the heads with the strings found in files.
 fn with_files(mut heads: Vec<StringList>, files: &BTreeSet<String>) -> Vec<StringList> {
     if !files.is_empty() {
         heads.push(files.iter().map(String::as_str).collect());

@@ -1,4 +1,4 @@
-//! Which data files are read: those with all samples, or their [downsampled](crate::downsample) copies.
+//! Chooses between raw data files and their [downsampled](crate::downsample) files.
 
 use std::collections::HashMap;
 
@@ -8,15 +8,16 @@ use crate::keys::stem;
 use crate::manifest::{FileEntry, Manifest};
 use crate::read::{Aggregate, Downsampling};
 
-/// Reading the ends of a window costs as much as reading so many samples.
+/// Reading both ends of a window costs as much as reading this many raw samples.
 const SAMPLES_PER_ENDS_MIN: u64 = 6;
 
-/// How fine the files of a selection are.
+/// The resolution of the files that a selection reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ResolutionRead {
-    /// Of the coarsest file; 0 where all have every sample.
+    /// The resolution of the coarsest file, or 0 if all files are raw.
     pub coarsest_ms: i64,
-    /// Whether some of the range is past the retention of all samples, and has copies alone. They are read if the reader has a use for them.
+    /// Whether part of the range is past the retention of raw samples and has only downsampled files. Those are read if
+    /// the request allows downsampling.
     pub is_past_raw: bool,
 }
 
@@ -30,10 +31,11 @@ impl ResolutionRead {
     }
 }
 
-/// The files that are read for a range of time, oldest first, and whether some of it has copies alone.
+/// Returns the files to read for a time range, oldest first, and whether part of the range has only downsampled files.
 ///
-/// A copy stands in for its file only where the two say the same: not where another file has samples of the same time, of which a query reads each
-/// once, nor where samples were deleted since. `is_usable` says no to a copy that could not be read before.
+/// A downsampled file replaces its raw file only if both give the same result. That is not the case if another file
+/// overlaps in time, because a query deduplicates their samples, or if samples were deleted after it was written.
+/// `is_usable` rejects downsampled files that were unreadable before.
 pub(super) fn files_of(
     manifest: &Manifest,
     range: TimeRange,
@@ -57,19 +59,19 @@ pub(super) fn files_of(
     (files.into_iter().cloned().collect(), !past_raw.is_empty())
 }
 
-/// The file that a copy was made of, unless that is past retention.
+/// Returns the raw file of a downsampled file, unless that has expired.
 pub(super) fn original_of<'a>(manifest: &'a Manifest, copy: &FileEntry) -> Option<&'a FileEntry> {
     Some(copy)
         .filter(|copy| copy.resolution_ms > 0)
         .and_then(|copy| manifest.files.iter().find(|file| copy.is_copy_of(file)))
 }
 
-/// The same files, each copy followed by its original.
+/// Returns `files` with each downsampled file followed by its raw file.
 pub(super) fn with_originals(manifest: &Manifest, files: &[FileEntry]) -> Vec<FileEntry> {
     files.iter().flat_map(|file| std::iter::once(file).chain(original_of(manifest, file))).cloned().collect()
 }
 
-/// The coarsest copy that says the same as a file, at less cost.
+/// Returns the coarsest downsampled file that gives the same result as `file` at a lower cost.
 fn stand_in<'a>(
     manifest: &'a Manifest,
     file: &FileEntry,
@@ -85,8 +87,8 @@ fn stand_in<'a>(
     (is_cheaper && !manifest.has_tombstone_for(coarsest) && !overlaps_others(manifest, file)).then_some(coarsest)
 }
 
-/// The finest copies of files that are gone, where no file has samples of their time. One that is not usable comes all the same where there is no other:
-/// nothing is left out without a word.
+/// Returns the finest downsampled file of each expired raw file, unless another raw file overlaps it. An unusable file
+/// is returned if there is no alternative, so that the query fails instead of silently omitting data.
 fn past_raw<'a>(
     manifest: &Manifest,
     copies: &[&'a FileEntry],
@@ -94,7 +96,8 @@ fn past_raw<'a>(
 ) -> Vec<&'a FileEntry> {
     let is_left = |copy: &&&FileEntry| original_of(manifest, copy).is_none() && !overlaps_others(manifest, copy);
     let mut left: Vec<&FileEntry> = copies.iter().filter(is_left).copied().collect();
-    // Copies of one file end at other times once samples were deleted from them, and a list that is made anew goes by those.
+    // Group by key stem: downsampled files of one raw file can end at different times after a deletion, and a rebuilt
+    // manifest uses those times as their spans.
     let rank = |copy: &FileEntry| (!is_usable(copy), copy.resolution_ms);
     left.sort_by_key(|copy| (copy.start_ms, copy.end_ms, rank(copy)));
     let mut best_of_file = HashMap::new();
@@ -107,7 +110,7 @@ fn past_raw<'a>(
     left
 }
 
-/// Whether another file has samples of the same time.
+/// Returns whether another raw file overlaps `file` in time.
 fn overlaps_others(manifest: &Manifest, file: &FileEntry) -> bool {
     let times = TimeRange::new(file.min_ts, file.max_ts);
     manifest.files_in(times).any(|other| other.key != file.key && !file.is_copy_of(other))

@@ -1,12 +1,15 @@
-//! Which rows of which file a selection reads: those of a [downsampled](crate::downsample) copy where it says what is asked for, else
-//! those of its original, the file that it is a copy of. The two have the same series in the same rows.
+//! Chooses the file that each row of a selection is read from.
+//!
+//! A row comes from a [downsampled](crate::downsample) file if that can serve the request, and otherwise from its raw
+//! file. Both files have the same series in the same rows.
 
 use pharos_model::TimestampMs;
 
 use super::files::{OpenedFiles, SelectedFile};
 use crate::read::{Aggregate, CancelCheck, ReadError, SelectRequest};
 
-/// The matching rows of each file; `None` where originals are needed, and not open. `head_min_ts` is that of a head that takes part.
+/// Returns the matching rows of each file, or `None` if raw files are needed but not open. `head_min_ts` is the oldest
+/// timestamp of the head, if the head has matching series.
 pub(super) fn rows_of(
     opened: &OpenedFiles,
     head_min_ts: Option<TimestampMs>,
@@ -14,7 +17,7 @@ pub(super) fn rows_of(
     caller: &CancelCheck,
 ) -> Result<Option<Vec<Vec<u32>>>, ReadError> {
     let aggregate = request.downsampling.map(|downsampling| downsampling.aggregate).unwrap_or_default();
-    // Samples that the head has too are read once, which cannot be done with what stands for several.
+    // Samples that are also in the head must be deduplicated, which is impossible for aggregated samples.
     let serves = |copy: &SelectedFile, row: u32| {
         head_min_ts.is_none_or(|min_ts| copy.file.index().max_ts < min_ts) && has(copy, row, aggregate)
     };
@@ -30,7 +33,7 @@ pub(super) fn rows_of(
                 return Ok(None);
             }
         } else if selected.is_copy() && aggregate == Aggregate::Sum {
-            // Of the others the last sample is better than nothing.
+            // Skip rows without sums. For the other aggregates, the last sample is better than nothing.
             rows.retain(|row| has(selected, *row, aggregate));
         }
         all.push(rows);
@@ -42,7 +45,7 @@ fn has(copy: &SelectedFile, row: u32, aggregate: Aggregate) -> bool {
     let layout = copy.file.index().row_layout(row);
     match aggregate {
         Aggregate::Last | Aggregate::Min | Aggregate::Max => true,
-        // Nobody has summed up histograms.
+        // Downsampled files have no sums of histograms.
         Aggregate::Sum => !layout.histograms,
         Aggregate::Ends { tail_secs } => layout.tail_secs >= Some(tail_secs),
     }

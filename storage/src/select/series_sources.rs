@@ -1,4 +1,4 @@
-//! Which files have a series, and whether the head has it.
+//! Groups the rows of files and the series of the head by their labels.
 
 use hashbrown::HashTable;
 use pharos_model::LabelSet;
@@ -8,14 +8,14 @@ use crate::head::HeadSelection;
 use crate::read::CancelCheck;
 use crate::read::ReadError;
 
-/// The source number of the head.
+/// The `origin` value that denotes the head.
 pub(super) const HEAD: u32 = u32::MAX;
 
 /// Sources grouped by series.
 #[derive(Debug)]
 pub(super) struct SeriesSources {
     pub(super) sources: Vec<Source>,
-    /// Where each group ends.
+    /// The end offset of each series in `sources`.
     pub(super) ends: Vec<u32>,
 }
 
@@ -35,7 +35,7 @@ impl SeriesSources {
     }
 }
 
-/// A series in one file (by its place in the list) or in the head.
+/// A row in one file, identified by the file's position in the list, or a series in the head.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source {
     pub origin: u32,
@@ -58,15 +58,15 @@ pub(super) fn labels_of(
     }
 }
 
-/// Brings the sources of one series together, by hash and then by the label bytes themselves.
+/// Groups the sources of each series, comparing hashes first and then the label bytes.
 #[derive(Default)]
 pub(super) struct SeriesGrouper<'a> {
     head: Option<&'a HeadSelection>,
     files: &'a [SelectedFile],
     table: HashTable<u32>,
-    /// First source and hash of each series.
+    /// The first source and the hash of each series.
     series: Vec<(Source, u64)>,
-    /// Every source with its series, in order of arrival.
+    /// Every source with its series number, in insertion order.
     members: Vec<(u32, Source)>,
     bytes: Vec<u8>,
     other: Vec<u8>,

@@ -14,7 +14,8 @@ use crate::manifest::Edit;
 use crate::test_histograms::{counter, packed};
 use crate::test_node::{BLOCK_MS, TestNode, labels, owner, request, tenant};
 
-/// Three blocks, the first two sealed. `old` lives in the first, `new` in the last, `both` throughout.
+/// Returns a node with three blocks, the first two sealed. `old` is in the first block, `new` in the last, and `both`
+/// in all.
 async fn sealed_node() -> TestNode {
     let node = TestNode::new();
     for ts in (0..3 * BLOCK_MS).step_by(10_000) {
@@ -56,16 +57,16 @@ async fn an_estimate_is_near_what_is_read() {
         let estimate = node.reader().select(&request(matchers.clone(), range)).await.unwrap().estimate();
         let read = node.dump_matching(matchers, range).await.unwrap();
         let samples: usize = read.values().map(Vec::len).sum();
-        // A series of the head that begins after the range counts as well.
+        // A head series that starts after the range is also counted.
         assert!((read.len() as u64..=read.len() as u64 + 1).contains(&estimate.series), "{range:?}: {estimate:?}");
-        // What lies evenly is rounded up, by file.
+        // The estimate assumes even spacing and rounds up once per file.
         let most = samples + 3 * read.len();
         assert!((samples..=most).contains(&(estimate.samples as usize)), "{range:?}: {samples} and {estimate:?}");
         assert_eq!(estimate.bytes > 0, samples > 0, "{estimate:?}");
     }
 }
 
-/// Where samples up to the end of the second block have changed in the course of something.
+/// Returns the ranges, up to the end of the second block, whose samples change while `change` runs.
 async fn changed_ranges(node: &TestNode, change: impl Future<Output = ()>) -> Vec<TimeRange> {
     let (before, _) = node.reader().changes_since(&tenant(), 2 * BLOCK_MS - 1, None).await.unwrap();
     change.await;
@@ -91,7 +92,7 @@ async fn changes_of_the_past_are_noted_and_new_samples_and_seals_are_not() {
         let deletion = Deletion { tenant: &tenant(), matchers: &job_x(), range };
         deletion.run(&node.reader(), &*node.log(), owner(1), 0).await.unwrap();
     });
-    // By the head, and by the files.
+    // The range is reported once by the head and once by the files.
     assert_eq!(deleted.await, [range, range]);
     let of_other_tenant = changed_ranges(&node, async {
         let other = TenantId::new("other").unwrap();
@@ -167,7 +168,7 @@ async fn a_tombstone_hides_what_was_there_and_nothing_that_comes_later() {
     let values = PartitionReader::label_values(readers, "__name__", &late).await.unwrap();
     assert!(values.iter().all(StringList::is_empty), "{values:?}");
 
-    // Sealed after the deletion: not concerned by it.
+    // The deletion does not affect a block that is sealed after it.
     for ts in (3 * BLOCK_MS..4 * BLOCK_MS).step_by(10_000) {
         node.append(&labels(&[("__name__", "both"), ("job", "x")]), ts, 1.0);
     }
@@ -309,7 +310,7 @@ async fn histograms_are_the_same_from_the_head_and_from_files() {
     assert_eq!((&from_both.0, &from_both.1, &from_both.2), (&from_head.0, &from_head.1, &from_head.2));
     for ((ts, before), after) in from_head.2.iter().zip(&from_head.3).zip(&from_both.3) {
         assert!(after.has_data_of(before));
-        // A block knows nothing of the sample before its first one.
+        // The hint of the first sample of a block cannot refer to the previous sample.
         let expected = if ts % BLOCK_MS == 0 { before.hint_alone() } else { before.hint };
         assert_eq!(after.hint, expected, "at {ts}");
     }
@@ -372,7 +373,7 @@ async fn heads_are_selected_together_as_long_as_they_fit() {
         selections.len()
     };
     assert_eq!(count(6, vec![Matcher::equal("i", "7")]).await, 6);
-    // Ten megabytes each: the second one is beyond what is held together.
+    // Each selection takes 10 MB, so the second one exceeds the limit for selections created together.
     assert_eq!(count(6, Vec::new()).await, 2);
     assert_eq!(count(1, Vec::new()).await, 1);
 }

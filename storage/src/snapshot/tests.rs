@@ -26,7 +26,7 @@ async fn a_copy_serves_the_same_samples_without_the_head() {
     assert_eq!(other.dump().await, expected);
 }
 
-/// A node that has the directory of a copy and nothing else.
+/// Returns a node that has only the directory of a backup.
 async fn node_of_copy(copy: Bucket) -> TestNode {
     let mut node = TestNode::new();
     let pointers = Arc::new(MemoryPointers::default());

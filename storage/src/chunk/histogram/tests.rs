@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::test_histograms::{counter, packed, series};
 
-/// Appends to as many chunks as it takes.
+/// Appends the samples to as many chunks as they need.
 fn chunks_of(samples: &[(i64, FloatHistogram)]) -> Vec<OpenHistogramChunk> {
     let mut chunks: Vec<OpenHistogramChunk> = Vec::new();
     for (ts, histogram) in samples {

@@ -1,4 +1,4 @@
-//! Collects an index while its data file is written, row by row.
+//! Builds an index row by row while its data file is written.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::super::schema::SampleColumn;
 use super::rows::RowTable;
 use super::{FileChecksum, Ids, Index, LabelColumn, LabelRun, Row, RowLayout, RunLabel, StringTable};
 
-/// What the writer tells of a row.
+/// The metadata that the writer provides for each row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RowMetadata {
     pub first_ts: TimestampMs,
@@ -20,7 +20,7 @@ pub(crate) struct RowMetadata {
     pub layout: RowLayout,
 }
 
-/// Grows with the rows: some 50 bytes each, and each distinct label value once.
+/// An index under construction. It takes about 50 bytes per row and stores each distinct label value once.
 #[derive(Debug, Default)]
 pub(crate) struct IndexBuilder {
     labels: BTreeMap<String, usize>,
@@ -33,7 +33,7 @@ pub(crate) struct IndexBuilder {
 #[derive(Debug, Default)]
 struct ColumnBuilder {
     numbers: HashMap<String, u32>,
-    /// Numbers in order of first appearance.
+    /// The value id of each row. Ids are assigned in order of first appearance.
     ids: Vec<u32>,
 }
 
@@ -74,20 +74,21 @@ impl IndexBuilder {
         self.columns.len() - 1
     }
 
-    /// From the first sample to the last; `i64::MAX` when that is more.
+    /// Returns the time from the first to the last sample, saturating at `i64::MAX`.
     pub(crate) fn span_ms(&self) -> i64 {
         let (first, last) = self.times();
         last.saturating_sub(first)
     }
 
-    /// First and last sample of all rows; zeros without any.
+    /// Returns the first and last timestamp over all rows, or zeros if there are no rows.
     fn times(&self) -> (TimestampMs, TimestampMs) {
         let first = self.rows.iter().map(|row| row.first_ts).min();
         let last = self.rows.iter().map(|row| row.last_ts).max();
         first.zip(last).unwrap_or_default()
     }
 
-    /// Orders labels and values. The file must span less than 2^32 ms, which the writer has checked.
+    /// Sorts labels and values and returns the index. The file must span less than 2^32 ms, which the writer has
+    /// checked.
     pub(crate) fn finish(self, file: FileChecksum) -> Index {
         let (min_ts, max_ts) = self.times();
         let mut position = vec![0_u32; self.columns.len()];
@@ -149,7 +150,7 @@ impl Ids {
     }
 }
 
-/// Turns the shapes of the runs, each with its first row, into runs and the segments of each column.
+/// Builds the runs, and the segments of each column, from the first row and the shape of each run.
 pub(super) fn build_runs(
     shapes: impl Iterator<Item = (u32, Vec<u32>)>,
     rows: u32,

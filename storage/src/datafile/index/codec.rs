@@ -1,7 +1,7 @@
-//! The bytes of an index object. Layout: `docs/format/index-object.md`.
+//! Encoding and decoding of index objects. Layout: `docs/format/index-object.md`.
 //!
-//! Opening takes bytes from a disk or a network: the checksum comes first, but nothing behind it is believed either.
-//! Memory grows with the bytes that are there, never with a number they claim.
+//! The decoder treats its input as untrusted. It verifies the checksum first and still validates everything else.
+//! Memory use is bounded by the actual size of the input, never by a count that the input declares.
 
 use std::io::Read;
 use std::sync::Arc;
@@ -18,27 +18,27 @@ use super::{FileChecksum, Ids, Index, LabelColumn, Row, RowLayout, StringTable, 
 use crate::datafile::decimal::SCALE_MAX;
 
 const MAGIC: &[u8; 8] = b"PHARIDX2";
-/// Of a file with start timestamps.
+/// Magic number for a file with start timestamps.
 const MAGIC_START_TIMESTAMPS: &[u8; 8] = b"PHARIDX3";
-/// Of a downsampled file.
+/// Magic number for a downsampled file.
 const MAGIC_DOWNSAMPLED: &[u8; 8] = b"PHARIDX4";
-/// Before there were histograms.
+/// Magic number of the first version, which has no histograms.
 const MAGIC_FLOATS: &[u8; 8] = b"PHARIDX1";
-/// Largest index object, decoded. Some 40 million rows.
+/// Maximum decoded size of an index object in bytes, enough for about 40 million rows.
 pub const INDEX_BYTES_MAX: u64 = 1 << 30;
-/// Most bytes that a byte of compressed body may decode to. What we write stays far below.
+/// Maximum ratio of decompressed to compressed body size. The indexes that Pharos writes stay far below it.
 const EXPANSION_MAX: u64 = 1_000;
 const ZSTD_LEVEL: i32 = 6;
-/// Most labels in one run: a bound on what a byte of the body can make grow.
+/// Maximum number of labels in one run. This bounds the memory that one byte of the body can make the decoder allocate.
 const RUN_LABELS_MAX: u64 = 4_096;
 
-/// Layout byte of a row: the scale in the low bits, or this when it has no mantissas.
+/// The low bits of a row's layout byte hold the scale, or this value if the row has no mantissas.
 const NO_MANTISSAS: u8 = 0x1f;
 const HAS_DOUBLES: u8 = 0x20;
 const HAS_HISTOGRAMS: u8 = 0x40;
 const HAS_START_TIMESTAMPS: u8 = 0x80;
 
-/// Why bytes are not an index. The data file stays readable: the index is rebuilt from it.
+/// The reason why an index object is invalid. The data file stays readable, because the index is rebuilt from it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IndexError {
     #[error("index object is {0} bytes long, too short")]
@@ -47,7 +47,7 @@ pub enum IndexError {
     Magic,
     #[error("index checksum is {found:08x}, not {expected:08x}")]
     Checksum { expected: u32, found: u32 },
-    #[error("index body of {0} bytes is beyond the limit")]
+    #[error("index body of {0} bytes exceeds the limit")]
     TooLarge(u64),
     #[error("index body does not decompress")]
     Compression,
@@ -114,7 +114,7 @@ impl Index {
         out.extend(self.rows.iter().map(|row| row.layout.byte()));
     }
 
-    /// Opens the bytes of an index object, checking every invariant of [`Index`].
+    /// Decodes an index object and checks every invariant of [`Index`].
     pub fn open(bytes: &[u8]) -> Result<Self, IndexError> {
         let Envelope { magic, body, appendix } = open_envelope(bytes)?;
         let mut reader = Reader::new(&body);
@@ -142,7 +142,7 @@ impl Index {
         for list in &mut pages[..of_histograms] {
             *list = read_pages(&mut reader, rows.len() as u64, file.bytes)?;
         }
-        // Files of the first version lack the column, whichever version their index is of.
+        // Data files of the first version have no histogram column, regardless of the version of their index.
         if reader.rest() == [0] {
             reader.u8("page count")?;
         } else if !reader.is_empty() {
@@ -174,7 +174,7 @@ impl Index {
     }
 }
 
-/// How many of the sample columns have their pages listed in the body.
+/// Returns the number of sample columns whose pages are listed in the body.
 fn columns_of(magic: &[u8; 8]) -> usize {
     match magic {
         MAGIC_DOWNSAMPLED => SampleColumn::Maxs as usize + 1,
@@ -183,15 +183,15 @@ fn columns_of(magic: &[u8; 8]) -> usize {
     }
 }
 
-/// What an index object holds.
+/// The parts of an index object.
 pub(super) struct Envelope<'a> {
     pub magic: [u8; 8],
     pub body: Vec<u8>,
-    /// Frames behind that of the body, which zstd skips.
+    /// Skippable zstd frames that follow the body.
     pub appendix: &'a [u8],
 }
 
-/// Compresses the body and puts magic, length and checksum around it.
+/// Compresses the body and wraps it with the magic number, length and checksum.
 pub(super) fn seal_envelope(magic: &[u8; 8], body: &[u8], appendix: &[u8]) -> Vec<u8> {
     let compressed = zstd::bulk::compress(body, ZSTD_LEVEL).expect("compressing into memory has no way to fail");
     let mut out = Vec::with_capacity(MAGIC.len() + 12 + compressed.len() + appendix.len());
@@ -230,7 +230,7 @@ pub(super) fn open_envelope(bytes: &[u8]) -> Result<Envelope<'_>, IndexError> {
     Ok(Envelope { magic: *magic, body, appendix: &compressed[body_end..] })
 }
 
-/// A number of things that take at least one byte each, so that it is bounded by what is left.
+/// Reads a count of items that take at least one byte each, and rejects it if it exceeds the remaining input.
 fn read_count(reader: &mut Reader<'_>, field: &'static str) -> Result<usize, Malformed> {
     let count = reader.varint32(field)? as usize;
     if count > reader.rest().len() {
@@ -239,8 +239,9 @@ fn read_count(reader: &mut Reader<'_>, field: &'static str) -> Result<usize, Mal
     Ok(count)
 }
 
-/// Names and values, without value numbers, and how many values each label has. What is checked here makes every row's
-/// labels canonical: names and values are not empty and not too long, and names ascend with the number of their column.
+/// Reads the label names and dictionaries, without value ids, and the size of each dictionary. The checks here make the
+/// labels of every row canonical: names and values are neither empty nor too long, and names ascend with the column
+/// number.
 fn read_label_tables(reader: &mut Reader<'_>) -> Result<(Vec<LabelColumn>, Vec<usize>), Malformed> {
     let mut labels: Vec<LabelColumn> = Vec::new();
     let mut counts = Vec::new();
@@ -271,7 +272,7 @@ fn read_label_tables(reader: &mut Reader<'_>) -> Result<(Vec<LabelColumn>, Vec<u
     Ok((labels, counts))
 }
 
-/// First row and columns of each run. The runs cover `rows` rows exactly.
+/// Reads the first row and the columns of each run. The runs must cover exactly `rows` rows.
 fn read_shapes(reader: &mut Reader<'_>, rows: u32, labels: &[LabelColumn]) -> Result<Vec<(u32, Vec<u32>)>, Malformed> {
     let mut shapes = Vec::new();
     let mut start = 0_u32;

@@ -1,6 +1,6 @@
-//! The part of an index object that is about the column `duration`. Layout: `docs/format/index-object.md`.
+//! The section of an index object that describes the `duration` column. Layout: `docs/format/index-object.md`.
 //!
-//! It follows the body as a frame that zstd skips, so releases that do not know it open the object all the same.
+//! It follows the body as a skippable zstd frame, so that releases without this column can still open the object.
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed32, put_u32};
 
@@ -13,7 +13,7 @@ const SKIPPABLE_FRAME: u32 = 0x184d_2a50;
 const MAGIC: &[u8; 8] = b"PHARDUR1";
 const FIELD: &str = "durations";
 
-/// The frame; nothing where the data file lacks the column.
+/// Encodes the frame. Returns no bytes if the data file lacks the column.
 pub(super) fn encode(index: &Index) -> Vec<u8> {
     let pages = index.pages(SampleColumn::Durations);
     if pages.is_empty() {
@@ -34,7 +34,8 @@ pub(super) fn encode(index: &Index) -> Vec<u8> {
     frame
 }
 
-/// The pages of the column, from what follows the body. Tells the rows what they have of it.
+/// Decodes the pages of the column from the frames after the body, and sets `tail_secs` on the rows that have
+/// durations.
 pub(super) fn read(frames: &[u8], rows: &mut [Row], file_bytes: u64) -> Result<Vec<PageMetadata>, Malformed> {
     if frames.is_empty() {
         return Ok(Vec::new());
@@ -42,7 +43,7 @@ pub(super) fn read(frames: &[u8], rows: &mut [Row], file_bytes: u64) -> Result<V
     let mut frames = Reader::new(frames);
     let (kind, content) = (frames.u32(FIELD)?, frames.prefixed32(FIELD)?);
     let content = content.strip_prefix(MAGIC).filter(|_| kind == SKIPPABLE_FRAME);
-    // Another version is skipped as this one is by older releases.
+    // Skip frames of an unknown version, just as older releases skip this version.
     let Some(mut reader) = content.map(Reader::new) else { return Ok(Vec::new()) };
     let pages = read_pages(&mut reader, rows.len() as u64, file_bytes)?;
     let has_durations = reader.bytes(rows.len().div_ceil(8), FIELD)?;

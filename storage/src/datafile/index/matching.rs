@@ -1,4 +1,4 @@
-//! Which rows match, and the names and values among them.
+//! Matcher evaluation on an index, and the label names and values of the matching rows.
 
 use std::collections::BTreeSet;
 
@@ -7,19 +7,19 @@ use pharos_model::{MatchOp, Matcher, TimeRange};
 use super::{Ids, Index, LabelColumn, Segment};
 use crate::read::{CancelCheck, ReadError};
 
-/// Rows in ascending order, as yet untouched or listed.
+/// A set of rows in ascending order: either all rows or an explicit list.
 enum RowSet {
     All(u32),
     Listed(Vec<u32>),
 }
 
 impl Index {
-    /// The rows whose labels satisfy all matchers and whose first to last sample touch `range`, ascending.
+    /// Returns the rows that satisfy all matchers and whose time range overlaps `range`, in ascending order.
     pub fn select(&self, matchers: &[Matcher], range: TimeRange) -> Vec<u32> {
         self.select_for(matchers, range, &CancelCheck::default()).expect("the caller waits")
     }
 
-    /// The same; an error once nobody waits for it, for a pattern can take milliseconds for each value.
+    /// Selects rows like `select`, but fails once the caller cancels, because a regex can take milliseconds per value.
     pub(crate) fn select_for(
         &self,
         matchers: &[Matcher],
@@ -30,7 +30,7 @@ impl Index {
             return Ok(Vec::new());
         }
         let mut order: Vec<&Matcher> = matchers.iter().collect();
-        // Equality first: it leaves the fewest rows to those that cost more.
+        // Apply equality matchers first, because they leave the fewest rows for the more expensive matchers.
         order.sort_by_key(|matcher| matcher.op != MatchOp::Equal || matcher.value.is_empty());
         let mut rows = RowSet::All(self.len() as u32);
         for matcher in order {
@@ -120,7 +120,7 @@ impl RowSet {
 enum MatchingValues {
     None,
     One(u32),
-    /// By value number.
+    /// Whether each value matches, indexed by value id.
     Table(Vec<bool>),
 }
 
@@ -158,7 +158,7 @@ impl LabelColumn {
         Ok(if any { MatchingValues::Table(table) } else { MatchingValues::None })
     }
 
-    /// Scans all rows, of which some may lack the label.
+    /// Appends all matching rows to `out`. Rows without the label match if `absent_matches` is set.
     fn scan(&self, rows: u32, wanted: &MatchingValues, absent_matches: bool, out: &mut Vec<u32>) {
         let mut next = 0;
         for segment in &self.segments {
@@ -195,11 +195,11 @@ impl LabelColumn {
         });
     }
 
-    /// Calls `f` for each row with the number of its value, `None` where the label is absent.
+    /// Calls `f` with each row and its value id, or `None` if the row lacks the label.
     fn visit(&self, rows: &[u32], mut f: impl FnMut(u32, Option<u32>)) {
         let mut at = 0;
         for &row in rows {
-            // Rows ascend, so the segments behind are done with; a long way ahead is searched, not walked.
+            // Rows ascend, so earlier segments are never needed again. Binary search skips long gaps.
             if self.segments.get(at).is_some_and(|segment| segment.end <= row) {
                 at += self.segments[at..].partition_point(|segment| segment.end <= row);
             }

@@ -1,4 +1,4 @@
-//! The pages of one column as an index object lists them.
+//! Encoding of the page list of one column in an index object.
 
 use pharos_model::binary::{Malformed, Reader, put_varint};
 
@@ -14,7 +14,7 @@ pub(super) fn put_pages(out: &mut Vec<u8>, pages: &[PageMetadata]) {
     }
 }
 
-/// The pages of one column: they cover the rows exactly, in order, and lie within the file.
+/// Reads the pages of one column. They must cover the rows exactly, be in order and lie within the file.
 pub(super) fn read_pages(reader: &mut Reader<'_>, rows: u64, file_bytes: u64) -> Result<Vec<PageMetadata>, Malformed> {
     const FIELD: &str = "page";
     let mut pages = Vec::new();

@@ -1,17 +1,17 @@
-//! What is known of each row, each different one once: series that are scraped together are alike, often those of all targets.
+//! Deduplicated row metadata. Series that are scraped together have identical metadata, often across all targets.
 
 use hashbrown::HashMap;
 
 use super::{Ids, Row};
 
-/// Where there are more different ones than this share of the rows, each row has its own.
+/// Deduplication is abandoned if the number of distinct entries exceeds the number of rows divided by this value.
 const DISTINCT_SHARE: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct RowTable {
     len: usize,
     distinct: Vec<Row>,
-    /// Which one a row has; `None` when each has its own.
+    /// The position in `distinct` for each row, or `None` if every row has its own entry.
     ids: Option<Ids>,
 }
 

@@ -1,4 +1,4 @@
-//! Tables that files have in common, held once: from one block of time to the next, most labels of a partition have the same values.
+//! Interning of index tables across files. Most labels of a partition have the same values from one block to the next.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use twox_hash::XxHash3_64;
 
 use super::{Ids, Index, StringTable};
 
-/// The tables of some indexes.
+/// The interned tables of a set of indexes.
 #[derive(Debug, Default)]
 pub(crate) struct SharedTables {
     values: RefCountedTables<StringTable>,
@@ -21,18 +21,18 @@ pub(super) trait Table: PartialEq {
     fn memory_bytes(&self) -> usize;
 }
 
-/// Equal tables once, with the number of indexes that have them.
+/// A set of distinct tables, each with its hash and the number of references to it.
 #[derive(Debug)]
 struct RefCountedTables<T>(HashTable<(u64, Arc<T>, usize)>);
 
 impl SharedTables {
-    /// Takes an index in: tables that are there already take the place of its own. Returns the bytes that this takes.
+    /// Interns the tables of an index, replacing those that are already known. Returns the number of bytes added.
     pub(crate) fn acquire(&mut self, index: &mut Index) -> usize {
         let tables = index.labels.iter_mut();
         tables.map(|column| self.values.acquire(&mut column.values) + self.ids.acquire(&mut column.ids)).sum()
     }
 
-    /// Lets go of an index that was taken in. Returns the bytes that this frees, once nobody uses the index.
+    /// Releases the tables of an acquired index. Returns the number of bytes that are freed once the index is dropped.
     pub(crate) fn release(&mut self, index: &Index) -> usize {
         let tables = index.labels.iter();
         tables.map(|column| self.values.release(&column.values) + self.ids.release(&column.ids)).sum()
@@ -99,7 +99,7 @@ impl Table for Ids {
     }
 }
 
-/// Good enough to tell tables apart that are compared afterwards.
+/// Computes a weak hash, which suffices because tables with equal hashes are also compared.
 fn hash_of(ids: impl Iterator<Item = u64>) -> u64 {
     ids.fold(0, |hash: u64, id| (hash.rotate_left(5) ^ id).wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }

@@ -29,7 +29,8 @@ pub(super) fn build(rows: &[LabelSet]) -> Index {
     builder.finish(FileChecksum { bytes: 100, crc: 7, samples: 8 })
 }
 
-/// Label sets of a few names and values, so that they meet; one name sorts before `__name__`, one is no identifier.
+/// Generates label sets from a few names and values so that they collide. One name sorts before `__name__`, and one is
+/// not an identifier.
 fn label_sets() -> impl Strategy<Value = Vec<LabelSet>> {
     let name = prop::sample::select(vec!["__name__", "job", "Zone", "a.b", "le"]);
     let value = prop_oneof![Just(String::new()), "[a-c]{1,2}", "[0-9]{1,3}", Just("ü\n".to_owned())];
@@ -88,7 +89,7 @@ proptest! {
         }
     }
 
-    /// With the checksum made right again, so that what is behind it is tried.
+    /// The checksum is recomputed after the mutation, so that the validation behind it is exercised.
     #[test]
     fn hostile_bodies_are_refused_or_harmless(rows in label_sets(), at in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let good = build(&rows).encode();
@@ -121,7 +122,7 @@ proptest! {
     }
 }
 
-/// The budget of the design is 100 bytes; posting lists took three times this.
+/// The design budget is 100 bytes per series. Postings lists took three times as much as this layout.
 #[test]
 fn ten_thousand_series_take_less_than_sixteen_bytes_each() {
     let mut rows: Vec<_> = (0..10_000)
@@ -146,5 +147,5 @@ fn a_pattern_is_matched_no_longer_than_somebody_waits() {
     let matchers = [Matcher::new(MatchOp::Regex, "job", "[ab]+").unwrap()];
     assert_eq!(index.select(&matchers, TimeRange::ALL), [0, 1]);
     let stopped = index.select_for(&matchers, TimeRange::ALL, &crate::read::CancelCheck::is_cancelled()).unwrap_err();
-    assert_eq!(stopped.to_string(), "reading stopped: nobody waits for it");
+    assert_eq!(stopped.to_string(), "reading stopped: the caller cancelled the read");
 }

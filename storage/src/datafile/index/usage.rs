@@ -1,11 +1,11 @@
-//! Which part of a data file each of its rows takes.
+//! Attributes the size of a data file to its rows.
 
 use super::Index;
 use crate::datafile::schema::SampleColumn;
 
 impl Index {
-    /// Bytes of each row, which are `file_bytes` together: those of a page by the samples that its rows have in it, and what is in no page of
-    /// samples, such as labels, evenly.
+    /// Returns the size of each row in bytes, adding up to `file_bytes`. A page is divided among its rows by sample
+    /// count. Bytes outside the sample pages, such as labels, are divided evenly.
     pub(crate) fn row_bytes(&self, file_bytes: u64) -> Vec<u64> {
         let mut of_rows = vec![0; self.len()];
         for column in SampleColumn::ALL {
@@ -35,13 +35,13 @@ impl Index {
             SampleColumn::Histograms => layout.histograms,
             SampleColumn::StartTimestamps => layout.start_timestamps,
             SampleColumn::Durations => layout.tail_secs.is_some(),
-            // Of windows, in downsampled files alone.
+            // The remaining columns hold aggregates and exist only in downsampled files.
             _ => true,
         }
     }
 }
 
-/// Adds `bytes` to those of some rows, each by its share, and none is lost by rounding.
+/// Distributes `bytes` over `of_rows` in proportion to `shares`, without losing any to rounding.
 fn share_out(bytes: u64, shares: Vec<u64>, of_rows: &mut [u64]) {
     let all: u64 = shares.iter().sum();
     let (mut seen, mut given) = (0, 0);

@@ -1,12 +1,14 @@
-//! The levels of a page, run by run: where its rows end, and which of their elements are there. A run of equal levels costs the same
-//! however long it is, and in most pages nearly all are.
+//! Decodes the repetition and definition levels of a page, which determine where rows end and which elements are null.
+//!
+//! Decoding works run by run. A run of equal levels costs the same at any length, and most pages consist almost
+//! entirely of such runs.
 
 use std::ops::Range;
 
 use parquet::errors::{ParquetError, Result};
 use pharos_model::binary::Reader;
 
-/// Where a row ends among the elements, and among those that are not null.
+/// The end of a row, counted in elements and in non-null values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RowEnd {
     pub elements: usize,
@@ -17,26 +19,26 @@ pub(crate) struct RowEnd {
 #[derive(Debug, PartialEq)]
 pub(crate) struct Rows {
     ends: Vec<RowEnd>,
-    /// Definition level of each element; `None` when all are there.
+    /// The definition level of each element, or `None` if no element is null.
     def: Option<Vec<u8>>,
 }
 
-/// Levels as they are encoded.
+/// Levels in their encoded form.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct EncodedLevels<'a> {
     pub bytes: &'a [u8],
-    /// Bits of a level: 1 or 2.
+    /// Bits per level: 1 or 2.
     pub width: usize,
     pub len: usize,
 }
 
-/// Neighbours among the levels.
+/// A run of consecutive levels.
 enum RleRun<'a> {
     Same {
         level: u8,
         len: usize,
     },
-    /// From the lowest bit of the first byte on.
+    /// Bit-packed levels, starting at the least significant bit of the first byte.
     Packed {
         bytes: &'a [u8],
         len: usize,
@@ -44,7 +46,7 @@ enum RleRun<'a> {
 }
 
 impl Rows {
-    /// The lists of a page, whose elements of definition level `present` have a value.
+    /// Decodes the row boundaries of a page. Elements with definition level `present` have a value.
     pub(super) fn decode(rep: EncodedLevels<'_>, def: EncodedLevels<'_>, present: u8, rows: usize) -> Result<Self> {
         let starts = row_starts(rep, rows)?;
         let def = definitions(def, present)?;
@@ -64,17 +66,17 @@ impl Rows {
         self.ends.len()
     }
 
-    /// Values of all rows.
+    /// Returns the number of values in all rows.
     pub(crate) fn values(&self) -> usize {
         self.ends.last().map_or(0, |end| end.values)
     }
 
-    /// The values of row `i`.
+    /// Returns the positions of the values of row `i`.
     pub(crate) fn values_of(&self, i: usize) -> Range<usize> {
         self.start(i).values..self.ends[i].values
     }
 
-    /// The definition levels of row `i`; `None` when all of its elements are there.
+    /// Returns the definition levels of row `i`, or `None` if the page has no null elements.
     pub(crate) fn def_of(&self, i: usize) -> Option<&[u8]> {
         let def = self.def.as_ref()?;
         Some(&def[self.start(i).elements..self.ends[i].elements])
@@ -89,15 +91,16 @@ impl Rows {
     }
 }
 
-/// Counted in bytes, of which a vector instruction takes eight times as many as of words.
+/// Counts the levels equal to `wanted`. It sums in bytes, because a SIMD instruction handles eight times as many bytes
+/// as words.
 fn count(levels: &[u8], wanted: u8) -> usize {
     let of_chunk = |chunk: &[u8]| chunk.iter().fold(0, |count: u8, level| count + u8::from(*level == wanted));
     levels.chunks(128).map(|chunk| usize::from(of_chunk(chunk))).sum()
 }
 
-/// The places of the elements that begin a row: those of repetition level 0.
+/// Returns the positions of the elements that start a row, which have repetition level 0.
 fn row_starts(rep: EncodedLevels<'_>, rows: usize) -> Result<Vec<usize>> {
-    let wrong = || ParquetError::General(format!("page without its {rows} rows"));
+    let wrong = || ParquetError::General(format!("page does not have the expected {rows} rows"));
     let mut starts = Vec::with_capacity(rows);
     rep.each_run(|at, run| {
         match run {
@@ -122,7 +125,7 @@ fn row_starts(rep: EncodedLevels<'_>, rows: usize) -> Result<Vec<usize>> {
     if starts.len() == rows && starts.first() == Some(&0) { Ok(starts) } else { Err(wrong()) }
 }
 
-/// Each level by itself, unless all are `present`.
+/// Expands the definition levels to one byte each. Returns `None` if all of them equal `present`.
 fn definitions(def: EncodedLevels<'_>, present: u8) -> Result<Option<Vec<u8>>> {
     let mut all_present = true;
     def.each_run(|_, run| {
@@ -147,7 +150,7 @@ fn definitions(def: EncodedLevels<'_>, present: u8) -> Result<Option<Vec<u8>>> {
 }
 
 impl<'a> EncodedLevels<'a> {
-    /// Parquet's hybrid of runs and packed levels, each run with the place of its first level.
+    /// Decodes Parquet's RLE/bit-packing hybrid and calls `take` with the start position and contents of each run.
     fn each_run(self, mut take: impl FnMut(usize, RleRun<'a>) -> Result<()>) -> Result<()> {
         let malformed = |error: pharos_model::binary::Malformed| ParquetError::General(error.to_string());
         let mut reader = Reader::new(self.bytes);
@@ -176,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    /// As a writer may put them: runs of equal levels, or groups of eight.
+    /// Encodes levels in any form that a writer may choose: runs of equal levels or bit-packed groups of eight.
     fn encode(levels: &[u8], width: usize, packed: &[bool]) -> Vec<u8> {
         let (mut out, mut at, mut choice) = (Vec::new(), 0, packed.iter().cycle());
         while at < levels.len() {
@@ -204,7 +207,7 @@ mod tests {
         ) {
             let (mut rep, mut def, mut expected) = (Vec::new(), Vec::new(), Vec::new());
             for list in &lists {
-                // A list that is not there is one level.
+                // A null list takes one level.
                 let own: &[u8] = if list.is_empty() { &[0] } else { list };
                 rep.extend((0..own.len()).map(|i| u8::from(i > 0)));
                 def.extend_from_slice(own);

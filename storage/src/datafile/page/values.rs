@@ -1,4 +1,4 @@
-//! The values of a page, decoded as rows ask for them: what is held of a page is its bytes.
+//! Lazy decoders for the values of a page. A page stays encoded in memory, and each row is decoded on demand.
 
 use std::ops::Range;
 
@@ -6,12 +6,12 @@ use bytes::Bytes;
 use parquet::errors::{ParquetError, Result};
 use pharos_model::binary::{Reader, unzigzag};
 
-/// Values of a page in an encoding of its own.
+/// The values of a page in one Parquet encoding.
 pub(crate) trait Values: Sized {
     type Value;
-    /// Takes the bytes of so many values.
+    /// Opens `bytes`, which encode `len` values.
     fn open(bytes: Bytes, len: usize) -> Result<Self>;
-    /// Appends some values. Cheapest where ranges ascend.
+    /// Appends the values in `range` to `out`. This is fastest if successive ranges ascend.
     fn read(&mut self, range: Range<usize>, out: &mut Vec<Self::Value>) -> Result<()>;
     fn memory_bytes(&self) -> usize;
 }
@@ -20,7 +20,7 @@ fn damaged(what: &str) -> ParquetError {
     ParquetError::General(format!("damaged {what}"))
 }
 
-/// Integers by the place of their bytes: the first bytes of all, then the second ones (`BYTE_STREAM_SPLIT`).
+/// Integers in `BYTE_STREAM_SPLIT` encoding: the first bytes of all values, then the second bytes, and so on.
 #[derive(Debug)]
 pub(crate) struct ByteStreamSplit {
     bytes: Bytes,
@@ -50,7 +50,7 @@ impl Values for ByteStreamSplit {
     }
 }
 
-/// Byte `j` of word `i` becomes byte `i` of word `j`.
+/// Transposes an 8x8 byte matrix: byte `j` of word `i` becomes byte `i` of word `j`.
 #[inline]
 fn transposed(mut words: [u64; 8]) -> [u64; 8] {
     for (apart, mask) in [(4, 0x0000_0000_ffff_ffff), (2, 0x0000_ffff_0000_ffff), (1, 0x00ff_00ff_00ff_00ff)] {
@@ -63,7 +63,7 @@ fn transposed(mut words: [u64; 8]) -> [u64; 8] {
     words
 }
 
-/// Doubles one after the other (`PLAIN`).
+/// Doubles in `PLAIN` encoding.
 #[derive(Debug)]
 pub(crate) struct Plain(Bytes);
 
@@ -84,7 +84,7 @@ impl Values for Plain {
     }
 }
 
-/// Integers by their distance to the one before (`DELTA_BINARY_PACKED`), read from the front on.
+/// Integers in `DELTA_BINARY_PACKED` encoding, which can only be decoded from the start.
 #[derive(Debug)]
 pub(crate) struct DeltaBinaryPacked {
     bytes: Bytes,
@@ -92,41 +92,41 @@ pub(crate) struct DeltaBinaryPacked {
     blocks: Blocks,
     front: ReadPosition,
     at: ReadPosition,
-    /// Values of the miniblock under way, the last ones of which come next.
+    /// The decoded values of the current miniblock. The unread values are at its end.
     block: Vec<i64>,
     padded: Vec<u8>,
 }
 
-/// How blocks are made up.
+/// The structure of a block.
 #[derive(Clone, Copy, Debug)]
 struct Blocks {
     miniblocks: usize,
-    /// Values of a miniblock.
+    /// Number of values per miniblock.
     values: usize,
 }
 
-/// How far a list is read.
+/// The position of the decoder in the list.
 #[derive(Clone, Copy, Debug)]
 struct ReadPosition {
-    /// Values that were handed out or passed over.
+    /// Number of values that were returned or skipped.
     read: usize,
-    /// Values of the miniblock that were.
+    /// Number of values of the current miniblock that were returned or skipped.
     of_block: usize,
-    /// The next miniblock of the block; behind the last one, a block begins.
+    /// The next miniblock of the current block. A new block starts after the last miniblock.
     miniblock: usize,
     offset: usize,
-    /// Where the widths of the block's miniblocks are.
+    /// Offset of the bit widths of the current block's miniblocks.
     widths: usize,
     smallest: i64,
     last: i64,
 }
 
-/// Values of a miniblock, which bounds the memory of reading one.
+/// Maximum number of values per miniblock. This bounds the memory needed to decode one.
 const MINIBLOCK_VALUES_MAX: usize = 1 << 12;
 const MINIBLOCKS_MAX: usize = 64;
 
 impl DeltaBinaryPacked {
-    /// Opens a list, which may be followed by something else.
+    /// Opens a list. Other data may follow it in `bytes`.
     fn new(bytes: Bytes, len: usize) -> Result<Self> {
         let wrong = |_| damaged("head of a list of deltas");
         let mut reader = Reader::new(&bytes);
@@ -158,7 +158,7 @@ impl DeltaBinaryPacked {
 
     fn rewind(&mut self) {
         self.at = self.front;
-        // The first value is not among the blocks.
+        // The first value is stored in the header, not in a block.
         self.block.clear();
         self.block.extend((self.len > 0).then_some(self.front.last));
     }
@@ -173,7 +173,7 @@ impl DeltaBinaryPacked {
         Ok(())
     }
 
-    /// Decodes the next miniblock. There are more values.
+    /// Decodes the next miniblock. There must be values left.
     fn next_miniblock(&mut self) -> Result<()> {
         if self.at.miniblock == self.blocks.miniblocks {
             self.begin_block()?;
@@ -216,8 +216,9 @@ impl DeltaBinaryPacked {
         Ok(())
     }
 
-    /// Goes over the whole miniblocks among the next `count` values as long as they have one distance throughout, as times of scrapes mostly do.
-    /// `take` is told the value before each, the distance and how many values it has. Says how many values are left.
+    /// Fast path for constant deltas, which scrape timestamps usually have. Consumes whole miniblocks among the next
+    /// `count` values as long as their bit width is 0. For each miniblock, calls `take` with the preceding value, the
+    /// delta and the number of values. Returns how many of the `count` values remain.
     fn pass_even(&mut self, mut count: usize, mut take: impl FnMut(i64, i64, usize)) -> Result<usize> {
         let values = self.blocks.values;
         while count >= values && self.at.of_block == self.block.len() {
@@ -236,7 +237,7 @@ impl DeltaBinaryPacked {
         Ok(count)
     }
 
-    /// Goes on by `count` values, which are there, and appends them to `out` if there is one.
+    /// Advances by `count` values, which must exist, and appends them to `out` if it is given.
     fn advance(&mut self, mut count: usize, mut out: Option<&mut Vec<i64>>) -> Result<()> {
         while count > 0 {
             count = self.pass_even(count, |before, step, values| {
@@ -252,7 +253,7 @@ impl DeltaBinaryPacked {
         Ok(())
     }
 
-    /// Goes on by `count` values, which are there, and lets `take` see them.
+    /// Advances by `count` values, which must exist, and passes them to `take`.
     fn pass(&mut self, mut count: usize, mut take: impl FnMut(&[i64])) -> Result<()> {
         while count > 0 {
             if self.at.of_block == self.block.len() {
@@ -292,11 +293,11 @@ impl Values for DeltaBinaryPacked {
     }
 }
 
-/// Byte strings: their lengths as deltas, then all of them (`DELTA_LENGTH_BYTE_ARRAY`).
+/// Byte strings in `DELTA_LENGTH_BYTE_ARRAY` encoding: the delta-encoded lengths, then the concatenated strings.
 #[derive(Debug)]
 pub(crate) struct DeltaLengthByteArray {
     bytes: Bytes,
-    /// Where each ends.
+    /// End offset of each string.
     ends: Vec<usize>,
 }
 
@@ -315,7 +316,7 @@ impl Values for DeltaLengthByteArray {
                 ends.push(end);
             }
         })?;
-        // All miniblocks that have a value are read; the strings are behind them.
+        // All miniblocks that contain a value have been read, and the strings follow them.
         let start = bytes.len().checked_sub(end).filter(|start| all_fit && *start == lengths.at.offset);
         let start = start.ok_or_else(|| damaged("lengths of byte strings"))?;
         Ok(Self { bytes: bytes.slice(start..), ends })
@@ -345,7 +346,7 @@ mod tests {
     const MINIBLOCKS: usize = 4;
     const MINIBLOCK_VALUES: usize = 32;
 
-    /// As the format says, bit by bit.
+    /// Encodes values bit by bit, following the Parquet specification.
     fn encode(values: &[i64]) -> Vec<u8> {
         let mut out = Vec::new();
         for head in [MINIBLOCKS * MINIBLOCK_VALUES, MINIBLOCKS, values.len()] {

@@ -1,4 +1,4 @@
-//! What the floats of a downsampled row stand for, read in their place.
+//! Reads an aggregate of a downsampled row in place of its float values.
 
 use super::super::aggregates::{AGGREGATES, Base};
 use super::super::page::values::{ByteStreamSplit, DeltaBinaryPacked, Plain};
@@ -25,7 +25,7 @@ impl AggregatePages {
     }
 }
 
-/// The place of an aggregate in [`AGGREGATES`].
+/// Returns the position of an aggregate in [`AGGREGATES`].
 fn position_of(aggregate: Aggregate) -> Option<usize> {
     match aggregate {
         Aggregate::Last | Aggregate::Ends { .. } => None,
@@ -36,7 +36,8 @@ fn position_of(aggregate: Aggregate) -> Option<usize> {
 }
 
 impl RowReader {
-    /// The columns that are read besides those of the samples: none of a row with histograms, which has all of its floats.
+    /// Returns the aggregate columns to read for a row. A row with histograms needs none, because it retains all of its
+    /// floats.
     pub(super) fn aggregate_columns(&self, row: u32) -> &'static [SampleColumn] {
         use SampleColumn as C;
         let index = self.file.index();
@@ -53,7 +54,7 @@ impl RowReader {
         }
     }
 
-    /// Puts the aggregate in place of each float of a row, which were read behind so many others.
+    /// Replaces each float of a row with its aggregate. The floats of the row begin at offset `floats` in `out`.
     pub(super) fn read_aggregates(
         &mut self,
         (row, aggregate): (u32, Aggregate),
@@ -95,9 +96,9 @@ impl RowReader {
             let value = &mut out.values[floats + left_out.len()];
             let joined =
                 Base { value: *value, mantissa, count }.join(slot, distance, double, scale.unwrap_or_default());
-            // A staleness marker stands for none, not even itself.
+            // A staleness marker has a count of 0 and no aggregate.
             if count > 0 {
-                *value = joined.ok_or_else(|| format!("aggregates of row {row} do not fit its samples"))?;
+                *value = joined.ok_or_else(|| format!("aggregates of row {row} do not match its samples"))?;
             }
             left_out.push((count - 1).max(0));
         }

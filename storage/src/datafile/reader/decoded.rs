@@ -1,4 +1,4 @@
-//! Open pages, and where in them each row is.
+//! Open pages, and access to their rows.
 
 use std::ops::Range;
 
@@ -9,10 +9,10 @@ use super::super::page::{DecompressedPage, PageMetadata};
 use super::super::schema::{DEF_VALUE, SampleColumn};
 use super::{RowPosition, WantedSamples};
 
-/// Values that are decoded at a time where they are only looked at: they stay in the first-level cache.
+/// Number of values decoded at a time when they are only passed to a callback. This many fit into the L1 cache.
 const PIECE_VALUES: usize = 2048;
 
-/// A page of a sample column, from which row after row is read: cheapest in ascending order.
+/// An open page of a sample column, read one row at a time. Ascending order is fastest.
 #[derive(Debug)]
 pub(super) struct RowPage<V: Values> {
     pub(super) page: usize,
@@ -23,12 +23,12 @@ pub(super) struct RowPage<V: Values> {
     row: Vec<V::Value>,
 }
 
-/// The list of a row.
+/// The list value of one row in one column.
 #[derive(Debug)]
 pub(super) struct List<'a, V> {
-    /// Those that are there.
+    /// The non-null elements.
     pub(super) values: &'a [V],
-    /// Definition level of each element; `None` when all are there.
+    /// The definition level of each element, or `None` if no element is null.
     def: Option<&'a [u8]>,
 }
 
@@ -56,7 +56,8 @@ impl<V: Values> RowPage<V> {
         self.open.values.read(range, out).map_err(|error| error.to_string())
     }
 
-    /// Lets `take` see the wanted values of a row that has one for each sample. No others are decoded.
+    /// Passes the requested values of a row to `take` and decodes no others. The row must have a value for every
+    /// sample.
     pub(super) fn wanted(
         &mut self,
         row: u32,
@@ -89,17 +90,17 @@ impl<V: Values> RowPage<V> {
 }
 
 impl<'a, V> List<'a, V> {
-    /// A list that is not there.
+    /// Returns the list of a row that lacks this column.
     pub(super) fn none() -> Self {
         Self { values: &[], def: None }
     }
 
-    /// Its elements, those that are not there included.
+    /// Returns the number of elements, including nulls.
     pub(super) fn len(&self) -> usize {
         self.def.map_or(self.values.len(), <[u8]>::len)
     }
 
-    /// Whether the element at a position is there.
+    /// Returns whether the element at `position` is non-null.
     pub(super) fn has(&self, position: usize) -> bool {
         match self.def {
             Some(def) => def.get(position).is_some_and(|level| i16::from(*level) == DEF_VALUE),

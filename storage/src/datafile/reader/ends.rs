@@ -1,4 +1,4 @@
-//! The first of the samples that each float of a downsampled counter stands for, read before it.
+//! Reconstructs the first raw sample that each float of a downsampled counter represents.
 
 use pharos_model::TimestampMs;
 
@@ -7,7 +7,8 @@ use super::{RowReader, WantedSamples};
 use crate::read::{Aggregate, SampleColumns};
 
 impl RowReader {
-    /// Adds them to the floats of a row, which were read behind so many others. None is before `start_ms`.
+    /// Inserts the first represented sample before each float of a row. The floats of the row begin at offset `floats`
+    /// in `out`. Samples before `start_ms` are not inserted.
     pub(super) fn read_ends(
         &mut self,
         row: u32,
@@ -34,7 +35,7 @@ impl RowReader {
         for (at, (ts, value)) in last_ts.into_iter().zip(last_values).enumerate() {
             let (first_ts, mut left_out) = (ts.saturating_sub(durations_ms[at]), firsts.left_out[at]);
             if first_ts <= before_ms || first_ts > ts || (first_ts < ts) != (left_out > 0) {
-                return Err(format!("durations of row {row} do not fit its samples"));
+                return Err(format!("durations of row {row} do not match its samples"));
             }
             if (start_ms..ts).contains(&first_ts) {
                 push(first_ts, firsts.values[at], 0);
@@ -49,7 +50,7 @@ impl RowReader {
         Ok(())
     }
 
-    /// Of all samples of a row that has them.
+    /// Returns the durations of all samples of a row. The row must have durations.
     pub(super) fn durations_of(&mut self, row: u32, kept: &WantedSamples) -> Result<&[i64], String> {
         let open = self.durations.take();
         let page = self.page_with(SampleColumn::Durations, row, open)?;

@@ -1,4 +1,6 @@
-//! Gets pages of a data file from the bucket or the disk cache. None is handed out that is not what the index says.
+//! Fetches pages of a data file from the bucket or the disk cache.
+//!
+//! Invariant: every returned page matches the length and checksum in the index.
 
 use bytes::Bytes;
 
@@ -32,7 +34,7 @@ impl DataFile {
         Ok(pages)
     }
 
-    /// The same for queries, which are likely to come again.
+    /// Fetches pages through the disk cache. Used for queries, which are likely to be repeated.
     pub(crate) async fn fetch_cached(
         &self,
         bucket: &Bucket,

@@ -1,4 +1,4 @@
-//! Rows whose samples are in more than one list.
+//! Reads rows whose samples are spread over more than one value column.
 
 use bytes::Bytes;
 use pharos_model::histogram::packed::PackedHistogram;
@@ -10,7 +10,7 @@ use super::decoded::{List, RowPage};
 use super::{RowReader, WantedSamples};
 use crate::read::histograms::HistogramRun;
 
-/// The list of a row, whose elements are taken in order. A list that the row lacks has none.
+/// A sequential cursor over the list of a row. It is empty if the row lacks the list.
 pub(super) struct ListCursor<'a, V> {
     list: List<'a, V>,
     left: std::slice::Iter<'a, V>,
@@ -21,7 +21,7 @@ impl<'a, V> ListCursor<'a, V> {
         Self { left: list.values.iter(), list }
     }
 
-    /// The element at a position, if there is one that is not null.
+    /// Returns the element at `position`, or `None` if it is null or absent.
     pub(super) fn at(&mut self, position: usize) -> Option<&'a V> {
         if self.list.has(position) { self.left.next() } else { None }
     }
@@ -30,14 +30,15 @@ impl<'a, V> ListCursor<'a, V> {
         self.left.as_slice().is_empty()
     }
 
-    /// A list without values may be null, which is one element.
+    /// Checks that the list has one element per sample. A list without values is exempt, because a null list has a
+    /// single element.
     pub(super) fn check_len(&self, kept: &WantedSamples) -> Result<(), String> {
         if self.list.values.is_empty() { Ok(()) } else { kept.check(self.list.len()) }
     }
 }
 
 impl<'a, V: 'a> ListCursor<'a, V> {
-    /// Of a row of a page, if it is in one.
+    /// Returns a cursor over a row of `page`, or an empty cursor if there is no page.
     fn of(page: Option<&'a mut RowPage<impl Values<Value = V>>>, row: u32) -> Result<Self, String> {
         page.map_or_else(|| Ok(List::none()), |page| page.row(row)).map(Self::new)
     }
@@ -86,7 +87,7 @@ impl RowReader {
     }
 }
 
-/// The histograms of a row: each is read with the one before it.
+/// A decoder for the histograms of a row, each of which is encoded relative to the previous one.
 struct HistogramChain<'a> {
     run: HistogramRun<'a>,
     before: Option<PackedHistogram>,

@@ -1,4 +1,4 @@
-//! Opens a data file by its index, and makes the index anew when it is missing or damaged.
+//! Opens a data file through its index, and rebuilds the index if it is missing or corrupt.
 
 use std::sync::Arc;
 
@@ -13,18 +13,18 @@ use crate::disk_cache::{DiskCache, FileId};
 use crate::object::{Bucket, ObjectError};
 use crate::read::{ReadError, run_blocking};
 
-/// An open data file: its index is in memory, its pages are fetched as they are wanted.
+/// An open data file. Its index is in memory, and its pages are fetched on demand.
 #[derive(Debug)]
 pub(crate) struct DataFile {
     pub(super) key: String,
     pub(super) index: Index,
     /// First row of each page of each sample column.
     pub(super) page_firsts: [Vec<u32>; SampleColumn::ALL.len()],
-    /// Where its pages may be, and by which name.
+    /// The disk cache that may hold pages of this file, and the id of the file in that cache.
     pub(super) disk: Option<(Arc<DiskCache>, FileId)>,
 }
 
-/// Whether the index came from its object or had to be made.
+/// Whether the index was read from its object or had to be rebuilt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum IndexOrigin {
     Object,
@@ -32,7 +32,8 @@ pub(crate) enum IndexOrigin {
 }
 
 impl DataFile {
-    /// Opens a file. The index must be of exactly this file; else it is rebuilt, which reads the file once.
+    /// Opens a file. If the index is missing, corrupt or belongs to another file, it is rebuilt by reading the whole
+    /// data file.
     pub(crate) async fn open(
         bucket: &Bucket,
         disk: Option<&Arc<DiskCache>>,
@@ -76,20 +77,20 @@ impl DataFile {
         Self { key: identity.key.clone(), index, page_firsts, disk: None }
     }
 
-    /// Bytes held in memory.
+    /// Returns the memory usage in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
         self.index.memory_bytes() + self.page_firsts.iter().map(|firsts| firsts.len() * 4).sum::<usize>()
     }
 
-    /// Has `common` hold the tables of the index. Returns the bytes of the file itself, and those that its tables
-    /// take more than before.
+    /// Interns the tables of the index in `common`. Returns the memory of the file without its tables, and the bytes
+    /// added to `common`.
     pub(crate) fn share_tables(&mut self, common: &mut SharedTables) -> (usize, usize) {
         let own = self.index.own_bytes() + self.page_firsts.iter().map(|firsts| firsts.len() * 4).sum::<usize>();
         (own, common.acquire(&mut self.index))
     }
 }
 
-/// The index of this file, or why the bytes are not that.
+/// Decodes the index of this file. The inner error explains why the bytes are not that index.
 async fn open_index(bytes: Bytes, identity: &FileIdentity) -> Result<Result<Index, String>, ReadError> {
     Ok(match run_blocking(move || Ok(Index::open(&bytes))).await? {
         Ok(index) if index.check_identity(identity) => Ok(index),
@@ -99,7 +100,7 @@ async fn open_index(bytes: Bytes, identity: &FileIdentity) -> Result<Result<Inde
 }
 
 impl Index {
-    /// Whether it is the index of this file.
+    /// Returns whether this index belongs to the given file.
     pub(crate) fn check_identity(&self, identity: &FileIdentity) -> bool {
         self.file.bytes == identity.bytes && self.file.crc == identity.crc && self.len() as u64 == identity.rows
     }

@@ -1,4 +1,4 @@
-//! The start timestamps of a row.
+//! Reads the start timestamps of a row.
 
 use super::mixed::ListCursor;
 use super::{RowReader, WantedSamples};
@@ -6,7 +6,7 @@ use crate::read::SampleColumns;
 use crate::start_timestamps;
 
 impl RowReader {
-    /// Adds the starts of samples that were read behind so many floats and histograms.
+    /// Adds the start timestamps of a row whose samples begin at offsets `floats` and `histograms` in `out`.
     pub(super) fn read_start_timestamps(
         &mut self,
         row: u32,

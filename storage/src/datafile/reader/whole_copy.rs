@@ -1,4 +1,4 @@
-//! Reads the rows of a downsampled file with all that their samples stand for, as they were written.
+//! Reads the rows of a downsampled file with all their aggregates, as they were written.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::{DataFile, RowReader, WantedSamples};
 use crate::read::histograms::{HistogramDetail, HistogramRequest};
 use crate::read::{Aggregate, ReadError, SampleColumns};
 
-/// The open pages of each of [`AGGREGATES`].
+/// The open pages for each entry of [`AGGREGATES`].
 pub(super) type AllAggregatePages = Box<[AggregatePages; AGGREGATES.len()]>;
 
 impl RowReader {
@@ -18,7 +18,7 @@ impl RowReader {
         Self { all_aggregates: Some(Box::default()), ..Self::new(file, true, Aggregate::Last) }
     }
 
-    /// The columns that such a reader needs besides those of the samples.
+    /// Returns the aggregate columns of a row if this reader reads all aggregates, and no columns otherwise.
     pub(super) fn whole_copy_columns(&self, row: u32) -> impl Iterator<Item = SampleColumn> {
         let all = || {
             let durations = self.file.index().row_layout(row).tail_secs.map(|_| SampleColumn::Durations);
@@ -27,7 +27,7 @@ impl RowReader {
         self.all_aggregates.is_some().then(all).into_iter().flatten()
     }
 
-    /// Its pages have been supplied. CPU work.
+    /// Reads all samples and aggregates of a row. The pages of the row must have been fetched. This is CPU-bound.
     pub(crate) fn read_whole(&mut self, row: u32) -> Result<(SampleColumns, Aggregates), ReadError> {
         let mut samples = SampleColumns::default();
         let range = self.file.index().row_range(row);
@@ -46,7 +46,7 @@ impl RowReader {
         };
         let mut of = |slot: usize, aggregate| {
             let mut floats = SampleColumns { values: samples.values.clone(), ..SampleColumns::default() };
-            // A row with histograms has all of its floats: each stands for itself.
+            // A row with histograms retains all of its floats, so each float is its own aggregate.
             if samples.histogram_ts.is_empty() {
                 let swap = |reader: &mut Self| {
                     let all = reader.all_aggregates.as_mut().expect("it reads a whole copy");
@@ -62,7 +62,8 @@ impl RowReader {
         Ok(Aggregates { counts, sums, mins, maxs, histogram_counts, durations_ms, tail_secs })
     }
 
-    /// Of floats and of histograms, which are in one list by their times.
+    /// Returns the counts of the floats and of the histograms of a row. The file stores them in one list, in time
+    /// order.
     fn counts_of(&mut self, row: u32, samples: &SampleColumns) -> Result<(Vec<i64>, Vec<i64>), String> {
         let open = self.aggregates.counts.take();
         let page = self.page_with(SampleColumn::Counts, row, open)?;

@@ -1,4 +1,4 @@
-//! Downsampled files: what their samples stand for comes back.
+//! Round-trip tests of the aggregates in downsampled files.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
@@ -51,7 +51,7 @@ async fn read(bucket: &Bucket, identity: &FileIdentity, aggregate: Aggregate, ra
 
 fn expected(row: &Downsampled, aggregate: Aggregate) -> (Vec<f64>, Vec<i64>) {
     let Aggregates { counts, sums, mins, maxs, .. } = &row.aggregates;
-    // Where both kinds are, all samples are there.
+    // A series with both floats and histograms retains all its samples.
     if aggregate == Aggregate::Last || !row.samples.histogram_ts.is_empty() {
         return (row.samples.values.clone(), Vec::new());
     }
@@ -130,7 +130,7 @@ async fn the_ends_of_a_counter_are_its_first_and_last_sample_of_each_window_with
     }
 }
 
-/// As exporters have them: counters of whole and of broken numbers, gauges, constants.
+/// Returns values typical of exporters: integer and fractional counters, gauges and constants.
 fn value_of(series: usize, round: i64) -> f64 {
     let noise = (round as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15 ^ series as u64) >> 40;
     match series % 10 {
@@ -141,7 +141,7 @@ fn value_of(series: usize, round: i64) -> f64 {
     }
 }
 
-/// A week at 15 s, the longest time that a file covers.
+/// Uses a week of samples at 15 s, the longest span of a file at that interval.
 #[test]
 fn copies_take_a_small_part_of_all_samples() {
     let (mut all, mut fine, mut coarse) = (Rows::new(), Fewer::new(), Fewer::new());
@@ -167,7 +167,8 @@ fn copies_take_a_small_part_of_all_samples() {
     assert_eq!(rows.max(), Some(8), "one series is read without many others");
 }
 
-/// The kept files of each version of the format. With `PHAROS_KEEP_FILES` set the newest is written anew, for the next version.
+/// Reads the fixtures of every format version. If `PHAROS_KEEP_FILES` is set, rewrites the newest fixture, for use with
+/// the next version.
 #[tokio::test]
 async fn the_kept_downsampled_files_are_read() {
     let path = |name: &str, suffix: &str| format!("{}/testdata/{name}.{suffix}", env!("CARGO_MANIFEST_DIR"));

@@ -1,4 +1,4 @@
-//! A data file is what `docs/format/data-file.md` says: DuckDB reads it with the query given there.
+//! Checks that data files match `docs/format/data-file.md`, by running the query from that page in DuckDB.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::{kept_rows_with_histograms, write};
 
-/// A Python that has DuckDB: the one that `make test` prepares (`PYTHON`), or the usual one.
+/// Returns a Python interpreter that has DuckDB: the one that `make test` prepares (`PYTHON`), or `python3`.
 fn python_with_duckdb() -> Option<String> {
     let candidates = std::env::var("PYTHON").into_iter().chain(["python3".to_owned()]);
     let works = |python: &String| {
@@ -19,7 +19,7 @@ fn python_with_duckdb() -> Option<String> {
     found
 }
 
-/// The first block of SQL in the format's page.
+/// Returns the first SQL block of the format documentation.
 fn documented_query() -> String {
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/format/data-file.md");
     let text = std::fs::read_to_string(page).expect("the format is documented");

@@ -1,4 +1,4 @@
-//! How small files are, on real data.
+//! Tests of the file size on real data.
 
 use super::super::decimal::{best_scale, join, split};
 use super::super::exposition::node_exporter;
@@ -26,7 +26,7 @@ fn a_real_node_exporter_takes_less_than_eight_tenths_of_a_byte_a_sample() {
     assert!(report("one host", &series) <= 0.70);
 }
 
-/// More hosts, each with times of its own, and whatever changes shifted so that no run of bytes is that of another host.
+/// Each host has its own timestamps and shifted values, so that no run of bytes repeats between hosts.
 #[test]
 fn more_hosts_take_less_because_names_and_footer_are_shared() {
     let mut all = Rows::new();
@@ -45,14 +45,14 @@ fn more_hosts_take_less_because_names_and_footer_are_shared() {
 struct Noise(u64);
 
 impl Noise {
-    /// A number below `n`.
+    /// Returns a pseudo-random number below `n`.
     fn below(&mut self, n: i64) -> i64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         ((u128::from(self.0) * n as u128) >> 64) as i64
     }
 }
 
-/// Shifts the mantissas by some number. Series that do not change, or are no decimals, stay.
+/// Shifts the mantissas by a random offset. Series that are constant or not decimal are left unchanged.
 fn shift(values: &mut [f64], noise: &mut Noise) {
     let Some(scale) = best_scale(values) else { return };
     let Some(mantissas) = values.iter().map(|value| split(*value, scale)).collect::<Option<Vec<_>>>() else { return };

@@ -1,5 +1,7 @@
-//! The histograms of a head in its snapshot: behind everything older, and only if there are any or start timestamps behind them,
-//! so that heads without either have the bytes they always had.
+//! Serialization of the histograms of a head.
+//!
+//! This section follows all sections of the older format. It is written only if the head has histograms or start
+//! timestamps, which come after it. The encoding of a head without either is therefore unchanged.
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 use pharos_model::histogram::wire;

@@ -1,4 +1,5 @@
-//! The start timestamps of a head in its snapshot: behind its histograms, and only if the head ever had any.
+//! Serialization of the start timestamps of a head. This section follows the histograms and is written only if the head
+//! has ever had a start timestamp.
 
 use pharos_model::binary::{Malformed, Reader, put_prefixed, put_signed, put_varint};
 

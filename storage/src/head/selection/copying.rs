@@ -1,4 +1,4 @@
-//! Copies what a selection needs of a head, under the partition's lock.
+//! Copies the state that a selection needs from a head, under the partition's lock.
 
 use super::super::start_timestamps::OutOfOrderStartTimestamps;
 use super::super::{Head, Series};
@@ -10,7 +10,7 @@ use crate::index::{RegexMatches, Slot, Undecided};
 use crate::read::SelectRequest;
 
 impl Head {
-    /// Series that satisfy the matchers, without those that have ended before the range.
+    /// Selects the series that satisfy the matchers, except those whose newest sample is before the range.
     pub(crate) fn select(
         &self,
         request: &SelectRequest,
@@ -41,7 +41,8 @@ impl Head {
         Ok(selection)
     }
 
-    /// The newest sample alone, where late samples have their place: nothing to decode.
+    /// Copies only the newest sample of a series. It goes into the out-of-order buffer of the selection, so that
+    /// nothing needs decoding.
     fn copy_newest(&self, slot: Slot, series: &Series, selection: &mut HeadSelection) {
         let labels_at = selection.labels.len();
         self.index.copy_labels(slot, &mut selection.labels);

@@ -1,4 +1,4 @@
-//! Chunks of a selection as samples in columns, with their start timestamps.
+//! Decodes the chunks of a selection into sample columns, including start timestamps.
 
 use pharos_model::binary::Malformed;
 use pharos_model::{TimeRange, TimestampMs};
@@ -11,7 +11,7 @@ use crate::read::SampleColumns;
 use crate::read::histograms::{HistogramRequest, HistogramRun};
 use crate::start_timestamps;
 
-/// A chunk as it was stored.
+/// An encoded chunk.
 #[derive(Clone, Copy)]
 pub(super) struct StoredChunk<'a> {
     pub(super) stream: &'a [u8],
@@ -48,7 +48,7 @@ impl StoredChunk<'_> {
         Ok(())
     }
 
-    /// How many of the samples are older than a range. The stream was decoded before.
+    /// Returns the number of samples before `range`. The stream must have been decoded successfully before.
     fn samples_before(self, range: TimeRange) -> Result<usize, &'static str> {
         let mut before = 0;
         let mut count = |ts: TimestampMs| before += usize::from(ts < range.start_ms);
@@ -85,7 +85,7 @@ fn decode_floats(stream: &[u8], count: u8, range: TimeRange, out: &mut SampleCol
     out.ts.reserve(usize::from(count));
     out.values.reserve(usize::from(count));
     if range == TimeRange::ALL {
-        // Most chunks lie inside of what is asked for: no test for each of their samples.
+        // Most chunks lie entirely within the requested range, so skip the check of each sample.
         return decode(stream, count, |ts, bits| push(out, ts, bits));
     }
     let add = |ts, bits| {
@@ -102,7 +102,7 @@ pub(super) fn push(out: &mut SampleColumns, ts: TimestampMs, bits: u64) {
     out.values.push(f64::from_bits(bits));
 }
 
-/// Start timestamps of a series' samples that are in no full chunk.
+/// The start timestamps of the samples of a series that are not yet in a full chunk.
 #[derive(Debug, Default)]
 pub(super) struct SelectedStartTimestamps {
     pub(super) open: Vec<u8>,
@@ -114,7 +114,8 @@ impl SelectedStartTimestamps {
         size_of::<Self>() + self.open.len() + self.out_of_order.len() * 2 * size_of::<TimestampMs>()
     }
 
-    /// Adds the starts of the waiting late samples, which were read after so many floats and histograms.
+    /// Adds the start timestamps of the buffered out-of-order samples, which begin at offsets `floats` and `histograms`
+    /// in `out`.
     pub(super) fn read_out_of_order(&self, (floats, histograms): (usize, usize), out: &mut SampleColumns) {
         let of = |times: &[TimestampMs]| -> Vec<_> {
             times.iter().map(|ts| self.out_of_order.get(ts).copied().unwrap_or(0)).collect()

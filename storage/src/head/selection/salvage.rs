@@ -1,7 +1,7 @@
-//! What is left of a series with chunks that cannot be read.
+//! Salvages the readable samples of a series that has corrupt chunks.
 //!
-//! Chunks lead to the one before them, so one that is lost hides all before it. Here they are found by looking at everything that the
-//! partition's chunk files have, which is worth it only where samples are about to be given up.
+//! Each chunk points to the previous one, so one lost chunk hides all earlier chunks. Salvaging finds them by scanning
+//! all chunk files of the partition, which is only worth the cost when the samples would otherwise be lost.
 
 use pharos_model::{TimeRange, TimestampMs};
 
@@ -11,16 +11,16 @@ use crate::chunk::files::RecoveredChunks;
 use crate::head::lookup::first_ts;
 use crate::read::{ReadError, SampleColumns};
 
-/// Samples of a series that are gone.
+/// The lost samples of a series.
 #[derive(Debug)]
 pub(crate) struct Loss {
     pub damage: ReadError,
-    /// All that are gone lie in it, and others may.
+    /// A range that contains all lost samples. It may also contain intact samples.
     pub range: TimeRange,
 }
 
 impl HeadSelection {
-    /// As [`HeadSelection::read`], but of a series with damaged chunks what is left; says what is not.
+    /// Reads a series like [`HeadSelection::read`], but skips corrupt chunks. Returns the loss, if there is any.
     pub(crate) fn read_left(
         &self,
         i: usize,
@@ -34,11 +34,11 @@ impl HeadSelection {
         let found = self.found.get_or_init(|| self.segments.scan());
         self.read_chunks(i, range, Some(found), out)?;
         let range = self.lost(&self.series[i], found, range);
-        // A damaged chunk of another time hides others, and has nothing of this one.
+        // A corrupt chunk outside `range` can hide other chunks without causing a loss in `range`.
         Ok((!range.is_empty()).then_some(Loss { damage, range }))
     }
 
-    /// The times between whole chunks that do not lead to one another, within `range`.
+    /// Returns the part of `range` that covers the gaps in the linked list of intact chunks.
     fn lost(&self, series: &SelectedSeries, found: &RecoveredChunks, range: TimeRange) -> TimeRange {
         let open = &self.streams[series.stream_at..][..usize::from(series.stream_len)];
         let mut newer_ts = first_ts(open).unwrap_or(range.end_ms);

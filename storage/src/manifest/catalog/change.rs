@@ -1,8 +1,10 @@
-//! Changes the manifests of one partition.
+//! Commits changes to the manifests of one partition.
 //!
-//! A file is made of what the head had at one moment, and a deletion goes to the head first and to the manifest after it. Were
-//! the two mixed, a file made before the deletion could come into the manifest after it, and bring back what was
-//! deleted. So whoever changes anything holds a [`Change`] from before it looks at the head until it has committed.
+//! A sealed file has the contents of the head at one moment, and a deletion is applied to the head first and to the
+//! manifest second. If the two interleaved, a file written before a deletion could be committed after it and resurrect
+//! deleted samples.
+//!
+//! Invariant: every writer holds a [`Change`] from before it reads the head until it has committed.
 
 use std::sync::Arc;
 
@@ -14,10 +16,10 @@ use super::{Catalog, CommitError};
 use crate::keys::{copy_key, manifest_key, pointer_key};
 use crate::manifest::{Edit, Manifest, ManifestPointer, Retired, SwapOutcome, WriterTerm};
 
-/// A commit that meets other versions this often gives up: somebody else leads the partition.
+/// Number of conflicts after which a commit fails, on the assumption that another node leads the partition.
 pub const COMMIT_ATTEMPTS_MAX: usize = 5;
 
-/// The right to change one tenant's manifest: one in the process at a time, given back when it is dropped.
+/// The exclusive right within this process to change one tenant's manifest. It is released on drop.
 #[derive(Debug)]
 pub struct Change<'a> {
     pub(super) catalog: &'a Catalog,
@@ -30,7 +32,8 @@ impl<'a> Change<'a> {
         Self { catalog, tenant, _alone: alone }
     }
 
-    /// Makes an edit current and returns the version that has it; an edit that is there already is left alone.
+    /// Commits an edit and returns the manifest version that contains it. An edit that is already applied changes
+    /// nothing.
     pub async fn commit(
         &self,
         edit: &Edit,
@@ -63,17 +66,17 @@ impl<'a> Change<'a> {
         Err(CommitError::Contended { tenant: tenant.clone(), partition })
     }
 
-    /// Makes a manifest of other origin the first one here: how a copy is begun.
+    /// Installs an existing manifest as the first version in this catalog. Backups are created this way.
     pub async fn install(&self, manifest: Manifest, owner: WriterTerm) -> Result<Arc<Manifest>, CommitError> {
         let Some(made) = self.make_current(0, manifest, (owner, 0)).await? else {
             return Err(CommitError::Contended { tenant: self.tenant.clone(), partition: self.catalog.partition });
         };
-        // A copy is of no use without its pointer.
+        // A backup is unusable without its pointer object.
         self.catalog.try_publish(&self.tenant).await?;
         Ok(made)
     }
 
-    /// Writes a version and swaps the pointer to it; `None` when another version than `expected` is current.
+    /// Writes a manifest and swaps the pointer to it. Returns `None` if the current version is not `expected`.
     pub(super) async fn make_current(
         &self,
         expected: u64,
@@ -100,7 +103,8 @@ impl<'a> Change<'a> {
         Ok(Some(next))
     }
 
-    /// Deletes a version whose swap was refused, unless it is current all the same: by an earlier try whose answer was lost.
+    /// Deletes a manifest whose swap was rejected, unless it is current because of an earlier attempt whose response
+    /// was lost.
     async fn discard(&self, key: String, now_ms: TimestampMs) -> Result<(), CommitError> {
         let current = self.catalog.pointer(&self.tenant).await?;
         if current.is_none_or(|current| current.key != key) {

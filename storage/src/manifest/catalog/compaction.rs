@@ -1,7 +1,8 @@
-//! Compacted files that did not come into a manifest: when it is tried again, and how what they left is deleted.
+//! Tracks failed compactions: when to retry them and how to delete their leftovers.
 //!
-//! Whether the last change is current is sometimes not known, so an object may turn out to be named after all. The next version of this process
-//! decides it. Since a key has the version that the file was made of, no later attempt writes an object that is being deleted.
+//! The outcome of a commit can be unknown, so an object may turn out to be in the manifest after all. The next version
+//! that this process commits settles the question. A key contains the manifest version of the inputs, so no later
+//! attempt writes an object that is being deleted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -14,9 +15,9 @@ use crate::retries::Retries;
 
 #[derive(Debug)]
 pub(super) struct CompactionState {
-    /// By the first of the files that were to be compacted.
+    /// The backoff of failed compactions, keyed by their first input file.
     failing: Retries<String>,
-    /// When a part of an import came last.
+    /// The time at which the last import part arrived.
     imported_at_ms: AtomicI64,
 }
 
@@ -31,7 +32,8 @@ impl CompactionState {
 }
 
 impl Catalog {
-    /// The version whose files are to be compacted, once this owner leads and what earlier attempts left is on its way out.
+    /// Returns the manifest version to compact. First fences off older leaders and schedules the leftovers of earlier
+    /// attempts for deletion.
     pub(crate) async fn begin_compaction(
         &self,
         tenant: &TenantId,
@@ -46,7 +48,7 @@ impl Catalog {
         self.current(tenant).await
     }
 
-    /// Whether files may be compacted now, of which this is the first.
+    /// Returns whether the compaction whose first input is `first_key` may run, or is still backing off.
     pub(crate) fn may_compact(&self, first_key: &str, now_ms: TimestampMs) -> bool {
         self.compaction.failing.is_due(&first_key.to_owned(), now_ms)
     }
@@ -63,12 +65,13 @@ impl Catalog {
         self.compaction.failing.record_success(&first_key.to_owned());
     }
 
-    /// Deletes compacted files that no list has ever named.
+    /// Schedules the deletion of compacted files that no manifest has ever listed.
     pub(crate) fn discard_compacted(&self, tenant: &TenantId, keys: &[String]) {
         self.garbage.add_leftovers(tenant, keys.iter().flat_map(|key| [key.clone(), index_key(key)]));
     }
 
-    /// Takes note of compacted files that may not have come into the manifest. Whether it is the first failure, which is to be said.
+    /// Records compacted files whose commit may have failed. Returns whether this is the first failure, which the
+    /// caller logs.
     pub(crate) async fn record_not_compacted(
         &self,
         tenant: &TenantId,

@@ -1,7 +1,8 @@
-//! Deletes objects that nobody names any more.
+//! Garbage collection: deletes objects that no manifest refers to any more.
 //!
-//! One that cannot be deleted costs room and nothing else: the others go on, and it is tried again. What a query of this process still
-//! reads stays, however long that takes; queries of other nodes have the grace.
+//! An object that cannot be deleted only wastes space. It does not block other deletions and is retried. Files that a
+//! query in this process still reads are kept for as long as the query runs. Queries on other nodes are protected by
+//! the grace period.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
@@ -18,23 +19,23 @@ use crate::manifest::{Manifest, Retired, WriterTerm};
 use crate::object::within;
 use crate::retries::Retries;
 
-/// Deletions under way at one time.
+/// Maximum number of concurrent deletions.
 const DELETIONS_AT_ONCE: usize = 8;
 /// A deletion that takes longer counts as failed.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(15);
-/// Longest time of one pass. What is left is for the next.
+/// Maximum duration of one pass. The next pass handles what remains.
 const PASS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What is to be deleted, or is.
+/// The objects that await deletion or were recently deleted.
 #[derive(Debug)]
 pub(super) struct Garbage {
-    /// Objects that no manifest has ever named.
+    /// Objects that no manifest has ever listed.
     leftovers: Mutex<HashMap<TenantId, HashSet<String>>>,
-    /// Objects that a change of unknown outcome may have made current.
+    /// Objects of commits whose outcome is unknown.
     uncertain: Mutex<HashMap<TenantId, HashSet<String>>>,
-    /// Retired objects that are deleted already, as long as the current manifest names them.
+    /// Retired objects that are already deleted but still listed in the current manifest.
     deleted: Mutex<HashMap<TenantId, HashSet<String>>>,
-    /// Older versions that somebody may still read files of.
+    /// Older manifest versions whose files a query may still be reading.
     older: Mutex<HashMap<TenantId, Vec<Weak<Manifest>>>>,
     undeletable: Retries<String>,
 }
@@ -45,12 +46,13 @@ impl Garbage {
         Self { leftovers, uncertain, deleted, older, undeletable }
     }
 
-    /// Has objects deleted with the next pass that no manifest names and none ever will.
+    /// Schedules objects for deletion in the next pass. They must not be in any current or future manifest.
     pub(super) fn add_leftovers(&self, tenant: &TenantId, keys: impl IntoIterator<Item = String>) {
         self.leftovers.lock().entry(tenant.clone()).or_default().extend(keys);
     }
 
-    /// Takes note of objects that may be named, or be the manifest itself, or not. The next version of this process decides it.
+    /// Records objects, including manifests, whose commit has an unknown outcome. The next version that this process
+    /// commits settles them.
     pub(super) fn add_uncertain(&self, tenant: &TenantId, keys: impl IntoIterator<Item = String>) {
         self.uncertain.lock().entry(tenant.clone()).or_default().extend(keys);
     }
@@ -59,8 +61,8 @@ impl Garbage {
         self.uncertain.lock().get(tenant).is_some_and(|keys| !keys.is_empty())
     }
 
-    /// Has what is neither `manifest`, at `key`, nor named by it deleted with the next pass. It was made current by this process just now, so
-    /// no older change can become so any more.
+    /// Schedules the uncertain objects for deletion, except `manifest` itself (at `key`) and the objects that it lists.
+    /// This process has just committed `manifest`, so no older change can succeed any more.
     pub(super) fn settle(&self, tenant: &TenantId, key: &str, manifest: &Manifest) {
         let Some(mut keys) = self.uncertain.lock().remove(tenant) else { return };
         keys.remove(key);
@@ -72,7 +74,7 @@ impl Garbage {
         self.add_leftovers(tenant, keys);
     }
 
-    /// Takes note of a version that was current until now.
+    /// Records a manifest version that has just been replaced.
     pub(super) fn record_replaced(&self, tenant: &TenantId, manifest: &Arc<Manifest>) {
         let mut older = self.older.lock();
         let older = older.entry(tenant.clone()).or_default();
@@ -80,7 +82,7 @@ impl Garbage {
         older.push(Arc::downgrade(manifest));
     }
 
-    /// Retired objects that are gone: the next version need not name them.
+    /// Returns the retired objects that are already deleted, which the next version can omit.
     pub(super) fn deleted(&self, tenant: &TenantId) -> HashSet<String> {
         self.deleted.lock().get(tenant).cloned().unwrap_or_default()
     }
@@ -97,7 +99,7 @@ impl Garbage {
         living.flat_map(|manifest| manifest.data_keys().collect::<Vec<_>>()).collect()
     }
 
-    /// What is to be deleted now: retired for the grace, or left over, and nobody's.
+    /// Returns the objects to delete: leftovers, and retired objects that are past the grace period and not in use.
     fn due(&self, tenant: &TenantId, manifest: &Manifest, grace_ms: i64, now_ms: TimestampMs) -> Vec<String> {
         let (deleted, in_use) = (self.deleted(tenant), self.in_use(tenant));
         let retired = manifest.retired.iter().filter(|retired| now_ms.saturating_sub(retired.since_ms) >= grace_ms);
@@ -127,7 +129,8 @@ impl Garbage {
 }
 
 impl Catalog {
-    /// Objects that are kept for whoever may read them yet, earlier versions of the list among them.
+    /// Returns the number of retired objects that are still within the grace period, including earlier manifest
+    /// versions.
     pub(crate) fn retired_lately(&self, manifest: &Manifest, now_ms: TimestampMs) -> usize {
         let is_kept = |retired: &&Retired| {
             retired.since_ms != Retired::NEVER_DELETED
@@ -136,8 +139,8 @@ impl Catalog {
         manifest.retired.iter().filter(is_kept).count()
     }
 
-    /// Deletes what nobody names or reads any more. The manifest forgets it with the next commit, so that room is made even where there
-    /// is none left for a manifest. Fails only where the manifest cannot be read.
+    /// Deletes the objects that are no longer listed or read. They leave the retired list with the next commit, so that
+    /// space can be freed even if the store is too full for a new manifest. Fails only if the manifest cannot be read.
     pub async fn collect_garbage(&self, tenant: &TenantId, now_ms: TimestampMs) -> Result<(), CommitError> {
         let manifest = self.current(tenant).await?;
         let due = self.garbage.due(tenant, &manifest, self.retired_grace_ms, now_ms);
@@ -145,7 +148,7 @@ impl Catalog {
             return Ok(());
         }
         let pass = stream::iter(due).for_each_concurrent(DELETIONS_AT_ONCE, |key| self.delete(tenant, key, now_ms));
-        // Cut off by the clock or not, each object that went is noted.
+        // Each deletion is recorded when it completes, so a timeout loses no progress.
         let _ = tokio::time::timeout(PASS_TIMEOUT, pass).await;
         Ok(())
     }
@@ -160,8 +163,8 @@ impl Catalog {
         }
     }
 
-    /// Deletes a data file that an owner wrote and that no manifest will name, because the owner leads no more. What stays is found by the
-    /// next leader.
+    /// Deletes a data file that will never be committed because its owner no longer leads. If this fails, the next
+    /// leader finds the orphan.
     pub(crate) async fn give_up(&self, tenant: &TenantId, data_key: &str, owner: WriterTerm) {
         let Ok(manifest) = self.current(tenant).await else { return };
         let keys = [data_key.to_owned(), index_key(data_key)];

@@ -1,7 +1,9 @@
-//! Taking the lead of a tenant's manifest, and deleting what leaders before left behind: objects that were written and never committed.
+//! Fences off earlier leaders of a tenant's manifest and deletes their orphans: objects that were written but never
+//! committed.
 //!
-//! Nothing else looks for objects by listing, so this comes once a leadership: when a leader's first change is current, a swap
-//! that an older one has under way is refused, and what only that would have named is of no use.
+//! No other routine operation lists objects, so this runs once per leadership. Once a leader has committed its first
+//! change, any in-flight swap of an earlier leader is rejected, and the objects that only this swap would have
+//! referenced are garbage.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -16,12 +18,12 @@ use crate::manifest::{Edit, WriterTerm};
 use crate::object::within;
 use crate::retries::Retries;
 
-/// Folders of objects that have their owner in their name.
+/// The directories whose objects have their owner in the key.
 const SWEPT: [&str; 3] = ["data", "manifests", "copies"];
 /// A listing that takes longer counts as failed.
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// In whose name this process changes manifests.
+/// Tracks the term in which this process changes each tenant's manifest.
 #[derive(Debug)]
 pub(super) struct Leadership {
     tenants: Mutex<HashMap<TenantId, WriterState>>,
@@ -31,9 +33,9 @@ pub(super) struct Leadership {
 #[derive(Clone, Copy, Debug, Default)]
 struct WriterState {
     newest: Option<WriterTerm>,
-    /// A swap was begun whose outcome is not known: it may still happen.
+    /// Whether a swap has an unknown outcome and may still take effect.
     in_doubt: bool,
-    /// What leaders before left is to be looked for.
+    /// Whether the orphans of earlier leaders still have to be listed.
     unswept: bool,
 }
 
@@ -53,7 +55,7 @@ impl Leadership {
         *writer
     }
 
-    /// Whether this process has led in a later term: then what was begun in this one is over.
+    /// Returns whether this process has led in a later term than `owner`, which makes the work of `owner` obsolete.
     pub(super) fn is_over(&self, tenant: &TenantId, owner: WriterTerm) -> bool {
         let writer = self.update(tenant, |writer| {
             if writer.newest.is_none_or(|newest| newest.precedes(owner)) {
@@ -73,8 +75,8 @@ impl Leadership {
 }
 
 impl Change<'_> {
-    /// Makes this owner the leader that the manifest names, unless it is, and has the leftovers of those before deleted. Repeating it
-    /// is cheap.
+    /// Records `owner` as the leader in the manifest if necessary, and schedules the orphans of earlier leaders for
+    /// deletion. Repeated calls are cheap.
     pub async fn fence_older_leaders(&self, owner: WriterTerm, now_ms: TimestampMs) -> Result<(), CommitError> {
         let (leadership, tenant) = (&self.catalog.leadership, &self.tenant);
         let manifest = match self.catalog.current(tenant).await {
@@ -84,7 +86,7 @@ impl Change<'_> {
             }
             read => read?,
         };
-        // Before the first file there is nothing to lead, and an object for each tenant would be too much.
+        // There is nothing to fence before the first file, and writing a manifest for every tenant would be wasteful.
         let is_new = manifest.version > 0 && manifest.leader != Some(owner);
         let writer = leadership.update(tenant, |writer| writer.unswept |= is_new);
         if is_new || writer.in_doubt {
@@ -108,7 +110,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Objects of leaders before this one that nothing names.
+    /// Returns the unreferenced objects of leaders before `owner`.
     async fn find_leftovers(&self, owner: WriterTerm) -> Result<Vec<String>, CommitError> {
         let (manifest, pointer) = self.catalog.current_with_pointer(&self.tenant).await?;
         let mut named: HashSet<_> = manifest.data_keys().collect();

@@ -1,7 +1,7 @@
-//! What makes a manifest survive the loss of its object, and a bucket the loss of the metadata: a second copy of the current version,
-//! and the pointer to it, written beside the manifests after each change.
+//! Writes a redundant copy of the current manifest and a pointer object after each change.
 //!
-//! Samples do not wait for either: what cannot be written is tried again with the next look.
+//! The copy lets a manifest survive the loss of its object. The pointer object lets a bucket survive the loss of the
+//! metadata group. Ingestion waits for neither: a failed write is retried the next time the manifest is checked.
 
 use std::collections::HashMap;
 
@@ -16,7 +16,7 @@ use crate::manifest::{Manifest, ManifestError, ManifestPointer};
 use crate::object::{ObjectError, PutOutcome};
 use crate::retries::Retries;
 
-/// Versions whose pointers and copies are known to be there.
+/// The version of each manifest whose pointer object and copy are known to exist.
 #[derive(Debug)]
 pub(super) struct Published {
     versions: Mutex<HashMap<TenantId, u64>>,
@@ -34,8 +34,8 @@ impl Published {
 }
 
 impl Catalog {
-    /// Writes the current pointer and a copy of the manifest beside the manifests, unless they are there. A leader calls it before
-    /// anything else, because the one before it may have died between swap and publication.
+    /// Writes the pointer object and the copy of the current manifest, unless they exist. A leader calls this before
+    /// anything else, because its predecessor may have crashed between the swap and this step.
     pub async fn publish(&self, tenant: &TenantId, now_ms: TimestampMs) {
         if !self.published.failing.is_due(tenant, now_ms) {
             return;
@@ -45,7 +45,7 @@ impl Catalog {
             Err(error) => {
                 if self.published.failing.record_failure(tenant.clone(), now_ms) {
                     let (error, partition) = (&error as &dyn std::error::Error, self.partition);
-                    warn!(error, %tenant, %partition, "cannot write the pointer to the newest manifest beside it, retrying: it is only read to rebuild a cluster from its object store");
+                    warn!(error, %tenant, %partition, "cannot write the manifest pointer to the object store, retrying. It is only needed to rebuild a cluster from its object store");
                 }
             }
         }
@@ -57,7 +57,7 @@ impl Catalog {
             return Ok(());
         }
         let copy = Bytes::from(manifest.encode());
-        // What an unknown serializer wrote reads the same and has other bytes; then there is one copy, as there was before.
+        // A manifest from another serializer may re-encode to different bytes. In that case no copy is written.
         if crc32fast::hash(&copy) == pointer.checksum {
             self.write_once(&copy_key(&pointer.key), copy).await?;
         }
@@ -67,8 +67,8 @@ impl Catalog {
         Ok(())
     }
 
-    /// Writes an object whose key stands for its content. One that is there and different was torn by a power loss before it was
-    /// durable, or is damaged.
+    /// Writes an object whose key determines its content. An existing object with different content was torn by a power
+    /// loss or is corrupt, so it is overwritten.
     async fn write_once(&self, key: &str, bytes: Bytes) -> Result<(), ObjectError> {
         if self.bucket.create(key, bytes.clone()).await? == PutOutcome::Existed
             && !self.bucket.get(key).await.is_ok_and(|found| found == bytes)
@@ -78,11 +78,11 @@ impl Catalog {
         Ok(())
     }
 
-    /// Reads a manifest; where its object is lost or damaged, the copy, with which the object is made again.
+    /// Reads a manifest. If its object is lost or corrupt, reads the copy and restores the object from it.
     pub(super) async fn read(&self, pointer: &ManifestPointer) -> Result<Manifest, CommitError> {
         let reason = match self.read_object(&pointer.key, pointer.checksum).await {
             Ok((manifest, _)) => return Ok(manifest),
-            // Nobody answers, or it is of a later release: the copy is no better.
+            // The store is unreachable or the manifest is from a later release, so reading the copy would not help.
             Err(error) if !self.bucket.is_local() && !is_loss(&error) => return Err(error),
             Err(error) => error,
         };
@@ -112,7 +112,7 @@ impl Catalog {
         Ok((manifest, bytes))
     }
 
-    /// The newest pointer beside the manifests, found by listing: for rebuilding a cluster from a bucket alone.
+    /// Lists the pointer objects and returns the newest. Used to rebuild a cluster from its bucket alone.
     pub async fn recover_pointer(&self, tenant: &TenantId) -> Result<Option<ManifestPointer>, CommitError> {
         let folder = format!("{}/pointers", folder(tenant, self.partition));
         for key in self.bucket.list(&folder).await?.into_iter().rev() {
@@ -125,8 +125,8 @@ impl Catalog {
     }
 }
 
-/// Whether an object is gone, or is not what was written. A store that does not answer has lost nothing, and what was written may be
-/// of a later release.
+/// Returns whether an error means that an object is missing or corrupt. An unreachable store has lost nothing, and an
+/// intact manifest that does not parse may be from a later release.
 fn is_loss(error: &CommitError) -> bool {
     matches!(
         error,

@@ -1,7 +1,7 @@
-//! Makes a list of data files anew from the files, where neither the manifest nor its copy is left.
+//! Rebuilds a manifest from the data files when both the manifest and its copy are lost.
 //!
-//! Only the leader does so, in place of its first look. What was in the list and is in no file is lost: tombstones, so that deleted
-//! series are back.
+//! Only the leader does this, in place of its first read of the manifest. Tombstones exist only in the manifest and are
+//! lost, so deleted series reappear.
 
 use bytes::Bytes;
 use pharos_model::{BlockSpan, TimestampMs};
@@ -15,7 +15,7 @@ use crate::manifest::{FileEntry, Manifest, Retired, WriterTerm, index_key};
 use crate::object::ObjectError;
 use crate::read::{ReadError, run_blocking};
 
-/// What a data file's name says.
+/// The fields encoded in the key of a data file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Named {
     span: BlockSpan,
@@ -25,13 +25,14 @@ struct Named {
 }
 
 impl Named {
-    /// Reads `…/data/START-END-lLEVEL-nNODE-tTERM.parquet`, and the same with `-vVERSION`, `-iBLOCK` and `-rRESOLUTION` behind the level.
+    /// Parses `…/data/START-END-lLEVEL-nNODE-tTERM.parquet`, optionally with `-vVERSION`, `-iBLOCK` and `-rRESOLUTION`
+    /// after the level.
     fn parse(key: &str) -> Option<Self> {
         let name = key.strip_suffix(".parquet")?.rsplit_once('/')?.1;
         let (times, level) = name.rsplit_once("-n")?.0.rsplit_once("-l")?;
         let (level, version) = level.split_once("-v").unwrap_or((level, ""));
         let resolution_ms = version.split_once("-r").map_or(Ok(0), |(_, resolution)| resolution.parse()).ok()?;
-        // The start may have a sign of its own.
+        // Skip the first character, because the start may be negative.
         let border = times.char_indices().skip(1).find(|(_, char)| *char == '-')?.0;
         let (start_ms, end_ms) = (times[..border].parse().ok()?, times[border + 1..].parse().ok()?);
         let span = (start_ms <= end_ms).then_some(BlockSpan { start_ms, end_ms })?;
@@ -40,7 +41,7 @@ impl Named {
 }
 
 impl Change<'_> {
-    /// Comes where `lost` is what reading the current manifest ended with.
+    /// Rebuilds the manifest and commits it. `lost` is the error from reading the current manifest.
     pub(super) async fn rebuild(
         &self,
         owner: WriterTerm,
@@ -54,7 +55,8 @@ impl Change<'_> {
         for key in catalog.bucket.list(&format!("{}/data", folder(tenant, catalog.partition))).await? {
             let Some(named) = Named::parse(&key) else { continue };
             let Some(entry) = catalog.entry_of(key.clone(), named, pointer.version).await? else {
-                // What is left of it is nowhere else. Were it in no list at all, the next leader would delete it.
+                // The remains of this file exist nowhere else. If the manifest did not mention it, the next leader
+                // would delete it.
                 retired.push(Retired { key, since_ms: Retired::NEVER_DELETED });
                 continue;
             };
@@ -62,7 +64,8 @@ impl Change<'_> {
         }
         let mut files: Vec<_> =
             found.iter().filter(|file| !found.iter().any(|of| supersedes(of, file))).cloned().collect();
-        // Whether a file had all of its block is not known any more, so what a head still has of it is sealed once more.
+        // It is no longer known whether a file had its whole block, so let the head seal whatever it still has of that
+        // block again.
         files.iter_mut().for_each(FileEntry::narrow);
         files.sort_by_key(|file| (file.start_ms, file.level, file.owner.term, file.owner.node));
         let downsampled = files.extract_if(.., |file| file.resolution_ms > 0).collect();
@@ -73,20 +76,23 @@ impl Change<'_> {
             files = files.len(),
             from_ms = files.first().map(|file| file.start_ms),
             to_ms = files.last().map(|file| file.end_ms),
-            "manifest and its copy are lost, listed the data files again. Nothing is lost, but series that were deleted by request are back"
+            "manifest and its copy are lost, rebuilt it from the data files. No samples are lost, but series that were deleted by request reappear"
         );
         let version = pointer.version + 1;
         let leader = Some(owner);
         let next =
             Manifest { version, leader, files, downsampled, retired, ..Manifest::empty(tenant, catalog.partition) };
-        // Where somebody else was first, their list is as good.
+        // If another writer committed first, its manifest is equally good.
         self.make_current(pointer.version, next, (owner, now_ms)).await.map(drop)
     }
 }
 
-/// Whether a file was compacted of another one, or is what a later leader made of the same samples. Two of one block that differ both count: a cluster that
-/// goes on from a copy has one with what there was, and one with what came after. Of an imported one it is not known, and what two files have is read
-/// once.
+/// Returns whether `of` makes `file` redundant, because it was compacted from `file` or a later leader wrote it from
+/// the same samples.
+///
+/// Two files of one block with different contents are both kept: a cluster restored from a backup has one file from the
+/// backup and one with the later samples. An imported file is always kept because its fate is unknown, and queries
+/// deduplicate overlapping files.
 fn supersedes(of: &FileEntry, file: &FileEntry) -> bool {
     if file.is_imported() || of.resolution_ms != file.resolution_ms {
         return false;
@@ -97,7 +103,8 @@ fn supersedes(of: &FileEntry, file: &FileEntry) -> bool {
 }
 
 impl Catalog {
-    /// What a manifest says of a data file, read from its index. `None`, with a word to the log, where the file itself is damaged.
+    /// Builds the manifest entry of a data file from its index. Logs an error and returns `None` if the file itself is
+    /// corrupt.
     async fn entry_of(
         &self,
         key: String,
@@ -131,7 +138,8 @@ impl Catalog {
         }))
     }
 
-    /// The index of a data file, and how many bytes its object has. One that is missing or damaged is made of the file and written.
+    /// Returns the index of a data file and the size of its object. A missing or corrupt index is rebuilt from the file
+    /// and written back.
     async fn read_or_make_index(&self, data_key: &str) -> Result<(Index, u64), CommitError> {
         let key = index_key(data_key);
         match self.bucket.get(&key).await {

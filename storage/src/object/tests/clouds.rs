@@ -1,4 +1,4 @@
-//! Google's and Azure's stores: where requests go, as whom, and how they say that an object is to be created only once.
+//! Tests of the Google and Azure stores: their endpoints, their authentication and their conditional writes.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use pharos_test_server::{Body, TestServer, respond};
 use super::open;
 use crate::object::{Bucket, ClaimError, PutOutcome};
 
-/// Has one object at most, and keeps it where a request has this header.
+/// Starts a mock service that holds at most one object and refuses to overwrite it if a request has the `condition`
+/// header.
 async fn service(condition: (&'static str, &'static str), exists: u16) -> TestServer {
     let object = Arc::new(Mutex::new(None::<Bytes>));
     TestServer::start_reading(move |request: &Parts, body: &Bytes| {
@@ -49,7 +50,7 @@ async fn creates_once(bucket: &Bucket) {
 #[tokio::test]
 async fn google_is_asked_by_generation() {
     let server = service(("x-goog-if-generation-match", "0"), 412).await;
-    // An account that needs no token, so that nobody else is asked for one.
+    // This account needs no token, so no token service is contacted.
     let account = serde_json::json!({
         "gcs_base_url": format!("http://{}", server.address),
         "disable_oauth": true,

@@ -1,11 +1,12 @@
-//! A service that answers 409 for a while, as S3 does where two create an object at one time.
+//! Tests against a service that responds with 409 for a while, as S3 does when two clients create an object
+//! concurrently.
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 
-/// One request: its method and its body.
+/// Reads one request and returns its method and body.
 async fn request(stream: &mut BufReader<TcpStream>) -> Option<(String, Vec<u8>)> {
     let (mut first, mut body) = (String::new(), Vec::new());
     stream.read_line(&mut first).await.ok().filter(|read| *read > 0)?;
@@ -24,7 +25,7 @@ async fn request(stream: &mut BufReader<TcpStream>) -> Option<(String, Vec<u8>)>
     Some((first.split(' ').next()?.to_owned(), body))
 }
 
-/// Answers `conflicts` attempts to write with 409 and takes the next; until then there is no object.
+/// Rejects `conflicts` writes with 409 and accepts the next one. Until then the object does not exist.
 async fn serve(listener: TcpListener, conflicts: usize) -> Vec<u8> {
     let mut refused = 0;
     loop {

@@ -1,4 +1,4 @@
-//! Unfinished uploads at a service that answers as Amazon's does.
+//! Tests of unfinished uploads against a mock of Amazon S3.
 
 use http::Method;
 use pharos_test_server::{TestServer, respond};
@@ -24,7 +24,7 @@ fn page(uploads: &[String], next: Option<(&str, &str)>) -> String {
     )
 }
 
-/// Searches once, and says what the service was asked.
+/// Runs one search and returns the requests that the service received.
 async fn search(server: &TestServer) -> (Bucket, Vec<String>) {
     let endpoint = format!("http://{}", server.address);
     let environment = [

@@ -1,4 +1,4 @@
-//! A real S3 service: the conformance test, by itself and at a bad time, and unfinished uploads.
+//! Tests against a real S3 service: conformance under normal and adverse conditions, and unfinished uploads.
 
 use std::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Copies of a partition on their way to another node.
+//! Tests of exporting and importing Raft snapshots.
 
 use std::fs;
 
@@ -30,7 +30,7 @@ fn a_copy_is_of_one_moment_and_comes_in_pieces_no_larger_than_a_chunk_file() {
 
     let target = open(to.path()).partition;
     let mut import = target.import().unwrap();
-    // Cut where the network cuts them.
+    // Split the bytes at arbitrary points, as the network does.
     first.concat().chunks(777).for_each(|bytes| import.write(bytes).unwrap());
     import.finish().unwrap();
     assert!(dump(&target).is_empty());
@@ -54,7 +54,7 @@ fn a_copy_that_is_cut_off_leaves_what_there_was() {
         assert!(import.finish().is_err(), "{cut}");
         drop(import);
         assert_eq!(folders(to.path()), 1 + left, "{cut}");
-        // As when the process ends there.
+        // Simulate a crash at this point.
         let mut import = target.import().unwrap();
         import.write(&copy[..cut]).unwrap();
         std::mem::forget(import);

@@ -1,4 +1,4 @@
-//! Samples that are added to the newest one of their series.
+//! Tests of delta samples, which are added to the newest value of their series.
 
 use pharos_model::FloatHistogram;
 use pharos_model::histogram::Span;
@@ -6,7 +6,7 @@ use pharos_model::histogram::Span;
 use super::*;
 use crate::record::StartTimestampMode;
 
-/// Appends samples of one series, each a difference: answers duplicates and what was refused.
+/// Appends delta samples to one series. Returns the number of duplicates and the reasons for rejections.
 fn add(partition: &Partition, window_ms: i64, samples: &[(i64, u64)]) -> (u64, Vec<RejectReason>) {
     let mut builder = AppendRecordBuilder::new(tenant(), limits(window_ms));
     builder.set_delta(true);
@@ -39,14 +39,14 @@ fn differences_add_up_and_what_comes_again_does_not() {
     let partition = open(dir.path()).partition;
     assert_eq!(add(&partition, HOUR_MS, &floats(&[(2_000, 5.0), (3_000, 1.5)])), (0, vec![]));
     assert_eq!(add(&partition, HOUR_MS, &floats(&[(2_000, 5.0), (3_000, 1.5), (4_000, 2.0)])), (2, vec![]));
-    // What comes too late is missing in totals that were read already.
+    // An out-of-order delta is rejected, because totals that were already read would lack it.
     for window_ms in [0, HOUR_MS] {
         assert_eq!(add(&partition, window_ms, &floats(&[(2_500, 7.0)])), (0, vec![RejectReason::OutOfOrder]));
     }
     let marker = pharos_model::sample::stale_nan();
     add(&partition, HOUR_MS, &floats(&[(5_000, marker), (6_000, 3.0)]));
     let samples = stored(&partition);
-    // The first difference began at 1100; later ones have starts of their own, which are not those of the total.
+    // The first delta started at 1100. The start timestamps of later deltas do not apply to the total.
     let expected = [(1_100, 0.0), (2_000, 5.0), (3_000, 6.5), (4_000, 8.5), (5_000, marker), (6_000, 3.0)];
     assert_eq!(bits_of(&samples), floats(&expected));
     assert!(samples.start_ts.is_empty());
@@ -84,7 +84,7 @@ fn a_sum_of_distant_histograms_has_coarser_buckets() {
     }
     partition.apply(&builder.finish());
     let samples = stored(&partition);
-    // 1000 buckets of schema 8 are 125 of schema 5.
+    // 1000 buckets at schema 8 become 125 at schema 5.
     let newest = samples.histograms.last().unwrap();
     assert_eq!((newest.schema, newest.count, &newest.positive_buckets[..]), (5, 2.0, &[1.0, 1.0][..]));
 }
@@ -93,7 +93,7 @@ fn a_sum_of_distant_histograms_has_coarser_buckets() {
 fn totals_go_on_after_a_restart_and_on_a_copy() {
     let (dir, copied) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let partition = open(dir.path()).partition;
-    // Chunks are cut meanwhile, so that the newest sample is in none that is open.
+    // Append enough samples that chunks are cut along the way.
     let once: Vec<_> = (1..=240).map(|i| (i * 1_000, 1.0)).collect();
     add(&partition, HOUR_MS, &floats(&once));
     let copy = open(copied.path()).partition;

@@ -1,4 +1,4 @@
-//! Disks that are full, files that are damaged, checkpoints that are cut off.
+//! Tests with full disks, corrupt files and truncated checkpoints.
 
 use std::fs;
 
@@ -99,7 +99,7 @@ fn chunks_that_were_not_made_durable_once_are_not_believed_later() {
     append_run(&partition, 0, 0, 300);
     files.set_sync_fails(true);
     assert!(matches!(partition.checkpoint(b"bad"), Err(CheckpointError::Sync(_))));
-    // The kernel calls the next sync a success, whatever it dropped.
+    // The kernel reports the next sync as successful, even if it dropped data.
     files.set_sync_fails(false);
     assert!(matches!(partition.checkpoint(b"bad"), Err(CheckpointError::Sync(_))));
     drop(partition);
@@ -212,7 +212,7 @@ fn a_checkpoint_that_reads_back_differently_is_none() {
     partition.checkpoint(b"good").unwrap();
 }
 
-/// What a restart at this moment would find.
+/// Opens a copy of the directory, to see what a restart at this moment would find.
 fn open_copy(dir: &Path) -> OpenedPartition {
     let copy = TempDir::new().unwrap();
     copy_dir(dir, copy.path());
@@ -371,7 +371,7 @@ fn a_lost_sector_fails_the_reads_that_need_it_and_ends_with_it() {
     let whole = dump(&partition);
     let path = dir.path().join("chunks-00000001/00000001.chunks");
     let bytes = fs::read(&path).unwrap();
-    // A map has no other way to fail than by a signal, for which the kernel takes a file that is short and a bad sector alike.
+    // A memory map can only fail with a signal, which the kernel raises for a truncated file and a bad sector alike.
     fs::OpenOptions::new().write(true).open(&path).unwrap().set_len(0).unwrap();
     let selection = partition.select(&request(Vec::new(), TimeRange::ALL));
     let mut samples = SampleColumns::default();

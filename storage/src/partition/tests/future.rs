@@ -1,4 +1,4 @@
-//! Samples of the future, as a clock that was ahead leaves them behind.
+//! Tests of samples with future timestamps, as left behind by a clock that was ahead.
 
 use super::*;
 use crate::record::RecordTime;
@@ -6,7 +6,7 @@ use crate::record::RecordTime;
 const DAY_MS: i64 = 24 * HOUR_MS;
 const NOW_MS: i64 = 100 * HOUR_MS;
 
-/// Appends with an out-of-order window of 0 at a time.
+/// Appends samples at the proposer time `now_ms`, with an out-of-order window of 0.
 fn append_at(partition: &Partition, now_ms: Option<i64>, samples: &[(usize, i64, f64)]) -> AppendResponse {
     let mut builder = AppendRecordBuilder::new(tenant(), limits(0));
     now_ms.into_iter().for_each(|now_ms| builder.set_time(RecordTime::of(now_ms, now_ms)));

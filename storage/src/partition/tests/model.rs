@@ -1,4 +1,4 @@
-//! Random commands against a naive model, with restarts and moves to another directory in between.
+//! Runs random commands against a simple model, interleaved with restarts and moves to another directory.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -18,14 +18,14 @@ enum Op {
         time_ms: Option<i64>,
         samples: Vec<(usize, i64, u8)>,
     },
-    /// Enough for several chunks of one series.
+    /// Appends enough samples to fill several chunks of one series.
     Run {
         series: usize,
         from: i64,
         count: i64,
         kind: Kind,
     },
-    /// Late samples at odd times, enough for a chunk of their own.
+    /// Appends enough out-of-order samples, at odd timestamps, to fill a chunk.
     OutOfOrderRun {
         series: usize,
         from: i64,
@@ -45,12 +45,12 @@ enum Op {
     Move,
 }
 
-/// What the samples of a run are.
+/// The sample type of a run.
 #[derive(Clone, Copy, Debug)]
 enum Kind {
     Floats,
     Histograms,
-    /// By turns, some of each.
+    /// Alternating floats and histograms.
     Mixed,
 }
 
@@ -69,7 +69,7 @@ fn kinds() -> impl Strategy<Value = Kind> {
     prop_oneof![2 => Just(Kind::Floats), 1 => Just(Kind::Histograms), 1 => Just(Kind::Mixed)]
 }
 
-/// When the counter of a sample began. Some series never say, some always, some do now and then.
+/// Returns the start timestamp of a sample. Series have one never, always or occasionally.
 fn start_of(series: usize, ts: i64) -> i64 {
     match series % 3 {
         0 => 0,
@@ -112,13 +112,13 @@ struct ModelSeries {
     deleted: Vec<(i64, i64)>,
 }
 
-/// What a head should be, said as plainly as can be.
+/// The simplest possible model of a head.
 #[derive(Debug, Default)]
 struct Model {
     series: BTreeMap<LabelSet, ModelSeries>,
     references_seen: HashSet<SeriesRef>,
     max_ts: Option<i64>,
-    /// Whether there is a head: the first append makes it.
+    /// Whether the head exists. The first append creates it.
     exists: bool,
     floor: i64,
     dropped: i64,
@@ -227,12 +227,12 @@ impl Model {
     }
 }
 
-/// A partition with the log that feeds it.
+/// A partition together with its command log.
 struct Bench {
     dirs: Vec<TempDir>,
     partition: Partition,
     model: Model,
-    /// The last reference that was given for each series; may be stale.
+    /// The last reference returned for each series, which may be stale.
     references: BTreeMap<usize, SeriesRef>,
     log: Vec<(Vec<u8>, Vec<u8>)>,
     checkpoint_at: usize,
@@ -296,7 +296,7 @@ impl Bench {
         }
     }
 
-    /// Known samples first, then fresh ones: the order in which a record is applied.
+    /// Appends known samples first and then fresh ones, which is the order in which a record is applied.
     fn append(&mut self, window_ms: i64, time_ms: Option<i64>, samples: &[(usize, i64, u64)]) {
         let (known, fresh): (Vec<_>, Vec<_>) =
             samples.iter().partition(|(series, ..)| self.references.contains_key(series));
@@ -350,7 +350,7 @@ impl Bench {
         }
     }
 
-    /// A series comes to be with the first sample that is stored.
+    /// Creates a series in the model when its first sample is stored.
     fn create(&mut self, labels: &LabelSet, stored: bool, reference: Option<SeriesRef>) {
         if stored && !self.model.series.contains_key(labels) {
             let reference = reference.expect("a stored sample's series has a reference");
@@ -361,7 +361,7 @@ impl Bench {
         }
     }
 
-    /// As after `kill -9`: the newest checkpoint, then the log after it.
+    /// Reopens the partition as after `kill -9`: loads the newest checkpoint and replays the later commands.
     fn reopen(&mut self) {
         let opened = open(self.dirs.last().unwrap().path());
         assert_eq!(opened.quarantined, []);

@@ -1,4 +1,4 @@
-//! What can be asked of a partition beside its samples.
+//! Tests of the partition's queries other than reading samples.
 
 use pharos_model::sample::STALE_NAN_BITS;
 use pharos_model::{CounterResetHint, Exemplar, MatchOp};
@@ -66,7 +66,7 @@ fn labels_series_and_stats_speak_of_matching_series() {
     assert_eq!(Vec::from_iter(partition.label_values("i", &some, &caller).unwrap().iter()), ["0", "1", "3", "4"]);
     assert_eq!(partition.series(&some, 3, &CancelCheck::default()).unwrap().len(), 3);
     let nobody = partition.series(&some, 3, &CancelCheck::is_cancelled()).unwrap_err();
-    assert_eq!(nobody.to_string(), "reading stopped: nobody waits for it");
+    assert_eq!(nobody.to_string(), "reading stopped: the caller cancelled the read");
     let first_second = request(Vec::new(), TimeRange::new(0, 1_000));
     assert_eq!(partition.series(&first_second, 10, &CancelCheck::default()).unwrap(), [labels(0)]);
     let later = request(Vec::new(), TimeRange::new(100_000_000, 200_000_000));
@@ -206,7 +206,7 @@ fn bytes_that_are_no_command_change_nothing() {
 fn a_write_that_is_repeated_is_taken_where_late_samples_are_not() {
     let dir = TempDir::new().unwrap();
     let partition = open(dir.path()).partition;
-    // More than one chunk of each series.
+    // Append enough for more than one chunk per series.
     let samples: Vec<_> = (0..400).map(|i| (i as usize % 2, i * 15_000, i as f64)).collect();
     assert_eq!(append(&partition, 0, &samples).duplicates, 0);
     let again = append(&partition, 0, &samples[160..]);
@@ -258,7 +258,7 @@ fn metrics_tell_what_happened() {
     assert_eq!(value("prometheus_tsdb_head_series"), 0.0);
 }
 
-/// Hints of the histograms of series 1, as a reader gets them.
+/// Returns the counter reset hints that a reader sees for series 1.
 fn hints(partition: &Partition) -> Vec<(i64, CounterResetHint)> {
     let selection = partition.select(&request(Vec::new(), TimeRange::ALL));
     let mut samples = SampleColumns::default();
@@ -281,10 +281,10 @@ fn hints_hold_for_the_sample_that_is_read_before() {
     }
     let expected = [(10, Unknown), (20, NotCounterReset), (30, Unknown), (40, NotCounterReset), (50, NotCounterReset)];
     assert_eq!(hints(&partition), expected);
-    // The reset at 30 is gone, so what was known at 40 says nothing about 20.
+    // The reset at 30 is deleted, so the hint at 40 says nothing about the sample at 20.
     partition.apply(&delete_series(&tenant(), &[Matcher::equal("i", "1")], TimeRange::new(30, 30)).unwrap());
     assert_eq!(hints(&partition), [(10, Unknown), (20, NotCounterReset), (40, Unknown), (50, NotCounterReset)]);
-    // A late one may be a reset before any other.
+    // An out-of-order histogram may introduce a reset before any other sample.
     append(45, 3);
     assert!(hints(&partition).iter().all(|(_, hint)| *hint == Unknown));
 }

@@ -1,4 +1,4 @@
-//! Start timestamps in the head, beyond what the model says: where they end a selection, and samples of value 0 at them.
+//! Tests of start timestamps in the head that the model does not cover: selection boundaries and zero samples.
 
 use super::*;
 use crate::record::StartTimestampMode;
@@ -6,7 +6,7 @@ use crate::record::StartTimestampMode;
 const STORED: StartTimestampMode = StartTimestampMode { stored: true, zero_samples: false };
 const ZEROS: StartTimestampMode = StartTimestampMode { stored: false, zero_samples: true };
 
-/// Appends samples of a series, each with its start.
+/// Appends samples to one series, each with its start timestamp.
 fn append_started(partition: &Partition, rule: StartTimestampMode, samples: &[(i64, u64, i64)]) -> AppendResponse {
     let mut builder = AppendRecordBuilder::new(tenant(), limits(HOUR_MS));
     builder.use_start_timestamps(rule);
@@ -35,7 +35,7 @@ fn float(value: f64) -> u64 {
 fn ranges_cut_starts_with_their_samples() {
     let dir = tempfile::tempdir().unwrap();
     let partition = open(dir.path()).partition;
-    // Several chunks of floats, then several of histograms.
+    // Append several chunks of floats, then several of histograms.
     let value = |i: i64| if i < 400 { float(i as f64) } else { histogram_bits(i as u32) };
     let samples: Vec<_> = (0..700).map(|i| (i * 1_000, value(i), i * 1_000 - 300)).collect();
     append_started(&partition, STORED, &samples);
@@ -73,7 +73,8 @@ fn a_zero_sample_is_added_once_for_each_start() {
     let partition = open(dir.path()).partition;
     let steady: Vec<_> = (1..4).map(|i| (i * 1_000, float(i as f64), 500)).collect();
     assert_eq!(append_started(&partition, ZEROS, &steady).rejected, []);
-    // A restart between two samples; a start that is not before its sample; one before the sample that is there.
+    // Three cases: a restart between two samples, a start that is not before its sample, and a start before the
+    // previous sample.
     append_started(
         &partition,
         ZEROS,

@@ -1,4 +1,4 @@
-//! Reads an append record. Any bytes may come, and none take more memory than they have.
+//! Decodes an append record from untrusted bytes. Memory use is bounded by the size of the input.
 
 use pharos_model::binary::{Malformed, Reader, unzigzag};
 use pharos_model::{Exemplar, LabelSet, TenantId, TimestampMs};
@@ -9,13 +9,13 @@ use super::super::{KIND_APPEND, KIND_APPEND_MIXED, KIND_APPEND_STARTED, KIND_APP
 use super::{AppendLimits, AppendRecord, FreshSeries, RECORD_BODY_BYTES_MAX, RecordTime, SeriesExemplar, VALUE_BYTES};
 use crate::start_timestamps::StartTimestampMode;
 
-/// LZ4 cannot expand a byte to more than this many.
+/// Maximum expansion ratio of LZ4.
 const LZ4_RATIO_MAX: u64 = 255;
-/// What a body may have beyond the ratio: the last literals of a block.
+/// Allowance beyond that ratio, for the final literals of a block.
 const LZ4_SLACK_BYTES: u64 = 64;
 
 impl AppendRecord {
-    /// Reads an append of samples that are to be added up, before it says of which kind it is.
+    /// Decodes an append record with the delta prefix, which is followed by the inner kind.
     pub(in crate::record) fn decode_delta(tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
         let record = match reader.u8("kind of append")? {
             KIND_APPEND_TIMED => Self::decode_timed(tenant, reader)?,
@@ -25,7 +25,7 @@ impl AppendRecord {
         Ok(Self { is_delta: true, ..record })
     }
 
-    /// Reads an append that says its time before it says of which kind it is.
+    /// Decodes an append record with the time prefix, which is followed by the inner kind.
     pub(in crate::record) fn decode_timed(tenant: TenantId, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
         let settled_ms = reader.signed("settled time")?;
         let future_from_ms = settled_ms.wrapping_add(reader.signed("begin of the future")?);
@@ -55,7 +55,8 @@ impl AppendRecord {
         let start_rule = if kind == KIND_APPEND_STARTED { Some(StartTimestampMode::take(reader)?) } else { None };
         let body_bytes = reader.varint("body length")?;
         let body = decompress(reader.rest(), body_bytes)?;
-        // Each sample takes at least a byte of time and eight of value: the counts bound what is allocated below.
+        // Each sample takes at least one byte of timestamp and eight of value. Checking the counts bounds the
+        // allocations below.
         let samples = known as u64 + fresh as u64;
         let others = exemplars as u64 + histograms as u64;
         if samples * (1 + VALUE_BYTES as u64) > body_bytes || others > body_bytes {

@@ -13,7 +13,7 @@ fn series(name: &str) -> LabelSet {
     labels(&[("__name__", name), ("job", "a")])
 }
 
-/// Three sealed blocks and an open one, with a third of the bytes in `debug`.
+/// Returns a node with three sealed blocks and an open one. The series `debug` has a third of the bytes.
 async fn filled() -> (TestNode, Dump) {
     let (node, mut expected) = (TestNode::new(), Dump::new());
     for ts in (0..4 * BLOCK_MS).step_by(1_000) {
@@ -28,7 +28,7 @@ async fn filled() -> (TestNode, Dump) {
     (node, expected)
 }
 
-/// `debug` is kept for a block, all others as long as `default_ms` says.
+/// Returns a cutoff that retains `debug` for one block and all other series for `default_ms`.
 fn cutoff(default_ms: Option<i64>) -> SeriesCutoff {
     let debug = SelectorRetention { matchers: vec![Matcher::equal("__name__", "debug")], keep_ms: Some(BLOCK_MS) };
     let rules = Arc::new(SeriesRetention { selectors: vec![debug], default_ms });
@@ -73,7 +73,7 @@ async fn joined_files_lack_what_is_out() {
     let (node, mut expected) = filled().await;
     let compactor =
         Compactor { retention: Some(LeftOut { cutoff: cutoff(None), rewrite: Vec::new() }), ..node.compactor() };
-    // The window of the three blocks is closed by force.
+    // Force the window of the three blocks to be closed.
     assert!(compactor.run(&tenant(), owner(1), 12 * BLOCK_MS).await.unwrap().is_some());
     assert_eq!(node.manifest().await.files.len(), 1);
     expected.get_mut(&series("debug")).unwrap().retain(|(ts, _)| *ts >= 3 * BLOCK_MS);

@@ -1,4 +1,4 @@
-//! The series that match in head and data files, each once, and their samples batch by batch.
+//! A selection over the head and the data files: each matching series once, with its samples read in batches.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -25,51 +25,53 @@ use crate::select::rows::rows_of;
 use crate::select::series_sources::{HEAD, SeriesGrouper, SeriesSources, Source, fill_label_bytes};
 use crate::select::{ResolutionRead, SeriesBatch};
 
-/// Samples of one batch, reckoned before reading: 1 MiB decoded.
+/// Target number of samples per batch, estimated before reading. This is 1 MiB when decoded.
 pub const BATCH_SAMPLES_MAX: usize = 65_536;
-/// Series of one batch.
+/// Maximum number of series per batch.
 pub const BATCH_SERIES_MAX: usize = 4_096;
-/// What a series of the head is reckoned to have at most, and how far apart its samples are.
+/// The assumed maximum number of samples of a head series, and their assumed interval, for sizing batches.
 const HEAD_SAMPLES_MAX: usize = 480;
 const HEAD_INTERVAL_MS: i64 = 15_000;
-/// Files that are fetched from at one time; their pages are the memory that a batch needs.
+/// Maximum number of files fetched from concurrently. Their pages determine the memory that a batch needs.
 const FILES_AT_ONCE: usize = 16;
-/// Files of a selection whose last pages stay open from batch to batch, some 0.6 MB each. More files than this in one
-/// selection cost the opening of a page of each for each batch.
+/// Maximum number of files per selection whose last pages stay open between batches, at about 0.6 MB each. Every
+/// further file has to reopen a page for each batch.
 const OPEN_FILES_MAX: usize = 32;
-/// Compressed bytes that a batch may need beyond one page of each file: scattered series make smaller batches.
+/// Maximum compressed size that a batch may fetch beyond one page per file, in bytes. Scattered series therefore give
+/// smaller batches.
 const BATCH_FETCH_BYTES_MAX: u64 = 16 << 20;
-/// Compressed bytes fetched ahead for the batches to come, over all files.
+/// Maximum compressed size of the read-ahead for later batches, in bytes, across all files.
 const AHEAD_BYTES_MAX: u64 = 8 << 20;
-/// How many series ahead are looked at for that.
+/// Maximum number of series considered for read-ahead.
 const AHEAD_SERIES_MAX: usize = 2_048;
 
-/// A selection at one moment. It reads what it was made of, whatever becomes of head and manifest; files that were retired
-/// meanwhile stay for the manifest's grace, and on the node that deletes them as long as the selection lives.
+/// A point-in-time selection, unaffected by later changes to the head or the manifest. Files that are retired in the
+/// meantime remain for the grace period. On the node that deletes them, they also remain as long as the selection
+/// exists.
 #[derive(Debug)]
 pub struct Selection {
     bucket: Bucket,
     range: TimeRange,
-    /// Whether buckets of histograms may be left out.
+    /// Whether histogram buckets may be omitted.
     totals_only: bool,
     head: Option<Arc<HeadSelection>>,
     files: Arc<Vec<SelectedFile>>,
-    /// One for each file. The lock is taken by one blocking task at a time.
+    /// One reader per file. One blocking task at a time holds the lock.
     readers: Arc<Mutex<Vec<RowReader>>>,
-    /// Where each series is; `None` when all are in the head, and only there.
+    /// The sources of each series, or `None` if all series are only in the head.
     series_sources: Option<SeriesSources>,
     next_series: usize,
     resolution: ResolutionRead,
-    /// What it was selected by, where it reads copies: without them it can be selected again.
+    /// The reader and request, kept if the selection uses downsampled files so that it can be repeated without them.
     origin: Option<Box<(PartitionReader, SelectRequest)>>,
-    /// What is missing of the range, whatever was asked for: files that cannot be read any more.
+    /// The lost data files that overlap the range, regardless of the matchers.
     pub lost: Vec<LostSamples>,
     fetched_bytes: AtomicU64,
 }
 
 impl Selection {
-    /// Finds the matching series; `None` where that takes originals which are not open. CPU work in proportion to the series of the files, not
-    /// their samples.
+    /// Finds the matching series. Returns `None` if that needs raw files that are not open. CPU time is proportional to
+    /// the number of series in the files, not to their samples.
     pub(super) fn new(
         reader: PartitionReader,
         head: Option<HeadSelection>,
@@ -85,14 +87,14 @@ impl Selection {
         for (origin, rows) in rows.into_iter().enumerate() {
             grouping.add_all(origin as u32, rows.into_iter(), caller)?;
         }
-        // A head has each series once, so without rows of files there is nothing to bring together.
+        // Each series appears once in a head, so there is nothing to group without rows from files.
         let series_sources = if head.is_none() || !grouping.is_empty() {
             grouping.add_all(HEAD, 0..head.as_ref().map_or(0, HeadSelection::len) as u32, caller)?;
             Some(grouping.finish())
         } else {
             None
         };
-        // Its first sample is compared with the last of a file.
+        // The head needs its buckets, because its first histogram is compared with the last one of a file.
         let head = head.map(|head| if series_sources.is_some() { head.with_buckets() } else { head });
         let readers = files
             .iter()
@@ -121,8 +123,8 @@ impl Selection {
         }))
     }
 
-    /// Series that match and may have samples in the range. One whose samples in the range are all deleted, or that has
-    /// a hole there, is counted but does not come in a batch.
+    /// Returns the number of matching series that may have samples in the range. A series whose samples there are all
+    /// deleted, or that has a gap there, is counted but does not appear in a batch.
     pub fn series_count(&self) -> usize {
         match (&self.series_sources, &self.head) {
             (Some(series_sources), _) => series_sources.ends.len(),
@@ -130,7 +132,7 @@ impl Selection {
         }
     }
 
-    /// What reading it is reckoned to take: of files by their indexes, of the head by some of its series.
+    /// Estimates the cost of reading the selection, from the indexes of the files and a sample of the head's series.
     pub fn estimate(&self) -> Estimate {
         let of_head = self.head.as_ref().map_or_else(Estimate::default, |head| head.estimate());
         let sources = self.series_sources.iter().flat_map(|series_sources| &series_sources.sources);
@@ -143,7 +145,7 @@ impl Selection {
         Estimate { series: self.series_count() as u64, samples, bytes }
     }
 
-    /// Bytes held in memory now, batches that were handed out left out.
+    /// Returns the current memory usage in bytes, excluding batches that were already returned.
     pub fn memory_bytes(&self) -> usize {
         let of_places = |series_sources: &SeriesSources| {
             series_sources.sources.len() * size_of::<Source>() + series_sources.ends.len() * 4
@@ -154,13 +156,13 @@ impl Selection {
         of_head + self.series_sources.as_ref().map_or(0, of_places) + indexes.sum::<usize>() + pages
     }
 
-    /// How fine the files are that it reads.
+    /// Returns the resolution of the files that this selection reads.
     pub fn resolution(&self) -> ResolutionRead {
         self.resolution
     }
 
-    /// The next series with their samples; `None` after the last. Each series comes once, in no particular order.
-    /// Dropping the future loses nothing: the next call reads the same series.
+    /// Returns the next batch, or `None` at the end. Each series appears once, in no particular order. This is
+    /// cancel-safe: after the future is dropped, the next call reads the same series.
     pub async fn next_batch(&mut self) -> Result<Option<SeriesBatch>, ReadError> {
         match self.read_next().await {
             Err(error) if self.origin.is_some() => {
@@ -171,7 +173,7 @@ impl Selection {
         }
     }
 
-    /// Begins anew with the files that have all samples, and leaves out the series that were handed out.
+    /// Repeats the selection on raw files, skipping the series that were already returned.
     async fn select_without_copies(&mut self, error: ReadError) -> Result<(), ReadError> {
         let (reader, request) = *self.origin.take().expect("it was selected with copies");
         reader.record_unreadable(&request.tenant, &error);
@@ -185,7 +187,7 @@ impl Selection {
         if let (Some(series_sources), true) = (&self.series_sources, self.next_series > 0) {
             let done: HashSet<_> =
                 (0..self.next_series).map(|series| labels(self, series_sources.of(series)[0])).collect();
-            // Without files there would be no saying which series are which.
+            // A selection without files has no per-series sources, so the returned series cannot be skipped.
             let left = again.series_sources.take().ok_or(error)?;
             again.series_sources = Some(left.retain(|sources| !done.contains(&labels(&again, sources[0]))));
         }
@@ -206,7 +208,7 @@ impl Selection {
         Ok(None)
     }
 
-    /// Series that are in the head alone. Nothing is fetched for them, and nothing decoded yet.
+    /// Returns the next batch of a head-only selection. Nothing is fetched or decoded yet.
     fn next_of_head(&mut self) -> Option<SeriesBatch> {
         let head = Arc::clone(self.head.as_ref()?);
         let rows = self.next_series..head.len().min(self.next_series + BATCH_SERIES_MAX);
@@ -214,7 +216,7 @@ impl Selection {
         (!rows.is_empty()).then_some(SeriesBatch::Head(HeadSeries { head, rows, range: self.range }))
     }
 
-    /// Where a batch that begins at the next series ends.
+    /// Returns the end of the batch that starts at the next series.
     fn batch_end(&self, series_sources: &SeriesSources) -> usize {
         let in_head = head_samples(self.range);
         let mut samples = 0;
@@ -239,7 +241,7 @@ impl Selection {
         last
     }
 
-    /// Bytes that were read from the object store so far, indexes left out.
+    /// Returns the number of bytes read from the object store so far, excluding indexes.
     pub fn fetched_bytes(&self) -> u64 {
         self.fetched_bytes.load(Ordering::Relaxed)
     }
@@ -274,7 +276,7 @@ impl Selection {
         .await
     }
 
-    /// Which rows of which file the batch needs, and which further ones the next batches will.
+    /// Returns, for each file, the rows that this batch needs and those that the next batches will need.
     fn plan(&self, series_sources: &SeriesSources, series: std::ops::Range<usize>) -> Vec<FilePlan> {
         let ahead = series.end..self.series_count().min(series.end + AHEAD_SERIES_MAX);
         let mut plans: Vec<Option<FilePlan>> = self.files.iter().map(|_| None).collect();
@@ -298,8 +300,8 @@ impl Selection {
         plans
     }
 
-    /// What is read of the histograms of a series. Buckets are needed where a sample may get another before it, by merging
-    /// sources that overlap or by deletions, because its hint is taken back then.
+    /// Returns how much of each histogram to read for a series. Buckets are needed if overlapping sources or deletions
+    /// can change the predecessor of a sample, because that invalidates its hint.
     fn form(&self, sources: &[Source]) -> HistogramDetail {
         let complete_from_ms = self.head.as_ref().map_or(TimestampMs::MAX, |head| head.complete_from_ms());
         let mut newest_ms = None;
@@ -315,7 +317,7 @@ impl Selection {
         if self.totals_only && in_order { HistogramDetail::Totals } else { HistogramDetail::Whole }
     }
 
-    /// The pages that each plan lacks.
+    /// Fetches the missing pages of each plan.
     async fn fetch(&self, plans: &[FilePlan]) -> Result<Vec<Vec<(SampleColumn, usize, Bytes)>>, ReadError> {
         let ahead_bytes = AHEAD_BYTES_MAX / self.files.len() as u64;
         let wanted: Vec<_> = {
@@ -362,25 +364,25 @@ impl Selection {
     }
 }
 
-/// What a batch wants of one file.
+/// The rows that a batch needs from one file.
 #[derive(Debug)]
 struct FilePlan {
     file: usize,
-    /// Ascending by row.
+    /// The rows of this batch, ascending.
     rows: Vec<WantedRow>,
-    /// Rows of later batches.
+    /// The rows of later batches, for read-ahead.
     ahead: Vec<u32>,
 }
 
 #[derive(Debug)]
 struct WantedRow {
     row: u32,
-    /// The series' place in the batch.
+    /// The position of the series in the batch.
     member: usize,
     form: HistogramDetail,
 }
 
-/// Samples that a series of the head is reckoned to have in a range.
+/// Estimates the number of samples of a head series in a range.
 fn head_samples(range: TimeRange) -> usize {
     let span_ms = range.end_ms.saturating_sub(range.start_ms).max(0);
     HEAD_SAMPLES_MAX.min((span_ms / HEAD_INTERVAL_MS) as usize + 1)

@@ -1,4 +1,4 @@
-//! Copies with fewer samples, made where files are compacted, and read in their place.
+//! Tests of downsampled files, which compaction writes and queries read in place of raw files.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use crate::select::ResolutionRead;
 use crate::select::resolution::files_of;
 use crate::test_node::Dump;
 
-/// A fifth of a block, and a block.
+/// The resolutions are a fifth of a block and a whole block.
 const RESOLUTIONS_MS: [i64; 2] = [20_000, 100_000];
-/// Blocks of a file that is compacted.
+/// Number of blocks in a compacted file.
 const DAY: i64 = 12;
 
-/// What is left of a window: its end, the value, and how many samples it stands for.
+/// The value and the sample count of each window, keyed by its end.
 type Windows = BTreeMap<i64, (f64, i64)>;
 
 fn series() -> LabelSet {
@@ -25,7 +25,7 @@ fn value(ts: i64) -> f64 {
     (ts / 1_000 % 250) as f64 / 4.0
 }
 
-/// A day that is compacted, with its copies, and two blocks behind it.
+/// Returns a node with one compacted and downsampled day, followed by two more blocks.
 async fn compacted_node() -> TestNode {
     let mut node = TestNode::new();
     node.resolutions_ms = RESOLUTIONS_MS.to_vec();
@@ -40,7 +40,7 @@ async fn compacted_node() -> TestNode {
     node
 }
 
-/// Reads at a resolution, and puts together by windows of the coarsest.
+/// Reads at a resolution and aggregates the result into windows of the coarsest resolution.
 async fn windows(node: &TestNode, aggregate: Aggregate, resolution_ms: i64) -> (Windows, i64) {
     let downsampling = Some(Downsampling { aggregate, resolution_ms });
     let asked =
@@ -77,7 +77,7 @@ async fn copies_say_the_same_of_whole_windows_as_all_samples() {
         assert_eq!(all.values().map(|(_, count)| count).sum::<i64>(), (DAY + 3) * BLOCK_MS / 5_000 - 1);
         for resolution_ms in RESOLUTIONS_MS {
             let (found, coarsest_ms) = windows(&node, aggregate, resolution_ms).await;
-            // The ends of four samples are not worth it.
+            // Reading both ends is not worthwhile for windows of four samples.
             let is_read = !matches!(aggregate, Aggregate::Ends { .. }) || resolution_ms == RESOLUTIONS_MS[1];
             assert_eq!(coarsest_ms, if is_read { resolution_ms } else { 0 });
             if aggregate == Aggregate::Last {
@@ -102,7 +102,7 @@ async fn a_copy_that_cannot_be_read_gives_way_to_all_samples() {
                     node.bucket.delete(&copy.index_key()).await.unwrap();
                 }
                 "torn" => {
-                    // The pages go, the index stays.
+                    // Corrupt the pages but keep the index.
                     node.bucket.put(&copy.key, vec![0; copy.bytes as usize].into()).await.unwrap();
                 }
                 _ => node.bucket.delete(&copy.index_key()).await.unwrap(),
@@ -124,7 +124,7 @@ async fn what_is_deleted_is_in_no_copy() {
     let (all, _) = windows(&node, Aggregate::Sum, 0).await;
     let (found, coarsest_ms) = windows(&node, Aggregate::Sum, RESOLUTIONS_MS[1]).await;
     assert_eq!((found, coarsest_ms), (all, 0), "the copy stands for what was deleted, too");
-    // Where there is nothing but copies, whatever stands for a deleted sample goes.
+    // If only downsampled files remain, every sample that represents a deleted sample is hidden.
     let keys = vec![node.manifest().await.files[0].key.clone()];
     node.catalog.begin_change(&tenant()).await.commit(&Edit::RemoveRaw(keys), owner(1), 0).await.unwrap();
     let (left, coarsest_ms) = windows(&node, Aggregate::Sum, 0).await;
@@ -178,7 +178,7 @@ async fn a_copy_that_outlives_its_file_is_written_anew_without_what_was_deleted(
     };
     assert_eq!(counts(Aggregate::Ends { tail_secs: 0 }).await, counts(Aggregate::Sum).await, "durations are kept");
 
-    // As in a snapshot that is restored: what each file stands for is narrowed to its samples.
+    // As after restoring a backup, the span of each file is narrowed to its samples.
     let mut restored = Manifest::clone(&after);
     restored.leader = None;
     let narrowed = restored.apply(&Edit::Fence, 0).unwrap();

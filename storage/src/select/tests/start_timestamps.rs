@@ -1,4 +1,4 @@
-//! Start timestamps from the record to what a query reads: the same before a seal, after it, and across both.
+//! End-to-end tests of start timestamps: a query reads the same before a seal, after it, and across head and files.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::*;
 use crate::record::StartTimestampMode;
 use crate::test_node::Started;
 
-/// What is read of a series: times and starts of floats and of histograms.
+/// The timestamps and start timestamps of the floats and the histograms of each series.
 type StartsBySeries = BTreeMap<LabelSet, [Vec<(i64, i64)>; 2]>;
 
 async fn read(node: &TestNode, range: TimeRange) -> StartsBySeries {
@@ -38,7 +38,8 @@ fn series(i: usize) -> LabelSet {
     labels(&[("__name__", "m"), ("i", &i.to_string())])
 }
 
-/// Samples of three series at multiples of a second, some late: series, second, whether a histogram, start in seconds before it (0: none).
+/// Generates samples of three series at whole seconds, some out of order. Each is the series, the second, whether it is
+/// a histogram, and its start in seconds before the sample (0 for none).
 fn samples() -> impl Strategy<Value = Vec<(usize, i64, bool, i64)>> {
     let at = (0..3_usize, 0..300_i64, any::<bool>(), prop_oneof![1 => Just(0), 2 => 1..40_i64]);
     prop::collection::vec(at, 1..150)
@@ -52,7 +53,7 @@ proptest! {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let node = TestNode::new();
-            // Late ones within the window.
+            // Sort coarsely, so that out-of-order samples stay within the window.
             samples.sort_by_key(|(_, second, ..)| second / 8);
             for (i, second, is_histogram, before) in samples {
                 let (ts, start) = (second * 1_000, if before == 0 { 0 } else { (second - before) * 1_000 + 1 });
@@ -101,7 +102,7 @@ proptest! {
     }
 }
 
-/// A deletion that comes after the seal hides rows of files when they are read.
+/// A deletion after the seal hides samples of files at read time.
 #[tokio::test]
 async fn starts_of_what_is_hidden_go_with_it() {
     let node = TestNode::new();
@@ -122,7 +123,7 @@ async fn starts_of_what_is_hidden_go_with_it() {
     assert_eq!((floats, histograms), (expected(1), expected(0)));
 }
 
-/// What lies in the past may be asked for again: the zero sample is noted as well as the sample behind it.
+/// A zero sample in the past can invalidate cached results, so it is recorded like the sample after it.
 #[tokio::test]
 async fn a_zero_sample_in_the_past_is_noted_as_a_change() {
     let node = TestNode::new();

@@ -1,4 +1,4 @@
-//! Histograms without buckets: what is left out cannot be missed.
+//! Tests that reading histograms without buckets omits nothing that a query needs.
 
 use pharos_model::sample::{is_stale, stale_nan};
 use proptest::prelude::*;
@@ -38,7 +38,7 @@ fn has_buckets(histogram: &FloatHistogram) -> bool {
     !histogram.positive_spans.is_empty()
 }
 
-/// Says where `totals` lacks something of `whole` that count, sum, schema or the resets between samples hang on.
+/// Describes the first place where `totals` lacks data of `whole` that count, sum, schema or reset detection depend on.
 fn missing(whole: &Histograms, totals: &Histograms) -> Option<String> {
     if whole.len() != totals.len() {
         return Some(format!("{} of {} samples", totals.len(), whole.len()));
@@ -100,7 +100,7 @@ async fn buckets_are_left_out_where_nothing_is_compared() {
     let samples: Vec<_> = grown.iter().map(|(at, in_bucket)| (*at as i64 * 10_000, counter(*in_bucket))).collect();
     let node = node_of(&samples);
     let buckets = |found: Histograms| found.iter().map(|(_, histogram)| has_buckets(histogram)).collect::<Vec<_>>();
-    // The first and the last of a chunk have them, those around the reset, and none else.
+    // Only the first and last histogram of a chunk and those around the reset have buckets.
     assert_eq!(buckets(read(&node, TimeRange::ALL, true).await), [true, false, false, true, true, false, true]);
     assert_eq!(buckets(read(&node, TimeRange::ALL, false).await), [true; 7]);
     let newest = SelectRequest { newest_only: true, totals_only: true, ..request(Vec::new(), TimeRange::ALL) };
@@ -115,7 +115,7 @@ async fn files_leave_buckets_out_unless_they_overlap_with_the_head() {
     let found = read(&node, TimeRange::ALL, true).await;
     let in_files = (2 * BLOCK_MS / 10_000) as usize;
     let with_buckets: Vec<_> = (0..in_files).filter(|at| has_buckets(&found[*at].1)).collect();
-    // The ends of each row.
+    // These are the first and last histogram of each row.
     assert_eq!(with_buckets, [0, 9, 10, 19]);
     assert!(found[in_files..].iter().all(|(_, histogram)| has_buckets(histogram)));
 }

@@ -154,7 +154,7 @@ impl Bucket {
             let is_whole = self.is_local() || size <= UPLOAD_PART_BYTES as u64;
             Ok((size, if is_whole { Some(response.bytes().await?) } else { None }))
         };
-        let (size, whole) = self.is_durable("get", key, read.await)?;
+        let (size, whole) = self.record_result("get", key, read.await)?;
         if let Some(bytes) = whole {
             self.metrics.read("get", key, bytes.len());
             return Ok(bytes);
@@ -170,13 +170,13 @@ impl Bucket {
     /// Reads several byte ranges of one object. Nearby ranges are coalesced into one request.
     pub async fn get_ranges(&self, key: &str, ranges: &[Range<u64>]) -> Result<Vec<Bytes>, ObjectError> {
         if self.is_local() {
-            let parts = self.is_durable("get_ranges", key, self.store.get_ranges(&self.path(key), ranges).await)?;
+            let parts = self.record_result("get_ranges", key, self.store.get_ranges(&self.path(key), ranges).await)?;
             self.metrics.read("get_ranges", key, parts.iter().map(Bytes::len).sum());
             return Ok(parts);
         }
         // Count as the service does: once per request, including the bytes between coalesced ranges.
         let request = |range| async move {
-            let bytes = self.is_durable("get_ranges", key, self.store.get_range(&self.path(key), range).await)?;
+            let bytes = self.record_result("get_ranges", key, self.store.get_range(&self.path(key), range).await)?;
             self.metrics.read("get_ranges", key, bytes.len());
             Ok(bytes)
         };
@@ -185,14 +185,14 @@ impl Bucket {
 
     /// Reads one byte range of an object.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, ObjectError> {
-        let bytes = self.is_durable("get_range", key, self.store.get_range(&self.path(key), range).await)?;
+        let bytes = self.record_result("get_range", key, self.store.get_range(&self.path(key), range).await)?;
         self.metrics.read("get_range", key, bytes.len());
         Ok(bytes)
     }
 
     /// Returns the size of an object in bytes.
     pub async fn size(&self, key: &str) -> Result<u64, ObjectError> {
-        Ok(self.is_durable("head", key, self.store.head(&self.path(key)).await)?.size)
+        Ok(self.record_result("head", key, self.store.head(&self.path(key)).await)?.size)
     }
 
     /// Durably writes an object, replacing any object with the same key. A large object is written in parts.
@@ -207,7 +207,7 @@ impl Bucket {
     async fn put_small(&self, key: &str, bytes: Bytes) -> Result<(), ObjectError> {
         let len = bytes.len();
         let put = self.writes.put(&self.path(key), PutPayload::from_bytes(bytes)).await;
-        self.is_durable("put", key, put)?;
+        self.record_result("put", key, put)?;
         self.metrics.written("put", key, len);
         self.sync(key).await
     }
@@ -224,7 +224,7 @@ impl Bucket {
                 // The response may have been lost. The client does not retry non-idempotent requests by itself.
                 Err(object_store::Error::Generic { .. }) if !self.is_local() && !may_be_ours => may_be_ours = true,
                 _ => {
-                    self.is_durable("create", key, put)?;
+                    self.record_result("create", key, put)?;
                     self.metrics.written("create", key, bytes.len());
                     self.sync(key).await?;
                     return Ok(PutOutcome::New);
@@ -235,7 +235,7 @@ impl Bucket {
                 Ok(found) if may_be_ours && found == bytes => return Ok(PutOutcome::New),
                 Ok(_) => return Ok(PutOutcome::Existed),
                 Err(ObjectError::NotFound { .. }) => {}
-                Err(error) => return Err(self.is_durable("create", key, put).err().unwrap_or(error)),
+                Err(error) => return Err(self.record_result("create", key, put).err().unwrap_or(error)),
             }
             tokio::time::sleep(pause).await;
             pause *= 2;
@@ -252,7 +252,7 @@ impl Bucket {
     pub async fn delete(&self, key: &str) -> Result<(), ObjectError> {
         match self.store.delete(&self.path(key)).await {
             Err(object_store::Error::NotFound { .. }) => Ok(()),
-            other => self.is_durable("delete", key, other),
+            other => self.record_result("delete", key, other),
         }
     }
 
@@ -266,7 +266,7 @@ impl Bucket {
         let own = self.prefix.parts().count();
         let listed: Result<Vec<_>, _> = self.store.list(Some(&self.path(folder))).try_collect().await;
         let key = |path: Path| path.parts().skip(own).collect::<Path>().to_string();
-        let listed = self.is_durable("list", folder, listed)?;
+        let listed = self.record_result("list", folder, listed)?;
         Ok(listed.into_iter().map(|meta| (key(meta.location), meta.size)).collect())
     }
 
@@ -286,7 +286,7 @@ impl Bucket {
         done.map_err(|source| ObjectError::Sync { key: key.to_owned(), source })
     }
 
-    fn is_durable<T>(&self, operation: &str, key: &str, result: object_store::Result<T>) -> Result<T, ObjectError> {
+    fn record_result<T>(&self, operation: &str, key: &str, result: object_store::Result<T>) -> Result<T, ObjectError> {
         let outcome = match &result {
             Ok(_) => "ok",
             Err(object_store::Error::NotFound { .. }) => "not_found",

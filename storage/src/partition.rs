@@ -31,7 +31,7 @@ use crate::change_log::{ChangeLog, ChangesSince, Revision};
 use crate::chunk::files::ChunkFileList;
 use crate::head::{HeadExtent, HeadOptions};
 use crate::index::stats::IndexStats;
-use crate::record::{Command, encode_delete_answer, encode_malformed_answer, goes_through_the_head};
+use crate::record::{Command, encode_delete_answer, encode_malformed_answer, may_scan_head};
 
 pub use export::Export;
 pub use import::Import;
@@ -234,7 +234,7 @@ impl Partition {
 
     /// Returns whether the commands can be applied immediately, without scanning a whole head or waiting for a reader.
     pub fn applies_at_once(&self, commands: &[impl AsRef<[u8]>]) -> bool {
-        !commands.iter().any(|command| goes_through_the_head(command.as_ref())) && self.state.try_write().is_some()
+        !commands.iter().any(|command| may_scan_head(command.as_ref())) && self.state.try_write().is_some()
     }
 
     fn apply_decoded(&self, command: Command, state: &mut State) -> Vec<u8> {

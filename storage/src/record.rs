@@ -94,7 +94,7 @@ impl Command {
 }
 
 /// Returns whether applying a command may scan a whole head, and so take longer than its size suggests.
-pub(crate) fn goes_through_the_head(command: &[u8]) -> bool {
+pub(crate) fn may_scan_head(command: &[u8]) -> bool {
     matches!(command.first(), Some(&(KIND_DROP_COVERED | KIND_DELETE_SERIES)))
 }
 

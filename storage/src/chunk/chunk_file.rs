@@ -339,7 +339,7 @@ impl ChunkFile {
             let at = out.len();
             backing.map.copy_to(0..written, out);
             if backing.map.has_unreadable_pages() {
-                backing.read_what_is_left(&mut out[at..]);
+                backing.salvage_sectors(&mut out[at..]);
             }
         }
         out.extend_from_slice(&tail[..len - written]);
@@ -417,7 +417,7 @@ impl Backing {
     }
 
     /// Overwrites `bytes`, a prefix of the file, with every sector that is still readable.
-    fn read_what_is_left(&self, bytes: &mut [u8]) {
+    fn salvage_sectors(&self, bytes: &mut [u8]) {
         let mut page = Vec::new();
         for (i, known) in bytes.chunks_mut(SECTOR_BYTES).enumerate() {
             page.clear();

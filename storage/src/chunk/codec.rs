@@ -72,7 +72,7 @@ impl OpenChunk {
     }
 
     /// Records that the newest sample of the series is a histogram at `ts`. The chunk must be empty.
-    pub(crate) fn pass_newest(&mut self, ts: TimestampMs) {
+    pub(crate) fn record_newest_histogram(&mut self, ts: TimestampMs) {
         debug_assert!(self.count == 0 && ts > self.newest_ts, "floats and histograms follow each other");
         (self.newest_ts, self.newest_bits) = (ts, 0);
     }

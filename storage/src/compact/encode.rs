@@ -12,7 +12,7 @@ use crate::read::CancelCheck;
 use crate::select::SeriesInOrder;
 
 /// The writer of one downsampled file.
-struct CopyWriter {
+struct DownsampledWriter {
     resolution_ms: i64,
     writer: Writer<UploadWriter>,
     row: Downsampled,
@@ -33,14 +33,14 @@ pub(super) fn encode(
     let mut writer = Writer::new(sinks.next().expect("there is a sink for the file"), columns.clone())?;
     let copies = resolutions_ms.iter().zip(sinks).map(|(resolution_ms, sink)| {
         let writer = Writer::new(sink, of_copy(columns.clone(), span_ms, *resolution_ms))?;
-        Ok::<_, CompactError>(CopyWriter { resolution_ms: *resolution_ms, writer, row: Downsampled::default() })
+        Ok::<_, CompactError>(DownsampledWriter { resolution_ms: *resolution_ms, writer, row: Downsampled::default() })
     });
     let mut copies = copies.collect::<Result<Vec<_>, _>>()?;
     while let Some(labels) = series.next()? {
         caller.check()?;
         writer.append(&labels, series.samples())?;
         let mut finer: Option<&Downsampled> = None;
-        for CopyWriter { resolution_ms, writer, row } in &mut copies {
+        for DownsampledWriter { resolution_ms, writer, row } in &mut copies {
             match finer {
                 None => row.take(&labels, series.samples(), *resolution_ms),
                 Some(finer) => row.take_from(finer, *resolution_ms),

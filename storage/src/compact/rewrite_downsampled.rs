@@ -26,7 +26,7 @@ pub(super) fn rewrite(
 ) -> Result<FileSummary, CompactError> {
     let index = copy.file.index();
     let mut writer = Writer::new(sink, of_copy(columns_of([index]), span_ms([index]), copy.resolution_ms))?;
-    let mut reader = RowReader::of_whole_copy(Arc::clone(&copy.file));
+    let mut reader = RowReader::with_all_aggregates(Arc::clone(&copy.file));
     let (rows, mut label_bytes) = ((0..index.len() as u32).collect::<Vec<_>>(), Vec::new());
     for (at, &row) in rows.iter().enumerate() {
         caller.check()?;

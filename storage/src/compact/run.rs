@@ -195,7 +195,7 @@ async fn leave_out(
         let mut samples = 0;
         let of_file = |file: SelectedFile| {
             let (rows, out) =
-                cutoff.as_ref().map_or_else(Default::default, |cutoff| cutoff.rows_out(file.file.index()));
+                cutoff.as_ref().map_or_else(Default::default, |cutoff| cutoff.expired_rows(file.file.index()));
             samples += out;
             (file, rows)
         };

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use super::FileSummary;
 use crate::keys::index_key;
 use crate::object::{Bucket, ObjectError, Upload};
-use crate::read::{CancelCheck, ReadError, off_thread_for};
+use crate::read::{CancelCheck, ReadError, run_blocking_cancellable};
 
 /// Maximum number of pieces that are queued for upload.
 const QUEUE_PIECES: usize = 4;
@@ -52,7 +52,7 @@ where
             (UploadWriter { pieces, piece: Vec::new() }, queue)
         })
         .unzip();
-    let encoding = off_thread_for(move |caller| Ok(encode(sinks, caller)));
+    let encoding = run_blocking_cancellable(move |caller| Ok(encode(sinks, caller)));
     let sending = uploads.iter_mut().zip(queues).map(|(upload, queue)| send_all(queue, upload));
     let (encoded, uploaded) = tokio::join!(encoding, join_all(sending));
     let uploaded = uploaded.into_iter().collect::<Result<(), _>>();

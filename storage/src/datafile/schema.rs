@@ -29,8 +29,8 @@ const TIMESTAMP_PAGE_BYTES: usize = 96 << 10;
 const SAMPLE_PAGE_ROWS: usize = 2_048;
 /// Target number of samples and minimum number of rows in a page of a downsampled file. Most of its columns take almost
 /// no space, but reading one row opens a page of each.
-const COPY_PAGE_SAMPLES: usize = 16 << 10;
-const COPY_PAGE_ROWS_MIN: usize = 8;
+const DOWNSAMPLED_PAGE_SAMPLES: usize = 16 << 10;
+const DOWNSAMPLED_PAGE_ROWS_MIN: usize = 8;
 const LABEL_PAGE_BYTES: usize = 256 << 10;
 
 /// The columns of every row after its labels, in file order.
@@ -261,7 +261,7 @@ pub(crate) fn label_properties() -> WriterPropertiesPtr {
 /// Returns the writer properties of sample columns: no dictionary and no statistics.
 pub(crate) fn sample_properties(columns: &FileColumns) -> WriterPropertiesPtr {
     let of_copy =
-        |row_samples: NonZeroUsize| (COPY_PAGE_SAMPLES / row_samples).clamp(COPY_PAGE_ROWS_MIN, SAMPLE_PAGE_ROWS);
+        |row_samples: NonZeroUsize| (DOWNSAMPLED_PAGE_SAMPLES / row_samples).clamp(DOWNSAMPLED_PAGE_ROWS_MIN, SAMPLE_PAGE_ROWS);
     let path = |column: SampleColumn| column.descriptor().path().clone();
     let properties = SampleColumn::ALL.into_iter().fold(common_properties(), |properties, column| {
         properties.set_column_encoding(path(column), column.encoding())

@@ -148,7 +148,7 @@ impl<W: Write + Send> Writer<W> {
         if self.last.as_ref().is_some_and(|last| last >= labels) {
             return Err(WriteError::Unsorted { labels: labels.clone() });
         }
-        let Some((first, last)) = extent(samples).filter(|_| is_even(samples)) else {
+        let Some((first, last)) = extent(samples).filter(|_| is_well_formed(samples)) else {
             return Err(WriteError::Samples { labels: labels.clone() });
         };
         let (start, end) = self.times.map_or((first, last), |(start, end)| (start.min(first), end.max(last)));
@@ -171,13 +171,13 @@ impl<W: Write + Send> Writer<W> {
         let mut pages = Vec::new();
         for ClosedColumn { chunk, close, sample_column } in columns {
             let rows = close.rows_written;
-            let start_timestamps = close
+            let first_rows = close
                 .offset_index
                 .as_ref()
                 .map(|index| index.page_locations.iter().map(|page| page.first_row_index as u64).collect::<Vec<_>>());
             group.append_column(&Bytes::from(chunk.bytes), close)?;
-            if let (Some(column), Some(start_timestamps)) = (sample_column, start_timestamps) {
-                pages.push((column, with_rows(chunk.pages, &start_timestamps, rows)));
+            if let (Some(column), Some(first_rows)) = (sample_column, first_rows) {
+                pages.push((column, with_rows(chunk.pages, &first_rows, rows)));
             }
         }
         let written = group.close()?;
@@ -201,10 +201,10 @@ impl<W: Write + Send> Writer<W> {
     }
 }
 
-fn with_rows(mut marks: Vec<PageMetadata>, start_timestamps: &[u64], rows: u64) -> Vec<PageMetadata> {
-    debug_assert_eq!(marks.len(), start_timestamps.len(), "one entry of the offset index for each page");
+fn with_rows(mut marks: Vec<PageMetadata>, first_rows: &[u64], rows: u64) -> Vec<PageMetadata> {
+    debug_assert_eq!(marks.len(), first_rows.len(), "one entry of the offset index for each page");
     for (i, mark) in marks.iter_mut().enumerate() {
-        mark.rows = (start_timestamps.get(i + 1).copied().unwrap_or(rows) - start_timestamps[i]) as u32;
+        mark.rows = (first_rows.get(i + 1).copied().unwrap_or(rows) - first_rows[i]) as u32;
     }
     marks
 }
@@ -217,7 +217,7 @@ fn extent(samples: &SampleColumns) -> Option<(TimestampMs, TimestampMs)> {
 }
 
 /// Returns whether the columns have matching lengths and the timestamps are ascending and unique.
-fn is_even(samples: &SampleColumns) -> bool {
+fn is_well_formed(samples: &SampleColumns) -> bool {
     let ascend = |ts: &[TimestampMs]| ts.is_sorted_by(|a, b| a < b);
     let apart = || samples.histogram_ts.iter().all(|ts| samples.ts.binary_search(ts).is_err());
     let has_start_timestamps = |start_timestamps: &[TimestampMs], samples: usize| {

@@ -186,7 +186,7 @@ impl Head {
             };
             let sample = NewSample { ts: record.known_ts[at], value, start_ts: start_timestamps.stored(at) };
             if let Some(start) = start_timestamps.created_zero_sample(at) {
-                self.take_zero(slot, start, sample, &mut round);
+                self.insert_zero_sample(slot, start, sample, &mut round);
             }
             let taken = self.store_sample(slot, sample, &mut round);
             note(taken, SamplePosition::Known(at), &mut answer, &mut round.counts);
@@ -204,7 +204,7 @@ impl Head {
                     last = Some((&fresh.labels, slot));
                     answer.fresh.push(Some(self.series[slot.0 as usize].series));
                     if let Some(start) = start_timestamps.created_zero_sample(position) {
-                        self.take_zero(slot, start, sample, &mut round);
+                        self.insert_zero_sample(slot, start, sample, &mut round);
                     }
                     self.store_sample(slot, sample, &mut round)
                 }
@@ -319,7 +319,7 @@ impl Head {
 
     /// Inserts a zero sample at the start timestamp of `sample`, if that is newer than every sample of the series.
     /// Usually it is not, because every sample repeats the same start timestamp.
-    fn take_zero(&mut self, slot: Slot, start: TimestampMs, sample: NewSample<'_>, round: &mut RecordAppender<'_, '_>) {
+    fn insert_zero_sample(&mut self, slot: Slot, start: TimestampMs, sample: NewSample<'_>, round: &mut RecordAppender<'_, '_>) {
         let newest = self.newest_ts(slot);
         let in_order = start < sample.ts && round.bounds.route(start, newest) == Ok(AppendPath::InOrder);
         // Each delta has its own start timestamp, but only the first one is the start of the total.

@@ -36,7 +36,7 @@ impl Head {
             self.histograms.insert(slot, Box::new(OpenHistogramChunk::new(ts, histogram)));
             self.open_chunks += 1;
         }
-        self.series[at].chunk.pass_newest(ts);
+        self.series[at].chunk.record_newest_histogram(ts);
     }
 
     /// Moves the open histogram chunk of a series to the chunk files, if it has one.

@@ -57,7 +57,7 @@ impl Bucket {
         let prefix = format!("{}/", self.path(ROOT));
         let mut marker = None;
         for _ in 0..PAGES_MAX {
-            let page = self.is_durable("list_multipart", ROOT, client.list(&prefix, marker.as_ref()).await)?;
+            let page = self.record_result("list_multipart", ROOT, client.list(&prefix, marker.as_ref()).await)?;
             for upload in &page.uploads {
                 // An upload without a start time may be in progress, and an upload outside the prefix is not ours.
                 let is_old = upload.initiated_ms().is_some_and(|ms| now_ms.saturating_sub(ms) >= ABANDONED_AFTER_MS);
@@ -80,7 +80,7 @@ impl Bucket {
         upload: &UnfinishedUpload,
         key: &str,
     ) -> Result<(), ObjectError> {
-        match self.is_durable("abort_multipart", key, client.abort(upload).await) {
+        match self.record_result("abort_multipart", key, client.abort(upload).await) {
             Ok(()) => info!(key, "removed an unfinished upload"),
             // Another node aborted it first.
             Err(ObjectError::NotFound { .. }) => {}

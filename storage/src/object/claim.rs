@@ -57,8 +57,8 @@ impl Bucket {
         let found = match self.get(CLAIM_KEY).await {
             Err(ObjectError::NotFound { .. }) => {
                 let created = self.create(CLAIM_KEY, bytes.clone()).await;
-                if created.map_err(|error| self.not_taken(error))? == PutOutcome::New {
-                    if !self.keeps_conditions(bytes).await? {
+                if created.map_err(|error| self.claim_error(error))? == PutOutcome::New {
+                    if !self.supports_conditional_writes(bytes).await? {
                         self.delete(CLAIM_KEY).await?;
                         return Err(ClaimError::Unconditional);
                     }
@@ -76,7 +76,7 @@ impl Bucket {
             }
             Ok(claim) if !claim.mark.is_empty() => {
                 // The store is already claimed and nothing else needs conditional writes, so a warning is enough.
-                if let Ok(false) = self.keeps_conditions(found).await {
+                if let Ok(false) = self.supports_conditional_writes(found).await {
                     warn!(
                         "the object store has no conditional writes: a second cluster that starts on it at the same time would not be detected"
                     );
@@ -99,7 +99,7 @@ impl Bucket {
 }
 
 impl Bucket {
-    fn not_taken(&self, error: ObjectError) -> ClaimError {
+    fn claim_error(&self, error: ObjectError) -> ClaimError {
         match error {
             error if self.is_local() => ClaimError::Object(error),
             ObjectError::NotFound { .. } => ClaimError::NoBucket,
@@ -108,7 +108,7 @@ impl Bucket {
     }
 
     /// Returns whether the store honors conditional writes. `claim` is the current content of the claim object.
-    async fn keeps_conditions(&self, claim: Bytes) -> Result<bool, ObjectError> {
+    async fn supports_conditional_writes(&self, claim: Bytes) -> Result<bool, ObjectError> {
         Ok(self.is_local() || self.create(CLAIM_KEY, claim).await? == PutOutcome::Existed)
     }
 }

@@ -19,7 +19,7 @@ const READ_RETRY_MAX: Duration = Duration::from_secs(60);
 /// Less than 5 minutes, because credentials are not refreshed between attempts.
 const WRITE_RETRY_MAX: Duration = Duration::from_secs(240);
 /// The timeout of a write is this duration plus the time to upload one part at the minimum throughput.
-const WRITE_ANSWER_MAX: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT_BASE: Duration = Duration::from_secs(30);
 const UPLOAD_BYTES_PER_SECOND_MIN: usize = 64 << 10;
 
 /// The non-empty environment variables of the process.
@@ -49,7 +49,7 @@ impl Clients {
         let part = Duration::from_secs((UPLOAD_PART_BYTES / UPLOAD_BYTES_PER_SECOND_MIN) as u64);
         Ok(Self {
             reads: client(READ_RETRY_MAX, None)?,
-            writes: client(WRITE_RETRY_MAX, Some(WRITE_ANSWER_MAX + part))?,
+            writes: client(WRITE_RETRY_MAX, Some(WRITE_TIMEOUT_BASE + part))?,
             multipart: None,
         })
     }

@@ -8,7 +8,7 @@ use crate::keys::ROOT;
 use crate::tenant_labels::TenantLabels;
 
 /// The tenant label of objects that belong to no tenant.
-const NOBODY: &str = "";
+const NO_TENANT: &str = "";
 
 /// Counters of the object store.
 #[derive(Clone, Debug)]
@@ -79,7 +79,7 @@ impl ObjectMetrics {
         let mut parts = key.split('/');
         let tenant = match (parts.next(), parts.next(), parts.next()) {
             (Some(ROOT), Some(tenant), Some(_)) => tenant,
-            _ => NOBODY,
+            _ => NO_TENANT,
         };
         self.tenants.of(tenant)
     }
@@ -102,7 +102,7 @@ mod tests {
         metrics.count("get", "v1/a/00001/data/x.idx", "ok");
         metrics.count("get", "v1/cluster.json", "ok");
         let operations = |tenant| metrics.tenant_operations.with_label_values(&[tenant, "get"]).get();
-        assert_eq!((operations("a"), operations(NOBODY)), (1, 1));
+        assert_eq!((operations("a"), operations(NO_TENANT)), (1, 1));
         assert_eq!(metrics.tenant_bytes.with_label_values(&["a", "get"]).get(), 5);
         (0..TENANTS_MAX).for_each(|at| metrics.count("get", &format!("v1/t{at}/00001/x"), "ok"));
         assert_eq!((operations("t7"), operations(OTHERS)), (1, 2));

@@ -41,12 +41,12 @@ impl Upload {
     async fn send(&mut self, part: Bytes) -> Result<(), ObjectError> {
         if self.parts.is_none() {
             let started = self.bucket.writes.put_multipart(&self.bucket.path(&self.key)).await;
-            self.parts = Some(self.bucket.is_durable("put_multipart", &self.key, started)?);
+            self.parts = Some(self.bucket.record_result("put_multipart", &self.key, started)?);
         }
         let Some(parts) = &mut self.parts else { return Ok(()) };
         let len = part.len();
         let sent = parts.put_part(PutPayload::from_bytes(part)).await;
-        self.bucket.is_durable("put_part", &self.key, sent)?;
+        self.bucket.record_result("put_part", &self.key, sent)?;
         self.bucket.metrics.written("put_part", &self.key, len);
         Ok(())
     }
@@ -70,7 +70,7 @@ impl Upload {
         }
         if let Some(parts) = &mut self.parts {
             let completed = parts.complete().await;
-            self.bucket.is_durable("complete_multipart", &self.key, completed)?;
+            self.bucket.record_result("complete_multipart", &self.key, completed)?;
         }
         self.bucket.sync(&self.key).await
     }
@@ -91,7 +91,7 @@ impl Upload {
     pub async fn abort(mut self) {
         if let Some(parts) = &mut self.parts {
             // If the abort fails, it is left to the service to expire the parts.
-            let _ = self.bucket.is_durable("abort_multipart", &self.key, parts.abort().await);
+            let _ = self.bucket.record_result("abort_multipart", &self.key, parts.abort().await);
         }
     }
 }

@@ -120,14 +120,14 @@ pub(super) fn open(
         next_sequence,
         kept: VecDeque::new(),
     };
-    let (whole, damaged) = store.newest_whole(&found).map_err(failed)?;
+    let (whole, damaged) = store.newest_intact(&found).map_err(failed)?;
     let (loaded, passed_over, consequence) = match whole {
         Some(loaded) => {
             (Some(loaded), &damaged[..], "nothing is lost: the previous checkpoint is loaded and the WAL is replayed from there")
         }
         // The Raft log does not reach back beyond the older checkpoint, so the remaining chunks are the only data left.
         None if damaged.len() >= CHECKPOINTS_MAX => {
-            let (left, passed_over) = store.newest_left(&damaged).map_err(failed)?;
+            let (left, passed_over) = store.newest_salvageable(&damaged).map_err(failed)?;
             (left, passed_over, "no checkpoint is intact: the data that is still readable is used")
         }
         None => (None, &damaged[..], "there is no other checkpoint: the data is recovered from the WAL or from another replica"),
@@ -142,7 +142,7 @@ pub(super) fn open(
         store.remove_unused();
         store.remove_orphans(&state);
         if quarantined.is_empty() {
-            store.remove_given_up();
+            store.remove_incomplete_imports();
         }
         return Ok(OpenedStore { store, state, raft_state: Some(raft_state), quarantined, consequence });
     }
@@ -188,7 +188,7 @@ impl CheckpointStore {
     }
 
     /// Returns the newest intact checkpoint, and the corrupt checkpoints after it, newest first.
-    fn newest_whole(&self, found: &[CheckpointName]) -> io::Result<(Option<Loaded>, Vec<Damaged>)> {
+    fn newest_intact(&self, found: &[CheckpointName]) -> io::Result<(Option<Loaded>, Vec<Damaged>)> {
         let mut damaged = Vec::new();
         for &name in found.iter().rev() {
             let loaded = self.load(name).and_then(|loaded| {
@@ -206,7 +206,7 @@ impl CheckpointStore {
 
     /// Returns the newest checkpoint whose only corruption is in its chunk files, and the checkpoints skipped to reach
     /// it. Reads of its lost chunks fail, but all other data is available.
-    fn newest_left<'a>(&self, damaged: &'a [Damaged]) -> io::Result<(Option<Loaded>, &'a [Damaged])> {
+    fn newest_salvageable<'a>(&self, damaged: &'a [Damaged]) -> io::Result<(Option<Loaded>, &'a [Damaged])> {
         for (i, (name, _)) in damaged.iter().enumerate() {
             match self.load(*name) {
                 Ok(loaded) => {
@@ -330,7 +330,7 @@ impl CheckpointStore {
     }
 
     /// Removes Raft snapshots that were incomplete when the previous process exited.
-    fn remove_given_up(&self) {
+    fn remove_incomplete_imports(&self) {
         self.remove_generations(|generation| generation > self.generation);
     }
 

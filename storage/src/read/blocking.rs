@@ -42,11 +42,11 @@ impl Drop for CancelOnDrop {
 pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, ReadError> {
-    off_thread_for(move |_| work()).await
+    run_blocking_cancellable(move |_| work()).await
 }
 
 /// Runs work like [`run_blocking`], and passes it a token to check for cancellation.
-pub(crate) async fn off_thread_for<T: Send + 'static>(
+pub(crate) async fn run_blocking_cancellable<T: Send + 'static>(
     work: impl FnOnce(&CancelCheck) -> Result<T, ReadError> + Send + 'static,
 ) -> Result<T, ReadError> {
     let caller = CancelCheck::default();
@@ -70,7 +70,7 @@ mod tests {
         let (begun, begins) = mpsc::channel();
         let (ended, ends) = mpsc::channel();
         runtime.block_on(async {
-            let mut work = Box::pin(off_thread_for(move |caller| {
+            let mut work = Box::pin(run_blocking_cancellable(move |caller| {
                 begun.send(()).unwrap();
                 while caller.check().is_ok() {
                     std::thread::yield_now();

@@ -93,7 +93,7 @@ impl SeriesCutoff {
 
     /// Returns the rows whose samples have all expired, and their total number of samples. CPU time is proportional to
     /// the number of rows.
-    pub(crate) fn rows_out(&self, index: &Index) -> (RoaringBitmap, u64) {
+    pub(crate) fn expired_rows(&self, index: &Index) -> (RoaringBitmap, u64) {
         let is_out = |(row, labels): &(u32, LabelSet)| {
             self.rules.is_out(self.rules.rule_of(labels), index.row_range(*row).end_ms, self.newest_ms)
         };

@@ -43,7 +43,7 @@ impl RetainedFile {
         self.out.series == self.file.rows
     }
 
-    fn is_much(&self) -> bool {
+    fn is_worth_rewriting(&self) -> bool {
         self.out.series > 0 && self.out.bytes >= (self.file.bytes + self.file.index_bytes) / REWRITE_PARTS
     }
 }
@@ -96,7 +96,7 @@ impl SeriesExpiry {
         let ExpiryContext { catalog, cache, metrics, clock, .. } = context;
         let manifest = catalog.current(tenant).await?;
         let files = self.find(context, tenant, &manifest, cutoff).await?;
-        let due: Vec<_> = files.iter().filter(|file| file.is_whole() || file.is_much()).collect();
+        let due: Vec<_> = files.iter().filter(|file| file.is_whole() || file.is_worth_rewriting()).collect();
         if self.is_on_notice(context, tenant, &manifest, &due) {
             return Ok(ExpiryPlan { is_on_notice: true, ..ExpiryPlan::default() });
         }

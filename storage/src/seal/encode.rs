@@ -80,7 +80,7 @@ impl BlockFile {
         if self.damage == OnDamage::Fail {
             return self.series.read(i, self.range, samples);
         }
-        if let Some(Loss { damage, range }) = self.series.read_left(i, self.range, samples)? {
+        if let Some(Loss { damage, range }) = self.series.read_salvaged(i, self.range, samples)? {
             cut.series += 1;
             cut.range = Some(cut.range.map_or(range, |all| all.union(range)));
             if cut.series <= CUT_SERIES_LOGGED_MAX {

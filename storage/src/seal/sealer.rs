@@ -140,7 +140,7 @@ impl Sealer {
         let entry = file_entry(key.clone(), span, run.owner, read_at_version, &summary);
         let committed = change.commit(&Edit::AddFile(entry), run.owner, run.now_ms).await;
         if let Err(CommitError::Deposed { .. }) = &committed {
-            self.catalog.give_up(run.tenant, &key, run.owner).await;
+            self.catalog.delete_if_deposed(run.tenant, &key, run.owner).await;
         }
         committed?;
         self.metrics.compactions.inc();

@@ -18,7 +18,7 @@ use crate::head::HeadSelection;
 use crate::manifest::{Catalog, FileEntry, Manifest};
 use crate::partition::Partition;
 use crate::read::{Aggregate, Downsampling, ReadError, SelectRequest};
-use crate::read::{CancelCheck, off_thread_for};
+use crate::read::{CancelCheck, run_blocking_cancellable};
 
 /// Maximum memory for the indexes of selections that are created together, in bytes. The indexes are held until the
 /// last of those selections is read.
@@ -121,7 +121,7 @@ impl PartitionReader {
             let parts = readers.into_iter().zip(heads).zip(files);
             parts.map(|((reader, head), files)| Selection::new(reader, Some(head), files, &request, caller)).collect()
         };
-        if are_heads_alone { join(&CancelCheck::default()) } else { off_thread_for(join).await }
+        if are_heads_alone { join(&CancelCheck::default()) } else { run_blocking_cancellable(join).await }
     }
 
     /// Estimates the memory for the indexes of a selection, based on the cached manifest.
@@ -138,7 +138,7 @@ impl PartitionReader {
         let left: Vec<_> = left.into_iter().map(|(reader, _)| Arc::clone(&reader.partition)).collect();
         if !left.is_empty() {
             let request = request.clone();
-            let selected = off_thread_for(move |caller| {
+            let selected = run_blocking_cancellable(move |caller| {
                 let (mut selected, mut bytes) = (Vec::with_capacity(left.len()), 0);
                 for partition in left {
                     if bytes > HEAD_BYTES_TOGETHER_MAX {
@@ -231,7 +231,7 @@ impl PartitionReader {
             partitions.iter().map(one).collect()
         };
         // Read the heads before the manifests: see the documentation of the `select` module.
-        let heads = off_thread_for(ask).await?;
+        let heads = run_blocking_cancellable(ask).await?;
         // Series whose raw samples have expired may still exist in downsampled files.
         let any = Downsampling { aggregate: Aggregate::Last, resolution_ms: 0 };
         let files = Self::open_many(&readers, request, Some(any), false).await?;
@@ -239,7 +239,7 @@ impl PartitionReader {
             return Ok((heads, F::default()));
         }
         let request = request.clone();
-        let found = off_thread_for(move |caller| {
+        let found = run_blocking_cancellable(move |caller| {
             let mut found = F::default();
             for selected in files.iter().flat_map(|opened| &opened.files) {
                 let mut rows = selected.file.index().select_for(&request.matchers, request.range, caller)?;

@@ -219,7 +219,7 @@ impl DeltaBinaryPacked {
     /// Fast path for constant deltas, which scrape timestamps usually have. Consumes whole miniblocks among the next
     /// `count` values as long as their bit width is 0. For each miniblock, calls `take` with the preceding value, the
     /// delta and the number of values. Returns how many of the `count` values remain.
-    fn pass_even(&mut self, mut count: usize, mut take: impl FnMut(i64, i64, usize)) -> Result<usize> {
+    fn advance_constant_deltas(&mut self, mut count: usize, mut take: impl FnMut(i64, i64, usize)) -> Result<usize> {
         let values = self.blocks.values;
         while count >= values && self.at.of_block == self.block.len() {
             if self.at.miniblock == self.blocks.miniblocks {
@@ -240,7 +240,7 @@ impl DeltaBinaryPacked {
     /// Advances by `count` values, which must exist, and appends them to `out` if it is given.
     fn advance(&mut self, mut count: usize, mut out: Option<&mut Vec<i64>>) -> Result<()> {
         while count > 0 {
-            count = self.pass_even(count, |before, step, values| {
+            count = self.advance_constant_deltas(count, |before, step, values| {
                 if let Some(out) = &mut out {
                     out.extend((1..values as i64 + 1).map(|at| before.wrapping_add(step.wrapping_mul(at))));
                 }

@@ -14,7 +14,7 @@ use crate::read::{Aggregate, ReadError, SampleColumns};
 pub(super) type AllAggregatePages = Box<[AggregatePages; AGGREGATES.len()]>;
 
 impl RowReader {
-    pub(crate) fn of_whole_copy(file: Arc<DataFile>) -> Self {
+    pub(crate) fn with_all_aggregates(file: Arc<DataFile>) -> Self {
         Self { all_aggregates: Some(Box::default()), ..Self::new(file, true, Aggregate::Last) }
     }
 

@@ -21,7 +21,7 @@ pub(crate) struct Loss {
 
 impl HeadSelection {
     /// Reads a series like [`HeadSelection::read`], but skips corrupt chunks. Returns the loss, if there is any.
-    pub(crate) fn read_left(
+    pub(crate) fn read_salvaged(
         &self,
         i: usize,
         range: TimeRange,

@@ -80,7 +80,7 @@ impl Catalog {
         now_ms: TimestampMs,
     ) -> bool {
         for key in &keys {
-            self.give_up(tenant, key, owner).await;
+            self.delete_if_deposed(tenant, key, owner).await;
         }
         self.garbage.add_uncertain(tenant, keys.iter().flat_map(|key| [key.clone(), index_key(key)]));
         self.compaction.failing.record_failure(first_key.to_owned(), now_ms)

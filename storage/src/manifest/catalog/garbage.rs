@@ -165,7 +165,7 @@ impl Catalog {
 
     /// Deletes a data file that will never be committed because its owner no longer leads. If this fails, the next
     /// leader finds the orphan.
-    pub(crate) async fn give_up(&self, tenant: &TenantId, data_key: &str, owner: WriterTerm) {
+    pub(crate) async fn delete_if_deposed(&self, tenant: &TenantId, data_key: &str, owner: WriterTerm) {
         let Ok(manifest) = self.current(tenant).await else { return };
         let keys = [data_key.to_owned(), index_key(data_key)];
         let mut named = manifest.data_keys().chain(manifest.retired.iter().map(|retired| retired.key.clone()));

@@ -397,7 +397,7 @@ fn what_is_left_of_a_damaged_series_is_every_whole_chunk() {
     fs::OpenOptions::new().write(true).open(&second).unwrap().set_len(0).unwrap();
     let selection = partition.select(&request(Vec::new(), TimeRange::ALL));
     let mut samples = SampleColumns::default();
-    let Loss { damage, range } = selection.read_left(0, TimeRange::ALL, &mut samples).unwrap().unwrap();
+    let Loss { damage, range } = selection.read_salvaged(0, TimeRange::ALL, &mut samples).unwrap().unwrap();
     assert!(damage.to_string().contains("00000002.chunks"), "{damage}");
     let left = bits_of(&samples);
     assert!(left.iter().all(|sample| whole.contains(sample)));
@@ -418,10 +418,10 @@ fn what_is_left_of_a_damaged_series_is_as_old_as_the_selection() {
     fs::OpenOptions::new().write(true).open(&second).unwrap().set_len(0).unwrap();
     let [one, other] = [(); 2].map(|()| partition.select(&request(Vec::new(), TimeRange::ALL)));
     let mut samples = SampleColumns::default();
-    let lost = one.read_left(0, TimeRange::ALL, &mut samples).unwrap().unwrap().range;
+    let lost = one.read_salvaged(0, TimeRange::ALL, &mut samples).unwrap().unwrap().range;
     let left = bits_of(&samples);
     append_run(&partition, 0, 2_000 * 15_000, 500);
-    assert_eq!(other.read_left(0, TimeRange::ALL, &mut samples).unwrap().unwrap().range, lost);
+    assert_eq!(other.read_salvaged(0, TimeRange::ALL, &mut samples).unwrap().unwrap().range, lost);
     assert!(bits_of(&samples) == left, "there are chunks that were cut since");
 }
 
@@ -451,7 +451,7 @@ fn a_chunk_file_that_no_checkpoint_has_whole_is_opened_with_what_is_left() {
             let mut samples = SampleColumns::default();
             selection.read(0, TimeRange::ALL, &mut samples).unwrap_err();
             assert!(opened.partition.is_damaged());
-            selection.read_left(0, TimeRange::ALL, &mut samples).unwrap().unwrap();
+            selection.read_salvaged(0, TimeRange::ALL, &mut samples).unwrap().unwrap();
             let left = bits_of(&samples);
             assert!(left.iter().all(|sample| whole.contains(sample)) && left.len() > whole.len() / 2, "{lost}");
         }

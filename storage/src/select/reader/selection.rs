@@ -166,7 +166,7 @@ impl Selection {
     pub async fn next_batch(&mut self) -> Result<Option<SeriesBatch>, ReadError> {
         match self.read_next().await {
             Err(error) if self.origin.is_some() => {
-                self.select_without_copies(error).await?;
+                self.reselect_raw(error).await?;
                 self.read_next().await
             }
             read => read,
@@ -174,7 +174,7 @@ impl Selection {
     }
 
     /// Repeats the selection on raw files, skipping the series that were already returned.
-    async fn select_without_copies(&mut self, error: ReadError) -> Result<(), ReadError> {
+    async fn reselect_raw(&mut self, error: ReadError) -> Result<(), ReadError> {
         let (reader, request) = *self.origin.take().expect("it was selected with copies");
         reader.record_unreadable(&request.tenant, &error);
         let downsampling = request.downsampling.map(|wanted| Downsampling { resolution_ms: 0, ..wanted });

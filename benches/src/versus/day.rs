@@ -1,6 +1,6 @@
 //! A day of one counter of very many instances, from data files: `sum by (x) (rate(m[5m]))` at a step a minute.
 //!
-//! Pharos alone: what it is held against is an estimate, `docs/performance.md` has it.
+//! Only Pharos is measured. The results are in `docs/performance.md`.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -1,9 +1,9 @@
-//! What a proposal costs: CPU time, latency and syncs, of a node with 24 partitions on the machine's disk.
+//! Measures the cost of a proposal (CPU time, latency and syncs) on a node with 24 partitions and a real disk.
 //!
 //!     cargo run --release -p pharos-cluster --example propose_cost -- DIRECTORY
 //!
-//! The directory must not exist; it is removed at the end. State machines do nothing, so the figures are those of proposer, Raft,
-//! log and disk.
+//! The directory must not exist; it is removed at the end. The state machines do nothing, so the figures cover only the
+//! proposer, Raft, the WAL and the disk.
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ const PARTITIONS: u16 = 24;
 const RUN: Duration = Duration::from_secs(5);
 const IDLE: Duration = Duration::from_secs(10);
 
-/// Answers every command with nothing.
+/// A state machine that returns an empty result for every command.
 struct Nothing;
 
 impl StateMachine for Nothing {
@@ -105,7 +105,8 @@ async fn open(dir: &Path, metrics: &Metrics) -> Result<RaftNode, Box<dyn Error>>
     Ok(RaftNode::open(NodeDir::lock(Arc::new(Disk), dir)?, options, store).await?)
 }
 
-/// Writers that each propose to the partitions in turn, one command at a time.
+/// Runs `writers` concurrent writers and prints the figures. Each writer proposes one command at a time, to the
+/// partitions in turn.
 async fn measure(node: &Arc<RaftNode>, metrics: &Metrics, bytes: usize, writers: usize) -> Result<(), Box<dyn Error>> {
     let (cpu, batches, written) = (cpu_time()?, metrics.log.batches.get(), metrics.raft.proposals.get());
     let started = Instant::now();
@@ -147,7 +148,7 @@ async fn write(
     Ok(latencies)
 }
 
-/// CPU time of this process so far, to 10 ms.
+/// Returns the CPU time that this process has used, with a resolution of 10 ms.
 fn cpu_time() -> Result<Duration, Box<dyn Error>> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     let (_, fields) = stat.rsplit_once(')').ok_or("no fields")?;

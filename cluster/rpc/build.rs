@@ -1,4 +1,4 @@
-//! Compiles the protocol between nodes; `protox` stands in for a protoc that a fresh machine does not have.
+//! Compiles the peer protocol. Uses `protox`, so that `protoc` does not have to be installed.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=proto/peer.proto");

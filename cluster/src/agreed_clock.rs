@@ -1,12 +1,13 @@
-//! The clock that a node goes by, and the time by which it may seal and delete data.
+//! The clock that a node uses, and the time on which it bases sealing and deletion.
 //!
-//! - **now** is the node's own clock, as long as it agrees with those of most voters of the metadata group, else the time on which they agree
-//!   ([`opinion`]). Between two rounds of questions that runs on at the pace of the monotonic clock, so a clock that is set wrong is noticed
-//!   by the next reading.
-//! - The **settled** time is one that has lasted for a day ([`settled`]) on most voters: no single clock moves it, nor do all of them when they
-//!   are wrong for an hour.
+//! - **Now** is the node's own clock while that agrees with a quorum of the metadata group's voters, and otherwise the
+//!   time on which they agree (see `vote`). Between polling rounds, the agreed time advances with the monotonic clock,
+//!   so a jump of the local clock is noticed at the next reading.
+//! - The **settled** time is a time that has held for a day (see `settled`) on a quorum of voters. No single clock can
+//!   move it, and neither can all clocks being wrong for an hour.
 //!
-//! Who asks others is [`crate::member`]; a node that is alone goes by its own clock. `docs/adr/0006-agreed-time.md` has the reasons.
+//! [`crate::member`] polls the other nodes. A standalone node uses its own clock. `docs/adr/0006-agreed-time.md`
+//! explains the design.
 
 mod clock_file;
 mod metrics;
@@ -34,55 +35,56 @@ pub use metrics::ClockMetrics;
 pub use settled::SavedClock;
 pub use vote::{Answers, CLOCK_DIFFERENCE_MAX_MS, OtherClock};
 
-/// A node that did not go by its own clock does so again when that is so near: else it would go to and fro.
+/// A node returns to its own clock once the offset is this small. The hysteresis prevents flapping.
 const RETURN_DIFFERENCE_MAX_MS: i64 = 2_500;
-/// Answers take their time: a difference below this is none.
+/// Smaller changes of the agreed time are ignored as network jitter.
 const JITTER_MAX_MS: i64 = 200;
-/// Without a majority that agrees the last agreement counts for this long. The monotonic clock is off by less than a second then.
+/// How long the last agreement stays in effect when no quorum agrees. The monotonic clock drifts by less than a second
+/// in this time.
 const AGREEMENT_KEPT: Duration = Duration::from_secs(3600);
-/// The settled time may be so far ahead of what has lasted for a day, as samples may be ahead of the clock: so short pauses and restarts
-/// delay nothing.
+/// How far the settled time may be ahead of the time that has held for a day, just as samples may be ahead of the
+/// clock. Short pauses and restarts therefore delay nothing.
 pub const SETTLED_AHEAD_MAX_MS: i64 = 600_000;
 
-/// See the [module](self). Clones of the `Arc` share it.
+/// A clock that is cross-checked against other nodes; see the [module](self). It is shared through an `Arc`.
 pub struct AgreedClock {
     own: Arc<dyn Clock>,
     metrics: ClockMetrics,
     state: Mutex<State>,
-    /// The own clock was set.
+    /// Notified when the local clock is found to have jumped.
     was_set: Notify,
 }
 
-/// Clocks are known by their start; see [`opinion`].
+/// Clocks are represented by their start; see `vote`.
 #[derive(Clone, Debug)]
 struct State {
     agreement: Option<Agreement>,
     certainty: Certainty,
-    /// The own clock is too far from the agreement.
+    /// Whether the local clock is too far from the agreed time to be used.
     is_off: bool,
-    /// Of the own clock; missing until [`AgreedClock::begin`].
+    /// The settled time of the local clock. `None` until [`AgreedClock::begin`].
     settled: Option<SettledTime>,
     settled_by: SettledBy,
 }
 
-/// A clock on which a majority agreed.
+/// A clock on which a quorum agreed.
 #[derive(Clone, Copy, Debug)]
 struct Agreement {
     start_ms: TimestampMs,
     found_at: Duration,
 }
 
-/// Whose settled time counts.
+/// The source of the settled time.
 #[derive(Clone, Copy, Debug)]
 enum SettledBy {
-    /// The own one: nobody is asked.
+    /// The local clock, because no other nodes are polled.
     Own,
-    /// Most voters'; missing until they have answered once.
+    /// A quorum of the voters. `None` until they have responded once.
     Voters(Option<TimestampMs>),
 }
 
 impl State {
-    /// The start of the clock that the node goes by, if its own one has `own_ms`.
+    /// Returns the start of the clock that the node uses, given the start `own_ms` of its local clock.
     fn start_ms(&self, own_ms: TimestampMs) -> TimestampMs {
         let agreed_ms = self.agreement.map_or(own_ms, |agreement| agreement.start_ms);
         if own_ms.abs_diff(agreed_ms) <= limit_ms(self.is_off) { own_ms } else { agreed_ms }
@@ -96,7 +98,7 @@ impl State {
     }
 }
 
-/// How far the own clock may be off to be used as it is.
+/// Returns the largest offset at which the local clock is used uncorrected.
 fn limit_ms(is_off: bool) -> u64 {
     let limit_ms = if is_off { RETURN_DIFFERENCE_MAX_MS } else { CLOCK_DIFFERENCE_MAX_MS };
     limit_ms.unsigned_abs()
@@ -114,7 +116,8 @@ impl AgreedClock {
         Self { own, metrics, state: Mutex::new(state), was_set: Notify::new() }
     }
 
-    /// Says what the node knew of the time when it ran last; `None` if it has no data. Until then nothing is settled.
+    /// Initializes the settled time from the state that the previous run saved; `kept` is `None` if the node has no
+    /// data. No time is settled before this call.
     pub fn begin(&self, kept: Option<SavedClock>) {
         let (own_ms, now) = self.own_start();
         let settled = SettledTime::begin(kept, own_ms, now);
@@ -123,39 +126,39 @@ impl AgreedClock {
         if ahead_ms > SETTLED_AHEAD_MAX_MS {
             info!(
                 seconds = ahead_ms / 1000,
-                "this node was down for long, or its clock was set: old data is deleted by the new time only after a day of running"
+                "this node was down for a long time, or its clock was set: retention uses the new time only after a day of uptime"
             );
         }
     }
 
-    /// Looks at the own clock; to be called about once a minute.
+    /// Samples the local clock. Must be called about once a minute.
     pub fn look(&self) {
         let (own_ms, now) = self.own_start();
         let set_by_ms = self.state.lock().settled.as_mut().map_or(0, |settled| settled.look(own_ms, now));
         if set_by_ms.abs() > CLOCK_DIFFERENCE_MAX_MS {
             warn!(
                 seconds = set_by_ms / 1000,
-                "the clock of this machine was set: old data is deleted by the new time only after a day of running"
+                "the clock of this machine was set: retention uses the new time only after a day of uptime"
             );
         }
         let unsettled_ms = self.now_ms().saturating_sub(self.settled_ms());
         self.metrics.unsettled_seconds.set(unsettled_ms as f64 / 1e3);
     }
 
-    /// What the next start has to know; `None` before [`Self::begin`].
+    /// Returns the state to persist for the next start, or `None` before [`Self::begin`].
     pub fn kept(&self) -> Option<SavedClock> {
         let now = self.own.monotonic();
         self.state.lock().settled.as_ref().map(|settled| settled.kept(now))
     }
 
-    /// What the own clock shows, and the time that it has shown for a day: others ask for both.
+    /// Returns the time of the local clock and its settled time, which other nodes poll for.
     pub fn shown(&self) -> (TimestampMs, Option<TimestampMs>) {
         let (own_ms, now) = (self.own.now_ms(), self.own.monotonic());
         let settled_ms = self.state.lock().settled.as_ref().map(|settled| settled.start_ms().saturating_add(ms(now)));
         (own_ms, settled_ms)
     }
 
-    /// How far the own clock is ahead of the agreed time; unknown while there is none.
+    /// Returns how far the local clock is ahead of the agreed time, or `None` while there is no agreement.
     pub fn ahead_ms(&self) -> Option<i64> {
         let (own_ms, _) = self.own_start();
         let agreement = self.state.lock().agreement?;
@@ -167,12 +170,12 @@ impl AgreedClock {
         (self.own.now_ms().saturating_sub(ms(now)), now)
     }
 
-    /// Returns when the own clock was set to another time since the last round.
+    /// Waits until the local clock is found to have jumped since the last polling round.
     pub(crate) async fn was_set(&self) {
         self.was_set.notified().await;
     }
 
-    /// Takes in what other clocks show.
+    /// Updates the agreement from the clock readings of one polling round.
     pub fn observe(&self, answers: &Answers) {
         let (own_ms, now) = self.own_start();
         let mut state = self.state.lock();
@@ -236,7 +239,8 @@ impl Clock for AgreedClock {
         self.own.monotonic()
     }
 
-    /// A clock that was set back lately may be wrong even if all others were set back with it.
+    /// Returns how reliable the time is. A clock that was recently set back counts as disputed, even if all other
+    /// clocks were set back with it.
     fn certainty(&self) -> Certainty {
         let (own_ms, _) = self.own_start();
         let state = self.state.lock();

@@ -1,8 +1,9 @@
-//! Work that blocks, away from the async threads.
+//! Runs blocking work off the async runtime's threads.
 
 use tokio::task::JoinHandle;
 
-/// Runs `work` on a thread of its own. In a simulation it is a task like any other: threads take turns as the machine likes.
+/// Runs `work` on the blocking thread pool. In a simulation it runs as an ordinary task, because thread scheduling is
+/// not deterministic.
 pub(crate) fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     #[cfg(test)]
     if crate::simulation::is_running() {

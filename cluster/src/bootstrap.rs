@@ -1,14 +1,16 @@
-//! What a node does when it starts: found a cluster, join one, go on as the member that it is, wait, or refuse.
+//! Decides what a node does at startup: bootstrap a cluster, join one, resume as a member, wait, or exit with an error.
 //!
-//! A pure function of the node's own directory, its flags, and what the nodes of its list answer. It is asked again, with new answers,
-//! until it says something else than [`Decision::Wait`]. The rules:
-//! - A cluster is founded at most once from a list: only the first node of the list may, and only while *all* others say that they are
-//!   fresh and were given the same list. One that does not answer may be a member whose cluster is down.
-//! - A fresh node joins as soon as one node of its list is in a cluster of its name. If a member has its address, it takes that member's
-//!   place: no other process is at the address, for this one is.
-//! - A node that was a member goes on without asking anybody, unless somebody knows better: that it was removed, or that its list is
-//!   that of another cluster.
-//! - What cannot be meant is refused, with what to do about it. Waiting would hide it.
+//! The decision is a pure function of the node's storage directory, its flags and the probe responses of the nodes on
+//! its list. It is repeated with new responses until the result is no longer [`Decision::Wait`]. The rules are:
+//! - A list bootstraps at most one cluster. Only the first node of the list may bootstrap, and only while *all* others
+//!   report that they are fresh and have the same list. A node that does not respond may be a member of a cluster that
+//!   is down.
+//! - A fresh node joins as soon as one node on its list is in a cluster with the expected name. If a member has the
+//!   same address, the node replaces it: that member's process cannot be running, because this one holds the address.
+//! - An existing member resumes without waiting for other nodes, unless a response shows that it was removed or that
+//!   its list belongs to another cluster.
+//! - A configuration that cannot be intended is rejected with advice on how to fix it, because waiting would hide the
+//!   problem.
 
 #[cfg(test)]
 mod tests;
@@ -18,40 +20,41 @@ use std::fmt::Write;
 use pharos_model::NodeId;
 use pharos_rpc::introduction::Introduction;
 
-/// What the node is, by its own directory.
+/// The node's state according to its storage directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OwnState {
-    /// There is no directory, or nothing in it.
+    /// The directory is missing or empty.
     Fresh,
-    /// It is, or was, a member of a cluster.
+    /// The node is, or was, a member of a cluster.
     Member {
         node: NodeId,
-        /// 32 hexadecimal digits.
+        /// The cluster id, as 32 hexadecimal digits.
         cluster: String,
-        /// Empty when its cluster is from before clusters had names.
+        /// The cluster name. Empty if the cluster was created before clusters had names.
         name: String,
     },
 }
 
-/// How the node was started.
+/// The startup flags that affect bootstrapping.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BootstrapFlags {
     /// `--cluster.name`.
     pub name: String,
-    /// The address that others reach it at.
+    /// The node's advertised address.
     pub address: String,
-    /// `--cluster.initial-nodes`: those that begin a cluster together, the same list for all, this one among them.
+    /// `--cluster.initial-nodes`: the nodes that bootstrap a cluster together, including this one. All of them have the
+    /// same list.
     pub initial_nodes: Vec<String>,
-    /// `--cluster.join`: nodes that are in a cluster.
+    /// `--cluster.join`: members of an existing cluster.
     pub join: Vec<String>,
-    /// Drawn when the process started: by this it knows its own answers.
+    /// Random id that the process chose at startup. The node uses it to recognize that it has probed itself.
     pub process: u64,
 }
 
-/// What a node of the list answers.
+/// The response of a probed node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeAnswer {
-    /// Has no directory yet.
+    /// The node has no storage directory yet.
     Fresh {
         process: u64,
         name: String,
@@ -60,14 +63,14 @@ pub enum ProbeAnswer {
     InCluster(ProbedMember),
 }
 
-/// The answer of a node that is in a cluster.
+/// The response of a node that is in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProbedMember {
     pub process: u64,
     pub node: NodeId,
     pub cluster: String,
     pub name: String,
-    /// The members that it knows, without those that were removed.
+    /// The members that the node knows, excluding removed ones.
     pub members: Vec<(NodeId, String)>,
     /// The nodes that were removed.
     pub removed: Vec<NodeId>,
@@ -83,49 +86,50 @@ impl From<Introduction> for ProbeAnswer {
     }
 }
 
-/// What was heard from an address; no answer when nobody is there.
+/// The result of probing one address. `answer` is `None` if no node responded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Probe {
     pub address: String,
     pub answer: Option<ProbeAnswer>,
 }
 
-/// What to do.
+/// The action that a starting node takes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// Found a cluster with itself as its only member.
+    /// Create a cluster with this node as its only member.
     Bootstrap,
-    /// Ask to be taken in, in one of these ways: who answers may know less than others, or reach nobody.
+    /// Request to join through one of these routes. There are several because a member may have stale metadata or be
+    /// unable to reach the others.
     Join { routes: Vec<JoinRoute> },
-    /// Go on as the member that it is.
+    /// Continue as an existing member.
     Resume,
-    /// Ask again soon; for whom is to be told to the operator.
+    /// Probe again soon. `nodes` is reported to the operator.
     Wait { nodes: Vec<String>, reason: WaitReason },
-    /// End, with this error.
+    /// Exit with this error.
     Reject { reason: String },
 }
 
-/// How a node comes in.
+/// One way for a node to join a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinRoute {
-    /// The member to ask.
+    /// The address of the member that receives the join request.
     pub via: String,
-    /// The member whose place the node takes, as that one knows it.
+    /// The member that the joining node replaces, according to the member at `via`.
     pub replaces: Option<NodeId>,
 }
 
-/// What is waited for.
+/// The reason why a starting node waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitReason {
-    /// An answer: they may be in a cluster already.
+    /// Some nodes have not responded, and they may already be in a cluster.
     ForAnswers,
-    /// The first of the list to found.
+    /// The first node of the list has not bootstrapped yet.
     ForBootstrap,
-    /// Anybody who is in a cluster.
+    /// No node on the list has responded as a cluster member.
     ForMember,
 }
 
-/// The addresses to ask: those of the list, and the node's own, at which nobody else may be.
+/// Returns the addresses to probe: those on the list, plus the node's own address to detect another process there.
 pub fn addresses(flags: &BootstrapFlags) -> Vec<&str> {
     let mut addresses: Vec<&str> = Vec::new();
     for address in flags.initial_nodes.iter().chain(&flags.join).chain([&flags.address]) {
@@ -136,7 +140,7 @@ pub fn addresses(flags: &BootstrapFlags) -> Vec<&str> {
     addresses
 }
 
-/// What to do, given what the [`addresses`] answered. The order of the probes does not matter.
+/// Decides what to do, given the responses from the [`addresses`]. The order of the probes does not matter.
 pub fn decide(own: &OwnState, flags: &BootstrapFlags, probes: &[Probe]) -> Decision {
     let asked = Probes { flags, probes };
     let reason = invalid_flags(own, flags).or_else(|| asked.address_taken()).or_else(|| match own {
@@ -152,14 +156,14 @@ pub fn decide(own: &OwnState, flags: &BootstrapFlags, probes: &[Probe]) -> Decis
     }
 }
 
-/// What the flags say, and who answered what.
+/// The flags together with the probe results.
 struct Probes<'a> {
     flags: &'a BootstrapFlags,
     probes: &'a [Probe],
 }
 
 impl<'a> Probes<'a> {
-    /// Answers of others in the order of the list, none from nodes that are not on it.
+    /// Returns the responses of the other nodes in list order. Nodes that are not on the list are ignored.
     fn others(&self) -> impl Iterator<Item = (&'a str, Option<&'a ProbeAnswer>)> {
         let Self { flags, probes } = *self;
         let others = addresses(flags).into_iter().filter(|address| *address != flags.address);
@@ -176,7 +180,7 @@ impl<'a> Probes<'a> {
         })
     }
 
-    /// Another process answers at the own address.
+    /// Returns an error message if another process responds at this node's address.
     fn address_taken(&self) -> Option<String> {
         let address = &self.flags.address;
         let own = self.probes.iter().find(|probe| probe.address == *address && !address.is_empty())?;
@@ -188,30 +192,29 @@ impl<'a> Probes<'a> {
         };
         (process != self.flags.process).then(|| {
             format!(
-                "{responder} answers at {address}, which is to be this node's own address: give each node its own \
-                 --cluster.advertise-address, and end the other process if it is an old one of this node"
+                "{responder} answers at {address}, which is this node's own address: give each node its own --cluster.advertise-address, and stop the other process if it is an old instance of this node"
             )
         })
     }
 
-    /// Somebody knows that this node was removed.
+    /// Returns an error message if a member reports that this node was removed.
     fn removed(&self, node: NodeId, cluster: &str) -> Option<String> {
         let (address, _) =
             self.members().find(|(_, member)| member.cluster == cluster && member.removed.contains(&node))?;
         Some(format!(
-            "node {node} was removed from the cluster, says {address}: others have its data, and its id is never admitted again. To \
+            "node {node} was removed from the cluster, according to {address}: other nodes have its data, and its id is never admitted again. To \
              join as a new node, start it with another, empty --storage.path"
         ))
     }
 
-    /// Nodes of the list are in a cluster that this node is not to be in, or in several.
+    /// Returns an error message if nodes on the list are in the wrong cluster, or in several clusters.
     fn other_clusters(&self, own: Option<&str>) -> Option<String> {
         let name = &self.flags.name;
         if let Some((address, member)) =
             self.members().find(|(_, member)| member.name != *name && !member.name.is_empty())
         {
             return Some(format!(
-                "the node at {address} is in cluster `{}`, this one is to be in `{name}`: correct --cluster.name, or the list of \
+                "the node at {address} is in cluster `{}`, this one is configured for `{name}`: correct --cluster.name, or the list of \
                  nodes",
                 member.name
             ));
@@ -253,22 +256,22 @@ impl<'a> Probes<'a> {
             Some(first) if *first != self.flags.address => {
                 Decision::Wait { nodes: vec![first.clone()], reason: WaitReason::ForBootstrap }
             }
-            // The first of the list, or a node alone.
+            // This node is the first on the list, or is standalone.
             _ => Decision::Bootstrap,
         }
     }
 
-    /// Fresh nodes that would begin another cluster than this one.
+    /// Returns an error message if a fresh node on the list has a different cluster name or a different list.
     fn conflicting_peers(&self) -> Option<String> {
         let BootstrapFlags { name, initial_nodes, .. } = self.flags;
         self.others().find_map(|(address, answer)| match answer {
             Some(ProbeAnswer::Fresh { name: other, .. }) if other != name => Some(format!(
-                "the node at {address} is to be in cluster `{other}`, this one in `{name}`: give all nodes of \
+                "the node at {address} is configured for cluster `{other}`, this one for `{name}`: give all nodes of \
                  --cluster.initial-nodes the same --cluster.name"
             )),
             Some(ProbeAnswer::Fresh { initial_nodes: other, .. }) if other != initial_nodes => Some(format!(
                 "the node at {address} was started with --cluster.initial-nodes={}, this one with {}: give all of them the same list, \
-                 in the same order; a node that comes later is started with --cluster.join",
+                 in the same order; start nodes that are added later with --cluster.join",
                 list(other),
                 list(initial_nodes)
             )),
@@ -281,8 +284,7 @@ fn invalid_flags(own: &OwnState, flags: &BootstrapFlags) -> Option<String> {
     let BootstrapFlags { name, address, initial_nodes, join, .. } = flags;
     if *own == OwnState::Fresh && !initial_nodes.is_empty() && !join.is_empty() {
         return Some(
-            "--cluster.initial-nodes and --cluster.join were both given: the first is for nodes that begin a cluster together, the \
-             other for one that comes to a cluster that there is"
+            "--cluster.initial-nodes and --cluster.join were both given: the first is for nodes that bootstrap a cluster together, the second for a node that joins an existing cluster"
                 .to_owned(),
         );
     }
@@ -296,8 +298,7 @@ fn invalid_flags(own: &OwnState, flags: &BootstrapFlags) -> Option<String> {
     let listed = initial_nodes.is_empty() || initial_nodes.contains(address);
     if *own == OwnState::Fresh && !listed {
         return Some(format!(
-            "this node's address {address} is not in --cluster.initial-nodes={}: correct --cluster.advertise-address or the list; a \
-             node that comes later is started with --cluster.join",
+            "this node's address {address} is not in --cluster.initial-nodes={}: correct --cluster.advertise-address or the list; start nodes that are added later with --cluster.join",
             list(initial_nodes)
         ));
     }
@@ -308,7 +309,8 @@ fn invalid_flags(own: &OwnState, flags: &BootstrapFlags) -> Option<String> {
     None
 }
 
-/// A cluster keeps its name; one without takes the name that its node is given.
+/// Returns an error message if the flag contradicts the stored cluster name. An unnamed cluster adopts the name from
+/// the flag.
 fn wrong_name(name: &str, flags: &BootstrapFlags) -> Option<String> {
     (!name.is_empty() && !flags.name.is_empty() && name != flags.name).then(|| {
         format!(

@@ -1,6 +1,8 @@
-//! Questions that callers share: what waits for one party while a call to it is under way goes there in the next, once each.
+//! Batches concurrent requests to one destination. Requests that arrive while a call is in flight are deduplicated and
+//! sent together in the next call.
 //!
-//! Invariant: a caller gets the answer of a call that began after it came, never of one that was under way.
+//! Invariant: a caller gets the response of a call that started after it arrived, never that of a call already in
+//! flight.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,10 +12,10 @@ use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 
 type Answers<Q, A, E> = Result<Arc<BTreeMap<Q, A>>, E>;
-/// A call and everybody who takes part in it. Goes on while one of them waits.
+/// A call shared by all callers in its batch. It makes progress as long as one of them is waiting.
 type SharedCall<Q, A, E> = Shared<BoxFuture<'static, Answers<Q, A, E>>>;
 
-/// One call at a time, and one round of callers that waits for the next.
+/// Runs one call at a time, and collects one batch of callers for the next.
 pub(crate) struct CallBatcher<Q, A, E> {
     waiting: Mutex<Option<PendingBatch<Q, A, E>>>,
     turn: tokio::sync::Mutex<()>,
@@ -36,8 +38,8 @@ where
     A: Clone + Send + Sync + 'static,
     E: Clone + Send + Sync + 'static,
 {
-    /// The answer to `question` of a call that begins after this was called: `call`, or that of a caller who came before. `None`
-    /// when the call has fewer answers than questions.
+    /// Adds `question` to the next batch and returns its response. The batch is sent with `call`, or with the `call` of
+    /// an earlier caller in the same batch. Returns `None` if the call yields fewer responses than requests.
     pub(crate) async fn submit<F>(
         self: &Arc<Self>,
         question: Q,
@@ -50,7 +52,7 @@ where
             let rounds = Arc::clone(self);
             let round = async move {
                 let _turn = rounds.turn.lock().await;
-                // Whoever comes from here on needs a call that begins later.
+                // Close the batch: callers that arrive from here on need a call that starts later.
                 let waiting = rounds.waiting.lock().take();
                 let questions: Vec<Q> = waiting.into_iter().flat_map(|waiting| waiting.questions).collect();
                 let answers = call(questions.clone()).await?;
@@ -64,7 +66,7 @@ where
             waiting.questions.insert(question.clone());
             waiting.round.clone()
         };
-        // Whoever asks along with the first takes part too.
+        // Yield, so that callers arriving at the same time as the first join this batch.
         tokio::task::yield_now().await;
         Ok(round.await?.get(&question).cloned())
     }
@@ -86,7 +88,7 @@ mod tests {
     }
 
     impl Calls {
-        /// Asks, in a call that ends when the gate lets it and answers with ten times the question.
+        /// Submits `question` in a call that completes when `gate` allows it and responds with ten times the input.
         async fn ask(&self, question: u32, gate: &Arc<Semaphore>) {
             let (begun, gate) = (self.begun.clone(), gate.clone());
             let call = move |questions: Vec<u32>| async move {

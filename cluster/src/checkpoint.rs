@@ -1,4 +1,5 @@
-//! Which group makes a checkpoint next, and how much log stays behind checkpoints. Pure decisions; [`crate::node`] carries them out.
+//! The checkpoint policy: which group checkpoints next, and how much of the WAL is retained behind checkpoints. These
+//! are pure decisions; [`crate::node`] carries them out.
 
 use std::time::Duration;
 
@@ -6,34 +7,35 @@ use pharos_model::NodeId;
 use pharos_wal::SegmentLoad;
 use pharos_wal::entry::GroupId;
 
-/// Bounds what has to be replayed after a crash, and what the log takes on disk.
+/// Limits that bound the replay after a crash and the size of the WAL on disk.
 #[derive(Clone, Copy, Debug)]
 pub struct CheckpointPolicy {
-    /// A group with more log than this since its checkpoint is due. Default 16 MiB.
+    /// A group is due when its Raft log has grown by more than this since its last checkpoint. Default 16 MiB.
     pub group_bytes_max: u64,
-    /// A group with any log is due after this long. Default 2 min.
+    /// A group with any Raft log entries is due after this long. Default 2 min.
     pub age_max: Duration,
-    /// When all segments take more than this, the group that needs the oldest one is due. Default 512 MiB.
+    /// When the WAL exceeds this size, the group that needs the oldest segment is due. Default 512 MiB.
     pub log_bytes_max: u64,
-    /// A group whose checkpoint failed is left alone for so long. Default 30 s.
+    /// Delay before a failed checkpoint of a group is retried. Default 30 s.
     pub retry_after: Duration,
-    /// How often the policy is asked. Default 1 s.
+    /// Interval at which the policy is evaluated. Default 1 s.
     pub tick: Duration,
     pub window: CatchUpWindow,
 }
 
-/// The newest log, kept although checkpoints cover it: a member that was away gets it, and not a copy of the whole store. Segments of the
-/// log that all groups share are kept as a whole. Only for groups that have other members.
+/// The newest part of the WAL, retained even if checkpoints cover it, so that a member that was down can catch up from
+/// the Raft log instead of a snapshot. It consists of whole WAL segments, and applies only to groups that have other
+/// members.
 #[derive(Clone, Copy, Debug)]
 pub struct CatchUpWindow {
-    /// Default 128 MiB. Has to be less than [`CheckpointPolicy::log_bytes_max`].
+    /// Maximum size of the window. Default 128 MiB. Must be less than [`CheckpointPolicy::log_bytes_max`].
     pub bytes_max: u64,
-    /// Default 5 min: a restart, also of a machine.
+    /// Maximum age of the window. Default 5 min, which is enough for a restart or a reboot.
     pub age_max: Duration,
 }
 
 impl CatchUpWindow {
-    /// Where the disk is full, room for writes comes first.
+    /// An empty window, used when the disk is full and space for writes takes priority.
     pub const NONE: Self = Self { bytes_max: 0, age_max: Duration::ZERO };
 }
 
@@ -43,7 +45,8 @@ impl Default for CatchUpWindow {
     }
 }
 
-/// The oldest segment in the window. `segments` are all in use, oldest first; the newest is written to, and always in it.
+/// Returns the oldest segment in the window. `segments` lists all segments in use, oldest first. The newest is being
+/// written and is always in the window.
 pub fn window_begins(segments: &[SegmentLoad], window: CatchUpWindow) -> u64 {
     let mut bytes = 0;
     let mut ended_ago = Duration::ZERO;
@@ -70,31 +73,33 @@ impl Default for CheckpointPolicy {
     }
 }
 
-/// How much of `age_max` counts as gone when a node begins: else all groups of all nodes that were started together would be due at the same
-/// moments, for ever.
+/// Returns the part of `age_max` that counts as elapsed when a node starts. Without this offset, all groups on nodes
+/// that started together would always be due at the same time.
 pub fn head_start(age_max: Duration, node: NodeId, group: GroupId) -> Duration {
     const PARTS: u64 = 1 << 10;
-    // Neighbours are far apart, on a node and among nodes.
+    // Hash the ids, so that adjacent groups and nodes get very different offsets.
     let mixed = (node.0 ^ u64::from(group.0)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     age_max.mul_f64((mixed >> 54) as f64 / PARTS as f64)
 }
 
-/// One group as the policy sees it.
+/// The policy's view of one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLoad {
-    /// Bytes of log that no checkpoint covers.
+    /// Bytes of Raft log that no checkpoint covers.
     pub log_bytes: u64,
-    /// Whether a checkpoint would make its log shorter. Also one of the same state: the log is kept back to the older of two.
+    /// Whether a checkpoint would shorten the group's Raft log. A checkpoint of unchanged state can do so too, because
+    /// the log is retained back to the older of the last two checkpoints.
     pub has_log: bool,
-    /// The oldest segment it needs.
+    /// The oldest WAL segment that the group needs.
     pub oldest_segment: Option<u64>,
-    /// Time since its last checkpoint, or since the node's start.
+    /// Time since the group's last checkpoint, or since the node started.
     pub age: Duration,
-    /// Time since a checkpoint failed, if the last one did.
+    /// Time since the last checkpoint attempt, if it failed.
     pub failed_ago: Option<Duration>,
 }
 
-/// The group that is due, by its position: the one with most log to cover among those that are.
+/// Returns the position of the group to checkpoint next: among the groups that are due, the one with the most uncovered
+/// Raft log.
 pub fn next_due(groups: &[GroupLoad], log_bytes: u64, policy: &CheckpointPolicy) -> Option<usize> {
     let segments = groups.iter().filter(|group| group.has_log).filter_map(|group| group.oldest_segment);
     let held = if log_bytes > policy.log_bytes_max { segments.min() } else { None };

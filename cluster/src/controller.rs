@@ -1,41 +1,59 @@
-//! What happens next so that replicas, voters and leaders get to where they should be: a pure function, called again and again on
-//! the leader of the metadata group.
+//! The controller, which plans the next steps that bring replicas, voters and leaders to their targets. It is a pure
+//! function that the leader of the metadata group calls repeatedly.
 //!
 //! ```text
 //! members, placement (metadata) --\
-//!                                  next -> steps -> whoever carries them out; then the next round
+//!                                  plan_steps -> steps -> executor; then the next round
 //! reports of groups and nodes ----/
 //! ```
-//! Nothing is kept between rounds. What is under way is in the metadata (a partition's `move`) and in the configurations of the Raft
-//! groups, so the next leader goes on where the last one crashed. A move is
+//!
+//! The controller keeps no state between rounds. Work in progress is recorded in the metadata (a partition's `move`)
+//! and in the configurations of the Raft groups, so a new leader continues where the previous one crashed. A move
+//! consists of these steps:
 //!
 //! ```text
-//! BeginMove -> (the node that comes opens an empty replica) -> AddLearner -> it catches up -> ChangeVoters -> FinishMove -> DropReplica
+//! BeginMove -> (the new node opens an empty replica) -> AddLearner -> it catches up -> ChangeVoters -> FinishMove -> DropReplica
 //! ```
-//! and `CancelMove` instead of `ChangeVoters` when the node that comes dies on the way.
 //!
-//! **What the one who carries steps out has to do**, for steps may come late, twice and from a leader that is deposed:
-//! - begin a round with a linearizable read of the metadata ([`crate::meta::MetaClient::read_topology`]), ask for reports after it, and say
-//!   which steps of earlier rounds are still under way: there are none for their groups before they have ended;
-//! - propose changes of the placement as they are: they are compare-and-set of the epoch;
-//! - hand a step with a [`Guard`] to the leader that it names, which refuses it when it does not lead in that term, when its group's
-//!   configuration is not the one of that index, or when its metadata has another epoch of the placement;
-//! - hand a [`Step::DropReplica`] to its node, which refuses it when its metadata has another epoch, when that names the node, when
-//!   its replica's log has a configuration that is newer than the step's, or when a leader of the group sent it anything lately.
+//! `CancelMove` replaces `ChangeVoters` if the new node dies during the move.
 //!
-//! A node opens a replica when its metadata names it, and never drops one unasked. **It remembers the configuration at which it dropped
-//! one** (the step's index): should it get the partition again, the new replica neither votes nor stands for election until its log
-//! has a newer configuration. On the way there it reads old ones, in which it has a vote that it does not remember to have given.
-//! What fails is tried again in a later round.
+//! # Requirements on the executor
 //!
-//! **A damaged replica is made anew.** Its node says that it lost something that others count on, and takes no part with it. While a majority
-//! of the group's voters works without it, a move takes it away and brings nothing; then it is dropped, with the bar above, for it may
-//! have forgotten votes too; and the next move brings one where one is missing: there again, as a rule. One replica of a group at a
-//! time, for nothing else begins while one moves.
+//! Steps may arrive late, twice, or from a deposed leader. The executor must therefore:
+//! - Start a round with a linearizable read of the metadata ([`crate::meta::MetaClient::read_topology`]), collect the
+//!   reports after that read, and pass in the steps of earlier rounds that are still in flight. No new step is planned
+//!   for their groups until they have finished.
+//! - Propose placement changes unmodified. They are compare-and-swap operations on the epoch.
+//! - Send a step with a [`Guard`] to the leader that the guard names. That node rejects the step if it is not the
+//!   leader in that term, if its group's configuration has a different index, or if its metadata has a different
+//!   placement epoch.
+//! - Send a [`Step::DropReplica`] to its node. The node rejects the step if its metadata has a different epoch or still
+//!   names the node, if the replica's Raft log has a newer configuration than the step, or if a leader of the group has
+//!   recently contacted it.
 //!
-//! **Dead nodes keep their replicas.** The data is safe on the others, the node catches up from the log when it is back, and replacing it
-//! copies hours of samples through a cluster that has lost a machine already. An operator who knows that it will not be back removes it,
-//! or a new node takes its address; [`ControllerLimits::dead_after`] does so by the clock for those who want that.
+//! A failed step is retried in a later round.
+//!
+//! # Dropped replicas
+//!
+//! A node opens a replica when its metadata names it, and never drops one without being instructed to. **It remembers
+//! the configuration at which it dropped a replica** (the step's index). If it gets the partition again, the new
+//! replica neither votes nor campaigns until its Raft log has a newer configuration. While catching up it replays old
+//! configurations in which it was a voter, and it no longer remembers the votes that it cast then.
+//!
+//! # Damaged replicas
+//!
+//! **A damaged replica is rebuilt.** Its node reports that it has lost data that other nodes rely on, and the replica
+//! stops participating. As long as a quorum of the group's voters works without it, a move removes it without adding a
+//! replacement. It is then dropped, with the voting restriction above, because it may also have forgotten votes. The
+//! next move adds the missing replica, usually on the same node. Only one replica per group is rebuilt at a time,
+//! because a group has at most one move in progress.
+//!
+//! # Dead nodes
+//!
+//! **Dead nodes keep their replicas.** The data is safe on the other replicas, and the node catches up from the Raft
+//! log when it returns. Replacing it would copy hours of samples through a cluster that has already lost a machine. An
+//! operator who knows that the node will not return removes it, or a new node takes its address.
+//! [`ControllerLimits::dead_after`] optionally moves the replicas after a timeout.
 
 mod limits;
 mod observed;
@@ -67,17 +85,18 @@ pub use crate::group::GroupReport;
 use crate::meta::{MemberState, PartitionPlacement, Topology};
 use crate::placement::replication_factor;
 
-/// What decisions are made from.
+/// The inputs of one round.
 #[derive(Clone, Copy)]
 struct View<'a> {
     topology: &'a Topology,
     observed: &'a Observed,
     limits: &'a ControllerLimits,
-    /// Steps of earlier rounds that have not ended.
+    /// Steps of earlier rounds that have not finished.
     in_flight: &'a [Step],
 }
 
-/// The steps of a round: at most one for each group, and drops. None when all is as it should be, or nothing can be done.
+/// Plans one round: at most one step per group, plus replica drops. The result is empty if the cluster is at its target
+/// or no progress is possible.
 pub fn plan_steps(
     topology: &Topology,
     observed: &Observed,
@@ -115,18 +134,20 @@ impl<'a> View<'a> {
         (0..).map(PartitionId).zip(&self.topology.placement)
     }
 
-    /// Whether a step is under way for the group.
+    /// Returns whether a step is in flight for the group.
     fn is_busy(self, group: GroupKey) -> bool {
         self.in_flight.iter().any(|step| step.group() == group)
     }
 
-    /// Heard from lately. A removed node is not, whatever an old report says: its disk may be gone.
+    /// Returns whether the node was heard from recently. A removed node is never alive, whatever a stale report says,
+    /// because its disk may be gone.
     fn is_alive(self, node: NodeId) -> bool {
         let removed = self.topology.state(node).is_none_or(|state| state == MemberState::Removed);
         !removed && self.observed.is_alive(node, self.limits)
     }
 
-    /// Whether the node says of its replica, as of this placement, that it is damaged: it takes no part, though the node lives.
+    /// Returns whether the node reports its replica as damaged, as of this placement. Such a replica does not
+    /// participate, although its node is alive.
     fn is_damaged(self, node: NodeId, partition: PartitionId, placed: &PartitionPlacement) -> bool {
         let node_report = self.observed.nodes.get(&node);
         node_report.is_some_and(|node_report| {
@@ -134,18 +155,18 @@ impl<'a> View<'a> {
         })
     }
 
-    /// A replica that works.
+    /// Returns whether the node is alive and its replica is not damaged.
     fn is_healthy(self, node: NodeId, partition: PartitionId, placed: &PartitionPlacement) -> bool {
         self.is_alive(node) && !self.is_damaged(node, partition, placed)
     }
 
-    /// Silent for so long that it is not waited for any more.
+    /// Returns whether the node has been silent for at least `least`.
     fn is_silent_for(self, node: NodeId, least: std::time::Duration) -> bool {
         self.observed.nodes.get(&node).is_some_and(|report| report.silence >= least)
     }
 
-    /// Active members that `dead_after` takes for dead. None when that would leave too few nodes for all copies, or when so many are
-    /// silent that it rather is the network.
+    /// Returns the active members that count as dead under `dead_after`. The set is empty if too few nodes would remain
+    /// for the replication factor, or if so many are silent that a network outage is more likely.
     fn presumed_dead(self) -> BTreeSet<NodeId> {
         let Some(dead_after) = self.limits.dead_after else { return BTreeSet::new() };
         let active: Vec<NodeId> = self.topology.active().map(|member| member.spec.id).collect();

@@ -1,8 +1,9 @@
-//! Whether a group may elect on this node. A pure decision; [`crate::group_monitor`] carries it out.
+//! Decides whether a group may start an election on this node. This is a pure decision; [`crate::group_monitor`]
+//! carries it out.
 //!
-//! The library has no pre-vote: a node that was cut off would stand for election alone, over and over, and with its high term
-//! depose the leader when it is back. So a group elects here only while a majority of its voters is heard from, and not at once when
-//! it is heard again: its leader is given time to be heard first.
+//! Openraft has no pre-vote. A partitioned node would campaign repeatedly, and its high term would depose the leader
+//! once it reconnects. A group therefore starts an election only while this node is in contact with a quorum of its
+//! voters. After contact is restored, it waits so that the current leader can reach it first.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,12 +12,14 @@ use pharos_model::NodeId;
 
 use crate::raft::RaftTimes;
 
-/// How long it takes to believe in others, and to stop.
+/// The timeouts that open and close the gate.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ElectionGateTimes {
-    /// A node that was not heard from for so long does not count. Ends before an election could begin.
+    /// A node that has been silent for this long does not count towards the quorum. This expires before an election
+    /// could start.
     pub silence_max: Duration,
-    /// A majority has to be heard from for so long: longer than a leader takes to try a node again that it could not reach.
+    /// How long a quorum must be in contact before the gate opens. This is longer than a leader takes to retry an
+    /// unreachable node.
     pub stable_for: Duration,
 }
 
@@ -26,15 +29,16 @@ impl ElectionGateTimes {
     }
 }
 
-/// One group's gate.
+/// The election gate of one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ElectionGate {
-    /// Since when, on the monotonic clock, a majority has been heard from.
+    /// Monotonic time since which a quorum has been in contact.
     quorum_since: Option<Duration>,
 }
 
 impl ElectionGate {
-    /// The next state, and whether the group may elect. `busy`: the group takes a snapshot in, and hears no leader meanwhile.
+    /// Returns the next state and whether the group may start an election. `busy` means that the group is installing a
+    /// snapshot, during which it does not hear from its leader.
     pub(crate) fn step(self, majority: bool, busy: bool, now: Duration, times: ElectionGateTimes) -> (Self, bool) {
         if !majority || busy {
             return (Self::default(), false);
@@ -44,7 +48,7 @@ impl ElectionGate {
     }
 }
 
-/// Whether those of whom `counts` is true are a majority of each configuration of voters.
+/// Returns whether the voters for which `counts` is true form a quorum of every voter set.
 pub(crate) fn has_quorum(voters: &[BTreeSet<NodeId>], counts: impl Fn(NodeId) -> bool) -> bool {
     let majority = |voters: &BTreeSet<NodeId>| voters.iter().filter(|&&voter| counts(voter)).count() > voters.len() / 2;
     !voters.is_empty() && voters.iter().all(majority)

@@ -1,7 +1,8 @@
-//! One Raft group of this node: its log, its state machine, its core and its proposer.
+//! One Raft group on this node: its Raft log, state machine, openraft core and proposer.
 //!
-//! A group of this node alone leads when it is open. One with other members is open at once, and follows whoever leads or is elected
-//! when [`crate::election_gate`] lets it. A fresh replica waits for a leader that takes it in.
+//! If this node is the only voter, it is the leader by the time the group is open. A group with other voters opens
+//! immediately; it follows the current leader, or holds an election when `election_gate` allows it. A fresh replica
+//! waits for a leader to add it.
 
 mod leader_transfer;
 mod membership;
@@ -41,16 +42,16 @@ pub(crate) use status::StatusWatch;
 
 type RaftLogId = openraft::LogId<NodeId>;
 
-/// The library reports a checkpoint or a purge within one round of its core.
+/// Timeout for openraft to report a checkpoint or a purge, which takes one iteration of its core.
 const CORE_ROUND_MAX: Duration = Duration::from_secs(10);
 
-/// No log is kept for a copy to a member that was not heard for so long.
+/// Raft log entries are not retained for a snapshot receiver that has been silent for this long.
 const COPY_SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// A state machine as it comes back from disk.
+/// A state machine restored from disk.
 pub struct RestoredStateMachine {
     pub machine: Arc<dyn StateMachine>,
-    /// What its last checkpoint carried; `None` when it has none and is empty.
+    /// The Raft state stored with the last checkpoint. `None` if there is no checkpoint and the state machine is empty.
     pub raft_state: Option<Bytes>,
 }
 
@@ -60,37 +61,38 @@ impl std::fmt::Debug for RestoredStateMachine {
     }
 }
 
-/// What a group without any log becomes.
+/// How a group without a Raft log is initialized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartMode {
-    /// One of this node alone. Only right where no other node may have a replica.
+    /// As a group with this node as its only member. This is safe only if no other node can have a replica.
     Bootstrap,
-    /// An empty replica that waits for the group's leader.
+    /// As an empty replica that waits for the group's leader.
     Join,
 }
 
-/// What the groups of a node share.
+/// Resources shared by all groups of a node.
 #[derive(Clone)]
 pub(crate) struct GroupContext {
     pub log: Arc<Log>,
-    /// Whether nobody else may have a replica of the group, by all but its own log: that may have lost who has.
+    /// Returns whether no other node can have a replica of the group. It does not consult the group's Raft log, which
+    /// may have lost its membership entries.
     pub is_sole: Arc<dyn Fn(GroupId) -> bool + Send + Sync>,
     pub node_id: NodeId,
     pub peers: Arc<dyn Peers>,
     pub times: RaftTimes,
-    /// Copies of stores on their way to others.
+    /// Limits the number of Raft snapshots that are sent concurrently.
     pub snapshots: Arc<Semaphore>,
-    /// The version of the protocol in force, as far as the directory says so.
+    /// The protocol version in effect, as recorded in the node's directory.
     pub protocol: Arc<AtomicU32>,
     pub proposer: ProposerOptions,
     pub leader_wait_max: Duration,
     pub metrics: RaftMetrics,
     pub clock: Arc<dyn Clock>,
-    /// Replaying is work for a core each; more at once only take memory.
+    /// Limits concurrent replays. Each uses one CPU core, so more of them would only use more memory.
     pub replays: Arc<Semaphore>,
 }
 
-/// Why a group could not be opened, or lost its core.
+/// The reason why a group could not be opened or why its Raft core stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum GroupError {
     #[error("the checkpoint of {group} is damaged: its position in the log cannot be read")]
@@ -118,7 +120,7 @@ pub enum GroupError {
 }
 
 impl GroupError {
-    /// Whether this replica is to be made anew from others; a node alone has none.
+    /// Returns whether the replica should be rebuilt from other nodes. A standalone node has none to rebuild from.
     pub(crate) fn is_damage(&self, start: StartMode) -> bool {
         match self {
             Self::DataLost { .. } => true,
@@ -138,16 +140,17 @@ pub struct Group {
     log: GroupLog,
     proposer: Proposer,
     worker: Mutex<Option<JoinHandle<()>>>,
-    /// Where the log ended when the group was opened, and the term, if this node led in it.
+    /// If this node was the leader before the restart: the end of the Raft log when the group was opened, with the term
+    /// of that leadership.
     resumed_at: Option<LogId>,
-    /// One change of members or leader at a time.
+    /// Serializes membership changes and leadership transfers.
     changing: tokio::sync::Mutex<()>,
-    /// Snapshots being taken in.
+    /// Number of Raft snapshots that are being installed.
     installing: AtomicUsize,
-    /// Members that get a snapshot from here.
+    /// The members that are receiving a Raft snapshot from this node.
     pub(crate) copies: SnapshotReceivers,
     clock: Arc<dyn Clock>,
-    /// When a leader was last heard, by the monotonic clock.
+    /// Monotonic time of the last message from a leader.
     leader_contact_at: Mutex<Option<Duration>>,
     metrics: RaftMetrics,
 }
@@ -167,24 +170,24 @@ impl Group {
         &self.proposer
     }
 
-    /// The term this node is in: it leads the group in it, or another node does.
+    /// Returns this replica's current term, whether or not it is the leader.
     pub fn term(&self) -> u64 {
         self.raft.metrics().borrow().current_term
     }
 
-    /// The library's handle, for requests of other members.
+    /// Returns the openraft handle, for serving requests from other members.
     pub(crate) fn raft(&self) -> &Raft<TypeConfig> {
         &self.raft
     }
 
-    /// Begins to take a copy of the store in, beside what is here.
+    /// Starts to receive a Raft snapshot alongside the current state.
     pub(crate) async fn begin_arrival(&self, state: AppliedState) -> Result<Arrival, CheckpointError> {
         let machine = Arc::clone(&self.machine);
         let begun = crate::blocking::spawn(move || machine.begin_arrival(state)).await;
         begun.map_err(|panicked| CheckpointError::Store(panicked.into()))?
     }
 
-    /// Marks the group as one that takes a snapshot in, until the guard is dropped.
+    /// Marks the group as installing a snapshot until the guard is dropped.
     pub(crate) fn begin_install(&self) -> Installing<'_> {
         self.installing.fetch_add(1, Ordering::SeqCst);
         Installing(self)
@@ -194,39 +197,42 @@ impl Group {
         self.installing.load(Ordering::SeqCst) > 0
     }
 
-    /// Lets the core tell the others that it leads, or not.
+    /// Enables or disables the leader's heartbeats.
     pub(crate) fn set_heartbeats(&self, enabled: bool) {
         self.raft.runtime_config().heartbeat(enabled);
     }
 
-    /// Lets the core stand for election by itself, or not.
+    /// Enables or disables automatic elections. They stay disabled while the vote is suspended.
     pub(crate) fn set_elections(&self, elects: bool) {
         self.raft.runtime_config().elect(elects && !self.is_vote_suspended());
     }
 
-    /// Whether this replica was dropped before and made anew, and has not come further than to configurations from before that. It
-    /// may have had a vote by them, and has forgotten which entries it agreed to: it neither votes nor elects.
+    /// Returns whether this replica was dropped and recreated, and has not yet caught up to a configuration newer than
+    /// the drop. It may have been a voter in the older configurations and has forgotten which entries it acknowledged,
+    /// so it neither votes nor campaigns.
     pub(crate) fn is_vote_suspended(&self) -> bool {
         is_vote_suspended(&self.log, &self.raft)
     }
 
-    /// Log index of the configuration that is in force: of the newest in the log, committed or not.
+    /// Returns the log index of the configuration in effect, which is the newest in the Raft log whether or not it is
+    /// committed.
     pub(crate) fn config(&self) -> u64 {
         config(&self.raft)
     }
 
-    /// A leader of the group was heard.
+    /// Records that a message from a leader has arrived.
     pub(crate) fn record_leader_contact(&self) {
         *self.leader_contact_at.lock() = Some(self.clock.monotonic());
     }
 
-    /// How long ago a leader of the group was heard; `None` when none was since it was opened.
+    /// Returns the time since the last message from a leader, or `None` if there has been none since the group was
+    /// opened.
     pub(crate) fn since_leader_contact(&self) -> Option<Duration> {
         let led_at = (*self.leader_contact_at.lock())?;
         Some(self.clock.monotonic().saturating_sub(led_at))
     }
 
-    /// Proposes a command if this node leads; a command that could only be refused does not wait for others first.
+    /// Proposes a command if this node is the leader. Otherwise fails immediately instead of queueing it.
     pub(crate) async fn propose_if_leader(
         &self,
         command: Bytes,
@@ -235,7 +241,7 @@ impl Group {
     ) -> Result<Bytes, ProposeError> {
         let status = self.status();
         if self.is_ended() {
-            return Err(ProposeError::Stopped { reason: "Raft of this replica has ended".to_owned() });
+            return Err(ProposeError::Stopped { reason: "Raft has stopped on this replica".to_owned() });
         }
         if !status.is_leader {
             return Err(ProposeError::NotLeader { leader: status.leader });
@@ -243,41 +249,43 @@ impl Group {
         self.proposer.propose_within(command, linger, timeout).await
     }
 
-    /// Bytes of log that no checkpoint covers.
+    /// Returns the bytes of Raft log that no checkpoint covers.
     pub fn log_bytes(&self) -> u64 {
         self.log.live_bytes()
     }
 
-    /// Whether a checkpoint, another one of the same state too, would make the log shorter.
+    /// Returns whether a checkpoint would shorten the Raft log, even if the state is unchanged.
     pub(crate) fn has_log_to_cover(&self) -> bool {
         let Checkpoints { older, newest } = self.machine.checkpoints();
         self.log_bytes() > 0 || older != newest
     }
 
-    /// Index of the newest entry that the log has no more.
+    /// Returns the index of the newest purged entry.
     pub fn log_begins_after(&self) -> Option<u64> {
         self.log.gone().map(|gone| gone.index)
     }
 
-    /// The oldest segment that the group needs.
+    /// Returns the oldest WAL segment that the group needs.
     pub fn oldest_segment(&self) -> Option<u64> {
         self.log.oldest_segment()
     }
 
-    /// Makes everything applied durable in the state machine. The log before the checkpoint that was the newest so far may go then, see
-    /// [`Group::trim_log`]: should the new one be damaged, that one and the log have everything.
+    /// Makes everything that has been applied durable in the state machine. The Raft log before the previous checkpoint
+    /// may then be purged (see `trim_log`). If the new checkpoint turns out to be corrupt, the previous one and the
+    /// Raft log still have everything.
     pub async fn checkpoint(&self) -> Result<(), CheckpointError> {
         let Checkpoints { older, newest } = self.machine.checkpoints();
-        // The same state is saved again where the log is kept for an older checkpoint only. Nothing was saved, but is to be covered,
-        // where the process that made the checkpoint ended before.
+        // Unchanged state is saved again if the Raft log is retained only for an older checkpoint. If the process
+        // exited between saving a checkpoint and recording it in the WAL, nothing is saved and only the record is
+        // written.
         let is_covered = self.log_bytes() == 0;
         let saves = self.machine.applied() != newest || (is_covered && older != newest);
         let upto = if saves { self.save_checkpoint().await? } else { newest };
-        // From here on nothing can be lost: what fails leaves more log than is needed.
+        // No data can be lost from here on: a failure only leaves more Raft log than is needed.
         if let Some(upto) = upto
             && let Err(reason) = self.cover_log(upto).await
         {
-            info!(group = %self.id, %reason, "cannot shorten the log after a checkpoint, the next one tries again");
+            info!(group = %self.id, %reason, "cannot trim the Raft log after a checkpoint, retrying at the next one");
         }
         Ok(())
     }
@@ -288,7 +296,7 @@ impl Group {
         done.map_err(|panicked| CheckpointError::Store(panicked.into()))?
     }
 
-    /// Notes in the log what a checkpoint covers, once the library knows of the checkpoint.
+    /// Informs openraft of a checkpoint, then records in the WAL which entries it covers.
     async fn cover_log(&self, upto: RaftLogId) -> Result<(), String> {
         let known = self.raft.metrics().borrow().snapshot;
         if known < Some(upto) {
@@ -302,8 +310,9 @@ impl Group {
         covered.await.unwrap_or(Err(LogError::Stopped)).map_err(|error| error.to_string())
     }
 
-    /// Drops the log before the older of two checkpoints, but for what others get from there: what is in segments from `window` on, for
-    /// members that were away, and unless the disk `is_short`, what comes after copies of the store that are on their way.
+    /// Purges the Raft log before the older of the two checkpoints, except for entries that other members may need.
+    /// Entries in segments from `window` on are retained for members that were down. Entries after snapshots in flight
+    /// are retained too, unless the disk is low on space (`is_short`).
     pub(crate) async fn trim_log(&self, window: u64, is_short: bool) {
         let Some(older) = self.machine.checkpoints().older else { return };
         let mut upto = older.index;
@@ -317,25 +326,26 @@ impl Group {
         if self.log.gone().is_none_or(|gone| gone.index < upto)
             && let Err(error) = self.raft.trigger().purge_log(upto).await
         {
-            info!(group = %self.id, %error, "cannot shorten the log after a checkpoint, the next one tries again");
+            info!(group = %self.id, %error, "cannot trim the Raft log after a checkpoint, retrying at the next one");
         }
     }
 
-    /// Up to where a member has the log that gets a copy of the store from here; `None` when it is gone, or this node leads no more.
+    /// Returns the match index of a snapshot receiver, or `None` if it is unreachable or this node is no longer the
+    /// leader.
     fn reached(&self, member: NodeId) -> Option<u64> {
         let waits = self.status().is_leader && self.peers.is_reachable(member, COPY_SILENCE_MAX);
         waits.then(|| self.matched(member).map_or(0, |matched| matched.index))
     }
 
-    /// Whether log is kept for copies of the store.
+    /// Returns whether Raft log entries are being retained for snapshot receivers.
     pub(crate) fn has_copies(&self) -> bool {
         !self.copies.is_empty()
     }
 
-    /// Returns the reason when the core has ended, by a failure or because the node was stopped.
+    /// Waits until the Raft core has stopped, because of a failure or a shutdown, and returns the reason.
     pub async fn ended(&self) -> String {
-        // A core's status ends with it. What the library calls its metrics tells that it ended as well, but also every step of
-        // it: whoever waits there is woken ten times for each entry.
+        // The status channel closes when the core stops. Openraft's metrics channel would show that too, but it would
+        // wake the waiter ten times per entry.
         let mut statuses = self.watch_status();
         while statuses.next().await {}
         let metrics = self.raft.metrics();
@@ -347,22 +357,23 @@ impl Group {
         self.raft.metrics().borrow().running_state.is_err()
     }
 
-    /// Takes no more commands and finishes those that wait.
+    /// Stops accepting commands and waits for the queued ones to finish.
     async fn finish_proposals(&self) {
         self.proposer.close();
         let worker = self.worker.lock().take();
         if let Some(worker) = worker {
-            // It catches its own panics.
+            // The worker catches its own panics.
             drop(worker.await);
         }
     }
 
-    /// Whether it was done in time.
+    /// Finishes the queued commands. Returns whether that completed within `most`.
     async fn finish_proposals_within(&self, most: Duration) -> bool {
         tokio::time::timeout(most, self.finish_proposals()).await.is_ok()
     }
 
-    /// Finishes what was proposed and stops the core, and waits until nothing is written to the store; the log goes on for others.
+    /// Finishes pending proposals, stops the Raft core and waits for writes to the state machine to end. The WAL stays
+    /// open for the other groups.
     pub(crate) async fn close(&self, drain_max: Duration) {
         if !self.finish_proposals_within(drain_max).await {
             info!(group = %self.id, waited = ?drain_max, "replica closed before all writes to it were confirmed: senders retry them");
@@ -385,7 +396,8 @@ impl Drop for Installing<'_> {
     }
 }
 
-/// Drops the log of a group that is closed, at a configuration; only the vote and that stay.
+/// Deletes the Raft log of a closed group. Only the vote and `config`, the configuration index at the drop, are
+/// retained.
 pub(crate) async fn drop_log(log: &GroupLog, config: u64) -> Result<(), GroupError> {
     let (done, dropped) = oneshot::channel();
     log.drop_group(config, Box::new(|outcome| drop(done.send(outcome))));
@@ -393,7 +405,8 @@ pub(crate) async fn drop_log(log: &GroupLog, config: u64) -> Result<(), GroupErr
     dropped.map_err(|source| GroupError::Drop { group: log.id(), source })
 }
 
-/// Stops groups and the log they share: takes no more commands, finishes those that wait, closes the log, ends the cores.
+/// Stops the groups and their shared WAL: rejects new commands, finishes the queued ones, closes the WAL and stops the
+/// Raft cores.
 pub(crate) async fn stop(groups: &[Arc<Group>], log: &Arc<Log>, drain_max: Duration) {
     let drained = groups.iter().map(async |group| (group.id, group.finish_proposals_within(drain_max).await));
     let unconfirmed: Vec<String> =
@@ -402,12 +415,12 @@ pub(crate) async fn stop(groups: &[Arc<Group>], log: &Arc<Log>, drain_max: Durat
         let groups = unconfirmed.join(", ");
         match log.space().check() {
             Err(reason) => {
-                error!(groups, %reason, "stopping with writes that are not stored, the log cannot be written: senders retry them")
+                error!(groups, %reason, "stopping with writes that are not stored because the WAL cannot be written: senders retry them")
             }
             Ok(()) => warn!(
                 groups,
                 waited = ?drain_max,
-                "stopping with writes that no majority confirmed in time: senders retry them, which is safe"
+                "stopping with writes that no quorum confirmed in time: senders retry them, which is safe"
             ),
         }
     }
@@ -438,18 +451,19 @@ fn is_vote_suspended(log: &GroupLog, raft: &Raft<TypeConfig>) -> bool {
     log.hard_state().dropped.is_some_and(|dropped| config(raft) <= dropped)
 }
 
-/// Whether a leader that has applied so much has applied everything that was answered before it led. Its first entry comes after all of
-/// that, unless it `resumed` the term with a log that may hold more than it knows to be committed.
+/// Returns whether a leader at `applied` has applied everything that was acknowledged before its leadership. The
+/// leader's first own entry follows all of that, unless it `resumed` its term after a restart with a log that may
+/// extend beyond what it knows to be committed.
 ///
-/// A term alone does not name a leader: the library lets a node of a higher id take over in the same term, and what it applied of the
-/// one before is not its own.
+/// A term alone does not identify a leader. Openraft lets a node with a higher id become leader in the same term, and
+/// the entries of its predecessor do not count as its own.
 fn has_applied_own_entry(applied: Option<LogId>, leader: LeaderTerm, resumed: Option<LogId>) -> bool {
     let Some(applied) = applied else { return false };
     let floor = resumed.filter(|resumed| resumed.term == leader.term).map(|resumed| resumed.index);
     (applied.term, applied.node) >= (leader.term, leader.node) && Some(applied.index) >= floor
 }
 
-/// A leader in its term.
+/// Identifies a leadership by its term and node.
 #[derive(Clone, Copy, Debug)]
 struct LeaderTerm {
     term: u64,

@@ -1,5 +1,5 @@
-//! Bytes of what nodes ask of each other beside the library's requests: confirmations, read indexes, proposals, elections. Layout in
-//! `docs/format/wire.md`. Decoding takes any bytes and never panics.
+//! Encodings of the group messages that are not openraft's own: leadership confirmations, read indexes, proposals and
+//! election requests. The layout is in `docs/format/wire.md`. Decoding never panics, whatever the input.
 
 use std::time::Duration;
 
@@ -11,10 +11,10 @@ use pharos_wal::entry::GroupId;
 use crate::proposer::ProposeError;
 use crate::read_error::ReadError;
 
-/// Of every message of this module.
+/// Format version of all messages in this module.
 const VERSION: u8 = 1;
 
-/// A leader's question whether it still has the other's vote, for many groups at once.
+/// A leader's request to confirm that it still has the receiver's vote, for many groups at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConfirmLeadership(pub Vec<(GroupId, u64)>);
 
@@ -59,7 +59,7 @@ pub(crate) fn decode_bool(bytes: &[u8]) -> Result<bool, Malformed> {
     reader.end().map(|()| value)
 }
 
-/// A question for the read indexes of groups, to whoever leads them.
+/// A request to a leader for the read indexes of several groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReadIndexRequest {
     pub timeout: Duration,
@@ -87,7 +87,7 @@ const INDEX: u8 = 0;
 const NOT_LEADER: u8 = 1;
 const UNCONFIRMED: u8 = 2;
 
-/// In the order of the question.
+/// Encodes the results in the order of the groups in the request.
 pub(crate) fn encode_read_indexes(points: &[Result<u64, ReadError>]) -> Bytes {
     let mut out = vec![VERSION];
     put_len32(&mut out, points.len());
@@ -136,7 +136,7 @@ pub(crate) fn decode_read_indexes(bytes: &[u8], groups: &[GroupId]) -> Result<Ve
     require(asked.next().is_none(), "count").map(|()| points)
 }
 
-/// A command for the leader of a group.
+/// A command forwarded to the leader of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Propose {
     pub group: GroupId,
@@ -156,7 +156,7 @@ impl Propose {
         Bytes::from(out)
     }
 
-    /// The command is a slice of `bytes`, no copy.
+    /// Decodes a proposal. The command is a zero-copy slice of `bytes`.
     pub(crate) fn decode(bytes: &Bytes) -> Result<Self, Malformed> {
         let mut reader = check_version(bytes)?;
         let group = read_group(&mut reader)?;
@@ -228,7 +228,7 @@ pub(crate) fn decode_proposed(bytes: &Bytes) -> Result<Result<Bytes, ProposeErro
     reader.end().map(|()| Err(error))
 }
 
-/// The leader of `term` wants the other to stand for election.
+/// A request from the leader of `term` that the receiver start an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeoutNow {
     pub group: GroupId,
@@ -274,7 +274,7 @@ fn read_node(reader: &mut Reader<'_>) -> Result<Option<NodeId>, Malformed> {
     reader.option("node", |reader| reader.u64("node").map(NodeId))
 }
 
-/// In milliseconds, at most 49 days.
+/// Writes a duration in milliseconds, saturating at 49 days.
 fn put_duration(out: &mut Vec<u8>, duration: Duration) {
     let ms = u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);
     out.extend_from_slice(&ms.to_le_bytes());

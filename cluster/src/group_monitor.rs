@@ -1,7 +1,7 @@
-//! Watches over all groups of a node: tells who leads which, lets them elect while a majority is heard, and lets leads go while the
-//! log cannot be written.
+//! Monitors all groups of a node. It publishes their statuses, allows elections while a quorum is in contact, and gives
+//! up leaderships while the WAL cannot be written.
 //!
-//! One task for a node. What it decides is [`crate::election_gate`]'s.
+//! Each node runs one monitor task. The decision about elections is in [`crate::election_gate`].
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -22,7 +22,7 @@ use crate::group::{Group, GroupStatus};
 use crate::groups::Groups;
 use crate::metrics::RaftMetrics;
 
-/// Where every open group stands.
+/// The status of every open group.
 pub(crate) type GroupStatuses = BTreeMap<GroupId, GroupStatus>;
 
 pub(crate) struct GroupMonitor {
@@ -30,16 +30,16 @@ pub(crate) struct GroupMonitor {
     pub groups: Arc<Groups>,
     pub peers: Arc<dyn Peers>,
     pub times: ElectionGateTimes,
-    /// How often the gates are looked at.
+    /// Interval at which the election gates are evaluated.
     pub tick: Duration,
     pub clock: Arc<dyn Clock>,
-    /// Tells whether the log can be written.
+    /// Reports whether the WAL can be written.
     pub space: Arc<LogSpace>,
     pub statuses: watch::Sender<GroupStatuses>,
     pub metrics: RaftMetrics,
 }
 
-/// A group that is watched, and the next change of its status.
+/// A future that resolves at the next status change of a group.
 type Watched = Pin<Box<dyn Future<Output = Option<(Arc<Group>, crate::group::StatusWatch)>> + Send>>;
 
 impl GroupMonitor {
@@ -67,7 +67,7 @@ impl GroupMonitor {
         }
     }
 
-    /// Begins to watch all groups that are open, and tells where they stand.
+    /// Starts watching all open groups and publishes their statuses.
     fn watch_all(&self) -> FuturesUnordered<Watched> {
         let groups = self.groups.all();
         let mut statuses = GroupStatuses::new();
@@ -87,12 +87,12 @@ impl GroupMonitor {
         }
     }
 
-    /// Opens and closes the groups' gates.
+    /// Evaluates each group's election gate, and enables or disables its elections and heartbeats.
     fn update_elections(&self, gates: &mut BTreeMap<GroupId, ElectionGate>) {
         let now = self.clock.monotonic();
         let groups = self.groups.all();
         gates.retain(|id, _| groups.iter().any(|group| group.id() == *id));
-        // A leader that cannot write takes no command, and while it is heard no other is elected.
+        // A leader that cannot write accepts no commands, and its heartbeats would prevent the election of another.
         let writes = self.space.check().is_ok();
         let mut shut = 0;
         for group in groups {
@@ -101,7 +101,7 @@ impl GroupMonitor {
                 group.set_elections(status.is_voter(self.own));
                 continue;
             }
-            // Followers have nothing to call each other for, and have to hear each other when their leader is gone.
+            // Followers do not call each other, but they must be in contact to hold an election when the leader fails.
             status
                 .all_voters()
                 .into_iter()

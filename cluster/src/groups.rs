@@ -1,4 +1,4 @@
-//! The groups that this node has a replica of. They come and go while the node runs.
+//! The registry of the groups that have a replica on this node. Groups are added and removed at runtime.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ impl Groups {
         self.open.read().get(&id).cloned()
     }
 
-    /// All of them, by id.
+    /// Returns all groups, ordered by id.
     pub(crate) fn all(&self) -> Vec<Arc<Group>> {
         self.open.read().values().cloned().collect()
     }
@@ -37,7 +37,7 @@ impl Groups {
         removed
     }
 
-    /// Told of every group that comes or goes.
+    /// Returns a watch that is notified whenever a group is added or removed.
     pub(crate) fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }

@@ -1,7 +1,7 @@
-//! To the leader of a group, wherever it is: proposals, and what else only a leader can answer.
+//! Routes proposals and other leader-only requests to a group's leader, on whichever node it is.
 //!
-//! Nobody tells who leads for certain. What the local replica says, what another node said last and where replicas should be are
-//! tried in this order, until one of them leads or the caller's timeout ends.
+//! No source knows the leader for certain. The router tries the local replica's view, then the last hint from another
+//! node, then the placement, until it reaches the leader or the caller's timeout expires.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,41 +21,42 @@ use crate::method;
 use crate::metrics::RaftMetrics;
 use crate::proposer::ProposeError;
 
-/// Where a group's replicas should be, the preferred leader first. Asked where the local replica does not know better.
+/// A callback that returns a group's placement, preferred leader first. It is the fallback when the local replica does
+/// not know the leader.
 pub type Replicas = Arc<dyn Fn(GroupId) -> Vec<NodeId> + Send + Sync>;
 
-/// Pauses before everybody is asked again, when nobody was the leader. They grow up to this.
+/// Maximum backoff before all candidates are retried after none of them was the leader.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 const PAUSE_MIN: Duration = Duration::from_millis(5);
-/// Most bytes of commands on their way to other nodes.
+/// Maximum total size of the commands that are being forwarded to other nodes.
 const FORWARD_BYTES_MAX: usize = 64 << 20;
-/// Beyond the other side's timeout: for the way there and back.
+/// Added to the remote timeout to allow for the network round trip.
 const CALL_MARGIN: Duration = Duration::from_millis(500);
 
-/// Whether doing a command twice does no harm.
+/// What to do when a proposal's outcome is unknown. This depends on whether the command is idempotent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnUnknownOutcome {
-    /// It is sent again after an unknown outcome.
+    /// Send the command again.
     Retry,
-    /// An unknown outcome is the caller's to know.
+    /// Return the unknown outcome to the caller.
     Report,
 }
 
-/// How a command is to be proposed.
+/// Options for proposing a command.
 #[derive(Clone, Copy, Debug)]
 pub struct SendOptions {
-    /// It may wait so long at the leader for others to share its entry.
+    /// How long the command may wait on the leader to be batched into one entry with others.
     pub linger: Duration,
-    /// Everything is given up after so long.
+    /// The overall timeout, including retries.
     pub timeout: Duration,
     pub repeat: OnUnknownOutcome,
 }
 
-/// How other nodes are found and reached.
+/// The router's means of finding and calling other nodes.
 pub(crate) struct Routes {
     pub peers: Arc<dyn Peers>,
     pub replicas: Replicas,
-    /// A node that was not heard from for so long is not asked, and no longer waited for.
+    /// A node that has been silent for this long is not called, and calls to it that are in flight are abandoned.
     pub silence_max: Duration,
 }
 
@@ -64,25 +65,25 @@ pub(crate) struct LeaderRouter {
     pub groups: Arc<Groups>,
     pub metrics: RaftMetrics,
     routes: Routes,
-    /// Who led when another node was asked last.
+    /// For each group, the leader according to the last response.
     hints: Mutex<BTreeMap<GroupId, NodeId>>,
     forwarding: Semaphore,
 }
 
-/// A search for a group's leader: gives nodes to ask, one after another.
+/// A search for a group's leader, which yields the candidates one at a time.
 pub(crate) struct LeaderSearch<'a> {
     router: &'a LeaderRouter,
     group: GroupId,
     deadline: Instant,
     candidates: VecDeque<NodeId>,
-    /// Who was said to lead, by one who does not.
+    /// The leader that a non-leader redirected to.
     leader_hint: Option<NodeId>,
-    /// Before all are asked again; none before the first round.
+    /// Backoff before the next round of candidates. Zero before the first round.
     pause: Duration,
 }
 
 impl LeaderSearch<'_> {
-    /// The next to ask; `None` when time is up.
+    /// Returns the next node to try, or `None` when the deadline is reached.
     pub(crate) async fn next(&mut self) -> Option<NodeId> {
         if self.leader_hint.is_some() {
             self.candidates.clear();
@@ -101,12 +102,12 @@ impl LeaderSearch<'_> {
         self.candidates.pop_front()
     }
 
-    /// The node does not lead; it says that `leader` does.
+    /// Records that `node` is not the leader and redirected to `leader`.
     pub(crate) fn not_leader(&mut self, node: NodeId, leader: Option<NodeId>) {
         self.leader_hint = leader.filter(|&leader| leader != node);
     }
 
-    /// The node leads.
+    /// Records that `node` is the leader.
     pub(crate) fn found(&self, node: NodeId) {
         self.router.cache_leader(self.group, Some(node));
     }
@@ -128,7 +129,7 @@ impl LeaderRouter {
         Self { own, groups, metrics, routes, hints: Mutex::default(), forwarding }
     }
 
-    /// Whom to ask, the likeliest leader first.
+    /// Returns the nodes to try, the most likely leader first.
     fn candidates(&self, group: GroupId) -> Vec<NodeId> {
         let local = self.groups.get(group).map(|group| group.status());
         let hint = self.hints.lock().get(&group).copied();
@@ -153,7 +154,8 @@ impl LeaderRouter {
         };
     }
 
-    /// Calls a node, and gives up when it falls silent: what it was asked others can answer, and the caller has better use for its time.
+    /// Calls a node, and abandons the call if the node goes silent, so that the caller can use its remaining time to
+    /// try another node.
     pub(crate) async fn call(
         &self,
         to: NodeId,
@@ -190,8 +192,9 @@ impl LeaderRouter {
         }
     }
 
-    /// Asks one node after another, the likeliest leader first, until one answers; `None` when none does in time. `ask` gives
-    /// `None` where a node certainly did nothing because it does not lead, or cannot be reached.
+    /// Calls `ask` for one node after another, the most likely leader first, until one responds. Returns `None` if none
+    /// does in time. `ask` must return `None` only if the node certainly did nothing, because it is not the leader or
+    /// is unreachable.
     pub(crate) async fn call_leader<T, F: Future<Output = Option<T>>>(
         &self,
         group: GroupId,
@@ -208,7 +211,7 @@ impl LeaderRouter {
         None
     }
 
-    /// Proposes a command at its group's leader, and returns the answer.
+    /// Proposes a command on its group's leader and returns the result.
     pub(crate) async fn propose(
         &self,
         group: GroupId,
@@ -217,7 +220,7 @@ impl LeaderRouter {
     ) -> Result<Bytes, ProposeError> {
         let mut search = self.search(group, sending.timeout);
         let mut last = ProposeError::NotLeader { leader: None };
-        // Once an outcome was unknown, a later refusal does not tell that nothing was written.
+        // After an unknown outcome, a later rejection does not prove that nothing was written.
         let mut unknown = None;
         while let Some(node) = search.next().await {
             let sending = SendOptions { timeout: search.remaining(), ..sending };
@@ -263,11 +266,11 @@ impl LeaderRouter {
         match self.call(node, method::PROPOSE, request.encode(), timeout + CALL_MARGIN).await {
             Ok(answer) => group_messages::decode_proposed(&answer).unwrap_or_else(|error| {
                 Err(ProposeError::OutcomeUnknown {
-                    reason: format!("node {node} gave an answer that cannot be read: {error}"),
+                    reason: format!("cannot decode the response of node {node}: {error}"),
                 })
             }),
             Err(error @ CallError::NoAnswer { .. }) => Err(ProposeError::OutcomeUnknown { reason: error.to_string() }),
-            // Certainly not done: asked is the next.
+            // The command was certainly not executed, so the next candidate is tried.
             Err(CallError::Unreachable { .. } | CallError::Rejected { .. }) => {
                 Err(ProposeError::NotLeader { leader: None })
             }

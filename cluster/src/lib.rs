@@ -1,12 +1,12 @@
-//! Raft groups and the log they share.
+//! Raft groups and their shared write-ahead log (WAL).
 //!
-//! A node is a set of groups: the metadata group and one group for each partition. A group replicates *commands*, opaque
-//! bytes that a [`StateMachine`] applies in one order. All groups of a node write to one [`pharos_wal::Log`], which is the
-//! write-ahead log: an answer to [`proposer::Proposer::propose`] means that the command is on disk, on a majority of the group's
-//! voters. Other nodes are reached through the port [`Peers`](pharos_rpc::peers::Peers).
+//! A node runs a set of groups: the metadata group and one group per partition. A group replicates *commands*, which
+//! are opaque bytes that a [`StateMachine`] applies in a single order. All groups of a node write to one
+//! [`pharos_wal::Log`]. A successful [`proposer::Proposer::propose`] means that the command is on disk on a quorum of
+//! the group's voters. Other nodes are reached through the [`Peers`](pharos_rpc::peers::Peers) trait.
 //!
-//! What commands mean is left to the state machines: partitions bring theirs through [`node::RaftNode::open`], the metadata
-//! group's is [`meta`]. The Raft library is named in [`raft`] and [`group`] only.
+//! The state machines define what commands mean. Partitions supply theirs through [`node::RaftNode::open`], and the
+//! metadata group's is in [`meta`]. Only [`raft`] and [`group`] use openraft directly.
 
 pub mod state_machine;
 

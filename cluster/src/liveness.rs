@@ -1,6 +1,7 @@
-//! The failure detector: whether a node is alive or dead, the one answer for whoever chooses a node to ask.
+//! The failure detector: the single source of truth about whether a node is alive, for all code that chooses a node to
+//! call.
 //!
-//! What a node loses by being dead for long, [`crate::controller::ControllerLimits`] says.
+//! [`crate::controller::ControllerLimits`] defines what a node loses when it is dead for long.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,36 +14,37 @@ use tokio::sync::watch;
 
 use crate::meta::Topology;
 
-/// What a node hears of the others. With nodes that it shares a group with it keeps in touch, so their silence tells. Of the rest gossip
-/// tells, for nothing has to come from them. Clones are alike.
+/// One node's view of which other nodes are alive. Nodes that share a group with it are in constant contact, so their
+/// silence means that they are down. For the other nodes, which may have nothing to send, gossip decides. Clones are
+/// equivalent.
 #[derive(Clone, Debug)]
 pub struct Liveness {
     pub(crate) own: NodeId,
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) topology: watch::Receiver<Arc<Topology>>,
     pub(crate) gossip: Option<Arc<Gossip>>,
-    /// Heard from within this, a node is alive.
+    /// A node that was heard from within this time counts as alive.
     pub(crate) silence_max: Duration,
 }
 
 impl Liveness {
-    /// Of a node that has no others.
+    /// Returns the failure detector of a standalone node.
     pub fn alone(own: NodeId, topology: watch::Receiver<Arc<Topology>>) -> Self {
         let peers = Arc::new(pharos_rpc::peers::NoPeers);
         Self { own, peers, topology, gossip: None, silence_max: Duration::ZERO }
     }
 
-    /// The way to those that are heard.
+    /// Returns the client for calling other nodes.
     pub fn peers(&self) -> &Arc<dyn Peers> {
         &self.peers
     }
 
-    /// Whether another node was heard lately.
+    /// Returns whether another node was heard from recently.
     pub fn is_alive(&self, node: NodeId) -> bool {
         !self.filter_alive([node]).is_empty()
     }
 
-    /// Those of some nodes that were heard lately.
+    /// Returns those of `nodes` that were heard from recently.
     pub fn filter_alive(&self, nodes: impl IntoIterator<Item = NodeId>) -> BTreeSet<NodeId> {
         let neighbours = group_peers(&self.topology.borrow(), self.own);
         let called = |node: NodeId| self.peers.is_reachable(node, self.silence_max);
@@ -51,7 +53,7 @@ impl Liveness {
     }
 }
 
-/// By what came over connections, and by what gossip tells.
+/// Combines contact over RPC with gossip. Gossip counts only for nodes that share no partition with this one.
 fn is_alive(
     node: NodeId,
     neighbours: &BTreeSet<NodeId>,
@@ -61,7 +63,7 @@ fn is_alive(
     called(node) || !neighbours.contains(&node) && is_alive_in_gossip(node)
 }
 
-/// Nodes that share a partition with this one.
+/// Returns the nodes that share a partition with this one.
 fn group_peers(topology: &Topology, own: NodeId) -> BTreeSet<NodeId> {
     let shared = topology.placement.iter().filter(|placed| placed.replicas.contains(&own));
     shared.flat_map(|placed| placed.replicas.iter().copied()).filter(|node| *node != own).collect()

@@ -1,13 +1,17 @@
-//! A running member of a cluster: the parts of this crate put together.
+//! A running cluster member, which assembles the parts of this crate.
 //!
 //! ```text
-//! lock the directory -> network and join handler -> probe the others, decide (bootstrap) -> RaftNode::open -> tasks:
-//!     replicas: opens what the placement gives this node      controller_loop: on whoever leads the metadata group
-//!     announce: tells where this node is now; probes others while no leader is heard
-//!     clocks: compares this node's with others                gossip: tells and learns who is alive and how busy
+//! lock the directory -> start the network and join handler -> probe other nodes and decide (bootstrap)
+//!   -> RaftNode::open -> background tasks:
+//!     replicas         opens the replicas that the placement assigns to this node
+//!     controller_loop  runs on the leader of the metadata group
+//!     announce         publishes this node's addresses; probes other nodes while no leader is in contact
+//!     clocks           compares this node's clock with those of other nodes
+//!     gossip           exchanges liveness and load
 //! ```
-//! What others ask of this node is [`peer_service`]'s; how a decided step is carried out, and when it is refused, [`step_executor`]'s.
-//! A node that is to stay alone without a listener needs none of this: it opens its [`RaftNode`].
+//!
+//! `peer_service` handles the requests of other nodes. `step_executor` executes or rejects the controller's steps. A
+//! standalone node without a listener needs none of this and opens its [`RaftNode`] directly.
 
 mod address_book;
 mod announce;
@@ -53,19 +57,19 @@ use report_collector::ReportCollector;
 
 pub use options::{MemberOptions, MemberTimes, Phase};
 
-/// All leads are handed over by then, or they are left to elections.
+/// Timeout for transferring all leaderships. Any that remain are left to elections.
 const HANDOVER_MAX: Duration = Duration::from_secs(10);
-/// Leads that are handed over at once.
+/// Maximum number of concurrent leadership transfers.
 const HANDOVERS_AT_ONCE: usize = 8;
 
-/// Why a node does not become a member.
+/// The reason why a node cannot start as a member.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
     #[error(transparent)]
     Dir(#[from] DirError),
     #[error(transparent)]
     Network(#[from] StartError),
-    /// Something is meant that cannot be; says what to do about it.
+    /// The configuration is invalid or conflicts with the cluster. The message says how to fix it.
     #[error("{reason}")]
     Refused { reason: String },
     #[error(transparent)]
@@ -96,7 +100,8 @@ impl std::fmt::Debug for Member {
 }
 
 impl Member {
-    /// Returns when the node is open, which may take as long as those that it waits for; `options.phase` tells for whom. To give up, drop it.
+    /// Starts the member and returns once the node is open. This may wait indefinitely for other nodes;
+    /// `options.start_phase` reports which. Drop the future to cancel.
     pub async fn start(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -121,7 +126,7 @@ impl Member {
         });
         let peers: Arc<dyn Peers> = Arc::clone(&network) as _;
         let clock = Arc::clone(&options.clock);
-        // Before anything is done by it.
+        // Compare the clock with the other nodes' before anything uses it.
         Comparison { node: Arc::clone(&node), peers: Arc::clone(&peers), clock: Arc::clone(&clock) }.round().await;
         let gatherer = Arc::new(ReportCollector {
             node: Arc::clone(&node),
@@ -205,15 +210,15 @@ impl Member {
         &self.node
     }
 
-    /// Returns once the cluster has declared this node gone for ever, by its own metadata or by what another member says. It serves nothing
-    /// then, and is refused when it starts again.
+    /// Waits until this node has been removed from the cluster, according to its own metadata or to another member. A
+    /// removed node serves nothing and is rejected when it restarts.
     pub async fn removed(&self) {
         let own = self.node.node_id();
         let mut topology = self.node.meta().topology();
         let by_metadata = async {
             let is_removed = |topology: &Arc<Topology>| topology.state(own) == Some(MemberState::Removed);
             if topology.wait_for(is_removed).await.is_err() {
-                // The metadata has ended, and with it the node.
+                // The metadata group has stopped, so the node is shutting down anyway.
                 std::future::pending::<()>().await;
             }
         };
@@ -223,17 +228,17 @@ impl Member {
         }
     }
 
-    /// The way to other nodes, for the embedder's own methods.
+    /// Returns the network, on which the application can call its own methods.
     pub fn network(&self) -> &Arc<Network> {
         &self.network
     }
 
-    /// Missing where the member was started without.
+    /// Returns the gossip service, or `None` if the member was started without one.
     pub fn gossip(&self) -> Option<&Arc<Gossip>> {
         self.gossip.as_ref()
     }
 
-    /// Whom this node hears.
+    /// Returns this node's failure detector.
     pub fn liveness(&self) -> Liveness {
         Liveness {
             own: self.node.node_id(),
@@ -244,7 +249,7 @@ impl Member {
         }
     }
 
-    /// The cluster as this node's metadata and all nodes' reports tell, with what this node hears in gossip.
+    /// Returns the cluster status, built from this node's metadata, the reports of all nodes and gossip.
     pub async fn status(&self) -> ClusterStatus {
         let topology = Arc::clone(&self.node.meta().topology().borrow());
         let observed = self.gatherer.collect(&topology).await;
@@ -255,12 +260,13 @@ impl Member {
         }
     }
 
-    /// Drains, takes back, removes members. What follows from it is the controller's.
+    /// Drains, undrains or removes a member. The controller carries out the resulting moves.
     pub async fn change_members(&self, change: MemberChange) -> Result<(), MetaError> {
         self.node.meta().change_members(change, self.clock.now_ms()).await
     }
 
-    /// Hands all leads over, as far as there is somebody to take them, and gets none back. The node still works. Bounded.
+    /// Transfers all leaderships for which a successor is available, and accepts no new ones. The node keeps running.
+    /// Returns in bounded time.
     pub async fn resign(&self) {
         self.node.set_shutting_down();
         if tokio::time::timeout(HANDOVER_MAX, self.transfer_leaderships()).await.is_err() {
@@ -270,7 +276,7 @@ impl Member {
         }
     }
 
-    /// Leaves and stops. Bounded.
+    /// Transfers leaderships and shuts down, in bounded time.
     pub async fn shutdown(&self) {
         self.stop.cancel();
         self.tasks.wait().await;
@@ -293,7 +299,7 @@ impl Member {
         }
     }
 
-    /// Who should lead a group that this node leads: a voter that is heard, the preferred one first.
+    /// Chooses the next leader of a group that this node leads: a reachable voter, in order of preference.
     fn successor(&self, group: &Group) -> Option<NodeId> {
         let status = group.status();
         if !status.is_leader {

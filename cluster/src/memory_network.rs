@@ -1,4 +1,5 @@
-//! Peers in one process, for tests: links that are cut one way or both, messages that are held, counted, and answers that are lost.
+//! An in-process `Peers` implementation for tests. It can cut links in one or both directions, delay and count
+//! messages, and drop responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -16,10 +17,11 @@ use tokio::time::Instant;
 
 use pharos_rpc::peers::{ByteStream, CallError, Method, Peers, Service};
 
-/// Called with every message before it arrives: the sender, the receiver and what it is about. It arrives when this is done.
+/// A hook that is called with the sender, receiver and method of every message. The message is delivered when the
+/// hook's future completes.
 pub(crate) type Hook = Arc<dyn Fn(NodeId, NodeId, Method) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// A process on the web. Once it has left, nothing comes from it any more, also no answer to what came in before.
+/// A process on the test network. Once it has left, it sends nothing, not even responses to earlier requests.
 #[derive(Clone)]
 struct Member {
     service: Weak<dyn Service>,
@@ -35,9 +37,9 @@ pub(crate) struct MemoryNetwork {
 #[derive(Default)]
 struct State {
     nodes: BTreeMap<NodeId, Member>,
-    /// Since when nothing passes from the first to the second.
+    /// The cut links as (from, to), with the time at which each was cut.
     cut: BTreeMap<(NodeId, NodeId), Instant>,
-    /// Answers to these are lost on their way.
+    /// The methods whose responses are dropped.
     lost_answers: BTreeSet<Method>,
     sent: BTreeMap<(NodeId, NodeId, u16), u64>,
     hook: Option<Hook>,
@@ -50,7 +52,7 @@ impl std::fmt::Debug for MemoryNetwork {
 }
 
 impl MemoryNetwork {
-    /// The peers of a node, which others reach from now on through `service`.
+    /// Adds a node that other nodes reach through `service`, and returns its client.
     pub(crate) fn join(&self, own: NodeId, service: &Arc<dyn Service>) -> Arc<dyn Peers> {
         let left = Arc::new(AtomicBool::new(false));
         let member = Member { service: Arc::downgrade(service), left: Arc::clone(&left) };
@@ -58,14 +60,14 @@ impl MemoryNetwork {
         Arc::new(MemoryPeers { own, left, web: self.clone() })
     }
 
-    /// The process is gone for the others, whatever it still does.
+    /// Disconnects a process from the network, even if it keeps running.
     pub(crate) fn leave(&self, node: NodeId) {
         if let Some(member) = self.state.lock().nodes.remove(&node) {
             member.left.store(true, Ordering::SeqCst);
         }
     }
 
-    /// Nothing passes from one to the other any more; the other way is open.
+    /// Cuts the link from `from` to `to`. The opposite direction stays open.
     pub(crate) fn cut_one_way(&self, from: NodeId, to: NodeId) {
         self.state.lock().cut.entry((from, to)).or_insert_with(Instant::now);
     }
@@ -81,12 +83,12 @@ impl MemoryNetwork {
         others.into_iter().for_each(|other| self.cut(node, other));
     }
 
-    /// Everything passes again.
+    /// Restores all links.
     pub(crate) fn heal(&self) {
         self.state.lock().cut.clear();
     }
 
-    /// Loses the answers to these calls, or no more.
+    /// Starts or stops dropping the responses to `method`.
     pub(crate) fn lose_answers(&self, method: Method, lose: bool) {
         let deaf = &mut self.state.lock().lost_answers;
         if lose {
@@ -100,13 +102,13 @@ impl MemoryNetwork {
         self.state.lock().hook = hook;
     }
 
-    /// Messages of a method so far, between all nodes.
+    /// Returns the number of messages of `method` sent so far between all nodes.
     pub(crate) fn sent(&self, method: Method) -> u64 {
         let state = self.state.lock();
         state.sent.iter().filter(|((_, _, of), _)| *of == method.0).map(|(_, count)| count).sum()
     }
 
-    /// Where a message arrives, if it does.
+    /// Returns the receiver of a message. Never completes if the message is lost.
     async fn deliver(
         &self,
         from: &MemoryPeers,
@@ -121,7 +123,7 @@ impl MemoryNetwork {
         if let Some(hook) = hook {
             hook(from.own, to, method).await;
         }
-        // As a network whose packets vanish: the sender learns nothing, it gives up.
+        // Model silent packet loss: the sender gets no error and has to time out.
         if self.is_cut(from.own, to) || from.left.load(Ordering::SeqCst) {
             return pending().await;
         }
@@ -143,7 +145,7 @@ impl MemoryNetwork {
     }
 }
 
-/// A node's end of the web.
+/// One node's client on the test network.
 struct MemoryPeers {
     own: NodeId,
     left: Arc<AtomicBool>,
@@ -156,7 +158,7 @@ impl std::fmt::Debug for MemoryPeers {
     }
 }
 
-/// An upload that is stuck is noticed, as a network's keep-alive does.
+/// Timeout of a stuck upload, which models the keep-alive of the real network.
 const STUCK: Duration = Duration::from_secs(1);
 
 #[async_trait]
@@ -189,7 +191,7 @@ impl Peers for MemoryPeers {
 
     fn keep_alive(&self, _: NodeId) {}
 
-    /// As if nodes sent each other something all the time.
+    /// Behaves as if nodes were in constant contact unless their link is cut.
     fn since_last_message(&self, node: NodeId) -> Option<Duration> {
         let state = self.web.state.lock();
         state.nodes.get(&node)?;

@@ -1,9 +1,9 @@
-//! The metadata group: what all nodes agree on. The cluster's name and partition count, its members, who holds which
-//! partition, configuration documents, silences, and for each partition and tenant the pointer to its current manifest. Never samples,
-//! never series; under a hundred entries a second at any size.
+//! The metadata group, which holds the state that all nodes agree on: the cluster's name and partition count, its
+//! members, the placement, configuration documents, silences, and the manifest pointer of each partition and tenant. It
+//! never holds samples or series, and handles fewer than a hundred entries per second at any cluster size.
 //!
-//! What may happen is decided where a command is applied, by pure functions of the state: [`Topology`],
-//! [`Documents`] and [`Silences`]. Every command may be repeated: it succeeds again or tells what is there now.
+//! Commands are validated when they are applied, by pure functions of the state: [`Topology`], [`Documents`] and
+//! [`Silences`]. Every command is safe to retry: it either succeeds again or returns the current state.
 
 mod member;
 mod topology;

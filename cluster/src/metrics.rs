@@ -1,10 +1,10 @@
-//! What the crate counts. Names that Prometheus uses for its write-ahead log are kept where the meaning is the same.
+//! The metrics of this crate. Where Prometheus has a WAL metric with the same meaning, its name is reused.
 
 use pharos_model::metrics::{counter, counters, gauge, register};
 use pharos_wal::metrics::LogMetrics;
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Registry};
 
-/// All metrics of a node's groups and log. Clones share the same counters.
+/// All metrics of a node's groups and WAL. Clones share the same counters.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     pub log: LogMetrics,
@@ -13,7 +13,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Fails when `registry` has metrics of these names already.
+    /// Registers the metrics. Fails if `registry` already has metrics with these names.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         Ok(Self {
             log: LogMetrics::register(registry)?,
@@ -23,7 +23,7 @@ impl Metrics {
     }
 }
 
-/// The groups' part; sums over all groups of the node.
+/// Raft metrics, summed over all groups of the node.
 #[derive(Clone, Debug)]
 pub struct RaftMetrics {
     pub groups: IntGauge,
@@ -64,7 +64,7 @@ impl RaftMetrics {
             proposals_unknown: counter(
                 registry,
                 "pharos_raft_proposals_unknown_total",
-                "Commands whose outcome was unknown when the caller was answered.",
+                "Commands that were returned to the caller with an unknown outcome.",
             )?,
             entries: counter(registry, "pharos_raft_entries_total", "Entries proposed, each of one or more commands.")?,
             queued_proposals: gauge(
@@ -76,12 +76,12 @@ impl RaftMetrics {
             proposal_seconds: histogram(
                 registry,
                 "pharos_raft_entry_duration_seconds",
-                "From an entry's proposal to its answers.",
+                "Time from proposing an entry until its results are available.",
             )?,
             apply_seconds: histogram(
                 registry,
                 "pharos_raft_apply_duration_seconds",
-                "Applying the entries committed together.",
+                "Time to apply one batch of committed entries.",
             )?,
             replayed_entries: counter(
                 registry,
@@ -92,7 +92,7 @@ impl RaftMetrics {
             checkpoints_failed: counter(
                 registry,
                 "pharos_raft_checkpoints_failed_total",
-                "Checkpoints that failed; the log is kept.",
+                "Checkpoints that failed; the WAL is retained.",
             )?,
             checkpoint_seconds: histogram(
                 registry,
@@ -102,17 +102,17 @@ impl RaftMetrics {
             snapshots_sent: counter(
                 registry,
                 "pharos_raft_snapshots_sent_total",
-                "Copies of replicas sent to other nodes.",
+                "Raft snapshots sent to other nodes.",
             )?,
             snapshots_received: counter(
                 registry,
                 "pharos_raft_snapshots_received_total",
-                "Copies of replicas received from other nodes.",
+                "Raft snapshots received from other nodes.",
             )?,
             snapshots_failed: counter(
                 registry,
                 "pharos_raft_snapshots_failed_total",
-                "Copies of replicas that could not be sent to another node.",
+                "Raft snapshots that could not be sent to another node.",
             )?,
             transfers: counter(
                 registry,
@@ -127,7 +127,7 @@ impl RaftMetrics {
             elections_blocked: gauge(
                 registry,
                 "pharos_raft_elections_barred",
-                "Groups in which this node does not stand for election, because it does not hear a majority of the voters.",
+                "Groups in which this node does not stand for election, because it is not in contact with a quorum of the voters.",
             )?,
             proposals_forwarded: counter(
                 registry,
@@ -137,12 +137,12 @@ impl RaftMetrics {
             read_indexes: counter(
                 registry,
                 "pharos_raft_read_points_total",
-                "Read indexes asked of this node as a leader.",
+                "Read indexes requested from this node as a leader.",
             )?,
             read_points_unconfirmed: counter(
                 registry,
                 "pharos_raft_read_points_unconfirmed_total",
-                "Read indexes that no majority of voters confirmed.",
+                "Read indexes that no quorum of voters confirmed.",
             )?,
             confirm_calls: counter(
                 registry,
@@ -153,7 +153,7 @@ impl RaftMetrics {
     }
 }
 
-/// The metadata's part, as far as this node has applied it.
+/// Metrics of the metadata, as far as this node has applied it.
 #[derive(Clone, Debug)]
 pub struct MetaMetrics {
     pub protocol: IntGauge,
@@ -174,14 +174,14 @@ impl MetaMetrics {
             protocol: gauge(
                 registry,
                 "pharos_cluster_protocol_version",
-                "Version of the protocol in force, the newest that every member speaks.",
+                "Protocol version in effect, the newest that every member supports.",
             )?,
             members: gauge(registry, "pharos_meta_members", "Members of the cluster that are not removed.")?,
             tombstones: gauge(registry, "pharos_meta_tombstones", "Members of the cluster that were removed.")?,
             moves: gauge(registry, "pharos_meta_moves", "Partitions with a replica that is being moved.")?,
             documents: gauge(registry, "pharos_meta_documents", "Documents in the metadata.")?,
             document_bytes: gauge(registry, "pharos_meta_document_bytes", "Bytes of all kept versions of documents.")?,
-            silences: gauge(registry, "pharos_meta_silences", "Silences in the metadata, those that have ended too.")?,
+            silences: gauge(registry, "pharos_meta_silences", "Silences in the metadata, including expired ones.")?,
             silence_bytes: gauge(registry, "pharos_meta_silence_bytes", "Bytes of all silences in the metadata.")?,
             commands: counter(registry, "pharos_meta_commands_total", "Commands applied to the metadata.")?,
             commands_rejected: counter(
@@ -193,7 +193,7 @@ impl MetaMetrics {
     }
 }
 
-/// The controller's part, on whichever node it runs.
+/// Metrics of the controller, recorded on whichever node runs it.
 #[derive(Clone, Debug)]
 pub struct ControllerMetrics {
     pub rounds: IntCounter,
@@ -202,7 +202,7 @@ pub struct ControllerMetrics {
 }
 
 impl ControllerMetrics {
-    /// Fails when `registry` has metrics of these names already.
+    /// Registers the metrics. Fails if `registry` already has metrics with these names.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         let help = "Steps of the controller, by kind and outcome.";
         Ok(Self {
@@ -214,13 +214,13 @@ impl ControllerMetrics {
             steps_deferred: counter(
                 registry,
                 "pharos_controller_steps_put_off_total",
-                "Steps left to later rounds, because there were too many.",
+                "Steps deferred to later rounds because too many were in flight.",
             )?,
             steps: counters(registry, "pharos_controller_steps_total", help, &["kind", "outcome"])?,
         })
     }
 
-    /// One step of this kind, done or not.
+    /// Counts one step by its kind and outcome.
     pub fn count(&self, kind: &str, done: bool) {
         let outcome = if done { "done" } else { "not_done" };
         self.steps.with_label_values(&[kind, outcome]).inc();

@@ -1,12 +1,14 @@
-//! This node's groups: opens them in order, makes their checkpoints, stops them.
+//! The Raft node, which opens this node's groups in order, checkpoints them and stops them.
 //!
 //! ```text
-//! NodeDir::lock -> Node::open: log -> metadata group -> cluster and partition count agreed -> partition groups
+//! NodeDir::lock -> RaftNode::open: WAL -> metadata group -> cluster and partition count -> partition groups
 //! ```
-//! A node alone has all partitions and leads them when it is open. One among others opens the replicas that it had, and others
-//! when it is told to ([`RaftNode::open_replica`]).
 //!
-//! The caller locks the directory before it opens anything in it, and opens a partition's store when it is asked to.
+//! A standalone node has all partitions and leads them once it is open. A cluster member opens the replicas that it had
+//! before, and further replicas on request ([`RaftNode::open_replica`]).
+//!
+//! The caller locks the directory before opening anything in it, and opens a partition's store when the node calls back
+//! for it.
 
 mod checkpointer;
 mod dir;
@@ -50,51 +52,51 @@ use crate::state_machine::CheckpointError;
 
 pub use dir::{ClusterIdentity, DirError, NodeDir};
 
-/// How a node is opened.
+/// Options for opening a node.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
-    /// Partitions of the cluster, fixed when it is first started.
+    /// The cluster's partition count, which is fixed at its first start.
     pub partitions: u16,
-    /// Names for a first start, drawn by the caller.
+    /// Random ids that are used if this is the first start.
     pub fresh: NewIds,
     pub log: LogOptions,
     pub proposer: ProposerOptions,
     pub checkpoints: CheckpointPolicy,
-    /// Longest wait for the leader of a group of this node alone, and for the cluster's name, at the start.
+    /// Startup timeout for electing the leader of a single-voter group, and for receiving the cluster's metadata.
     pub leader_wait_max: Duration,
-    /// Longest wait for commands in flight at a stop; a log that cannot write would hold it up for ever.
+    /// Shutdown timeout for commands in flight. Without it, a WAL that cannot write would block the shutdown forever.
     pub drain_max: Duration,
     pub cluster: ClusterOptions,
     pub clock: Arc<dyn Clock>,
     pub metrics: Metrics,
-    /// Starts tasks of the node again that fail.
+    /// Restarts the node's tasks when they fail.
     pub supervisor: Supervisor,
 }
 
-/// How a node lives with others.
+/// Options that concern the other nodes of the cluster.
 #[derive(Clone)]
 pub struct ClusterOptions {
     pub peers: Arc<dyn Peers>,
-    /// What others ask of this node goes there. Has to be reachable before the node is opened.
+    /// The service that handles requests from other nodes. It must be reachable before the node is opened.
     pub service: Arc<GroupService>,
-    /// What a node without anything does: bootstraps a cluster, or waits for one to take it in.
+    /// Whether a fresh node bootstraps a cluster or waits to be added to one.
     pub start: StartMode,
-    /// Where replicas should be.
+    /// Looks up the placement of a group.
     pub replicas: Replicas,
-    /// Removes the store of a partition whose replica goes.
+    /// Removes the store of a partition whose replica is dropped.
     pub remove: RemovePartition,
     pub times: RaftTimes,
-    /// What a founded cluster is called, or one without a name from now on; may be empty.
+    /// The name for a newly bootstrapped cluster, or for an existing cluster without a name. May be empty.
     pub name: String,
-    /// Where this node is, for the cluster that it bootstraps.
+    /// This node's addresses, which are recorded if it bootstraps the cluster.
     pub addresses: NodeAddresses,
-    /// Where the metadata can be seen before the node is open.
+    /// A view of the topology that is available before the node is open.
     pub topology: TopologyView,
-    /// Versions of the protocol; tests have old nodes.
+    /// The supported protocol versions. Tests override them to simulate old nodes.
     pub spoken: Versions,
 }
 
-/// What a node says of itself beside its id; all may be empty.
+/// A node's addresses and zone. All may be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeAddresses {
     pub peer: String,
@@ -110,7 +112,7 @@ impl NodeAddresses {
 }
 
 impl ClusterOptions {
-    /// A cluster of one.
+    /// Returns the options for a standalone node.
     pub fn alone() -> Self {
         Self {
             peers: Arc::new(NoPeers),
@@ -133,24 +135,24 @@ impl fmt::Debug for ClusterOptions {
     }
 }
 
-/// Random numbers that name a node and a cluster if this is the first start.
+/// Random ids for the node and the cluster, used if this is the first start.
 #[derive(Clone, Copy, Debug)]
 pub struct NewIds {
-    /// Never used again by another node, nor by this one once its directory is gone.
+    /// The node id. It is never reused, not even by this node if its directory is lost.
     pub node: NodeId,
     pub cluster: u128,
 }
 
-/// What opening a partition's store may fail with.
+/// The error type of the callbacks for partition stores.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Opens the store of a partition. Called on blocking threads, for several partitions at once.
 pub type OpenPartition = Arc<dyn Fn(PartitionId) -> Result<RestoredStateMachine, BoxError> + Send + Sync>;
 
-/// Removes the store of a partition; one that is not there is removed. Called on blocking threads.
+/// Removes the store of a partition, and succeeds if it does not exist. Called on blocking threads.
 pub type RemovePartition = Arc<dyn Fn(PartitionId) -> Result<(), BoxError> + Send + Sync>;
 
-/// Why a node could not be opened.
+/// The reason why a node could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     #[error(transparent)]
@@ -176,7 +178,7 @@ pub enum NodeError {
     Store { partition: PartitionId, source: BoxError },
     #[error("cannot remove the data of partition {partition}")]
     RemoveStore { partition: PartitionId, source: BoxError },
-    #[error("cannot write down which replicas are damaged")]
+    #[error("cannot record which replicas are damaged")]
     Damage { source: std::io::Error },
     #[error(
         "no metadata from the cluster within {waited:?}: check that more than half of its nodes run and reach this one"
@@ -184,7 +186,7 @@ pub enum NodeError {
     JoinTimeout { waited: Duration },
     #[error(transparent)]
     Group(#[from] GroupError),
-    #[error("a task of the start failed: {reason}")]
+    #[error("a startup task failed: {reason}")]
     Task { reason: String },
 }
 
@@ -199,9 +201,9 @@ pub struct RaftNode {
     reads: Arc<ReadIndexer>,
     open: OpenPartition,
     remove: RemovePartition,
-    /// One replica comes or goes at a time.
+    /// Serializes opening and dropping replicas.
     moving: tokio::sync::Mutex<()>,
-    /// Replicas whose stores have lost something, see [`RaftNode::set_unreadable`].
+    /// The replicas whose stores have lost data; see [`RaftNode::set_unreadable`].
     unreadable: Mutex<BTreeSet<PartitionId>>,
     recovery: RecoveryReport,
     statuses: watch::Receiver<GroupStatuses>,
@@ -209,15 +211,16 @@ pub struct RaftNode {
     stopping: watch::Sender<bool>,
     shutting_down: AtomicBool,
     spoken: Versions,
-    /// Why a store cannot be trusted any more.
+    /// Set to the reason when a store can no longer be trusted.
     store_lost: watch::Receiver<Option<String>>,
     drain_max: Duration,
-    /// Held to the end: the lock goes last.
+    /// Declared last, so that the directory lock is released last.
     dir: Mutex<NodeDir>,
 }
 
 impl NodeError {
-    /// Whether this node's part of the metadata is gone or not what others count on: it can go on as another node only.
+    /// Returns whether this node's metadata replica is missing or has lost data that other nodes rely on. The node can
+    /// then continue only under a new id.
     pub(crate) fn needs_new_identity(&self) -> bool {
         match self {
             Self::LogMissing { .. } => true,
@@ -248,33 +251,33 @@ impl RaftNode {
         &self.meta
     }
 
-    /// What opening the log found: damage is for the operator to know.
+    /// Returns the report of the WAL recovery. Any damage in it should be shown to the operator.
     pub fn recovery(&self) -> &RecoveryReport {
         &self.recovery
     }
 
-    /// The group of a partition. Panics when this node has no replica of it; see [`RaftNode::replica`].
+    /// Returns the group of a partition. Panics if this node has no replica of it; see [`RaftNode::replica`].
     pub fn partition(&self, partition: PartitionId) -> Arc<Group> {
         let replica = self.replica(partition);
         replica.unwrap_or_else(|| panic!("partition {partition} of {} has no replica here", self.cluster.partitions))
     }
 
-    /// The group of a partition, if this node has a replica.
+    /// Returns the group of a partition, if this node has a replica.
     pub fn replica(&self, partition: PartitionId) -> Option<Arc<Group>> {
         self.groups.get(group_of(partition))
     }
 
-    /// The metadata group.
+    /// Returns the metadata group.
     pub fn meta_group(&self) -> Arc<Group> {
         self.groups.get(META_GROUP).expect("the metadata group is open as long as its node")
     }
 
-    /// Takes commands for a partition that this node leads. Panics when it has no replica of it.
+    /// Returns the proposer for a partition that this node leads. Panics if it has no replica of the partition.
     pub fn proposer(&self, partition: PartitionId) -> Proposer {
         self.partition(partition).proposer().clone()
     }
 
-    /// Proposes a command for a partition at its leader, wherever that is.
+    /// Proposes a command on a partition's leader, whichever node that is.
     pub async fn propose(
         &self,
         partition: PartitionId,
@@ -284,8 +287,9 @@ impl RaftNode {
         self.router.propose(group_of(partition), command, sending).await
     }
 
-    /// Has a partition's leader, wherever it is, do something that is the embedder's: `ask` asks one node, this one among them, and gives
-    /// `None` when that does not lead the partition or cannot be reached. `None` when nobody answers in time.
+    /// Runs an application request on a partition's leader, whichever node that is. `ask` calls one node, possibly this
+    /// one, and returns `None` if that node is not the leader or is unreachable. Returns `None` if no node responds in
+    /// time.
     pub async fn call_leader<T, F: Future<Output = Option<T>>>(
         &self,
         partition: PartitionId,
@@ -295,8 +299,8 @@ impl RaftNode {
         self.router.call_leader(group_of(partition), timeout, ask).await
     }
 
-    /// For each partition the entry up to which a replica has to be, for a read that begins now to see everything that was answered
-    /// before. See [`Group::wait_applied`].
+    /// Returns the read index of each partition. A replica that has applied up to that index sees everything that was
+    /// acknowledged before this call. See [`Group::wait_applied`].
     pub async fn read_indexes(
         &self,
         partitions: impl IntoIterator<Item = PartitionId>,
@@ -306,13 +310,13 @@ impl RaftNode {
         points.into_iter().filter_map(|(group, point)| Some((partition_of(group)?, point))).collect()
     }
 
-    /// Who leads which of the groups that this node has a replica of, in which term, and every change of it.
+    /// Returns a watch on the leader, term and members of each group that has a replica on this node.
     pub fn statuses(&self) -> watch::Receiver<GroupStatuses> {
         self.statuses.clone()
     }
 
-    /// Partitions that this node leads while it hears a majority of their voters. Who is cut off goes on in its term for as long as it hears of
-    /// no other, when others may lead already.
+    /// Returns the partitions that this node leads while in contact with a quorum of their voters. The contact matters
+    /// because an isolated leader keeps its role until it hears of a newer term, even if another node has been elected.
     pub fn led_partitions(&self) -> BTreeSet<PartitionId> {
         let silence_max = ElectionGateTimes::of(self.context.times).silence_max;
         let is_alive = |voter: NodeId| voter == self.node_id || self.context.peers.is_reachable(voter, silence_max);
@@ -323,20 +327,22 @@ impl RaftNode {
         self.groups.all().into_iter().filter(leads).filter_map(|group| partition_of(group.id())).collect()
     }
 
-    /// Partitions of which this node has anything on disk, open or not, or had before it was damaged.
+    /// Returns the partitions of which this node has any data on disk, whether or not they are open, including damaged
+    /// replicas.
     pub fn replicas(&self) -> BTreeSet<PartitionId> {
         let open = self.groups.all().into_iter().map(|group| group.id());
         let damaged = self.context.log.damage();
         open.chain(self.context.log.groups()).chain(damaged.groups()).filter_map(partition_of).collect()
     }
 
-    /// Takes note on disk that the cluster has other members.
+    /// Records on disk that the cluster has other members.
     pub(crate) fn record_other_members(&self) -> Result<(), DirError> {
         self.dir.lock().note_others()
     }
 
-    /// The version of the protocol in force: every member reads what came with it or before. Never falls. By then the directory says so
-    /// too, and no older program opens it any more.
+    /// Returns the protocol version in effect: every member understands all features up to that version. It never
+    /// decreases. It is recorded in the directory before it is returned here, so an older binary can no longer open the
+    /// directory.
     pub fn protocol(&self) -> u32 {
         self.context.protocol.load(Ordering::Relaxed)
     }
@@ -345,7 +351,7 @@ impl RaftNode {
         self.spoken
     }
 
-    /// Takes note on disk of the protocol in force.
+    /// Records the protocol version in effect on disk.
     pub(crate) fn note_protocol(&self) -> Result<(), DirError> {
         let protocol = self.meta.topology().borrow().protocol();
         if protocol > self.protocol() {
@@ -355,7 +361,7 @@ impl RaftNode {
         Ok(())
     }
 
-    /// From now on this node reports that it is about to stop, so that nobody makes it a leader.
+    /// Makes this node report that it is shutting down, so that the controller transfers no leadership to it.
     pub fn set_shutting_down(&self) {
         self.shutting_down.store(true, Ordering::Relaxed);
     }
@@ -364,24 +370,24 @@ impl RaftNode {
         self.shutting_down.load(Ordering::Relaxed)
     }
 
-    /// The groups that are open, the metadata's among them.
+    /// Returns the open groups, including the metadata group.
     pub(crate) fn groups(&self) -> Vec<Arc<Group>> {
         self.groups.all()
     }
 
-    /// Bytes of all log segments in use.
+    /// Returns the total size of the WAL segments in use, in bytes.
     pub fn log_bytes(&self) -> u64 {
         self.context.log.live_bytes()
     }
 
-    /// Returns the reason when the log or a group has ended by a failure, or a store may have lost something: the process has to be
-    /// started again.
+    /// Waits until the WAL or a group has failed, or a store may have lost data, and returns the reason. The process
+    /// must then be restarted.
     pub async fn failed(&self) -> String {
         let mut store_lost = self.store_lost.clone();
         let store_lost = async {
             match store_lost.wait_for(Option::is_some).await {
                 Ok(reason) => reason.clone().unwrap_or_default(),
-                // The checkpoints have ended with the node.
+                // The checkpointer has stopped because the node is shutting down.
                 Err(_) => pending().await,
             }
         };
@@ -399,7 +405,7 @@ impl RaftNode {
         }
     }
 
-    /// Returns when a group ends that was not dropped.
+    /// Waits until a group stops that was not dropped, and returns the reason.
     async fn group_ended(&self) -> String {
         let mut changes = self.groups.changes();
         loop {
@@ -416,7 +422,7 @@ impl RaftNode {
         }
     }
 
-    /// Finishes what was proposed, stops all groups and closes the log.
+    /// Finishes pending proposals, stops all groups and closes the WAL.
     pub async fn shutdown(&self) {
         self.stopping.send_replace(true);
         let tasks = std::mem::take(&mut *self.tasks.lock());

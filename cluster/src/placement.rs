@@ -1,16 +1,21 @@
-//! Which nodes hold which partition: rendezvous hashing with bounded load, kept apart by zone.
+//! Replica placement: rendezvous hashing with bounded load, spread over zones.
 //!
-//! A pure function of who may hold replicas and of who holds them now. What it promises (`placement/tests.rs` holds it to that):
-//! - **Replicas** of a partition are on different nodes, and in as many zones as there are: no zone has more of them than the most
-//!   even spread needs. Zones come first, balance second.
-//! - **Balance**: no chain of moves makes two nodes more alike. Without zones, or with zones of equal size, all nodes
-//!   have the mean rounded down or up; a node that is alone in its zone has what the zone needs.
-//! - **Leaders**: each node is the preferred leader of the mean rounded down or up, as far as its replicas allow.
-//! - **Stability**: nothing moves while nothing changes. A node that comes gets its own share, with N nodes before at most
-//!   1.2 / (N + 1) of all replicas where zones ask for no more, and beside that at most one in [`JOIN_EXTRA_SHARE`] of all moves to make
-//!   the zones fit. When a node goes, what was on it moves, and at most one in [`LEAVE_EXTRA_SHARE`] of all others.
+//! The target placement is a pure function of the candidate nodes and the current placement. It has these guarantees,
+//! which `placement/tests.rs` checks:
+//! - **Replicas** of a partition are on different nodes and in as many zones as possible. No zone has more of them than
+//!   the most even spread requires. Zones take priority over balance.
+//! - **Balance**: no chain of moves can make the loads of two nodes more equal. Without zones, or with zones of equal
+//!   size, every node has the mean number of replicas, rounded down or up. A node that is alone in its zone holds what
+//!   the zone requires.
+//! - **Leaders**: each node is the preferred leader of the mean number of partitions, rounded down or up, as far as its
+//!   replicas allow.
+//! - **Stability**: nothing moves while nothing changes. A node that joins N others receives at most 1.2 / (N + 1) of
+//!   all replicas, unless zones require more. In addition, at most one in [`JOIN_EXTRA_SHARE`] replicas moves to
+//!   satisfy the zones. When a node leaves, its replicas move, along with at most one in [`LEAVE_EXTRA_SHARE`] of the
+//!   others.
 //!
-//! Does not know what moves now: [`crate::controller`] walks from what there is to what is wanted here, a step at a time.
+//! This module knows nothing about moves in progress. [`crate::controller`] moves the cluster towards the target one
+//! step at a time.
 
 mod assignment;
 mod augmenting_path;
@@ -21,12 +26,13 @@ use crate::meta::{Member, MemberState};
 use assignment::Assignment;
 use pharos_model::NodeId;
 
-/// Copies of each partition where there are as many nodes.
+/// The number of replicas per partition, if there are enough nodes.
 pub const REPLICATION_FACTOR_MAX: usize = 3;
-/// When a node comes, at most one in so many replicas moves between the others. Only where there are zones.
+/// When a node joins, at most one in this many replicas moves between the other nodes. Such moves happen only with
+/// zones.
 pub const JOIN_EXTRA_SHARE: usize = 30;
-/// When a node goes, at most one in so many replicas moves that was not on it: the rest of its zone takes what has to stay there,
-/// and gives other replicas away.
+/// When a node leaves, at most one in this many replicas on other nodes moves. The rest of its zone takes the replicas
+/// that must stay in the zone, and gives others away.
 pub const LEAVE_EXTRA_SHARE: usize = 12;
 
 /// The nodes of one partition, the preferred leader first.
@@ -36,25 +42,27 @@ pub type Replicas = Vec<NodeId>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub node: NodeId,
-    /// Nodes of one zone are expected to fail together. Nodes that name none share the zone of no name.
+    /// The node's zone. Nodes in one zone are expected to fail together. All nodes without a zone share the unnamed
+    /// zone.
     pub zone: String,
 }
 
 impl Candidate {
-    /// The members that may hold replicas: neither draining nor removed.
+    /// Returns the members that may hold replicas, which are those that are neither draining nor removed.
     pub fn of<'a>(members: impl IntoIterator<Item = &'a Member>) -> Vec<Self> {
         let active = members.into_iter().filter(|member| member.state == MemberState::Active);
         active.map(|member| Self { node: member.spec.id, zone: member.spec.zone.clone() }).collect()
     }
 }
 
-/// How many copies of a partition so many nodes keep.
+/// Returns the number of replicas per partition for a cluster of `hosts` nodes.
 pub fn replication_factor(hosts: usize) -> usize {
     hosts.min(REPLICATION_FACTOR_MAX)
 }
 
-/// Who should hold each partition, given who holds them now: `current` by partition, empty for one that nobody holds yet. Nodes
-/// in it that are not among `hosts` lose what they hold. The order of `hosts` does not matter; without any nobody holds anything.
+/// Computes the target replicas of each partition. `current` is indexed by partition, and is empty for a partition that
+/// is not placed yet. Nodes that are not in `hosts` lose their replicas. The order of `hosts` does not matter; if it is
+/// empty, nothing is placed.
 pub fn target(hosts: &[Candidate], partitions: u16, replication_factor: usize, current: &[Replicas]) -> Vec<Replicas> {
     let mut board = Assignment::new(hosts, partitions, replication_factor, current);
     board.keep_current();
@@ -63,13 +71,13 @@ pub fn target(hosts: &[Candidate], partitions: u16, replication_factor: usize, c
     board.balance_leaders()
 }
 
-/// How much a node wants a partition: the rendezvous hash. Another one would move nothing that is placed, for what is held
-/// is kept; it spreads what is free, in the same way on every node.
+/// Returns the rendezvous hash, which ranks the nodes for a partition. It distributes unplaced replicas identically on
+/// every node. Changing it would not move placed replicas, because those are kept.
 fn rendezvous_hash(node: NodeId, partition: usize) -> u64 {
     mix(mix(node.0) ^ (partition as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
-/// The finalizer of splitmix64: every bit of the input turns half of the output's.
+/// The finalizer of splitmix64. Each input bit flips about half of the output bits.
 fn mix(x: u64) -> u64 {
     let x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -1,11 +1,15 @@
-//! Joins the commands that wait for a group into few entries.
+//! Batches a group's commands into few Raft entries.
 //!
-//! The library writes one entry for each flush of the log, and takes any number in without a word. So at most
-//! [`ProposerOptions::in_flight_max`] entries are in flight; whatever arrives meanwhile joins the next one. An entry costs what it costs
-//! whatever it carries, so a small one waits for the end of the one before it, a few milliseconds at most
-//! ([`ProposerOptions::batch_delay`]): where nothing is in flight nobody waits. A command whose sender is in
-//! no hurry may wait longer for others. What waits is
-//! bounded by count and by bytes, and refused beyond that. Room on disk is reserved before an entry is proposed.
+//! Openraft flushes the log once per entry and accepts any number of entries without backpressure. The proposer
+//! therefore keeps at most [`ProposerOptions::in_flight_max`] entries in flight, and commands that arrive in the
+//! meantime join the next entry.
+//!
+//! Each entry has a fixed overhead, so a small entry waits for the previous one to complete, for at most a few
+//! milliseconds ([`ProposerOptions::batch_delay`]). If nothing is in flight, there is no delay. A caller that is not
+//! latency-sensitive may let its command linger for longer.
+//!
+//! The queue is bounded by count and by bytes, and rejects commands beyond that. Disk space is reserved before an entry
+//! is proposed.
 
 mod queue;
 
@@ -27,25 +31,27 @@ use crate::metrics::RaftMetrics;
 use crate::raft::{Commands, Responses, StateMachineDriver, TypeConfig};
 use queue::{Next, PendingCommand, Queue};
 
-/// After a snapshot was taken in, what is not covered by it is answered within this, or later to nobody.
+/// How long to keep waiting for an entry's result after a snapshot was installed. After that, the outcome is reported
+/// as unknown.
 const INSTALLED_GRACE: Duration = Duration::from_millis(500);
 
 /// Limits of one group's proposer.
 #[derive(Clone, Copy, Debug)]
 pub struct ProposerOptions {
-    /// Most commands that wait. Default 8192.
+    /// Maximum number of queued commands. Default 8192.
     pub queue_commands_max: usize,
-    /// Most bytes of commands that wait. Default 4 MiB.
+    /// Maximum total size of the queued commands. Default 4 MiB.
     pub queue_bytes_max: usize,
-    /// Most bytes of one entry; a command is no larger. Default 1 MiB.
+    /// Maximum size of one entry, and therefore of one command. Default 1 MiB.
     pub entry_bytes_max: usize,
-    /// Most entries in flight. Default 2: one is written while the next is put together.
+    /// Maximum number of entries in flight. Default 2: one is written while the next is assembled.
     pub in_flight_max: usize,
-    /// How long what waits is kept from being an entry of its own while another one is in flight. Default 10 ms.
+    /// How long queued commands are held back for batching while another entry is in flight. Default 10 ms.
     pub batch_delay: Duration,
-    /// Unless it has so many bytes. Default 64 KiB, some 12,000 samples: beyond that, what an entry costs is what it carries.
+    /// The queue size from which `batch_delay` no longer applies. Default 64 KiB, or about 12,000 samples; above that,
+    /// an entry's fixed overhead is negligible.
     pub batch_bytes_min: usize,
-    /// How long a command may take, waiting included. Default 30 s.
+    /// Timeout of a command, including its time in the queue. Default 30 s.
     pub timeout: Duration,
 }
 
@@ -63,14 +69,14 @@ impl Default for ProposerOptions {
     }
 }
 
-/// Why a command has no answer.
+/// The reason why a proposal failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     #[error("too many writes are waiting ({commands}, of {bytes} bytes): retry later")]
     Overloaded { commands: usize, bytes: usize },
     #[error("too many writes in flight to other nodes (limit {max} bytes): retry later")]
     ForwardLimit { max: usize },
-    #[error("a write of {bytes} bytes is larger than an entry of the log may be ({max})")]
+    #[error("a write of {bytes} bytes exceeds the Raft entry limit of {max} bytes")]
     TooLarge { bytes: usize, max: usize },
     #[error("no space on disk: {reason}")]
     DiskFull { reason: String },
@@ -84,19 +90,19 @@ pub enum ProposeError {
     Stopped { reason: String },
 }
 
-/// Whom to ask instead.
+/// Formats the part of a "not the leader" message that names the leader.
 pub(crate) fn leader_text(leader: Option<NodeId>) -> String {
     leader.map_or_else(|| "and none is known".to_owned(), |node| format!("node {node} is"))
 }
 
-/// What a caller can do about it.
+/// Whether a caller may retry a failed proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RetryAdvice {
-    /// It will never succeed.
+    /// The command will never succeed.
     Never,
-    /// Certainly not written; the same command may be sent again, here or to the leader.
+    /// The command was certainly not written. It may be sent again, to this node or to the leader.
     Later,
-    /// Perhaps written; sending it again is right only if doing it twice does no harm.
+    /// The command may have been written. It may be sent again only if it is idempotent.
     IfIdempotent,
 }
 
@@ -124,13 +130,13 @@ impl From<SpaceError> for ProposeError {
     }
 }
 
-/// What a proposer proposes to.
+/// The Raft group that a proposer writes to.
 pub(crate) struct RaftHandle {
     pub raft: Raft<TypeConfig>,
     pub machine: Arc<StateMachineDriver>,
 }
 
-/// Takes commands for one group. Clones share its queue.
+/// Accepts commands for one group. Clones share the queue.
 #[derive(Clone, Debug)]
 pub struct Proposer {
     queue: Arc<Queue>,
@@ -140,7 +146,7 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// A proposer, and the work of it: a future that ends after [`Proposer::close`].
+    /// Creates a proposer and its worker, a future that completes after [`Proposer::close`].
     pub(crate) fn new(
         core: RaftHandle,
         space: Arc<LogSpace>,
@@ -154,18 +160,18 @@ impl Proposer {
         (proposer, worker.run())
     }
 
-    /// Proposes a command and waits for its answer: by then it is durable and applied. Fails by the configured timeout.
+    /// Proposes a command and returns its result once it is durable and applied. Fails after the configured timeout.
     pub async fn propose(&self, command: Bytes) -> Result<Bytes, ProposeError> {
         self.propose_lingering(command, Duration::ZERO).await
     }
 
-    /// As [`Proposer::propose`], but waits up to `linger` for other commands to share its entry, as long as no other's time is
-    /// up and they do not fill it. A dropped call takes its command back if it still waits.
+    /// Like [`Proposer::propose`], but waits up to `linger` for other commands to share the entry. The wait ends early
+    /// if another command is due or the entry is full. Dropping the future withdraws the command if it is still queued.
     pub async fn propose_lingering(&self, command: Bytes, linger: Duration) -> Result<Bytes, ProposeError> {
         self.propose_within(command, linger, self.options.timeout).await
     }
 
-    /// As [`Proposer::propose_lingering`] with a timeout of its own.
+    /// Like [`Proposer::propose_lingering`], but with its own timeout.
     pub(crate) async fn propose_within(
         &self,
         command: Bytes,
@@ -192,26 +198,26 @@ impl Proposer {
         }
     }
 
-    /// Keeps what waits from being proposed until the hold is dropped. Commands are still taken.
+    /// Stops proposing until the returned guard is dropped. Commands are still accepted into the queue.
     pub(crate) fn pause(&self) -> ProposalPause {
         self.queue.hold(true);
         ProposalPause { queue: Arc::clone(&self.queue) }
     }
 
-    /// Takes no more commands; those that wait are still proposed.
+    /// Stops accepting commands. Queued commands are still proposed.
     pub(crate) fn close(&self) {
         self.queue.close();
     }
 }
 
-/// Nothing is proposed while this lives.
+/// A guard that pauses proposals until it is dropped.
 #[derive(Debug)]
 pub(crate) struct ProposalPause {
     queue: Arc<Queue>,
 }
 
 impl ProposalPause {
-    /// Returns when everything that was proposed before has its answer.
+    /// Waits until all entries in flight have completed.
     pub(crate) async fn wait_in_flight(&self) {
         self.queue.settled().await;
     }
@@ -227,7 +233,7 @@ fn unknown(reason: &str) -> ProposeError {
     ProposeError::OutcomeUnknown { reason: reason.to_owned() }
 }
 
-/// The task behind a proposer.
+/// The background task of a proposer.
 struct Worker {
     proposer: Proposer,
     core: RaftHandle,
@@ -261,7 +267,7 @@ impl Worker {
         }
     }
 
-    /// Proposes one entry and hands its answers out.
+    /// Proposes one entry and delivers the results to the callers.
     async fn submit(&self, batch: Vec<PendingCommand>) {
         let mut commands = Vec::with_capacity(batch.len());
         let mut callers = Vec::with_capacity(batch.len());
@@ -273,7 +279,7 @@ impl Worker {
         match self.write(commands).await {
             Ok(Responses(answers)) => {
                 for (caller, answer) in callers.into_iter().zip(answers) {
-                    // Whoever stopped waiting does not want it.
+                    // The caller may have stopped waiting.
                     drop(caller.send(Ok(answer)));
                 }
             }
@@ -291,7 +297,8 @@ impl Worker {
         let sent = self.core.raft.client_write_ff(Commands(commands)).await;
         self.proposer.metrics.entries.inc();
         let outcome = sent.map_err(|fatal| ProposeError::Stopped { reason: fatal.to_string() })?;
-        // The library answers what is applied or taken out of the log. What a snapshot covers is neither, and would wait for ever.
+        // Openraft responds when an entry is applied or truncated. An entry that a snapshot covers is neither, and
+        // would wait forever.
         let covered = async {
             self.core.machine.installed(installs).await;
             sleep(INSTALLED_GRACE).await;
@@ -303,13 +310,13 @@ impl Worker {
         };
         match outcome {
             Ok(Ok(written)) => Ok(written.data),
-            // A snapshot that replaces the log may hold an entry that the library calls gone.
+            // A snapshot that replaced the Raft log may contain an entry that openraft reports as discarded.
             Ok(Err(ClientWriteError::ForwardToLeader(_))) if self.core.machine.install_count() != installs => {
                 Err(unknown("a snapshot replaced the log meanwhile"))
             }
             Ok(Err(ClientWriteError::ForwardToLeader(to))) => Err(ProposeError::NotLeader { leader: to.leader_id }),
             Ok(Err(ClientWriteError::ChangeMembershipError(error))) => Err(unknown(&error.to_string())),
-            Err(_) => Err(unknown("the group's core ended")),
+            Err(_) => Err(unknown("Raft stopped on this replica")),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! openraft 0.9 behind our own types: one module for everything that its traits ask for.
+//! The integration with openraft 0.9: implementations of all the traits that it requires, on top of this crate's types.
 //!
-//! Nothing outside of this module and [`crate::group`] names the library, so that its next major version, which merges
-//! appends and moves leaders by itself, replaces this module only.
+//! Only this module and [`crate::group`] use openraft directly. Upgrading to its next major version, which merges
+//! appends and transfers leadership by itself, therefore replaces only this module.
 
 #![expect(clippy::result_large_err, reason = "the library's storage errors are what its traits return")]
 
@@ -43,7 +43,7 @@ pub(crate) use wire::{
 };
 
 openraft::declare_raft_types!(
-    /// What groups are made of. Peers are addressed by [`BasicNode`].
+    /// The openraft types of a group. Peers are addressed by [`BasicNode`].
     pub(crate) TypeConfig:
         D = Commands,
         R = Responses,

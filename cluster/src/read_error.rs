@@ -1,4 +1,4 @@
-//! Why a group cannot be read.
+//! The error type of linearizable reads.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use pharos_wal::entry::GroupId;
 
 use crate::proposer::leader_text;
 
-/// Why a read would not be linearizable.
+/// The reason why a read cannot be served linearizably.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     #[error("this node is not the leader of {group}, {}", leader_text(*leader))]

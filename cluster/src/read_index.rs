@@ -1,11 +1,15 @@
-//! The read index of a group: up to which entry a replica has to be for a read that begins now to see everything that was answered before.
+//! Linearizable reads with Raft's ReadIndex. A replica that has applied up to the read index sees everything that was
+//! acknowledged before the read started.
 //!
-//! It is what the leader has applied, once a majority of voters confirms that it still is the leader: each looks whether its vote is
-//! the leader's still. A later leader was elected by a majority, and one of these voters would have voted for it. The leader has to
-//! have applied an entry of its own, which comes after all that earlier leaders answered; one that was started again in its term,
-//! all of its log.
+//! The read index is the leader's applied index, once a quorum of voters has confirmed that their votes are still for
+//! this leader. A later leader would have been elected by a quorum, so at least one of these voters would have voted
+//! for it.
 //!
-//! Callers share calls: what waits for a node while a call to it is under way goes there in the next, for all groups together.
+//! The leader must first have applied an entry of its own, which follows everything that earlier leaders acknowledged.
+//! A leader that restarted within its term must have applied its whole Raft log.
+//!
+//! Calls are batched: requests for a node that arrive while a call to it is in flight are sent in the next call, for
+//! all groups together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,9 +31,9 @@ use crate::leader_router::LeaderRouter;
 use crate::method;
 use crate::read_error::ReadError;
 
-/// A voter that does not confirm within this has not.
+/// A voter that does not respond within this time counts as not confirming.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// A leader that cannot give a read index within this says so.
+/// A leader that cannot provide a read index within this time returns an error.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Confirms = CallBatcher<(GroupId, u64), bool, CallError>;
@@ -41,7 +45,7 @@ pub(crate) struct ReadIndexer {
     shared: Mutex<BTreeMap<NodeId, NodeBatches>>,
 }
 
-/// What callers share on their way to one node.
+/// The call batchers for one node.
 #[derive(Clone, Default)]
 struct NodeBatches {
     confirms: Arc<Confirms>,
@@ -59,7 +63,7 @@ impl ReadIndexer {
         Self { router, shared: Mutex::default() }
     }
 
-    /// The read indexes of these groups, each asked of its leader within `timeout`.
+    /// Requests the read index of each group from its leader, within `timeout`.
     pub(crate) async fn read_indexes(
         &self,
         groups: impl IntoIterator<Item = GroupId>,
@@ -69,7 +73,7 @@ impl ReadIndexer {
         join_all(asked).await.into_iter().collect()
     }
 
-    /// The read index of one group.
+    /// Requests the read index of one group from its leader.
     pub(crate) async fn read_index(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
         let mut last = ReadError::NotLeader { group, leader: None };
         let asked = async {
@@ -118,7 +122,7 @@ impl ReadIndexer {
         }
     }
 
-    /// The read index of a group that this node leads.
+    /// Returns the read index of a group that this node leads.
     pub(crate) async fn leader_read_index(&self, group: GroupId, timeout: Duration) -> Result<u64, ReadError> {
         let Some(group) = self.router.groups.get(group) else {
             return Err(ReadError::NotLeader { group, leader: None });
@@ -137,7 +141,8 @@ impl ReadIndexer {
         Ok(index)
     }
 
-    /// Returns once a majority of voters has answered, after this was called, that their votes are this leader's.
+    /// Waits until a quorum of voters has confirmed, in calls that start after this one, that their votes are for this
+    /// leader.
     async fn confirm_leadership(&self, group: &Group, status: &GroupStatus) -> Result<(), ReadError> {
         let own = self.router.own;
         let voters = status.all_voters();
@@ -177,4 +182,4 @@ impl ReadIndexer {
     }
 }
 
-const UNREADABLE: &str = "its answer cannot be read";
+const UNREADABLE: &str = "its response cannot be decoded";

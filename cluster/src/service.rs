@@ -1,4 +1,4 @@
-//! What this node's groups do for those of other nodes. Every vote and every entry that is answered for is on disk.
+//! Serves the group requests of other nodes. Every vote and every entry is on disk before it is acknowledged.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -26,12 +26,13 @@ use crate::raft::{
 use crate::read_index::ReadIndexer;
 use crate::state_machine::CheckpointError;
 
-/// Copies of stores that are taken in at once: each takes as much memory as a checkpoint.
+/// Maximum number of snapshots that are received at the same time. Each needs as much memory as a checkpoint.
 const SNAPSHOTS_MAX: usize = 1;
-/// A sender that pauses for longer in the middle of a snapshot is given up.
+/// A snapshot is abandoned if its sender pauses for longer than this.
 const PIECE_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The groups' end of the port to other nodes. Made before its node, for a node needs others to open; until then it refuses.
+/// The RPC service of the Raft groups. It is created before its node, because opening a node requires contact with
+/// other nodes. It rejects requests until then.
 #[derive(Debug, Default)]
 pub struct GroupService {
     node: OnceLock<Serving>,
@@ -61,7 +62,7 @@ fn rejected(reason: impl Into<String>) -> CallError {
     CallError::Rejected { reason: reason.into() }
 }
 
-/// What was received, unless it cannot be read.
+/// Converts a decoding error to a rejection.
 fn readable<T>(decoded: Result<T, Malformed>) -> Result<T, CallError> {
     decoded.map_err(|_| rejected("the request cannot be read"))
 }
@@ -77,7 +78,7 @@ impl Service for GroupService {
             method::READ_INDEXES => serving.read_indexes(&body).await,
             method::PROPOSE => serving.propose(&body).await,
             method::ELECT => serving.elect(from, &body).await,
-            _ => Err(rejected("groups know no such call")),
+            _ => Err(rejected("unknown group call method")),
         }
     }
 
@@ -91,7 +92,7 @@ impl Service for GroupService {
         let serving = self.serving()?;
         match method {
             method::SNAPSHOT => serving.snapshot(from, &header, pieces).await,
-            _ => Err(rejected("groups know no such upload")),
+            _ => Err(rejected("unknown group upload method")),
         }
     }
 
@@ -152,7 +153,7 @@ impl Serving {
         Ok(group_messages::encode_bool(self.group(group)?.handle_timeout_now(from, term).await))
     }
 
-    /// Takes a copy of a store in. It is on disk when the answer goes.
+    /// Receives and installs a Raft snapshot. It is on disk before the response is sent.
     async fn snapshot(&self, from: NodeId, header: &Bytes, pieces: ByteStream) -> Result<Bytes, CallError> {
         let header = readable(SnapshotHeader::decode(header))?;
         check_sender(from, header.vote.leader_id.node_id)?;
@@ -168,32 +169,32 @@ impl Serving {
     }
 }
 
-/// Nobody speaks for another.
+/// Checks that a message carries the vote of the node that sent it.
 fn check_sender(from: NodeId, local_node: NodeId) -> Result<(), CallError> {
-    if from == local_node { Ok(()) } else { Err(rejected(format!("node {from} speaks for node {local_node}"))) }
+    if from == local_node { Ok(()) } else { Err(rejected(format!("node {from} sent a message on behalf of node {local_node}"))) }
 }
 
-/// Writes a copy down beside the store, piece by piece. Given up, it leaves nothing.
+/// Writes a snapshot to disk alongside the store, piece by piece. An aborted transfer leaves nothing behind.
 async fn receive(group: &Group, header: SnapshotHeader, mut pieces: ByteStream) -> Result<Arrival, CallError> {
     let failed = |error: CheckpointError| {
         let error = &error as &dyn std::error::Error;
-        warn!(group = %group.id(), error, "cannot store the copy of a replica that another node sends, it is sent again");
-        rejected(format!("cannot store the copy: {error}"))
+        warn!(group = %group.id(), error, "cannot store a Raft snapshot from another node, it will be sent again");
+        rejected(format!("cannot store the Raft snapshot: {error}"))
     };
     let mut arrival = group.begin_arrival(header.state).await.map_err(failed)?;
     let (mut left, mut crc) = (header.bytes, crc32fast::Hasher::new());
     loop {
         let piece = tokio::time::timeout(PIECE_WAIT_MAX, pieces.next()).await;
-        let Some(piece) = piece.map_err(|_| rejected("the copy of the replica stopped midway"))? else { break };
+        let Some(piece) = piece.map_err(|_| rejected("the Raft snapshot transfer stalled"))? else { break };
         let piece = piece?;
         left = left
             .checked_sub(piece.len() as u64)
-            .ok_or_else(|| rejected("the copy of the replica is longer than announced"))?;
+            .ok_or_else(|| rejected("the Raft snapshot is longer than announced"))?;
         crc.update(&piece);
         arrival = arrival.then(move |import| import.write(&piece)).await.map_err(failed)?;
     }
     if left > 0 || crc.finalize() != header.crc {
-        return Err(rejected("the copy of the replica was damaged on the way"));
+        return Err(rejected("the Raft snapshot was corrupted in transit"));
     }
     arrival.then(|import| import.finish()).await.map_err(failed)
 }

@@ -1,20 +1,23 @@
-//! Whole clusters in one process, on simulated time: what happens in a run follows from its seed.
+//! Deterministic simulation of whole clusters in one process, on simulated time. A run is determined by its seed.
 //!
 //! ```text
 //! faults (plan of a seed) -> run -> cluster (turmoil: hosts, network, clock) -> host: a Member, its disk, its clients
 //!                             '---> checks: what clients saw, what replicas have
 //! ```
-//! Real here: members with all that belongs to them, the Raft library, HTTP/2 between them, the log. Simulated: time, the network (without
-//! TLS), disks ([`pharos_fs::sim`]). Left out: what `src/` adds.
 //!
-//! **What a seed fixes.** Everything, in a build with `--cfg tokio_unstable` (`make simulate`): plan, network, disks, clients, election
-//! times ([`random`]), and what tokio itself draws (the order in which `select!` looks and a `watch` wakes), whose seed can only be set
-//! there. Threads take turns with the tasks that wait for them ([`pharos_wal::thread_scheduler`], [`crate::blocking`]). Each seed has a process of its
-//! own, for tokio numbers the tasks of a process. Real time is left in one place: HTTP/2 forgets streams that it reset after a second. In
-//! other builds tokio draws by itself: two runs of a seed then have the same plan, and differ in what comes of it.
+//! The members, openraft, HTTP/2 and the WAL are the real code. Time, the network (without TLS) and the disks
+//! ([`pharos_fs::sim`]) are simulated. The layers in `src/` are not included.
 //!
-//! `PHAROS_SIM_SEED` runs one seed and tells what happened, with `PHAROS_SIM_LOG=info` what nodes log too. `PHAROS_SIM_SEEDS` sets how
-//! many are run, `PHAROS_SIM_FIRST` the first.
+//! **Determinism.** In a build with `--cfg tokio_unstable` (`make simulate`), the seed determines everything: the plan,
+//! the network, the disks, the clients, the election timeouts ([`random`]) and tokio's own randomness (the polling
+//! order of `select!` and the wake order of `watch`), which can be seeded only in such a build. Threads take turns with
+//! the tasks that wait for them ([`pharos_wal::thread_scheduler`], [`crate::blocking`]). Each seed runs in its own
+//! process, because tokio numbers tasks per process. One use of real time remains: HTTP/2 forgets the streams that it
+//! has reset after a second. In other builds tokio seeds itself, so two runs of a seed have the same plan but different
+//! outcomes.
+//!
+//! `PHAROS_SIM_SEED` runs one seed and prints its events; `PHAROS_SIM_LOG=info` adds the nodes' logs.
+//! `PHAROS_SIM_SEEDS` sets the number of seeds to run, and `PHAROS_SIM_FIRST` the first seed.
 
 mod checks;
 mod clients;

@@ -1,87 +1,98 @@
-//! The port to what a group replicates.
+//! The interface to the state that a group replicates.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// The largest copy of the metadata that is taken in.
+/// Maximum size of a received snapshot of the metadata.
 const COLLECTED_BYTES_MAX: usize = 1 << 30;
 
-/// Writes out what [`StateMachine::begin_checkpoint`] captured. Runs on a blocking thread, while entries are applied.
+/// Writes out the state that [`StateMachine::begin_checkpoint`] captured. It runs on a blocking thread, concurrently
+/// with applying entries.
 pub type FinishCheckpoint = Box<dyn FnOnce() -> Result<(), CheckpointError> + Send>;
 
-/// What a group replicates. Two implementations: a partition's store (in the node package), and the metadata
-/// ([`crate::meta`]). One caller at a time applies, captures, installs; [`StateMachine::export`] is called between these.
+/// The state that a group replicates. There are two implementations: a partition's store (in the node crate) and the
+/// metadata ([`crate::meta`]). Applying, capturing a checkpoint and installing a snapshot never overlap, and
+/// [`StateMachine::export`] is called only between them.
 pub trait StateMachine: Send + Sync + 'static {
-    /// Applies the commands of one committed entry in order and returns one answer for each. Must be a function of the
-    /// state and the commands alone, for replicas to agree. Cannot fail: the entry is committed.
+    /// Applies the commands of one committed entry in order and returns one result for each. The outcome must depend
+    /// only on the state and the commands, so that replicas agree. It cannot fail, because the entry is already
+    /// committed.
     fn apply(&self, commands: &[Bytes]) -> Vec<Bytes>;
 
-    /// Whether commands can be applied now in no more time than their size tells, about a microsecond for 64 bytes, and without waiting for
-    /// anybody. Else a thread is used that heartbeats do not need.
+    /// Returns whether the commands can be applied immediately, without blocking and in time proportional to their size
+    /// (about a microsecond per 64 bytes). Otherwise they are applied on a blocking thread, so that heartbeats are not
+    /// delayed.
     fn applies_at_once(&self, commands: &[Bytes]) -> bool {
         let _ = commands;
         true
     }
 
-    /// Whether to go on without commands that are lost where nobody else has them. Else the node does not start.
+    /// Returns whether to continue without commands that are lost and that no other node has. Otherwise the node does
+    /// not start.
     fn does_without_lost_commands(&self) -> bool {
         false
     }
 
-    /// Captures everything applied so far together with `raft_state` (opaque, at most a few KiB), and returns the rest of
-    /// the work: to make it durable, both or neither. When that has returned `Ok`, `raft_state` must be handed back when the state
-    /// machine is opened the next time, or that of the checkpoint before if this one is damaged by then: the log goes back to there.
-    /// Entries are not applied during the capture, so it should be short; an implementation that cannot split does all the work in it.
+    /// Captures everything applied so far together with `raft_state` (opaque, at most a few KiB). Returns a closure
+    /// that makes both durable atomically.
+    ///
+    /// Once that closure has returned `Ok`, the state machine must return `raft_state` when it is next opened. If this
+    /// checkpoint is corrupt by then, it must return that of the previous checkpoint; the Raft log is retained back to
+    /// there.
+    ///
+    /// No entries are applied during the capture, so it should be short. An implementation that cannot split the work
+    /// does all of it here.
     fn begin_checkpoint(&self, raft_state: Bytes) -> Result<FinishCheckpoint, CheckpointError>;
 
-    /// A copy of everything applied, for another node.
+    /// Returns a snapshot of everything applied, to be sent to another node.
     fn export(&self) -> Result<Box<dyn Export>, CheckpointError>;
 
-    /// Begins to take a copy in, beside what there is.
+    /// Starts to receive a snapshot, alongside the current state.
     fn import(self: Arc<Self>) -> Result<Box<dyn Import>, CheckpointError>;
 }
 
-/// A copy of a state machine as it was at one moment, read while entries are applied.
+/// A point-in-time snapshot of a state machine, which can be read while entries are applied.
 pub trait Export: Send + Sync {
-    /// The piece of a number, counted from 0; `None` after the last. The same ones whenever they are asked for. Blocks.
+    /// Returns the piece with the zero-based index `number`, or `None` after the last piece. Repeated calls return the
+    /// same pieces. Blocks.
     fn piece(&self, number: usize) -> Result<Option<Bytes>, CheckpointError>;
 
-    /// What the disk has lost of the pieces that were asked for.
+    /// Describes the data that the disk has lost among the pieces read so far, if any.
     fn damage(&self) -> Option<String> {
         None
     }
 }
 
-/// A copy on its way into a state machine, which goes on as it is until the copy is installed. Dropped before, it leaves nothing.
-/// All of it blocks.
+/// A snapshot that is being received. The state machine is unaffected until it is installed, and dropping the import
+/// before that leaves nothing behind. All methods block.
 pub trait Import: Send {
-    /// Takes the next bytes, cut anywhere.
+    /// Appends the next bytes of the snapshot, which may be split at any point.
     fn write(&mut self, bytes: &[u8]) -> Result<(), CheckpointError>;
 
-    /// All has come: checks that, so that nothing but the disk can be in the way of installing it.
+    /// Validates the complete snapshot, so that only a disk error can make the installation fail.
     fn finish(&mut self) -> Result<(), CheckpointError>;
 
-    /// Replaces everything by the copy, which is finished, and makes that durable together with `raft_state`, both or neither.
+    /// Replaces the whole state with the finished snapshot, and makes it durable atomically together with `raft_state`.
     fn install(self: Box<Self>, raft_state: Bytes) -> Result<(), CheckpointError>;
 }
 
-/// A copy in one piece, of a small state machine.
+/// A single-piece snapshot, for a small state machine.
 impl Export for Bytes {
     fn piece(&self, number: usize) -> Result<Option<Bytes>, CheckpointError> {
         Ok((number == 0).then(|| self.clone()))
     }
 }
 
-/// Collects a copy in memory, for a small state machine.
+/// Collects a snapshot in memory, for a small state machine.
 pub(crate) struct Collected<F> {
     bytes: Vec<u8>,
     install: F,
 }
 
 impl<F: FnOnce(&[u8], Bytes) -> Result<(), CheckpointError> + Send + 'static> Collected<F> {
-    /// `install` gets the copy and the group's own state.
+    /// Creates an import that passes the snapshot and the group's Raft state to `install`.
     pub(crate) fn import(install: F) -> Box<dyn Import> {
         Box::new(Self { bytes: Vec::new(), install })
     }
@@ -105,22 +116,22 @@ impl<F: FnOnce(&[u8], Bytes) -> Result<(), CheckpointError> + Send> Import for C
     }
 }
 
-/// Why a state machine could not be made durable, copied or replaced. The group goes on with what it has and the log is kept, but
-/// for [`CheckpointError::Lost`].
+/// The reason why a checkpoint, an export or an import failed. The group continues with its current state and the Raft
+/// log is retained, except after [`CheckpointError::Lost`].
 #[derive(Debug, thiserror::Error)]
 pub enum CheckpointError {
     #[error("cannot write a checkpoint")]
     Io(#[from] std::io::Error),
-    #[error("checkpoint or copy is damaged: {reason}")]
+    #[error("checkpoint or Raft snapshot is damaged: {reason}")]
     Damaged { reason: String },
     #[error("{} has version {version}, which this release cannot read: start the newer release again", path.display())]
     Version { path: PathBuf, version: u32 },
-    /// The replica is given up; whatever has its place now is another one.
+    /// The replica has been closed. Its files may already belong to a new replica.
     #[error("the replica is closed")]
     Closed,
     #[error("cannot make a checkpoint")]
     Store(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The node has to end: the next start writes again, from the log, what is gone.
+    /// The node must shut down. The next start rewrites the lost data from the WAL.
     #[error("fsync before a checkpoint failed")]
     Lost(#[source] Box<dyn std::error::Error + Send + Sync>),
 }

@@ -1,5 +1,6 @@
-//! What the cluster looks like, for `pharos cluster status` and `/api/v1/status/cluster`: a pure function of the metadata and of
-//! what the controller observes. Node ids are 16 hexadecimal digits, for JSON numbers of that size lose digits on the way.
+//! The cluster status for `pharos cluster status` and `/api/v1/status/cluster`. It is a pure function of the metadata
+//! and of the controller's observations. Node ids are strings of 16 hexadecimal digits, because JSON numbers of that
+//! size lose precision.
 
 #[cfg(test)]
 mod tests;
@@ -14,36 +15,36 @@ use serde::{Deserialize, Serialize};
 use crate::controller::{ControllerLimits, GroupReport, Imbalance, Observed, imbalance};
 use crate::meta::{Cluster, Member, MemberState, PartitionPlacement, Topology};
 
-/// Digits of an id where it is said in short, if they tell it from the others.
+/// Minimum number of digits in an abbreviated node id. More are used if the prefix is not unique.
 const SHORT_DIGITS: usize = 8;
 
-/// A node's id as people see it.
+/// A node id in its display form.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct NodeName(String);
 
-/// Everything.
+/// The status of the whole cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ClusterStatus {
-    /// Missing before a cluster is founded.
+    /// Missing before the cluster is bootstrapped.
     pub cluster: Option<Cluster>,
-    /// One more with each change of members or placement.
+    /// The topology revision, incremented by each change of members or placement.
     pub revision: u64,
-    /// The version of the protocol in force, the newest that all members speak.
+    /// The protocol version in effect, which is the newest that all members support.
     #[serde(default)]
     pub protocol: u32,
     pub metadata: MetadataStatus,
-    /// Members that are not removed, by id.
+    /// The current members, ordered by id.
     pub nodes: Vec<NodeStatus>,
-    /// How many were removed.
+    /// Number of removed members.
     pub nodes_removed: usize,
     pub partitions: Vec<PartitionStatus>,
     pub drains: Vec<DrainStatus>,
-    /// Until replicas and leaders are where they should be.
+    /// The remaining difference between the current placement and the target.
     pub left: Imbalance,
 }
 
-/// The metadata group.
+/// The status of the metadata group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetadataStatus {
     pub leader: Option<NodeName>,
@@ -59,38 +60,39 @@ pub struct NodeStatus {
     pub peer: String,
     pub http: String,
     pub alive: bool,
-    /// Since something came from it; missing when nobody knows.
+    /// Time since the last message from the node. Missing if unknown.
     pub silence_ms: Option<u64>,
-    /// Partitions that it leads.
+    /// Number of partitions that the node leads.
     pub leaders: usize,
-    /// Partitions that it holds by the placement.
+    /// Number of replicas that the placement assigns to the node.
     pub replicas: usize,
-    /// Partitions that it is getting.
+    /// Number of replicas that are being moved to the node.
     pub coming: usize,
-    /// The newest version of the protocol that it speaks; missing when it does not answer.
+    /// The newest protocol version that the node supports. Missing if it does not respond.
     #[serde(default)]
     pub protocol: Option<u32>,
-    /// How far its own clock is ahead of the time that most nodes agree on, and by which it goes if the difference is more than a few
-    /// seconds; missing when there is none.
+    /// How far the node's clock is ahead of the agreed time, which it uses instead if the difference exceeds a few
+    /// seconds. Missing if there is no agreed time.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
-    /// What the node that was asked hears of it in gossip; missing where there is none.
+    /// The node's gossip state, as seen by the node that served the request. Missing without gossip.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gossip: Option<GossipStatus>,
 }
 
-/// What one node hears of another in gossip. Says nothing about what works: that is told by `alive` and by the partitions.
+/// One node's gossip view of another. It is informational: the node's `alive` field and the partition states show what
+/// works.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct GossipStatus {
-    /// It is heard as often as ever.
+    /// Whether the node's heartbeats arrive at their usual rate.
     pub alive: bool,
-    /// Since its heartbeat last rose; missing when it never did.
+    /// Time since the node's heartbeat last increased. Missing if it never has.
     pub heard_ms: Option<u64>,
-    /// Why what comes in its name is not taken, and what to do about it.
+    /// The reason why datagrams that claim to come from the node are dropped, with advice for the operator.
     pub refused: Option<String>,
     pub version: Option<String>,
     pub load: Option<Load>,
-    /// Which configuration it goes by.
+    /// Identifies the configuration that the node is using.
     pub config: Option<String>,
 }
 
@@ -99,11 +101,11 @@ pub struct GossipStatus {
 pub enum PartitionState {
     /// All replicas are alive and have caught up.
     Ok,
-    /// It works, with fewer replicas than it has by the placement.
+    /// The partition works, but with fewer healthy replicas than its placement has.
     Degraded,
-    /// No leader is known that hears from a majority of the voters: it takes no writes until there is one.
+    /// No known leader is in contact with a quorum of the voters. The partition accepts no writes until there is one.
     NoLeader,
-    /// Nodes that were removed by force made its majority: it will not have a leader by itself.
+    /// Forced removals have destroyed the partition's quorum. It will not elect a leader without intervention.
     Lost,
 }
 
@@ -112,7 +114,7 @@ pub struct PartitionStatus {
     pub partition: u16,
     pub state: PartitionState,
     pub epoch: u64,
-    /// The preferred leader first.
+    /// The replicas, preferred leader first.
     pub replicas: Vec<ReplicaStatus>,
     pub leader: Option<NodeName>,
     pub term: Option<u64>,
@@ -123,7 +125,7 @@ pub struct PartitionStatus {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaStatus {
     pub node: NodeName,
-    /// Entries that it lacks; missing when the leader does not know.
+    /// Number of entries that the replica lacks. Missing if the leader does not know.
     pub lag: Option<u64>,
 }
 
@@ -133,20 +135,20 @@ pub struct MoveStatus {
     pub remove: Option<NodeName>,
 }
 
-/// What is left of a drain.
+/// The progress of a drain.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrainStatus {
     pub node: NodeName,
     pub since_ms: i64,
-    /// Partitions that it still leads.
+    /// Number of partitions that the node still leads.
     pub leaders_left: usize,
-    /// Partitions that it still holds.
+    /// Number of partitions that the node still holds.
     pub replicas_left: usize,
-    /// Those of them that are on their way.
+    /// Number of those partitions that are being moved.
     pub moving: usize,
-    /// It votes in the metadata group, and an active node is to vote there instead.
+    /// Whether the node is still a voter of the metadata group, and an active node should replace it.
     pub votes_in_metadata: bool,
-    /// Nothing is left: it can be stopped and removed.
+    /// Whether the drain is complete, so that the node can be stopped and removed.
     pub done: bool,
 }
 
@@ -161,7 +163,7 @@ impl NodeName {
         &self.0
     }
 
-    /// So much of it that no other of these names begins like it, and at least eight digits.
+    /// Returns the shortest prefix, of at least eight digits, that is unique among `all`.
     pub fn short<'a>(&self, all: impl Iterator<Item = &'a Self> + Clone) -> &str {
         let is_unique = |digits: &usize| {
             let begin = &self.0[..*digits];
@@ -171,7 +173,7 @@ impl NodeName {
         &self.0[..digits]
     }
 
-    /// The id, if it is one.
+    /// Parses the name as a node id.
     pub fn id(&self) -> Option<NodeId> {
         self.0.parse().ok()
     }
@@ -199,7 +201,7 @@ impl ClusterStatus {
         }
     }
 
-    /// With what is heard in gossip at `now`, by the monotonic clock.
+    /// Adds the gossip state as of the monotonic time `now`.
     pub(crate) fn with_gossip(mut self, gossip: &Gossip, now: Duration) -> Self {
         for node in &mut self.nodes {
             if let Some(id) = node.id.id() {
@@ -216,7 +218,7 @@ impl GossipStatus {
             return Self { refused, ..Self::default() };
         };
         let heard_ms = u64::try_from(now.saturating_sub(last_contact_at).as_millis()).unwrap_or(u64::MAX);
-        // Who is heard may be forged by others, which is for the log.
+        // If the node is alive, the dropped datagrams may be forgeries from elsewhere, which belong in the process log.
         let refused = refused.filter(|_| !alive);
         let GossipState { info, load, config } = published;
         Self { alive, heard_ms: Some(heard_ms), refused, version: info.map(|info| info.version), load, config }
@@ -289,7 +291,7 @@ impl View<'_> {
         (0..).zip(&self.topology.placement).map(partition).collect()
     }
 
-    /// A leader that was cut off from the others does not know it.
+    /// Returns whether a quorum of the report's voters is alive. A leader that has been cut off does not know it.
     fn leads_on(self, report: &GroupReport) -> bool {
         let alive_voters = report.voters.iter().filter(|node| self.observed.is_alive(**node, self.limits)).count();
         alive_voters > report.voters.len() / 2
@@ -304,7 +306,7 @@ impl View<'_> {
         let leaders_left = self.leads(id);
         let replicas_left = self.count(|placed| placed.includes(id));
         let moving = |placed: &PartitionPlacement| placed.replica_move.is_some_and(|moving| moving.remove == Some(id));
-        // While nobody knows who votes, it may be this one.
+        // While the voters are unknown, assume that this node is one of them.
         let votes_in_metadata = self.observed.meta.as_ref().is_none_or(|report| {
             let another = self.topology.active().any(|member| !report.voters.contains(&member.spec.id));
             report.leader == id || (report.voters.contains(&id) && another)

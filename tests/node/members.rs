@@ -326,7 +326,7 @@ fn nodes_hear_each_other_in_gossip_sealed_by_one_secret() {
 #[test]
 fn a_secret_that_is_none_is_refused_with_what_to_do() {
     let own = tempfile::tempdir().unwrap();
-    for (text, said) in [("", "there is no secret in it"), ("12345\n", "has 5 bytes, it needs at least 32")] {
+    for (text, said) in [("", "the file contains no secret"), ("12345\n", "has 5 bytes, it needs at least 32")] {
         let file = own.path().join("secret");
         std::fs::write(&file, text).unwrap();
         let mut flags = flags(own.path(), free_port(), "test");

@@ -1,4 +1,5 @@
-//! A datagram: who sent it in the clear, what it says sealed. Layout: `docs/format/gossip.md`.
+//! The gossip datagram format: a cleartext header that identifies the sender, followed by the encrypted and
+//! authenticated ("sealed") message. The layout is in `docs/format/gossip.md`.
 
 use std::borrow::Cow;
 
@@ -7,36 +8,36 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce};
 
 use super::keys::{KEY_ID_BYTES, KeyId};
 
-/// Most bytes of a datagram: what UDP carries over IPv4.
+/// Maximum size of a datagram, which is the largest UDP payload over IPv4.
 pub(super) const DATAGRAM_BYTES_MAX: usize = 65_507;
-/// Of the format, and of nothing else that is sent to a port by chance.
+/// Distinguishes gossip from unrelated packets that reach the port by chance.
 const MAGIC: [u8; 3] = *b"PHG";
 const VERSION: u8 = 1;
 pub(super) const HEADER_BYTES: usize = MAGIC.len() + 1 + KEY_ID_BYTES + 3 * 8;
 const TAG_BYTES: usize = 16;
-/// A header, how the message is packed, and the seal.
+/// Size of the header, the compression byte and the authentication tag.
 const DATAGRAM_BYTES_MIN: usize = HEADER_BYTES + 1 + TAG_BYTES;
 
-/// Messages from this size on are compressed; smaller ones fit into a packet anyway.
+/// Messages of at least this size are compressed. Smaller ones fit into one packet anyway.
 const COMPRESSED_BYTES_MIN: usize = 1024;
-/// Most bytes of a message. A digest of all members of the largest cluster has about 64 KiB.
+/// Maximum size of a decompressed message. A digest of all members of the largest cluster is about 64 KiB.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 const COMPRESSION_LEVEL: i32 = 1;
 const AS_IT_IS: u8 = 0;
 const ZSTD: u8 = 1;
 
-/// Who sealed a datagram, with which key, and which of its datagrams it is.
+/// The cleartext header, which identifies the key, the sender and the datagram's sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub key: KeyId,
     pub node: NodeId,
-    /// Drawn when the process started.
+    /// Random id that the sending process chose at startup.
     pub process: u64,
-    /// One more with each datagram of the process.
+    /// Sequence number, incremented for each datagram that the process sends.
     pub counter: u64,
 }
 
-/// Why bytes are no datagram of this format.
+/// The reason why a packet is not a datagram of this format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Malformed {
     Foreign,
@@ -74,7 +75,7 @@ impl Header {
     }
 }
 
-/// Writes a sealed message. `None` when it is larger than any datagram may be.
+/// Builds an encrypted datagram from `message`. Returns `None` if it would exceed the maximum datagram size.
 pub(super) fn seal(key: &LessSafeKey, header: &Header, message: &[u8]) -> Option<Vec<u8>> {
     let (packing, packed) = pack(message);
     let bytes = DATAGRAM_BYTES_MIN + packed.len();
@@ -91,7 +92,8 @@ pub(super) fn seal(key: &LessSafeKey, header: &Header, message: &[u8]) -> Option
     Some(datagram)
 }
 
-/// What was sealed, if it was by this key and is whole. The datagram has to be one that [`Header::decode`] took.
+/// Decrypts a datagram in place. Returns `None` if it was sealed with another key or was altered. The datagram must
+/// have passed [`Header::decode`].
 pub(super) fn open<'a>(key: &LessSafeKey, header: &Header, datagram: &'a mut [u8]) -> Option<&'a [u8]> {
     debug_assert_eq!(CHACHA20_POLY1305.tag_len(), TAG_BYTES);
     let (clear, sealed) = datagram.split_at_mut(HEADER_BYTES);
@@ -109,7 +111,7 @@ fn pack(message: &[u8]) -> (u8, Cow<'_, [u8]>) {
     (AS_IT_IS, Cow::Borrowed(message))
 }
 
-/// The message in what was opened.
+/// Extracts the message from a decrypted payload, decompressing it if necessary.
 pub(super) fn unpack(opened: &[u8]) -> Option<Cow<'_, [u8]>> {
     match opened.split_first()? {
         (&AS_IT_IS, message) => Some(Cow::Borrowed(message)),

@@ -1,8 +1,10 @@
-//! Which datagrams are opened, and what is said of those that are not.
+//! Filters and decrypts incoming datagrams, and reports the ones that it drops.
 //!
-//! Cheap questions come first: an unknown node's datagram costs a look at a few bytes, a member's the check of its counter, and only what
-//! could be new costs work with keys. That is bounded for each sender that a datagram names, so that whoever forges one member's name keeps
-//! out no other's. Bounded memory: members only, each with a few processes.
+//! Cheap checks come first. A datagram from an unknown node costs only a header check, and a replayed one only a
+//! counter check. Only datagrams that may be new are decrypted. Decryption is rate-limited per claimed sender, so
+//! forging one member's id cannot crowd out the other members.
+//!
+//! Memory is bounded: the filter tracks only members, and only a few processes of each.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,17 +23,18 @@ use super::keys::{KeyId, Keys};
 use super::metrics::GossipMetrics;
 use super::replay_window::ReplayWindow;
 
-/// Datagrams in the name of one node that are opened in a second: a node sends another about six.
+/// Maximum number of datagrams decrypted per second for one claimed sender. A node sends each peer about six per
+/// second.
 const OPENED_PER_SECOND_MAX: u32 = 100;
-/// Processes of a node whose counters are remembered.
+/// Maximum number of processes per node for which replay windows are kept.
 const PROCESSES_MAX: usize = 4;
 const SECOND: Duration = Duration::from_secs(1);
-/// Refusals that go on for so long are logged: nodes that come and go have some.
+/// Drops are logged only once they have continued for this long, because a few are normal while nodes join or leave.
 const LOG_AFTER: Duration = Duration::from_secs(10);
-/// Between two lines of the log about the same.
+/// Minimum interval between two log lines for the same drop reason.
 const LOGGED_EVERY: Duration = Duration::from_secs(60);
 
-/// Why a datagram is not taken. The text says what to do.
+/// The reason why a datagram is dropped. The `Display` text tells the operator what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DropReason {
     Foreign,
@@ -47,7 +50,7 @@ pub(super) enum DropReason {
 }
 
 impl DropReason {
-    /// In metrics.
+    /// Returns the value of the `reason` metric label.
     pub(super) fn reason(self) -> &'static str {
         match self {
             Self::Foreign => "foreign",
@@ -63,7 +66,7 @@ impl DropReason {
         }
     }
 
-    /// The node in whose name the datagram came.
+    /// Returns the node that the datagram claims to come from.
     fn node(self) -> Option<NodeId> {
         match self {
             Self::Foreign | Self::Version(_) | Self::Own => None,
@@ -84,7 +87,7 @@ impl fmt::Display for DropReason {
             Self::Foreign => f.write_str("unknown packets on the gossip port. Allow only nodes of the cluster to reach it by UDP"),
             Self::Version(version) => write!(
                 f,
-                "a node sends version {version} of gossip, this one knows 1: upgrade the older one, one release at a time"
+                "a node sends gossip version {version}, but this node supports version 1: upgrade the older one, one release at a time"
             ),
             Self::Own => f.write_str(
                 "gossip with this node's own id: another node runs with a copy of its storage path. Stop that one and start it with another, \
@@ -92,7 +95,7 @@ impl fmt::Display for DropReason {
             ),
             Self::UnknownNode(node) => write!(
                 f,
-                "node {node} is no member of this cluster: check the addresses that it was given, and allow only nodes of the cluster to \
+                "node {node} is not a member of this cluster: check the addresses that it was given, and allow only nodes of the cluster to \
                  reach this port"
             ),
             Self::Removed(node) => write!(
@@ -106,16 +109,15 @@ impl fmt::Display for DropReason {
             ),
             Self::TooMany(node) => write!(
                 f,
-                "more packets with the id of node {node} than a node sends: two nodes run with copies of one storage path, or somebody \
-                 floods the port. Allow only nodes of the cluster to reach it"
+                "too many packets with the id of node {node}: two nodes run with copies of one storage path, or the port is being flooded. Allow only nodes of the cluster to reach it"
             ),
             Self::Repeated(node) => write!(
                 f,
-                "packets of node {node} come twice: harmless if the network doubles them. Allow only nodes of the cluster to reach the port"
+                "duplicate packets from node {node}: harmless if the network duplicates them. Allow only nodes of the cluster to reach the port"
             ),
             Self::Forged(node) => write!(
                 f,
-                "packets with the id of node {node} are forged or damaged, their key does not fit. Allow only nodes of the cluster to reach \
+                "packets with the id of node {node} fail authentication: they are forged or corrupt. Allow only nodes of the cluster to reach \
                  the port"
             ),
             Self::Unreadable(node) => write!(
@@ -126,7 +128,7 @@ impl fmt::Display for DropReason {
     }
 }
 
-/// The way in of one node's gossip.
+/// Validates and decrypts the gossip datagrams that one node receives.
 pub struct DatagramFilter {
     own: NodeId,
     keys: Keys,
@@ -142,12 +144,12 @@ impl fmt::Debug for DatagramFilter {
     }
 }
 
-/// What came in the name of a node.
+/// Replay and rate-limit state for one claimed sender.
 #[derive(Default)]
 struct Sender {
-    /// The one that was heard last is the first.
+    /// The sender's processes, most recently seen first.
     processes: Vec<Process>,
-    /// Opened in the second that began then.
+    /// Start of the one-second window in which `opened` counts decryption attempts.
     second: Duration,
     opened: u32,
     rejected: Option<(DropReason, Duration)>,
@@ -159,18 +161,18 @@ struct Process {
     keys: Vec<(KeyId, Arc<LessSafeKey>)>,
 }
 
-/// Refusals for the same reason, as far as they were not told yet.
+/// Rate-limits the log lines for one drop reason, and counts the drops that have not been logged yet.
 #[derive(Clone, Copy, Default)]
 struct DropLog {
     datagrams: u64,
-    /// Not before then.
+    /// Earliest time of the next log line.
     log_from: Duration,
-    /// Of the last refusal: a reason that did not come up for long begins anew.
+    /// Time of the last drop. The state is reset when a reason has not occurred for a long time.
     last: Option<Duration>,
 }
 
 impl DropLog {
-    /// One refusal more; how many there are to tell, when it is time.
+    /// Counts one drop. Returns the number of drops to report if a log line is due.
     fn add(&mut self, now: Duration) -> Option<u64> {
         if self.last.is_none_or(|last| now.saturating_sub(last) >= LOGGED_EVERY) {
             *self = Self { datagrams: 0, log_from: now + LOG_AFTER, last: None };
@@ -185,7 +187,7 @@ impl DropLog {
     }
 }
 
-/// What a datagram says.
+/// A decrypted message and its authenticated sender.
 #[derive(Debug)]
 pub struct OpenedDatagram<'a> {
     pub node: NodeId,
@@ -197,7 +199,7 @@ impl DatagramFilter {
         Self { own, keys, members, senders: BTreeMap::new(), complaints: BTreeMap::new(), metrics }
     }
 
-    /// From now on these open. What was seen stays seen.
+    /// Replaces the decryption keys. The replay windows are kept.
     pub(super) fn replace_keys(&mut self, keys: Keys) {
         self.keys = keys;
         for sender in self.senders.values_mut() {
@@ -206,7 +208,8 @@ impl DatagramFilter {
         }
     }
 
-    /// Opens a datagram that came at `now`, by the monotonic clock. What it refuses it counts, and tells when that goes on.
+    /// Validates and decrypts a datagram that arrived at the monotonic time `now`. Dropped datagrams are counted, and
+    /// logged if the drops persist.
     pub fn take<'a>(&mut self, datagram: &'a mut [u8], from: SocketAddr, now: Duration) -> Option<OpenedDatagram<'a>> {
         self.metrics.received_datagrams.inc();
         self.metrics.received_bytes.inc_by(datagram.len() as u64);
@@ -250,7 +253,7 @@ impl DatagramFilter {
         Ok(OpenedDatagram { node, message })
     }
 
-    /// Counts a refusal and tells of it, once a minute.
+    /// Counts a dropped datagram and logs it, at most once a minute per reason.
     pub(super) fn reject(&mut self, drop_reason: DropReason, from: SocketAddr, now: Duration) {
         let reason = drop_reason.reason();
         self.metrics.rejected(reason).inc();
@@ -265,13 +268,14 @@ impl DatagramFilter {
         }
     }
 
-    /// Why the last datagram in the name of a member was refused, if that was within `age`.
+    /// Returns the reason for the last dropped datagram that claimed to come from `node`, if it was dropped within
+    /// `age`.
     pub(super) fn rejected(&self, node: NodeId, now: Duration, age: Duration) -> Option<DropReason> {
         let (drop_reason, at) = self.senders.get(&node)?.rejected?;
         (now.saturating_sub(at) <= age).then_some(drop_reason)
     }
 
-    /// What is kept of a node goes, for it is no member any more.
+    /// Deletes the state of senders that are no longer members.
     pub(super) fn keep_members(&mut self) {
         let members = &self.members;
         self.senders.retain(|sender, _| matches!(members(*sender), PeerMembership::Member { .. }));
@@ -287,7 +291,7 @@ impl Sender {
         self.opened <= OPENED_PER_SECOND_MAX
     }
 
-    /// A datagram that is who it says.
+    /// Records an authenticated datagram in the replay window of its process, and caches the key.
     fn take(&mut self, known: Option<usize>, header: &Header, key: Arc<LessSafeKey>) {
         let mut process = match known {
             Some(at) => self.processes.remove(at),

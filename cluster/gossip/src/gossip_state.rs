@@ -1,58 +1,59 @@
-//! What nodes say of themselves. Keys of chitchat with JSON for values; names and fields are in `docs/format/gossip.md`.
+//! The state that each node publishes about itself, as chitchat keys with JSON values. The keys and fields are listed
+//! in `docs/format/gossip.md`.
 //!
-//! Nobody decides by it.
+//! This state is informational: no decision depends on it.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The number is the format's: another one is another key beside these.
+/// The key prefix is the format version. A new version adds new keys alongside these.
 const NODE_KEY: &str = "1/node";
 const LOAD_KEY: &str = "1/load";
 const CONFIG_KEY: &str = "1/config";
-/// Longest value that is read.
+/// Maximum size of a value. Longer values are ignored.
 const VALUE_BYTES_MAX: usize = 2048;
 
-/// What a node says.
+/// The state that a node publishes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GossipState {
     pub info: Option<NodeInfo>,
     pub load: Option<Load>,
-    /// Which configuration it goes by, in the words of whoever embeds this crate.
+    /// Identifies the configuration that the node is using. The application defines the format.
     pub config: Option<String>,
 }
 
-/// Who a node is.
+/// A node's identity.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeInfo {
-    /// Where other nodes reach it.
+    /// The node's advertised address.
     pub address: String,
     pub zone: String,
-    /// Of the program.
+    /// Version of the binary.
     pub version: String,
-    /// Drawn when its process started: 16 hexadecimal digits.
+    /// Random id that the process chose at startup, as 16 hexadecimal digits.
     pub process: String,
 }
 
-/// How busy a node is.
+/// A node's current load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Load {
-    /// CPU seconds a second.
+    /// CPU seconds per second.
     pub cpu: f64,
-    /// Samples a second that its heads took in, as a replica too.
+    /// Samples per second appended to the node's heads, including those of partitions in which it is a follower.
     pub samples: f64,
-    /// Series in its heads.
+    /// Number of series in the node's heads.
     pub series: u64,
-    /// Partitions that it leads.
+    /// Number of partitions that the node leads.
     pub leads: u64,
-    /// Of the disk with its storage path. Older releases do not say it.
+    /// Free space on the disk that holds the storage path. Older releases do not publish it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub free_bytes: Option<u64>,
 }
 
-/// Counters of a node, from which its load is made.
+/// The raw counters from which a node's load is computed.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct LoadCounters {
     pub cpu_seconds: f64,
@@ -62,7 +63,7 @@ pub struct LoadCounters {
 }
 
 impl Load {
-    /// The load between two looks at a node's counters; of the first one alone there is none yet.
+    /// Computes the load from two readings of the counters. Without an earlier reading, the rates are zero.
     pub(super) fn between(before: Option<(LoadCounters, Duration)>, now: (LoadCounters, Duration), leads: u64) -> Self {
         let LoadCounters { series, free_bytes, .. } = now.0;
         let Some((counters, at)) = before.filter(|(_, at)| *at < now.1) else {
@@ -71,13 +72,13 @@ impl Load {
         let seconds = (now.1 - at).as_secs_f64();
         let cpu = (now.0.cpu_seconds - counters.cpu_seconds).max(0.0) / seconds;
         let samples = now.0.samples.saturating_sub(counters.samples) as f64 / seconds;
-        // Digits that say nothing are bytes in every datagram.
+        // Rounded, because insignificant digits would enlarge every datagram.
         Self { cpu: (cpu * 1000.0).round() / 1000.0, samples: samples.round(), series, leads, free_bytes }
     }
 }
 
 impl GossipState {
-    /// As keys and values.
+    /// Encodes the state as chitchat keys and values.
     pub(super) fn keys(&self) -> Vec<(&'static str, String)> {
         let info = self.info.as_ref().map(|info| (NODE_KEY, json(info)));
         let load = self.load.as_ref().map(|load| (LOAD_KEY, json(load)));
@@ -85,7 +86,8 @@ impl GossipState {
         info.into_iter().chain(load).chain(config).collect()
     }
 
-    /// What of it can be read: another version may say it otherwise.
+    /// Decodes the state. Values that cannot be parsed are skipped, because another version may encode them
+    /// differently.
     pub(super) fn read<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Self {
         let value = |key| value(key).filter(|value| value.len() <= VALUE_BYTES_MAX);
         Self {

@@ -1,7 +1,8 @@
-//! Keys of datagrams, made from the cluster's secret and its id: what another cluster sends does not open, even by the same secret.
+//! Datagram keys, derived from the cluster's secret and its id. Datagrams of another cluster therefore fail to decrypt,
+//! even if it uses the same secret.
 //!
-//! Every process seals with a key of its own, made from that of the cluster. So a counter is enough for a nonce, and no two processes
-//! ever use one twice.
+//! Each process encrypts with its own key, derived from the cluster key. A counter is therefore sufficient as the
+//! nonce: no two processes use the same key and nonce.
 
 use std::fmt;
 
@@ -9,28 +10,30 @@ use pharos_model::NodeId;
 use ring::aead::{CHACHA20_POLY1305, LessSafeKey, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, KeyType, Prk, Salt};
 
-/// Fewest bytes of a secret: what people think of is shorter, and can be guessed by who has one datagram.
+/// Minimum length of a secret. Passwords that people make up are shorter, and can be brute-forced from one captured
+/// datagram.
 pub const SECRET_BYTES_MIN: usize = 32;
-/// Most secrets at a time.
+/// Maximum number of secrets in use at the same time.
 pub const SECRETS_MAX: usize = 8;
 
-/// Bytes that tell keys apart, without telling them.
+/// Length of a key id, which identifies a key without revealing it.
 pub(super) const KEY_ID_BYTES: usize = 4;
 pub(super) type KeyId = [u8; KEY_ID_BYTES];
 
 const ID_LABEL: &[u8] = b"pharos gossip 1 key id";
 const PROCESS_LABEL: &[u8] = b"pharos gossip 1 process";
-/// Of clusters without a secret. Too short to be one.
+/// Placeholder for clusters without a secret. It is too short to equal a real secret.
 const NO_SECRET: &[u8] = b"no secret";
 
-/// What all nodes of a cluster know and nobody else, newest first: the first one seals, all of them open.
+/// The secrets that all nodes of a cluster share, newest first. The first is used to encrypt; all are accepted for
+/// decryption.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secrets(Vec<Vec<u8>>);
 
-/// Why a text has no secrets in it.
+/// The reason why the content of a secret file is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
-    #[error("there is no secret in it: make one with `openssl rand -hex 32`, the same for all nodes of the cluster")]
+    #[error("the file contains no secret: generate one with `openssl rand -hex 32`, the same for all nodes of the cluster")]
     Empty,
     #[error(
         "the secret in line {line} has {bytes} bytes, it needs at least {SECRET_BYTES_MIN}: make one with `openssl rand -hex 32`, the \
@@ -38,13 +41,13 @@ pub enum SecretError {
     )]
     Short { line: usize, bytes: usize },
     #[error(
-        "there are {secrets} secrets in it, allowed are {SECRETS_MAX}: remove those that are no longer the first one on any node"
+        "the file contains {secrets} secrets, the limit is {SECRETS_MAX}: remove those that are no longer the first one on any node"
     )]
     TooMany { secrets: usize },
 }
 
 impl Secrets {
-    /// Reads one secret a line. Spaces around it do not count, nor do empty lines and those that begin with `#`.
+    /// Parses one secret per line. Surrounding whitespace, empty lines and lines that start with `#` are ignored.
     pub fn parse(text: &str) -> Result<Self, SecretError> {
         let lines = (1..).zip(text.lines().map(str::trim));
         let given: Vec<(usize, &str)> = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).collect();
@@ -58,7 +61,8 @@ impl Secrets {
         }
     }
 
-    /// For networks that nobody else is in: keys are made from the cluster's id alone, which is no secret.
+    /// Returns the placeholder for trusted networks. Keys are then derived from the cluster id alone, which is not
+    /// secret.
     pub fn none() -> Self {
         Self(vec![NO_SECRET.to_vec()])
     }
@@ -70,10 +74,10 @@ impl fmt::Debug for Secrets {
     }
 }
 
-/// The keys of a cluster.
+/// A cluster's keys, one per secret.
 pub struct Keys(Vec<Key>);
 
-/// What one secret makes.
+/// The key derived from one secret.
 pub(super) struct Key {
     pub(super) id: KeyId,
     root: Prk,
@@ -86,7 +90,7 @@ impl fmt::Debug for Keys {
 }
 
 impl Keys {
-    /// Of the cluster of this id.
+    /// Derives the keys for the cluster with the id `cluster`.
     pub fn new(secrets: &Secrets, cluster: &str) -> Self {
         let salt = Salt::new(HKDF_SHA256, cluster.as_bytes());
         Self(secrets.0.iter().map(|secret| Key::new(salt.extract(secret))).collect())
@@ -109,7 +113,7 @@ impl Key {
         Self { id, root }
     }
 
-    /// What a process of a node seals with.
+    /// Derives the key with which one process of `node` encrypts its datagrams.
     pub(super) fn of_process(&self, node: NodeId, process: u64) -> LessSafeKey {
         let (node, process) = (node.0.to_le_bytes(), process.to_le_bytes());
         let info = [PROCESS_LABEL, &node, &process];

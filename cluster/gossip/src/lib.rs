@@ -1,10 +1,12 @@
-//! Gossip: what nodes say of themselves and hear of each other, also where they share no group.
+//! Gossip between nodes. Each node publishes its own state and learns that of the others, including nodes with which it
+//! shares no Raft group.
 //!
-//! chitchat's digests and deltas, in datagrams that are sealed by the cluster's secret (see [`keys`], [`datagram`], [`datagram_filter`]).
-//! It tells who is alive and how busy, for people and for the choice whom to ask; it decides nothing, and the cluster works without it.
-//! Members are found by the metadata, so there is nothing to configure but the secret.
+//! Chitchat's digests and deltas travel in datagrams that are encrypted with the cluster's secret (see `keys`,
+//! `datagram` and `datagram_filter`). Gossip reports which nodes are alive and how loaded they are, for operators and
+//! for choosing which node to send a request to. It makes no decisions, and the cluster works without it. Members come
+//! from the cluster metadata, so the secret is the only configuration.
 //!
-//! Chitchat has its own timers (tokio's) and its own random numbers; therefore simulated members have no gossip.
+//! Chitchat uses its own timers (tokio's) and its own random numbers, so simulated members run without gossip.
 
 mod datagram;
 mod datagram_filter;
@@ -43,43 +45,45 @@ pub use peer_state::PeerState;
 pub use renewal::ReadSecrets;
 pub use socket::Sealer;
 
-/// What chitchat's messages name; whose they are is in the seal.
+/// The cluster name in chitchat's messages. It is constant, because the encryption key already binds a datagram to its
+/// cluster.
 const CLUSTER: &str = "pharos";
-/// How often a node that is well is heard at least, before it was heard often enough to know.
+/// The heartbeat interval that the failure detector assumes for a healthy node until it has measured enough intervals.
 const HEARTBEAT_INTERVAL_INITIAL: Duration = Duration::from_secs(2);
-/// Silences in a row of the usual length after which a node counts as gone.
+/// Phi threshold of the failure detector: a node counts as dead after this many of its usual intervals without a
+/// heartbeat.
 const PHI_MAX: f64 = 8.0;
-/// Intervals that tell the usual length.
+/// Number of heartbeat intervals from which the failure detector estimates the usual interval.
 const INTERVALS: usize = 200;
-/// A longer one is no interval, but an absence.
+/// A longer gap between heartbeats counts as an outage and is not sampled as an interval.
 const INTERVAL_MAX: Duration = Duration::from_secs(10);
-/// A process that is gone leaves the digests after half of this. Short, for every restart is a process more in each of them, and all have to
-/// fit into one datagram.
+/// How long a dead process is remembered; it leaves the digests after half of this time. The time is short because
+/// every restart adds a process to each digest, and a digest must fit into one datagram.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(120);
-/// Keys are never deleted; those of chitchat's that would be are kept for so long.
+/// How long chitchat would retain deleted keys. This crate never deletes a key.
 const DELETED_RETENTION: Duration = Duration::from_secs(3600);
-/// Before an address is looked up again that has none, or a gossip begins anew that failed.
+/// Delay before retrying a failed address lookup or restarting gossip after a failure.
 const RETRY: Duration = Duration::from_secs(5);
-/// Longest wait for one name.
+/// Timeout of one DNS lookup.
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
-/// Silent members that are called at a time.
+/// Maximum number of silent members that are contacted at a time.
 const CALLED_MAX: usize = 3;
-/// A refusal is shown for so long.
+/// How long the reason for a dropped datagram is reported.
 const DROP_REASON_SHOWN: Duration = Duration::from_secs(60);
 
-/// Tells a node's counters whenever it is asked.
+/// A callback that returns the node's current load counters.
 pub type ReadLoad = Arc<dyn Fn() -> LoadCounters + Send + Sync>;
 
-/// How a member gossips.
+/// Gossip configuration of one node.
 #[derive(Clone)]
 pub struct GossipOptions {
-    /// Where it listens: the port of the address that others call it at.
+    /// The listening socket, bound to the port of the node's advertised address.
     pub socket: Arc<UdpSocket>,
     pub secrets: Secrets,
-    /// Reads them anew: they may change while the node runs.
+    /// Reloads the secrets, which may change while the node runs.
     pub read_secrets: ReadSecrets,
     pub times: GossipTimes,
-    /// Of the program.
+    /// Version of the binary.
     pub version: String,
     pub read_load: ReadLoad,
     pub metrics: GossipMetrics,
@@ -91,14 +95,14 @@ impl std::fmt::Debug for GossipOptions {
     }
 }
 
-/// How often things are done.
+/// Intervals of the periodic gossip tasks.
 #[derive(Clone, Copy, Debug)]
 pub struct GossipTimes {
-    /// Three nodes that are heard are gossiped with. Default 1 s.
+    /// Interval between gossip rounds, each with three live nodes. Default 1 s.
     pub round: Duration,
-    /// It is looked what was heard. Default 500 ms.
+    /// Interval at which peer states are refreshed from chitchat. Default 500 ms.
     pub refresh: Duration,
-    /// The load is said anew, and silent members are called. Default 5 s.
+    /// Interval at which the load is published and silent members are contacted. Default 5 s.
     pub publish: Duration,
 }
 
@@ -109,23 +113,23 @@ impl Default for GossipTimes {
     }
 }
 
-/// Tells the members that are not removed, and where they are called: `host:port`, or empty.
+/// A callback that returns the members that have not been removed, each with its address (`host:port`, or empty).
 pub type ReadAddresses = Arc<dyn Fn() -> BTreeMap<NodeId, String> + Send + Sync>;
 
-/// Who gossips.
+/// The local node's identity and its view of the cluster.
 #[derive(Clone)]
 pub struct LocalNode {
     pub node: NodeId,
     pub process: u64,
     /// The cluster's id.
     pub cluster: String,
-    /// Where others reach it, `host:port`.
+    /// The node's advertised address, `host:port`.
     pub address: String,
     pub zone: String,
     pub members: Members,
     pub addresses: ReadAddresses,
     pub clock: Arc<dyn Clock>,
-    /// Of the choice whom to call.
+    /// Seed for the random choice of members to contact.
     pub seed: u64,
 }
 
@@ -136,7 +140,7 @@ impl std::fmt::Debug for LocalNode {
     }
 }
 
-/// One node's gossip.
+/// The gossip service of one node.
 pub struct Gossip {
     local_node: LocalNode,
     options: GossipOptions,
@@ -144,7 +148,7 @@ pub struct Gossip {
     sealer: Arc<Sealer>,
     peer_states: RwLock<PeerStates>,
     published: Mutex<GossipState>,
-    /// What was read of the secrets last, or why that was not possible.
+    /// The result of the last attempt to read the secrets.
     read: Mutex<Result<Secrets, String>>,
 }
 
@@ -154,7 +158,7 @@ impl std::fmt::Debug for Gossip {
     }
 }
 
-/// What changes while one chitchat runs.
+/// Mutable state of one chitchat instance.
 struct GossipRun {
     random: fastrand::Rng,
     last_counters: Option<(LoadCounters, Duration)>,
@@ -162,7 +166,7 @@ struct GossipRun {
 }
 
 impl Gossip {
-    /// Says nothing yet: see [`Gossip::run`].
+    /// Creates the service. Nothing is sent before [`Gossip::run`] is called.
     pub fn new(local_node: LocalNode, options: GossipOptions) -> Self {
         let keys = Keys::new(&options.secrets, &local_node.cluster);
         let sealer = Arc::new(Sealer::new(local_node.node, local_node.process, &keys));
@@ -186,12 +190,12 @@ impl Gossip {
         }
     }
 
-    /// Whether a member is alive by what is heard.
+    /// Returns whether the failure detector considers `node` alive.
     pub fn is_alive(&self, node: NodeId) -> bool {
         self.peer_states.read().get(node).is_some_and(|peer_state| peer_state.alive)
     }
 
-    /// What is heard of a member; of this node, what it says.
+    /// Returns the last known state of a member. For the local node, returns the state that it publishes.
     pub fn peer_state(&self, node: NodeId) -> Option<PeerState> {
         if node == self.local_node.node {
             let last_contact_at = self.local_node.clock.monotonic();
@@ -200,32 +204,33 @@ impl Gossip {
         self.peer_states.read().get(node).cloned()
     }
 
-    /// Why what comes in the name of a member is not taken, if anything came in the last minute. Says what to do.
+    /// Returns why a datagram that claimed to come from `node` was dropped within the last minute, with advice for the
+    /// operator.
     pub fn rejected(&self, node: NodeId) -> Option<String> {
         let now = self.local_node.clock.monotonic();
         self.filter.lock().rejected(node, now, DROP_REASON_SHOWN).map(|drop_reason| drop_reason.to_string())
     }
 
-    /// From now on others are told this of the configuration that the node goes by.
+    /// Sets the identifier of this node's configuration that is published to the other nodes.
     pub fn publish_config(&self, config: String) {
         self.published.lock().config = Some(config);
     }
 
-    /// From now on the first of these seals, and all of them open.
+    /// Replaces the secrets. The first is used to encrypt; all are accepted for decryption.
     pub fn replace_secrets(&self, secrets: &Secrets) {
         let keys = Keys::new(secrets, &self.local_node.cluster);
         self.sealer.replace_keys(&keys);
         self.filter.lock().replace_keys(keys);
     }
 
-    /// Gossips until it is dropped. `leads` tells how many partitions the node leads.
+    /// Runs gossip until the future is dropped. `leads` returns the number of partitions that the node leads.
     pub async fn run(self: Arc<Self>, leads: impl Fn() -> u64 + Send + Sync) {
         let mut random = fastrand::Rng::with_seed(self.local_node.seed);
         loop {
             let own = self.own_address().await;
             let seed = random.u64(..);
             if let Err(error) = self.gossip(own, &leads, fastrand::Rng::with_seed(seed)).await {
-                // Nothing depends on it, and it finds its way back by itself.
+                // Not fatal: nothing depends on gossip, and it recovers after a restart.
                 error!(
                     error = format!("{error:#}"),
                     "gossip failed, it restarts in 5 s. Reads and writes are not affected"
@@ -236,7 +241,7 @@ impl Gossip {
         }
     }
 
-    /// Where others reach this node.
+    /// Resolves this node's advertised address, retrying until it succeeds.
     async fn own_address(&self) -> SocketAddr {
         let mut is_logged = false;
         loop {
@@ -256,7 +261,7 @@ impl Gossip {
         }
     }
 
-    /// The number of an address, of the family that the socket has where there is a choice.
+    /// Resolves `address`, preferring the address family of the socket.
     async fn look_up(&self, address: &str) -> Option<SocketAddr> {
         let found: Vec<SocketAddr> = timeout(LOOKUP_MAX, lookup_host(address)).await.ok()?.ok()?.collect();
         let same = self.options.socket.local_addr().ok()?.is_ipv4();
@@ -291,14 +296,15 @@ impl Gossip {
     }
 
     fn config(&self, own: SocketAddr) -> ChitchatConfig {
-        // Grows with every start, as long as the clock does not go back: what an older process said is not taken for this one's.
+        // The generation increases with every start unless the clock goes back, so the state of an earlier process is
+        // not mistaken for this one's.
         let generation = u64::try_from(self.local_node.clock.now_ms()).unwrap_or_default();
         ChitchatConfig {
             chitchat_id: ChitchatId::new(peer_state::name_of(self.local_node.node), generation, own),
             cluster_id: CLUSTER.to_owned(),
             gossip_interval: self.options.times.round,
             listen_addr: own,
-            // Called by `contact_unseen`: who is a member changes.
+            // There are no static seeds, because membership changes. `contact_unseen` contacts the members instead.
             seed_nodes: Vec::new(),
             failure_detector_config: FailureDetectorConfig {
                 phi_threshold: PHI_MAX,
@@ -341,7 +347,7 @@ impl Gossip {
     }
 
     fn update_peers(&self, chitchat: &Chitchat, addresses: &BTreeMap<NodeId, String>, now: Duration) {
-        // Of this node there may be what an earlier process said.
+        // Chitchat may still hold the state of an earlier process of this node.
         let own = self.local_node.node;
         let is_member = |node: NodeId| node != own && addresses.contains_key(&node);
         let mut peer_states = self.peer_states.write();
@@ -349,7 +355,8 @@ impl Gossip {
         self.options.metrics.nodes_alive.set(i64::try_from(peer_states.alive()).unwrap_or(i64::MAX));
     }
 
-    /// Calls some of the members that are not heard: those that chitchat does not know yet, or knows at another address.
+    /// Contacts a few of the members that are not known to be alive. Chitchat may not know them yet, or may know them
+    /// under an old address.
     async fn contact_unseen(
         &self,
         handle: &ChitchatHandle,

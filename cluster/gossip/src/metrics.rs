@@ -1,9 +1,9 @@
-//! What gossip counts.
+//! Gossip metrics.
 
 use pharos_model::metrics::{counter, counters, gauge};
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Registry};
 
-/// Clones share the same counters.
+/// The gossip metrics of one node. Clones share the same counters.
 #[derive(Clone, Debug)]
 pub struct GossipMetrics {
     pub(super) sent_datagrams: IntCounter,
@@ -18,12 +18,12 @@ pub struct GossipMetrics {
 }
 
 impl GossipMetrics {
-    /// Fails when `registry` has metrics of these names already.
+    /// Registers the metrics. Fails if `registry` already has metrics with these names.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         let direction = &["direction"];
         let datagrams =
-            counters(registry, "pharos_gossip_datagrams_total", "Datagrams of gossip, refused ones too.", direction)?;
-        let bytes = counters(registry, "pharos_gossip_bytes_total", "Bytes of datagrams of gossip.", direction)?;
+            counters(registry, "pharos_gossip_datagrams_total", "Gossip datagrams sent and received, including rejected ones.", direction)?;
+        let bytes = counters(registry, "pharos_gossip_bytes_total", "Bytes of gossip datagrams sent and received.", direction)?;
         Ok(Self {
             sent_datagrams: datagrams.with_label_values(&["sent"]),
             received_datagrams: datagrams.with_label_values(&["received"]),
@@ -32,21 +32,21 @@ impl GossipMetrics {
             not_sent: counters(
                 registry,
                 "pharos_gossip_not_sent_total",
-                "Datagrams of gossip that could not be sent, by reason.",
+                "Gossip datagrams that could not be sent, by reason.",
                 &["reason"],
             )?,
             rejected: counters(
                 registry,
                 "pharos_gossip_refused_total",
-                "Datagrams that are no valid gossip of this cluster, by reason.",
+                "Datagrams rejected because they are not valid gossip of this cluster, by reason.",
                 &["reason"],
             )?,
             pauses: counter(
                 registry,
                 "pharos_gossip_pauses_total",
-                "Times that reading datagrams paused, because more came than are read in a while.",
+                "Times that reading gossip datagrams was paused because the receive rate limit was reached.",
             )?,
-            nodes_alive: gauge(registry, "pharos_gossip_nodes_heard", "Other members that gossip says are alive.")?,
+            nodes_alive: gauge(registry, "pharos_gossip_nodes_heard", "Other members that are alive according to gossip.")?,
             restarts: counter(registry, "pharos_gossip_restarts_total", "Times that gossip failed and was restarted.")?,
         })
     }

@@ -1,4 +1,5 @@
-//! What is heard of each node: when its heartbeat last rose, whether that is lately for how often it does, and what it says.
+//! Tracks the gossiped state of each peer: when its heartbeat last increased, whether it counts as alive, and what it
+//! publishes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,25 +11,28 @@ use pharos_model::NodeId;
 
 use super::gossip_state::GossipState;
 
-/// What this node hears of another.
+/// This node's view of one peer.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PeerState {
-    /// By phi-accrual: the silence is not long for a node that was heard as often as this one.
+    /// The verdict of the phi accrual failure detector: the time since the last heartbeat is not unusually long for
+    /// this peer.
     pub alive: bool,
-    /// When its heartbeat last rose, by the monotonic clock: what it sent, here or to others who passed it on.
+    /// Monotonic time at which the peer's heartbeat last increased, whether it was received directly or through other
+    /// nodes.
     pub last_contact_at: Duration,
     pub published: GossipState,
 }
 
-/// All that is heard.
+/// The states of all known peers.
 #[derive(Debug, Default)]
 pub(super) struct PeerStates {
-    /// Of each process. The first heartbeat of one that is not alive proves nothing: others go on to tell of who is gone.
+    /// The last heartbeat of each process. The first heartbeat seen for a process that is not alive does not count as
+    /// contact, because other nodes keep gossiping about dead processes.
     heartbeats: BTreeMap<ChitchatId, u64>,
     of: BTreeMap<NodeId, PeerState>,
 }
 
-/// One process as chitchat knows it.
+/// Chitchat's view of one process.
 pub(super) struct Process<'a> {
     pub(super) id: &'a ChitchatId,
     pub(super) heartbeat: u64,
@@ -59,7 +63,7 @@ impl PeerStates {
         self.of.values().filter(|peer_state| peer_state.alive).count()
     }
 
-    /// Takes in what chitchat knows at `now`. Only members count.
+    /// Updates the states from chitchat's view at `now`. Nodes that are not members are ignored.
     pub(super) fn update<'a>(
         &mut self,
         processes: impl Iterator<Item = Process<'a>>,
@@ -67,7 +71,7 @@ impl PeerStates {
         now: Duration,
     ) {
         let mut heartbeats = BTreeMap::new();
-        // A node whose process was started again has several: the one that is heard is the one that there is.
+        // A restarted node has several processes. The current one is the one whose heartbeat increases.
         let mut contacted: BTreeMap<NodeId, PeerState> = BTreeMap::new();
         let mut alive: BTreeMap<NodeId, bool> = BTreeMap::new();
         for process in processes {
@@ -91,7 +95,7 @@ impl PeerStates {
     }
 }
 
-/// A node's id as chitchat has it: eleven bytes in each digest rather than sixteen.
+/// Encodes a node id as a chitchat name. Base64 takes 11 bytes in each digest, where hexadecimal would take 16.
 pub(super) fn name_of(node: NodeId) -> String {
     URL_SAFE_NO_PAD.encode(node.0.to_be_bytes())
 }
@@ -129,7 +133,7 @@ mod tests {
         assert_eq!(look(5, vec![process(&old, 6, false), process(&new, 2, true)]), (Some((true, 5)), true));
         let newest = id(NodeId(1), 3);
         assert_eq!(look(6, vec![process(&newest, 4, true)]), (Some((true, 6)), true), "it rose between two looks");
-        // Chitchat forgets who is gone for long; when it was heard is known still.
+        // Chitchat forgets processes that have been dead for long, but the time of the last contact is kept.
         assert_eq!(look(7, vec![]), (Some((false, 6)), true));
     }
 

@@ -1,4 +1,4 @@
-//! Reads the secrets again when their file changes. What cannot be used never replaces what can.
+//! Reloads the secrets when their file changes. Invalid secrets never replace valid ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,24 +9,24 @@ use tracing::{error, info};
 
 use super::{Gossip, Secrets};
 
-/// How often the file is looked at.
+/// Interval at which the file is read.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Reads the secrets anew, or says why that is not possible. Blocks.
+/// A blocking callback that reads the secrets, or returns the reason why it cannot.
 pub type ReadSecrets = Arc<dyn Fn() -> Result<Secrets, String> + Send + Sync>;
 
 impl Gossip {
-    /// Looks until it is dropped.
+    /// Polls the secret file until the future is dropped.
     pub async fn watch_secrets(self: Arc<Self>) {
         loop {
             sleep(POLL_INTERVAL).await;
             let looking = Arc::clone(&self);
-            // Whoever waits for this task hears of a panic, and starts it anew.
+            // A panic is propagated, so that the supervisor of this task restarts it.
             spawn_blocking(move || looking.renew_secrets()).await.expect("looking at the secrets");
         }
     }
 
-    /// Takes secrets that have changed. Blocks.
+    /// Reads the secrets and applies them if they have changed. Blocks.
     pub(super) fn renew_secrets(&self) {
         let found = (self.options.read_secrets)();
         let mut read = self.read.lock();

@@ -1,16 +1,17 @@
-//! Which counters of a process were seen: a datagram counts once, however often it comes.
+//! Replay protection: tracks the datagram counters seen from one process, so that each datagram is accepted at most
+//! once.
 
-/// The newest counters, one bit each. Older ones count as seen.
+/// A sliding window over the newest counters, with one bit each. Older counters count as already seen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ReplayWindow {
-    /// One more than the highest counter that was seen.
+    /// The highest counter seen, plus one.
     next: u64,
-    /// Bit `n` is the counter `next - 1 - n`.
+    /// Bit `n` is set if the counter `next - 1 - n` has been seen.
     seen: u128,
 }
 
 impl ReplayWindow {
-    /// Whether a datagram of this counter may be taken.
+    /// Returns whether a datagram with this counter may be accepted.
     pub(super) fn is_new(self, counter: u64) -> bool {
         match self.next.checked_sub(1).and_then(|highest| highest.checked_sub(counter)) {
             None => true,
@@ -18,7 +19,7 @@ impl ReplayWindow {
         }
     }
 
-    /// The counter was that of a datagram that is who it says.
+    /// Records the counter of an authenticated datagram.
     pub(super) fn mark_seen(&mut self, counter: u64) {
         let next = counter.saturating_add(1);
         if next > self.next {

@@ -1,4 +1,4 @@
-//! The way of chitchat's messages: sealed datagrams over UDP.
+//! The transport for chitchat's messages: encrypted datagrams over UDP.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -19,12 +19,12 @@ use super::datagram_filter::{DatagramFilter, DropReason};
 use super::keys::{KeyId, Keys};
 use super::metrics::GossipMetrics;
 
-/// What is read within [`SLICE`] at most; then reading pauses, and the system throws away what comes too fast.
+/// Maximum number of datagrams read per [`SLICE`]. Reading then pauses, and the kernel drops the excess.
 const SLICE_DATAGRAMS_MAX: u32 = 1000;
 const SLICE_BYTES_MAX: usize = 2 << 20;
 const SLICE: Duration = Duration::from_millis(100);
 
-/// The socket of one node, and everything that stays when chitchat begins anew.
+/// A node's socket and the other state that survives a restart of chitchat.
 pub(super) struct SealedTransport {
     pub(super) socket: Arc<UdpSocket>,
     pub(super) filter: Arc<Mutex<DatagramFilter>>,
@@ -33,11 +33,11 @@ pub(super) struct SealedTransport {
     pub(super) metrics: GossipMetrics,
 }
 
-/// Seals what this process says.
+/// Encrypts the messages that this process sends.
 pub struct Sealer {
     node: NodeId,
     process: u64,
-    /// Of the next datagram. Never set back: with the key it makes the nonce.
+    /// Counter of the next datagram. It is the nonce, so it must never be reset.
     counter: AtomicU64,
     key: Mutex<(KeyId, Arc<LessSafeKey>)>,
 }
@@ -49,7 +49,7 @@ impl fmt::Debug for Sealer {
 }
 
 impl Sealer {
-    /// Of one process, which has one of them: by another it would use nonces twice.
+    /// Creates the sealer of a process. A process must have only one, because a second would reuse nonces.
     pub fn new(node: NodeId, process: u64, keys: &Keys) -> Self {
         let key = Mutex::new(Self::key(node, process, keys));
         Self { node, process, counter: AtomicU64::new(0), key }
@@ -64,7 +64,7 @@ impl Sealer {
         *self.key.lock() = Self::key(self.node, self.process, keys);
     }
 
-    /// `None` when the message is larger than any datagram may be.
+    /// Encrypts `message` into a datagram. Returns `None` if it would exceed the maximum datagram size.
     pub fn seal(&self, message: &[u8]) -> Option<Vec<u8>> {
         let (id, key) = self.key.lock().clone();
         let counter = self.counter.fetch_add(1, Ordering::Relaxed);
@@ -90,7 +90,7 @@ impl Transport for SealedTransport {
 }
 
 struct SealedSocket {
-    /// Where others reach this node.
+    /// This node's advertised address.
     own: SocketAddr,
     socket: Arc<UdpSocket>,
     filter: Arc<Mutex<DatagramFilter>>,
@@ -101,7 +101,7 @@ struct SealedSocket {
     slice: ReceiveBudget,
 }
 
-/// What was read since it began.
+/// Counts the datagrams and bytes read in the current time slice.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ReceiveBudget {
     began: Duration,
@@ -110,7 +110,7 @@ pub(super) struct ReceiveBudget {
 }
 
 impl ReceiveBudget {
-    /// How long to wait before the next is read.
+    /// Returns how long to pause before the next read, if the budget of this slice is used up.
     pub(super) fn pause(&mut self, now: Duration) -> Option<Duration> {
         let age = now.saturating_sub(self.began);
         if age >= SLICE {
@@ -128,9 +128,10 @@ impl ReceiveBudget {
 
 #[async_trait]
 impl Socket for SealedSocket {
-    /// What cannot be sent now is counted and forgotten: the next round says it again.
+    /// Sends a message. One that cannot be sent is counted and dropped, because the next round repeats its content.
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
-        // Before its last start this node was another one to chitchat, which calls that one too.
+        // Chitchat treats this node's previous process as a different node, and tries to contact it at the same
+        // address.
         if to == self.own {
             return Ok(());
         }
@@ -148,7 +149,7 @@ impl Socket for SealedSocket {
         Ok(())
     }
 
-    /// May be dropped at any await: what it counts is kept.
+    /// Receives the next valid message. Cancel-safe: the receive budget is kept if the future is dropped.
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
         loop {
             if let Some(pause) = self.slice.pause(self.clock.monotonic()) {
@@ -179,7 +180,8 @@ impl Socket for SealedSocket {
     }
 }
 
-/// What an answer to a datagram of this socket brings, and nothing about the socket itself.
+/// Returns whether the error is transient, such as an ICMP response to an earlier datagram, rather than a failure of
+/// the socket.
 fn is_transient(error: &io::Error) -> bool {
     use io::ErrorKind::{
         ConnectionRefused, ConnectionReset, HostUnreachable, Interrupted, NetworkUnreachable, OutOfMemory,
@@ -190,7 +192,7 @@ fn is_transient(error: &io::Error) -> bool {
     )
 }
 
-/// An address as a socket of IPv6 sends to it.
+/// Maps an IPv4 address to IPv6 if the socket is an IPv6 socket.
 fn reachable(to: SocketAddr, socket: &UdpSocket) -> SocketAddr {
     match (to.ip(), socket.local_addr()) {
         (IpAddr::V4(ip), Ok(SocketAddr::V6(_))) => SocketAddr::new(ip.to_ipv6_mapped().into(), to.port()),

@@ -1,4 +1,4 @@
-//! Datagrams at the filter, and nodes that gossip over loopback.
+//! Tests of the datagram filter, and of nodes that gossip over loopback.
 
 mod nodes;
 mod sealed_datagrams;
@@ -21,7 +21,7 @@ fn metrics() -> GossipMetrics {
     GossipMetrics::register(&Registry::new()).unwrap()
 }
 
-/// Where nodes are called; nowhere once they are removed.
+/// The address of each node, or `None` for a removed node.
 type Addresses = BTreeMap<NodeId, Option<SocketAddr>>;
 
 fn members(roster: watch::Receiver<Addresses>) -> Members {

@@ -1,8 +1,9 @@
-//! What a call between two nodes costs: CPU time of both sides together, latency and bytes on the wire, over loopback.
+//! Measures the cost of a call between two nodes over loopback: combined CPU time of both sides, latency and bytes on
+//! the wire.
 //!
 //!     cargo run --release -p pharos-rpc --example rpc_cost
 //!
-//! The service answers with what it was asked, at once or after a task switch, so the figures are those of the network.
+//! The service echoes the request, either immediately or after a task switch, so the figures cover only the RPC layer.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -116,7 +117,7 @@ fn network(node: NodeId, members: Members, registry: &Registry) -> Result<Networ
     Ok(network)
 }
 
-/// Callers that each make one call after the other.
+/// Runs `callers` concurrent callers, each with one call in flight, and prints the figures.
 async fn measure_calls(
     network: &Arc<Network>,
     registry: &Registry,
@@ -175,14 +176,14 @@ fn print_transfer(what: &str, cpu: Duration, started: Instant) -> Result<(), Box
     Ok(())
 }
 
-/// Bytes that node 1 sent and received.
+/// Returns the number of bytes that node 1 has sent and received.
 fn wire_bytes(registry: &Registry) -> f64 {
     let families = registry.gather();
     let bytes = families.iter().filter(|family| family.name().ends_with("_bytes_total"));
     bytes.flat_map(|family| family.get_metric()).map(|metric| metric.get_counter().get_value()).sum()
 }
 
-/// CPU time of this process so far, to 10 ms.
+/// Returns the CPU time that this process has used, with a resolution of 10 ms.
 fn cpu_time() -> Result<Duration, Box<dyn Error>> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     let (_, fields) = stat.rsplit_once(')').ok_or("no fields")?;

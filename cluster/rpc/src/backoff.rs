@@ -1,4 +1,4 @@
-//! How long to wait before the next try: doubling, with jitter, so that nodes do not come back in step.
+//! Exponential backoff with jitter, so that nodes do not retry in lockstep.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ impl Backoff {
         Self { min, max, next: min, random: fastrand::Rng::with_seed(seed) }
     }
 
-    /// Between half of the step and all of it; the next step is twice as long.
+    /// Returns a random delay between half of the current step and the full step, and doubles the step up to the
+    /// maximum.
     pub(super) fn wait(&mut self) -> Duration {
         let step = self.next;
         self.next = (step * 2).min(self.max);

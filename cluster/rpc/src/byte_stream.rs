@@ -1,4 +1,4 @@
-//! What uploads and downloads have in common at both ends: pieces of a bounded size, and an end that is said.
+//! Framing shared by both sides of uploads and downloads: pieces of bounded size, followed by an explicit end marker.
 
 use std::sync::Arc;
 
@@ -10,17 +10,18 @@ use tokio::time::sleep;
 use super::Shared;
 use crate::peers::{ByteStream, CallError};
 
-/// Larger pieces are cut: a message is held in memory as a whole, and other streams wait behind it.
+/// Maximum size of a piece. Larger pieces are split, because a message is held in memory as a whole and delays other
+/// streams.
 pub(super) const PIECE_BYTES_MAX: usize = 128 << 10;
 
-/// What is sent of a transfer.
+/// One message of a transfer.
 pub(super) enum StreamPart {
     Piece(Bytes),
     End,
     Failed(CallError),
 }
 
-/// The pieces, cut, up to an end or a failure.
+/// Splits `pieces` to the maximum size and terminates the stream with an end marker or the error.
 pub(super) fn stream_parts(pieces: ByteStream) -> impl Stream<Item = StreamPart> + Send + 'static {
     unfold((Some(pieces), Bytes::new()), |(mut pieces, mut rest): (Option<ByteStream>, Bytes)| async move {
         while rest.is_empty() {
@@ -35,7 +36,7 @@ pub(super) fn stream_parts(pieces: ByteStream) -> impl Stream<Item = StreamPart>
     })
 }
 
-/// Waits until `bytes` more may be uploaded.
+/// Waits until the upload rate limit allows `bytes` more bytes.
 pub(super) async fn throttle(shared: &Arc<Shared>, bytes: usize) {
     let Some(bucket) = &shared.bucket else { return };
     let wait = bucket.take(bytes, shared.clock.monotonic());

@@ -1,6 +1,6 @@
-//! Reads the certificates again when their files change, and says in time when they expire.
+//! Reloads the certificates when their files change, and warns before they expire.
 //!
-//! Invariant: what cannot be used never replaces what can.
+//! Invariant: invalid certificates never replace valid ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,18 +13,18 @@ use tracing::{error, info, warn};
 use super::Shared;
 use super::tls::{TlsOptions, Validity};
 
-/// How often the files are looked at: a renewed certificate is in use so soon.
+/// Interval at which the files are read, and thus the longest delay before a renewed certificate is used.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
-/// A certificate that is not renewed is spoken of so long before its end, or when a fifth of its time is left if that is less: those that
-/// are renewed by themselves are by then.
+/// Warnings start this long before a certificate expires, or when a fifth of its lifetime is left if that is shorter.
+/// Certificates with automatic renewal have been renewed by then.
 const WARNING_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
 const WARNING_PART: i64 = 5;
 const WARN_AGAIN: Duration = Duration::from_secs(12 * 3600);
 
-/// Reads the files anew, or says why that is not possible.
+/// A callback that reads the certificate files, or returns the reason why it cannot.
 pub type ReadTls = Arc<dyn Fn() -> Result<TlsOptions, String> + Send + Sync>;
 
-/// The files behind a network's certificates.
+/// The files from which a network's certificates are loaded.
 pub(super) struct Files {
     read: ReadTls,
     seen: Mutex<LoadedFiles>,
@@ -32,7 +32,7 @@ pub(super) struct Files {
 
 #[derive(Default)]
 struct LoadedFiles {
-    /// What the files had when they were last looked at, or why they could not be read.
+    /// The result of the last attempt to read the files.
     content: Option<Result<TlsOptions, String>>,
     warned_at: Option<Duration>,
 }
@@ -42,11 +42,11 @@ impl Files {
         Self { read, seen: Mutex::new(LoadedFiles { content: Some(Ok(in_use)), warned_at: None }) }
     }
 
-    /// Looks until the network is closed.
+    /// Polls the files until the network is closed.
     pub(super) async fn watch(shared: Arc<Shared>) {
         loop {
             let looking = Arc::clone(&shared);
-            // Whoever waits for the task hears of a panic in it, and starts it anew.
+            // A panic is propagated, so that the supervisor of this task restarts it.
             spawn_blocking(move || looking.renew_certificates()).await.expect("looking at certificates");
             tokio::select! {
                 () = shared.stop.cancelled() => return,
@@ -57,7 +57,7 @@ impl Files {
 }
 
 impl Shared {
-    /// Takes certificates that have changed. Blocks.
+    /// Reads the certificates and applies them if they have changed. Blocks.
     pub(super) fn renew_certificates(&self) {
         let Some(files) = &self.certificates else { return };
         let content = (files.read)();
@@ -70,7 +70,7 @@ impl Shared {
                 Err(reason) => {
                     error!(
                         reason,
-                        "cannot use the new cluster certificates, keeping the old ones. Correct the files, they are read again by themselves"
+                        "cannot use the new cluster certificates, keeping the old ones. Correct the files, they are reloaded automatically"
                     )
                 }
             }
@@ -101,7 +101,7 @@ impl Shared {
     }
 }
 
-/// What is left of a certificate that should have been renewed; `None` while there is time.
+/// Returns the remaining lifetime of a certificate that is overdue for renewal, or `None` if it is not.
 fn expires_soon(validity: Validity, now_ms: TimestampMs) -> Option<Duration> {
     let warning_ms = ((validity.until_ms - validity.from_ms) / WARNING_PART).min(WARNING_MAX.as_millis() as i64);
     let left_ms = validity.until_ms - now_ms;

@@ -1,4 +1,4 @@
-//! Makes connections: bytes from the transport, TLS over them, HTTP/2 over that.
+//! Opens outgoing connections: a byte stream from the transport, TLS on top of it, and HTTP/2 on top of that.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -18,19 +18,19 @@ use tonic::codegen::Service;
 use super::Shared;
 use super::peer_record::{ConnectionMeter, CutOnDrop, MeteredIo};
 
-/// Most bytes of an HTTP/2 frame: what one stream puts before another's.
+/// Maximum size of an HTTP/2 frame, which bounds how long one stream can delay another.
 pub(super) const FRAME_BYTES_MAX: u32 = 64 << 10;
 
-/// Most bytes of all headers of a request or answer.
+/// Maximum total size of the headers of a request or response.
 pub(super) const HEADERS_BYTES_MAX: u32 = 32 << 10;
 
-/// A connection to another node, and the work of it: the driver has to be polled, and says why the connection ended.
+/// A connection to another node. `driver` must be polled, and resolves to the reason why the connection closed.
 pub(super) struct OpenConnection {
     pub(super) channel: Channel,
     pub(super) driver: Pin<Box<dyn Future<Output = String> + Send>>,
     pub(super) wire: Arc<ConnectionMeter>,
-    /// HTTP/2 has a task of its own for a connection, which goes on until all requests on it have ended. On a network that says nothing
-    /// any more they do not, so who gives a connection up cuts it.
+    /// Aborts the connection on drop. HTTP/2 runs a task per connection until all of its requests have finished, which
+    /// never happens if the network has gone silent.
     _cut: CutOnDrop,
 }
 
@@ -47,7 +47,7 @@ pub(super) async fn open(shared: &Shared, address: &str) -> Result<OpenConnectio
         .max_frame_size(FRAME_BYTES_MAX)
         .max_header_list_size(HEADERS_BYTES_MAX)
         .max_send_buf_size(options.stream_window_bytes as usize)
-        // Downloads that were given up are no sign of an attack, however many there were since the connection was made.
+        // Cancelled downloads do not indicate an attack, however many accumulate over the lifetime of the connection.
         .max_concurrent_reset_streams(4 * options.streams_max() as usize)
         .max_local_error_reset_streams(None)
         .handshake(TokioIo::new(MeteredIo::new(io, Arc::clone(&wire))))
@@ -77,7 +77,7 @@ impl Service<http::Request<Body>> for Channel {
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        // HTTP/2 asks for an authority; who is meant is in the request's `Caller`.
+        // HTTP/2 requires an authority. The intended node is named in the request's `Caller`.
         let mut uri = std::mem::take(request.uri_mut()).into_parts();
         (uri.scheme, uri.authority) = (Some(Scheme::HTTP), Some(Authority::from_static("pharos")));
         match Uri::from_parts(uri) {
@@ -88,7 +88,7 @@ impl Service<http::Request<Body>> for Channel {
     }
 }
 
-/// HTTP/2's tasks are the network's: it waits for them when it is closed.
+/// An executor that tracks HTTP/2's tasks, so that closing the network waits for them.
 #[derive(Clone, Debug)]
 pub(super) struct Tasks(pub(super) TaskTracker);
 

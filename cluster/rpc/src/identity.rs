@@ -1,4 +1,4 @@
-//! Who calls whom, and who is refused. Decides only; who asks is in `server`.
+//! Authentication of peers: decides whether a caller is accepted. The functions here do no I/O; `server` calls them.
 
 use std::sync::{Arc, OnceLock};
 
@@ -9,21 +9,22 @@ use super::transport::host_of;
 use super::wire::Caller;
 use crate::protocol::{SupportedVersions, Versions};
 
-/// What a node knows about another one.
+/// The membership status of another node, as this node knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerMembership {
-    /// `address` is where it is reached, `host:port`.
+    /// A current member, with its advertised address as `host:port`.
     Member { address: String },
-    /// It was taken out of the cluster, and does not come back under this id.
+    /// The node was removed from the cluster and can never rejoin under this id.
     Removed,
-    /// Never heard of: it may have joined a moment ago.
+    /// The node is not known here. It may have joined a moment ago.
     Unknown,
 }
 
-/// Looks a node up in what this node knows of the cluster. Asked often, and again and again: answers change.
+/// A callback that looks up a node in this node's view of the cluster. It is called frequently, because membership
+/// changes.
 pub type Members = Arc<dyn Fn(NodeId) -> PeerMembership + Send + Sync>;
 
-/// Who this node is.
+/// The identity of this node.
 pub(super) struct Identity {
     pub(super) cluster: String,
     pub(super) node: NodeId,
@@ -46,7 +47,7 @@ impl std::fmt::Debug for Identity {
 }
 
 impl Identity {
-    /// What this node says to `to`; `None` while it is in no cluster.
+    /// Returns the `Caller` metadata for requests to `to`, or `None` while this node is not in a cluster.
     pub(super) fn caller(&self, to: NodeId) -> Option<Caller> {
         let Versions { oldest, newest } = (self.spoken)();
         Some(Caller {
@@ -61,10 +62,10 @@ impl Identity {
     }
 }
 
-/// Why a request is not read. Says what to do about it.
+/// The reason why a request is rejected unread. The message tells the operator what to do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AuthError {
-    #[error("the request does not say which node sends it: this port is for nodes of a Pharos cluster only")]
+    #[error("the request does not identify the sending node: this port is for nodes of a Pharos cluster only")]
     NoCaller,
     #[error(
         "node {caller} speaks protocol versions {theirs}, node {here} speaks {ours}: upgrade the older one, one release at a \
@@ -88,7 +89,7 @@ pub(super) enum AuthError {
     )]
     Removed { caller: NodeId },
     #[error(
-        "the caller means node {meant}, but this is node {here}: the address is out of date, or two nodes were \
+        "the request is for node {meant}, but this is node {here}: the address is out of date, or two nodes were \
          given the same one"
     )]
     OtherNode { meant: NodeId, here: NodeId },
@@ -104,7 +105,7 @@ pub(super) enum AuthError {
 }
 
 impl AuthError {
-    /// The label of its metric.
+    /// Returns the value of the `reason` metric label.
     pub(super) fn label(&self) -> &'static str {
         match self {
             Self::NoCaller => "no_caller",
@@ -120,7 +121,7 @@ impl AuthError {
     }
 }
 
-/// Who calls, if it may. `certificate` is the caller's, `None` without TLS.
+/// Authenticates a caller and returns its node id. `certificate` is the caller's certificate, or `None` without TLS.
 pub(super) fn authenticate(
     here: &Identity,
     caller: Option<Caller>,
@@ -144,7 +145,8 @@ pub(super) fn authenticate(
     if to != here.node {
         return Err(AuthError::OtherNode { meant: to, here: here.node });
     }
-    // A node that joined while this one was away is known by what its certificate and its own word agree on.
+    // A node that joined while this one was down is not known yet. It is accepted if its certificate matches the
+    // address that it claims.
     let address = match members(node) {
         PeerMembership::Member { address } => address,
         PeerMembership::Removed => return Err(AuthError::Removed { caller: node }),
@@ -154,7 +156,7 @@ pub(super) fn authenticate(
     Ok(node)
 }
 
-/// Whether the certificate is for the host of `address`.
+/// Checks that the certificate, if there is one, is valid for the host of `address`.
 pub(super) fn check_certificate(
     certificate: Option<&Certificate>,
     caller: NodeId,

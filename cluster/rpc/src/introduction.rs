@@ -1,4 +1,5 @@
-//! What nodes tell each other before they are in one cluster. Asking is [`super::Network::probe`] and [`super::Network::request_join`].
+//! The information that nodes exchange before they are in the same cluster. The client side is
+//! [`super::Network::probe`] and [`super::Network::request_join`].
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -8,36 +9,37 @@ use super::wire;
 use crate::peers::CallError;
 use crate::protocol::Versions;
 
-/// What a node says about itself to whoever asks.
+/// A node's description of itself, which it returns to any caller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
-    /// Drawn when its process started: by this it knows its own answers.
+    /// Random id that the process chose at startup. A node uses it to recognize that it has probed itself.
     pub process: u64,
-    /// The name of the cluster that it is in, or wants to be in.
+    /// The name of the cluster that the node belongs to or wants to join.
     pub name: String,
     pub node: NodeId,
-    /// Its advertised address, `host:port`.
+    /// The node's advertised address, `host:port`.
     pub address: String,
-    /// `--cluster.initial-nodes`, in its order; empty when it was started without.
+    /// The value of `--cluster.initial-nodes`, in the given order. Empty if the flag is not set.
     pub initial_nodes: Vec<String>,
-    /// The id of the cluster that it is in, 32 hexadecimal digits; `None` while its directory is fresh.
+    /// The id of the node's cluster, as 32 hexadecimal digits. `None` while its storage directory is fresh.
     pub cluster: Option<String>,
-    /// The members that it knows and their addresses; none while it is in no cluster. Whoever was away learns from them where
-    /// the others are now.
+    /// The members that the node knows, with their addresses. Empty while it is not in a cluster. A node that was down
+    /// learns the current addresses from this list.
     pub members: Vec<(NodeId, String)>,
-    /// The nodes that were removed.
+    /// The nodes that were removed from the cluster.
     pub removed: Vec<NodeId>,
-    /// Of the metadata that these two are from: of two nodes of one cluster, the one with the larger knows better.
+    /// The metadata revision that `members` and `removed` come from. Within one cluster, the higher revision is the
+    /// more recent.
     pub revision: u64,
 }
 
-/// Answers for this node before others may call it.
+/// Handles probes and join requests, which are served before the caller is authenticated as a member.
 #[async_trait]
 pub trait JoinHandler: Send + Sync + 'static {
     fn introduction(&self) -> Introduction;
 
-    /// A node asks to be taken in. `details` and the answer mean what both sides' nodes agree on. It may ask again when an
-    /// answer got lost.
+    /// Handles a node's request to join the cluster. The application defines the format of `details` and of the
+    /// response. The request may be repeated if a response is lost.
     async fn handle_join(&self, applicant: Introduction, details: Bytes) -> Result<Bytes, CallError>;
 }
 
@@ -62,7 +64,7 @@ impl Introduction {
         }
     }
 
-    /// Fails with the versions that the other side speaks if this one speaks none of them.
+    /// Decodes an introduction. Fails with the peer's protocol versions if this node supports none of them.
     pub(super) fn from_wire(wire: wire::Introduction, spoken: Versions) -> Result<Self, Versions> {
         let theirs = Versions { oldest: wire.protocol_min, newest: wire.protocol_max };
         if !spoken.have_one_in_common(theirs) {

@@ -1,10 +1,11 @@
-//! The network between nodes: [`Peers`](crate::peers::Peers) to others, and a server for their calls.
+//! RPC between nodes: a [`Peers`](crate::peers::Peers) client for calling other nodes, and a server for their calls.
 //!
-//! One port, one HTTP/2 connection to each node that is called. Small calls share one stream each way, many in a packet;
-//! uploads and downloads have a stream each (`proto/peer.proto`). Every request says cluster, node and protocol version, and is
-//! refused unread if they do not fit; with TLS the certificate has to be that node's ([`tls`]).
+//! A node listens on one port and keeps one HTTP/2 connection to each node that it calls. Small calls are multiplexed
+//! on one stream in each direction and batched into packets; each upload or download has its own stream
+//! (`proto/peer.proto`). Every request carries the cluster, the node and the protocol versions, and is rejected unread
+//! if they do not match. With TLS, the certificate must belong to that node ([`tls`]).
 //!
-//! Bytes, time and randomness come from outside: [`transport::Transport`], a clock, a seed. Waiting is tokio's.
+//! I/O, time and randomness are injected as a [`transport::Transport`], a clock and a seed. Timers are tokio's.
 
 pub mod identity;
 pub mod introduction;
@@ -61,21 +62,21 @@ use transport::Transport;
 pub use certificates::ReadTls;
 pub use probe::ProbeError;
 
-/// All that a network is made of.
+/// The configuration and dependencies of a network.
 pub struct NetworkOptions {
     /// The cluster's name.
     pub cluster: String,
     pub node: NodeId,
-    /// Where others reach this node, `host:port`; with TLS its certificate names the host.
+    /// This node's advertised address, `host:port`. With TLS, the node's certificate must name the host.
     pub address: String,
     pub members: Members,
     pub spoken: SupportedVersions,
     pub security: Security,
-    /// Reads the certificates of `security` anew, if they may change.
+    /// Reloads the certificates of `security`. `None` if they cannot change.
     pub certificates: Option<ReadTls>,
     pub transport: Arc<dyn Transport>,
     pub clock: Arc<dyn Clock>,
-    /// Of the jitter between tries to connect.
+    /// Seed for the jitter between connection attempts.
     pub seed: u64,
     pub options: RpcOptions,
     pub metrics: RpcMetrics,
@@ -93,10 +94,10 @@ impl fmt::Debug for NetworkOptions {
     }
 }
 
-/// Why the network cannot be used.
+/// The reason why the network cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    #[error("a limit of the network between nodes: {reason}")]
+    #[error("invalid cluster RPC option: {reason}")]
     Options { reason: String },
     #[error(transparent)]
     Tls(#[from] TlsError),
@@ -104,12 +105,13 @@ pub enum StartError {
     Listen { address: String, source: std::io::Error },
 }
 
-/// The network of one node. Dropping it closes its connections; [`Network::close`] waits for that.
+/// The RPC client and server of one node. Dropping it closes its connections; [`Network::close`] also waits until they
+/// are closed.
 pub struct Network {
     shared: Arc<Shared>,
 }
 
-/// What connections each way have in common.
+/// State shared by all incoming and outgoing connections.
 struct Shared {
     identity: Identity,
     members: Members,
@@ -129,7 +131,7 @@ struct Shared {
 }
 
 impl Network {
-    /// Connects to nobody yet, and listens nowhere.
+    /// Creates the network without connecting or listening.
     pub fn new(setup: NetworkOptions) -> Result<Self, StartError> {
         setup.options.validate().map_err(|reason| StartError::Options { reason })?;
         let guard = ConnectionSecurity::new(&setup.security)?;
@@ -164,9 +166,11 @@ impl Network {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// Serves other nodes on `address`, `host:port`, until the network is closed. Returns where it listens. Until
-    /// [`Network::set_cluster_id`] only `join_handler` is asked. Calls of one node are begun in the order in which it made them, one after
-    /// the other up to where each first waits; so what computes for long goes to other threads at once.
+    /// Serves other nodes on `address` (`host:port`) until the network is closed. Returns the bound address. Before
+    /// [`Network::set_cluster_id`] is called, only `join_handler` receives requests.
+    ///
+    /// The calls of one node start in the order in which it made them, and each runs up to its first wait before the
+    /// next one starts. A service must therefore move long computations to another thread immediately.
     pub async fn serve(
         &self,
         address: &str,
@@ -190,10 +194,10 @@ impl Network {
         Ok(bound)
     }
 
-    /// This node is in the cluster of this id, 32 hexadecimal digits, from now on.
+    /// Records that this node belongs to the cluster with the given id (32 hexadecimal digits).
     ///
     /// # Panics
-    /// If it is in another one.
+    /// If the node already belongs to a different cluster.
     pub fn set_cluster_id(&self, cluster_id: &str) {
         let entered = self.shared.identity.cluster_id.get_or_init(|| cluster_id.to_owned());
         assert_eq!(entered, cluster_id, "a node stays in the cluster that it entered");
@@ -202,13 +206,13 @@ impl Network {
         }
     }
 
-    /// New connections are made with this certificate and these authorities; those that are open stay.
+    /// Replaces the certificate and the certificate authorities for new connections. Open connections are not affected.
     pub fn replace_tls(&self, options: &TlsOptions) -> Result<(), TlsError> {
         self.shared.guard.replace(options)
     }
 
-    /// Ends all calls and connections, and waits until all tasks of the network have ended. Services whose calls are dropped by
-    /// that have to come to an await for it.
+    /// Cancels all calls, closes all connections and waits for all tasks of the network to finish. A call that a
+    /// service is handling is cancelled only when it reaches an await point.
     pub async fn close(&self) {
         self.shared.stop.cancel();
         self.shared.tasks.close();
@@ -230,7 +234,7 @@ impl fmt::Debug for Network {
 }
 
 impl Shared {
-    /// The way to `to`, begun if it was not.
+    /// Returns the connection to `to`, starting it if necessary.
     fn link(self: &Arc<Self>, to: NodeId) -> Result<Arc<PeerConnection>, CallError> {
         let unreachable = |reason: &str| CallError::Unreachable { node: to, reason: reason.to_owned() };
         let mut links = self.links.lock();
@@ -239,7 +243,7 @@ impl Shared {
             Entry::Vacant(entry) => entry,
         };
         if self.stop.is_cancelled() {
-            return Err(unreachable("this node stops"));
+            return Err(unreachable("this node is shutting down"));
         }
         match (self.members)(to) {
             PeerMembership::Member { .. } => {}
@@ -252,14 +256,15 @@ impl Shared {
         Ok(link)
     }
 
-    /// The node was heard of.
+    /// Skips the reconnect backoff for `node`, which has just been heard from.
     fn reconnect_now(&self, node: NodeId) {
         if let Some(link) = self.links.lock().get(&node) {
             link.hint();
         }
     }
 
-    /// A connection with the node ended; what is kept of it goes too if it is not coming back.
+    /// Deletes the record of `node` after a connection has closed, unless it is still a member or has an outgoing
+    /// connection.
     fn forget_unless_member(&self, node: NodeId) {
         let linked = self.links.lock().contains_key(&node);
         if !linked && !matches!((self.members)(node), PeerMembership::Member { .. }) {
@@ -272,7 +277,7 @@ impl Shared {
         if bytes.len() <= max {
             return Ok(());
         }
-        let reason = format!("a {what} of {} bytes is larger than any may be ({max})", bytes.len());
+        let reason = format!("a {what} of {} bytes exceeds the limit of {max} bytes", bytes.len());
         Err(CallError::Unreachable { node: to, reason })
     }
 }
@@ -295,7 +300,7 @@ impl Peers for Network {
     }
 
     fn keep_alive(&self, node: NodeId) {
-        // Who is not known yet is met when asked for again.
+        // This fails for a node that is not known yet. A later call connects to it.
         let _ = self.shared.link(node);
     }
 

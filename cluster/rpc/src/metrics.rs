@@ -1,4 +1,4 @@
-//! What the network counts. Per-node metrics are labelled with the node's id and go with the node.
+//! RPC metrics. Per-node metrics are labelled with the node id and are deleted when the node is forgotten.
 
 use pharos_model::NodeId;
 use pharos_model::metrics::{counter, counters, gauge, gauges, register};
@@ -9,7 +9,7 @@ use crate::peers::{CallError, Method};
 /// Metrics of all connections of a node. Clones share the same counters.
 #[derive(Clone, Debug)]
 pub struct RpcMetrics {
-    /// By direction and by what the calls are about.
+    /// Call counters for each direction, by class of method.
     pub(super) sent_calls: Classes,
     pub(super) served_calls: Classes,
     pub(super) failures: Failures,
@@ -23,7 +23,7 @@ pub struct RpcMetrics {
     pub(super) transfers_out: IntGauge,
     pub(super) transfers_in: IntGauge,
     pub(super) throttled_seconds: prometheus::Counter,
-    /// Without a value where there is no certificate.
+    /// Has no series if the node has no certificate.
     pub(super) certificate_expiry: IntGaugeVec,
     pub(super) certificates_reloaded: IntGauge,
     sent_bytes: IntCounterVec,
@@ -35,7 +35,7 @@ pub struct RpcMetrics {
     serving_bytes: IntGaugeVec,
 }
 
-/// Calls of groups and calls of the application.
+/// Counters for the two classes of calls: those of Raft groups and those of the application.
 #[derive(Clone, Debug)]
 pub(super) struct Classes {
     groups: IntCounter,
@@ -48,7 +48,7 @@ impl Classes {
     }
 }
 
-/// Calls, uploads and downloads that this node made in vain.
+/// Counters of failed outgoing calls, uploads and downloads.
 #[derive(Clone, Debug)]
 pub(super) struct Failures {
     pub(super) unreachable: IntCounter,
@@ -60,7 +60,8 @@ pub(super) struct Failures {
 }
 
 impl Failures {
-    /// By what the caller was told; a full queue and a timeout are counted where they are found.
+    /// Counts a failure by the error that the caller receives. Full queues and timeouts are counted where they are
+    /// detected.
     pub(super) fn count(&self, error: &CallError) {
         match error {
             CallError::Unreachable { .. } => self.unreachable.inc(),
@@ -70,7 +71,7 @@ impl Failures {
     }
 }
 
-/// One node's counters.
+/// The metrics for one peer.
 #[derive(Clone, Debug)]
 pub(super) struct PeerMetrics {
     pub(super) sent_bytes: IntCounter,
@@ -82,7 +83,7 @@ pub(super) struct PeerMetrics {
     pub(super) serving_bytes: IntGauge,
 }
 
-/// One more in a gauge, until it is dropped.
+/// A guard that increments a gauge and decrements it on drop.
 #[derive(Debug)]
 pub(super) struct OneOf(IntGauge);
 
@@ -100,7 +101,7 @@ impl Drop for OneOf {
 }
 
 impl RpcMetrics {
-    /// Fails when `registry` has metrics of these names already.
+    /// Registers the metrics. Fails if `registry` already has metrics with these names.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         let calls = counters(
             registry,
@@ -111,7 +112,7 @@ impl RpcMetrics {
         let failures = counters(
             registry,
             "pharos_rpc_failures_total",
-            "Calls, uploads and downloads to other nodes without an answer, by reason.",
+            "Failed calls, uploads and downloads to other nodes, by reason.",
             &["reason"],
         )?;
         let connections =
@@ -119,7 +120,7 @@ impl RpcMetrics {
         let transfers = gauges(
             registry,
             "pharos_rpc_transfers",
-            "Uploads and downloads under way, begun by this node or by others.",
+            "Uploads and downloads in progress, started by this node or by others.",
             &["direction"],
         )?;
         let peer = &["node"];
@@ -169,7 +170,7 @@ impl RpcMetrics {
             connects_failed: counter(
                 registry,
                 "pharos_rpc_connects_failed_total",
-                "Tries to connect to another node that failed.",
+                "Failed attempts to connect to another node.",
             )?,
             transfers_out: transfers.with_label_values(&["out"]),
             transfers_in: transfers.with_label_values(&["in"]),
@@ -177,13 +178,13 @@ impl RpcMetrics {
             certificate_expiry: gauges(
                 registry,
                 "pharos_rpc_certificate_expiry_timestamp_seconds",
-                "When the certificate that this node shows to others expires.",
+                "Expiry time of the certificate that this node presents to other nodes.",
                 &[],
             )?,
             certificates_reloaded: {
                 let name = "pharos_rpc_certificates_last_reload_successful";
                 let gauge =
-                    gauge(registry, name, "Whether the certificate files could be used when they changed last.")?;
+                    gauge(registry, name, "Whether the last reload of the certificate files succeeded.")?;
                 gauge.set(1);
                 gauge
             },
@@ -194,14 +195,14 @@ impl RpcMetrics {
             unanswered: gauges(
                 registry,
                 "pharos_rpc_unanswered_calls",
-                "Calls to a node without an answer yet, those that wait to be sent among them.",
+                "Calls to a node that await a response, including those not yet sent.",
                 peer,
             )?,
-            serving_calls: gauges(registry, "pharos_rpc_serving_calls", "Calls of a node that are worked on.", peer)?,
+            serving_calls: gauges(registry, "pharos_rpc_serving_calls", "Calls from a node that are being served.", peer)?,
             serving_bytes: gauges(
                 registry,
                 "pharos_rpc_serving_bytes",
-                "Bytes of calls of a node and of answers that wait to be sent to it.",
+                "Bytes of the requests from a node that are being served and of the unsent responses to it.",
                 peer,
             )?,
         })
@@ -220,7 +221,7 @@ impl RpcMetrics {
         }
     }
 
-    /// Takes the node's metrics out; a node that was never seen has none.
+    /// Deletes the per-node metrics of `node`, if it has any.
     pub(super) fn forget(&self, node: NodeId) {
         let node = &[node.to_string()];
         for counters in [&self.sent_bytes, &self.received_bytes] {

@@ -1,44 +1,45 @@
-//! Limits of the network, each with its default.
+//! RPC limits and timeouts, and their defaults.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
 
-/// Limits and times of a [`super::Network`].
+/// Limits and timeouts of a [`super::Network`].
 #[derive(Clone, Debug)]
 pub struct RpcOptions {
-    /// Most calls to one node that wait to be sent or for their answer. Default 8192.
+    /// Maximum number of calls to one node that are queued or awaiting a response. Default 8192.
     pub calls_max: usize,
-    /// Most bytes of calls to one node that wait to be sent. Default 32 MiB.
+    /// Maximum total size of the queued calls to one node. Default 32 MiB.
     pub queue_bytes_max: usize,
-    /// Most bytes of one body: of a call, an answer, a header. Default 8 MiB.
+    /// Maximum size of a request body, a response body or a transfer header. Default 8 MiB.
     pub body_bytes_max: usize,
-    /// Most calls of one node that are worked on here at a time. Default 8192.
+    /// Maximum number of calls from one node that are served concurrently. Default 8192.
     pub serving_calls_max: usize,
-    /// Most bytes of calls and unsent answers of one node. Default 64 MiB.
+    /// Maximum total size of one node's requests in progress and of the unsent responses to it. Default 64 MiB.
     pub serving_bytes_max: usize,
-    /// Most uploads and downloads under way at a time with one node, each way. Default 128.
+    /// Maximum number of concurrent uploads and downloads with one node, in each direction. Default 128.
     pub transfers_max: usize,
-    /// What one stream may send before its receiver has read it. Default 512 KiB. A connection's window has room for all its
-    /// streams, so that a receiver who does not read one holds up no other.
+    /// Flow-control window of one stream. Default 512 KiB. The connection window covers the windows of all streams, so
+    /// a stream that is not being read does not block the others.
     pub stream_window_bytes: u32,
-    /// Longest wait for a connection, TLS and the other side's consent included. Default 2 s.
+    /// Timeout for establishing a connection, including the TLS handshake and authentication by the peer. Default 2 s.
     pub connect_timeout: Duration,
-    /// First wait before a failed connection is tried again; doubles up to `retry_max`. Default 50 ms.
+    /// Initial backoff before a failed connection is retried. It doubles up to `retry_max`. Default 50 ms.
     pub retry_min: Duration,
-    /// Default 1 s.
+    /// Maximum backoff between connection attempts. Default 1 s.
     pub retry_max: Duration,
-    /// A node that says nothing is pinged this often. Default 500 ms.
+    /// Interval at which a silent node is pinged. Default 500 ms.
     pub ping_every: Duration,
-    /// A connection on which nothing came for so long is given up. Default 5 s.
+    /// A connection that has received nothing for this long is closed. Default 5 s.
     pub silence_max: Duration,
-    /// How long a connection may stay open before a node has said on it who it is. Default 5 s.
+    /// How long a connection may stay open before the peer has identified itself. Default 5 s.
     pub introduction_timeout: Duration,
-    /// Most connections that are accepted and open. Default 4096.
+    /// Maximum number of open incoming connections. Default 4096.
     pub connections_max: usize,
-    /// Most of these on which no node has said who it is; the oldest makes room for the next. Default 256.
+    /// Maximum number of incoming connections whose peer has not identified itself. At the limit, the oldest is
+    /// evicted. Default 256.
     pub unidentified_max: usize,
-    /// Most bytes a second of all uploads of this node together, which are snapshots for others; none is no limit. Default
-    /// 100 MiB, less than a gigabit: writes and queries have the rest.
+    /// Rate limit shared by all uploads of this node, which carry Raft snapshots. `None` means unlimited. The default
+    /// of 100 MiB/s is below one gigabit per second, which leaves bandwidth for writes and queries.
     pub upload_bytes_per_second: Option<NonZeroU64>,
 }
 
@@ -66,7 +67,7 @@ impl Default for RpcOptions {
 }
 
 impl RpcOptions {
-    /// Names the first field that is out of range, and the range.
+    /// Validates the options. The error names the first field that is out of range, and its valid range.
     pub fn validate(&self) -> Result<(), String> {
         let at_least_one = [
             ("calls_max", self.calls_max),
@@ -101,17 +102,18 @@ impl RpcOptions {
         Ok(())
     }
 
-    /// HTTP/2 streams of one connection: the exchange, uploads and downloads, and a few short questions.
+    /// Returns the maximum number of HTTP/2 streams per connection: the exchange, uploads, downloads and a few short
+    /// requests.
     pub(super) fn streams_max(&self) -> u32 {
         2 * self.transfers_max as u32 + 8
     }
 
-    /// Room for every stream's window.
+    /// Returns a connection window that is large enough for the windows of all streams.
     pub(super) fn connection_window_bytes(&self) -> u32 {
         self.stream_window_bytes.saturating_mul(self.streams_max()).min((1 << 31) - 1)
     }
 
-    /// Most bytes of an encoded message: a body, and what is around it.
+    /// Returns the maximum size of an encoded message: a body plus its envelope.
     pub(super) fn message_bytes_max(&self) -> usize {
         self.body_bytes_max + (64 << 10)
     }

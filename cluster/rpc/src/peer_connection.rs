@@ -1,4 +1,4 @@
-//! The way to one other node: one connection, made when first needed and kept while the node is known.
+//! The client connection to one peer. It is opened on first use and kept open for as long as the peer is a member.
 
 mod calls;
 mod transfers;
@@ -37,29 +37,29 @@ pub(super) struct PeerConnection {
     shared: Arc<Shared>,
     record: Arc<PeerRecord>,
     state: Mutex<State>,
-    /// The phase is another one.
+    /// Notified when the connection state changes.
     changed: Notify,
-    /// The node was heard of: no need to wait before the next try.
+    /// Notified when the peer has been heard from, to skip the reconnect backoff.
     hint: Notify,
     transfers: Arc<Semaphore>,
 }
 
 struct State {
     phase: ConnectionState,
-    /// Which connection may send: one that is gone takes no more calls from the queue.
+    /// Identifies the connection that may send. The sender of an older connection takes no more calls from the queue.
     generation: u64,
     calls: CallQueue,
-    /// Of the connection's sending side, when it has nothing to send.
+    /// Waker of the connection's sender while it has nothing to send.
     sender: Option<Waker>,
 }
 
 enum ConnectionState {
-    /// For the first time: calls wait for it.
+    /// The first connection attempt is in progress. Calls wait for it.
     Connecting,
     Up(Client),
-    /// Tried again in the background; calls fail at once.
+    /// Reconnecting in the background. Calls fail immediately.
     Down(String),
-    /// For good.
+    /// Closed permanently.
     Closed(String),
 }
 
@@ -79,7 +79,7 @@ impl PeerConnection {
         })
     }
 
-    /// Connects, and connects again, until the node is no longer known or the network is closed.
+    /// Connects and reconnects until the peer is no longer a member or the network is closed.
     pub(super) async fn run(self: Arc<Self>) {
         let options = &self.shared.options;
         let mut backoff = Backoff::new(options.retry_min, options.retry_max, self.shared.seed ^ self.node.0);
@@ -93,12 +93,12 @@ impl PeerConnection {
             };
             tokio::select! {
                 biased;
-                () = stop.cancelled() => break "this node stops",
+                () = stop.cancelled() => break "this node is shutting down",
                 reason = self.connect(&address, &mut backoff) => self.disconnect(ConnectionState::Down(reason)),
             }
             tokio::select! {
                 biased;
-                () = stop.cancelled() => break "this node stops",
+                () = stop.cancelled() => break "this node is shutting down",
                 () = self.hint.notified() => {}
                 () = sleep(backoff.wait()) => {}
             }
@@ -108,12 +108,12 @@ impl PeerConnection {
         self.disconnect(ConnectionState::Closed(reason.to_owned()));
     }
 
-    /// The node is there: it called.
+    /// Skips the reconnect backoff, because the peer is known to be up: it has called this node.
     pub(super) fn hint(&self) {
         self.hint.notify_one();
     }
 
-    /// One connection, from the first try to its end; says why that came.
+    /// Opens one connection and runs it until it closes. Returns the reason why it failed or closed.
     async fn connect(self: &Arc<Self>, address: &str, backoff: &mut Backoff) -> String {
         let metrics = &self.shared.metrics;
         let time_limit = self.shared.options.connect_timeout;
@@ -139,7 +139,7 @@ impl PeerConnection {
         reason
     }
 
-    /// Connects and has the other side's consent.
+    /// Connects, opens the exchange stream and waits for the peer to accept it.
     async fn handshake(self: &Arc<Self>, address: &str) -> Result<(OpenConnection, Streaming<Frame>), String> {
         let caller = self.shared.identity.caller(self.node).ok_or("this node is in no cluster yet")?;
         let mut opened = open(&self.shared, address).await?;
@@ -161,7 +161,7 @@ impl PeerConnection {
         PeerClient::new(channel).max_decoding_message_size(bytes_max).max_encoding_message_size(bytes_max)
     }
 
-    /// Hands answers to their callers until the connection ends; says why.
+    /// Delivers responses to their callers until the connection closes. Returns the reason why it closed.
     async fn read_frames(&self, mut opened: OpenConnection, mut frames: Streaming<Frame>, address: &str) -> String {
         let mut tick = interval(self.shared.options.ping_every / 2);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -176,11 +176,11 @@ impl PeerConnection {
                 }
                 frame = frames.message() => {
                     let mut next = Some(frame);
-                    // All that came in one packet, before the connection is polled again.
+                    // Handle all frames that have already arrived before polling the connection again.
                     while let Some(frame) = next {
                         match frame {
                             Ok(Some(frame)) => self.handle_frame(frame),
-                            Ok(None) => return "the other side ended the exchange".to_owned(),
+                            Ok(None) => return "the peer closed the call stream".to_owned(),
                             Err(status) => return status_text(&status),
                         }
                         next = frames.message().now_or_never();
@@ -197,15 +197,15 @@ impl PeerConnection {
             Kind::Answer => Ok(frame.body),
             Kind::Rejection => Err(CallError::Rejected { reason: words(frame.body) }),
             Kind::ResourceExhausted => Err(CallError::Unreachable { node, reason: words(frame.body) }),
-            // That it came is all there is to it.
+            // A pong only proves that the peer is alive, and its arrival has already been recorded.
             Kind::Pong => return,
-            // Of a caller, not of one who answers.
+            // Only clients send these kinds.
             Kind::Call | Kind::Cancel | Kind::Ping => return,
         };
         self.state.lock().calls.complete(frame.id, answer);
     }
 
-    /// Whether the connection is to be kept; a silent node is pinged.
+    /// Checks whether the connection should stay open, and pings the peer if it has been silent.
     fn check(&self, wire: &ConnectionMeter, address: &str) -> Result<(), String> {
         match (self.shared.members)(self.node) {
             PeerMembership::Member { address: now } if now == address => {}
@@ -226,7 +226,8 @@ impl PeerConnection {
         Ok(())
     }
 
-    /// A call and its answer. Dropping it takes the call back, or cancels it at the other side.
+    /// Sends a call and waits for the response. Dropping the future removes the call from the queue, or cancels it on
+    /// the peer if it was already sent.
     pub(super) async fn call(&self, method: Method, body: Bytes, time_limit: Duration) -> Answer {
         let failures = &self.shared.metrics.failures;
         let (mut call, mut receiver) = self.begin_call(method, body)?;
@@ -242,7 +243,7 @@ impl PeerConnection {
             },
         };
         call.underway = false;
-        // The sending half goes only after it was used.
+        // Not expected: the oneshot sender is always used before it is dropped.
         let answer = answer.unwrap_or_else(|_| {
             Err(CallError::NoAnswer { node: self.node, reason: "the connection was closed".to_owned() })
         });
@@ -280,7 +281,7 @@ impl PeerConnection {
         Ok((PendingCall { link: self, id, underway: true }, receiver))
     }
 
-    /// A connection's sending side; those before it send no more.
+    /// Creates the sender for a new connection and invalidates all earlier senders.
     fn next_sender(self: &Arc<Self>) -> Sender {
         let mut state = self.state.lock();
         state.generation += 1;
@@ -296,14 +297,15 @@ impl PeerConnection {
         self.changed.notify_waiters();
     }
 
-    /// Where a panic ended the task before: whoever waits for its connection hears that there is none.
+    /// Resets the state if the task is restarting after a panic, so that waiting callers learn that the connection is
+    /// down.
     fn begin_anew(&self) {
         if !matches!(self.state.lock().phase, ConnectionState::Connecting) {
-            self.disconnect(ConnectionState::Down("the task that kept the connection failed".to_owned()));
+            self.disconnect(ConnectionState::Down("the connection task failed".to_owned()));
         }
     }
 
-    /// There is no connection now: all who wait for one, or for an answer, hear of it.
+    /// Enters a disconnected state, fails all pending calls and wakes the tasks that are waiting for a connection.
     fn disconnect(&self, phase: ConnectionState) {
         let mut state = self.state.lock();
         if let ConnectionState::Down(reason) | ConnectionState::Closed(reason) = &phase {
@@ -323,7 +325,7 @@ fn wake(waker: Option<Waker>) {
     }
 }
 
-/// A call whose caller waits.
+/// A call whose caller is waiting for the response. Dropping it cancels the call.
 struct PendingCall<'a> {
     link: &'a PeerConnection,
     id: u64,
@@ -331,7 +333,7 @@ struct PendingCall<'a> {
 }
 
 impl PendingCall<'_> {
-    /// Whether the call had been sent; `None` if it has its answer already.
+    /// Cancels the call. Returns whether it had been sent, or `None` if it has already completed.
     fn give_up(&mut self) -> Option<bool> {
         self.underway = false;
         let mut state = self.link.state.lock();
@@ -351,7 +353,7 @@ impl Drop for PendingCall<'_> {
     }
 }
 
-/// What a connection sends on its exchange: all that waits goes into one packet.
+/// The stream of outgoing frames of a connection's exchange. All queued frames are batched into one packet.
 struct Sender {
     link: Arc<PeerConnection>,
     generation: u64,
@@ -365,7 +367,7 @@ impl Stream for Sender {
         if state.generation != self.generation {
             return Poll::Ready(None);
         }
-        // Nothing is sent before the other side has agreed to talk.
+        // Nothing is sent before the peer has accepted the exchange.
         if matches!(state.phase, ConnectionState::Up(_))
             && let Some(frame) = state.calls.next_frame()
         {

@@ -1,4 +1,5 @@
-//! What is kept of each node that was heard of: when something last came from it, its counters, what it keeps this node busy with.
+//! Per-peer bookkeeping: the time of the last contact, metrics, and the resources that the peer's requests hold on this
+//! node.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -16,7 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use super::metrics::{PeerMetrics, RpcMetrics};
 use super::transport::Io;
 
-/// All nodes that were heard of and are not forgotten.
+/// The records of all known peers.
 #[derive(Debug)]
 pub(super) struct PeerRecords {
     records: Mutex<BTreeMap<NodeId, Arc<PeerRecord>>>,
@@ -44,11 +45,11 @@ impl PeerRecords {
     }
 }
 
-/// One node. Shared by all connections with it.
+/// The record of one peer, shared by all connections with it.
 #[derive(Debug)]
 pub(super) struct PeerRecord {
     pub(super) metrics: PeerMetrics,
-    /// In nanoseconds of the clock, plus one; 0 for never.
+    /// Monotonic time of the last contact in nanoseconds, plus one. Zero means never.
     last_contact_at: AtomicU64,
     serving_calls: AtomicUsize,
     serving_bytes: AtomicUsize,
@@ -71,17 +72,18 @@ impl PeerRecord {
         Some(now.saturating_sub(Duration::from_nanos(last_contact_at)))
     }
 
-    /// A place among at most `calls_max` calls of `bytes_max` bytes; `None` when there is none.
+    /// Acquires a permit to serve a call of `bytes` bytes. Returns `None` if that would exceed `calls_max` or
+    /// `bytes_max`.
     pub(super) fn begin_call(self: &Arc<Self>, bytes: usize, calls_max: usize, bytes_max: usize) -> Option<CallPermit> {
         let mut serving = CallPermit { record: Arc::clone(self), bytes: 0 };
         let calls = self.serving_calls.fetch_add(1, Ordering::Relaxed) + 1;
         self.metrics.serving_calls.inc();
         serving.hold(bytes);
-        // The place is given back by dropping it.
+        // If a limit is exceeded, dropping the permit undoes the counting.
         (calls <= calls_max && self.serving_bytes.load(Ordering::Relaxed) <= bytes_max).then_some(serving)
     }
 
-    /// A place among at most `max` uploads and downloads.
+    /// Acquires a permit to serve an upload or download. Returns `None` if `max` are already in progress.
     pub(super) fn begin_transfer(self: &Arc<Self>, max: usize) -> Option<TransferPermit> {
         let transfers = self.serving_transfers.fetch_add(1, Ordering::Relaxed) + 1;
         let slot = TransferPermit(Arc::clone(self));
@@ -89,7 +91,7 @@ impl PeerRecord {
     }
 }
 
-/// A call that is worked on, until its answer is on its way. Ends when it is dropped.
+/// The permit for one call, held until its response is sent. Released on drop.
 #[derive(Debug)]
 pub(super) struct CallPermit {
     record: Arc<PeerRecord>,
@@ -97,7 +99,7 @@ pub(super) struct CallPermit {
 }
 
 impl CallPermit {
-    /// What the call holds in memory from now on.
+    /// Sets the number of bytes that the call holds in memory.
     pub(super) fn hold(&mut self, bytes: usize) {
         self.record.serving_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.record.serving_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
@@ -114,7 +116,7 @@ impl Drop for CallPermit {
     }
 }
 
-/// An upload or download that is served. Ends when it is dropped.
+/// The permit for one upload or download that is being served. Released on drop.
 #[derive(Debug)]
 pub(super) struct TransferPermit(Arc<PeerRecord>);
 
@@ -124,7 +126,7 @@ impl Drop for TransferPermit {
     }
 }
 
-/// What a connection tells about itself: whose it is, once that is known, and when something last came on it.
+/// Tracks when a connection last received data and, once that is known, which peer it belongs to.
 #[derive(Debug)]
 pub(super) struct ConnectionMeter {
     clock: Arc<dyn Clock>,
@@ -134,7 +136,7 @@ pub(super) struct ConnectionMeter {
     reader: AtomicWaker,
 }
 
-/// Cuts a connection when it is dropped.
+/// A guard that aborts a connection on drop.
 #[derive(Debug)]
 pub(super) struct CutOnDrop(pub(super) Arc<ConnectionMeter>);
 
@@ -157,7 +159,7 @@ impl ConnectionMeter {
         })
     }
 
-    /// From now on what comes is the node's. Once.
+    /// Attributes the connection's further traffic to the peer of `record`. Only the first call has an effect.
     pub(super) fn belongs_to(&self, record: Arc<PeerRecord>) {
         if self.record.set(record).is_ok() {
             self.read(0);
@@ -192,7 +194,7 @@ fn nanos(at: Duration) -> u64 {
     u64::try_from(at.as_nanos()).unwrap_or(u64::MAX - 1)
 }
 
-/// Bytes that are counted on their way.
+/// An I/O wrapper that counts the bytes read and written.
 pub(super) struct MeteredIo {
     io: Box<dyn Io>,
     wire: Arc<ConnectionMeter>,

@@ -1,9 +1,10 @@
-//! The port to other nodes: calls, uploads and downloads, all of them bytes with a method number.
+//! The interface to other nodes: calls, uploads and downloads, each consisting of a method number and opaque bytes.
 //!
-//! [`Network`](crate::Network) is the one over the network; tests and simulations bring one in memory, whose links can be cut. Who receives is a
-//! [`Service`].
-//! What the bytes mean is the business of both ends: Raft groups speak [`Method`]s below [`Method::APPLICATION`], the
-//! application those from there on.
+//! [`Network`](crate::Network) implements it over the network. Tests and simulations use an in-memory implementation
+//! whose links can be cut. The receiving side is a [`Service`].
+//!
+//! The two ends define the meaning of the bytes. Raft groups use [`Method`]s below [`Method::APPLICATION`], and the
+//! application uses the rest.
 
 mod no_peers;
 
@@ -16,59 +17,61 @@ use pharos_model::NodeId;
 
 pub use no_peers::NoPeers;
 
-/// What a call is about.
+/// The number that identifies an RPC method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Method(pub u16);
 
 impl Method {
-    /// Methods from here on belong to whoever embeds the Raft groups.
+    /// The first method number that is reserved for the application that embeds the Raft groups.
     pub const APPLICATION: Self = Self(0x100);
 }
 
-/// Bytes in pieces, or the reason why no more come. Ends early when it is dropped.
+/// A stream of byte chunks that may end with an error. Dropping it aborts the transfer.
 pub type ByteStream = BoxStream<'static, Result<Bytes, CallError>>;
 
-/// Why a call has no answer.
+/// The reason why a call failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Certainly not received.
+    /// The peer certainly did not process the call.
     #[error("node {node} cannot be reached: {reason}")]
     Unreachable { node: NodeId, reason: String },
-    /// Perhaps received and done.
+    /// The outcome is unknown: the peer may have received and executed the call.
     #[error("node {node} did not answer: {reason}")]
     NoAnswer { node: NodeId, reason: String },
-    /// The other side's own words.
+    /// The peer rejected the call with this message.
     #[error("{reason}")]
     Rejected { reason: String },
 }
 
-/// The way to other nodes.
+/// The client interface for calling other nodes.
 #[async_trait]
 pub trait Peers: Send + Sync + std::fmt::Debug + 'static {
-    /// A small question and a small answer, each at most a few MiB. Calls to one node keep their order on the way but may be
-    /// answered in any.
+    /// Sends a request and returns the response, each at most a few MiB. Calls to one node arrive in order, but may
+    /// complete in any order.
     async fn call(&self, to: NodeId, method: Method, body: Bytes, timeout: Duration) -> Result<Bytes, CallError>;
 
-    /// Many bytes there, a small answer back.
+    /// Streams a large request to the node and returns a small response.
     async fn upload(&self, to: NodeId, method: Method, header: Bytes, pieces: ByteStream) -> Result<Bytes, CallError>;
 
-    /// A small question, many bytes back.
+    /// Sends a small request and returns a large response as a stream.
     async fn download(&self, to: NodeId, method: Method, header: Bytes) -> Result<ByteStream, CallError>;
 
-    /// Keeps in touch with the node from now on, though nobody calls it: something has to come from it at least twice in the longest
-    /// election time (1.5 s) while it is well, for groups do not elect without a majority that is heard.
+    /// Keeps the connection to `node` active even when there are no calls. While the node is healthy, a message from it
+    /// must arrive at least twice per maximum election timeout (1.5 s), because a group holds an election only when it
+    /// is in contact with a quorum.
     fn keep_alive(&self, node: NodeId);
 
-    /// How long ago anything came from the node; `None` when nothing ever did.
+    /// Returns the time since the last message from `node`, or `None` if there has never been one.
     fn since_last_message(&self, node: NodeId) -> Option<Duration>;
 
-    /// Whether anything came from the node that recently.
+    /// Returns whether a message from `node` has arrived within `silence_max`.
     fn is_reachable(&self, node: NodeId, silence_max: Duration) -> bool {
         self.since_last_message(node).is_some_and(|silence| silence <= silence_max)
     }
 }
 
-/// What a node does for others. Called concurrently; a call that is given up by its caller is dropped.
+/// The server-side handler for the requests of other nodes. It is called concurrently. When a caller cancels a call,
+/// its future is dropped.
 #[async_trait]
 pub trait Service: Send + Sync + 'static {
     async fn call(&self, from: NodeId, method: Method, body: Bytes) -> Result<Bytes, CallError>;

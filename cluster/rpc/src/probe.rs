@@ -1,4 +1,4 @@
-//! Requests to other nodes' join handlers, each on a connection of its own.
+//! The client for other nodes' join handlers. Each request uses a connection of its own.
 
 use std::time::Duration;
 
@@ -13,18 +13,18 @@ use super::status::status_text;
 use super::wire::Application;
 use super::wire::door_client::DoorClient;
 
-/// Why a probe has no answer.
+/// The reason why a probe or a join request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProbeError {
     #[error("{address} does not answer: {reason}")]
     Unreachable { address: String, reason: String },
-    /// The other side's own words.
+    /// The peer rejected the request for this reason.
     #[error("{address} rejects this node: {reason}")]
     Refused { address: String, reason: String },
 }
 
 impl Network {
-    /// Asks whoever is at `address` who it is, and says who this node is.
+    /// Sends this node's introduction to `address` and returns the introduction of the node that listens there.
     pub async fn probe(&self, address: &str, me: &Introduction) -> Result<Introduction, ProbeError> {
         let spoken = (self.shared.identity.spoken)();
         let question = me.to_wire(spoken);
@@ -36,7 +36,7 @@ impl Network {
         })
     }
 
-    /// Asks the node at `address`, which is in a cluster, to take this one in. Whether it did is unknown when it is silent.
+    /// Requests the cluster member at `address` to admit this node. If there is no response, the outcome is unknown.
     pub async fn request_join(
         &self,
         address: &str,

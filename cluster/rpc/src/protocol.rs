@@ -1,39 +1,41 @@
-//! Which versions of what nodes say and store a node speaks, and which one is in force: the newest that every member speaks.
+//! Protocol versions, which cover both the messages that nodes exchange and the data that they store. The version in
+//! effect is the newest one that every member supports.
 //!
-//! Members report what they speak. Once all of them speak a newer version, the leader of the metadata group raises the one in force; it
-//! never falls. From then on nodes may send and write what came with it, and who does not speak it is turned away. So a new message, record or
-//! rule asks `RaftNode::protocol` whether it may be used yet. What came with which version
-//! is in `docs/format/wire.md`.
+//! Members report the versions that they support. Once all of them support a newer version, the leader of the metadata
+//! group raises the version in effect, which never decreases. From then on, nodes may send and write what that version
+//! introduced, and nodes that do not support it are rejected. Code that adds a message, record or rule must therefore
+//! check `RaftNode::protocol` before using it. `docs/format/wire.md` lists the changes in each version.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// The newest version that this program speaks.
+/// The newest protocol version that this binary supports.
 pub const PROTOCOL: u32 = 6;
 
-/// The oldest one: a cluster is upgraded node by node.
+/// The oldest protocol version that this binary supports, to allow rolling upgrades.
 pub const PROTOCOL_OLDEST: u32 = 1;
 
-/// Versions that a node speaks, both ends in.
+/// The inclusive range of protocol versions that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Versions {
     pub oldest: u32,
     pub newest: u32,
 }
 
-/// What a node speaks as of now: versions older than the one in force are no longer among it.
+/// A callback that returns the versions that a node currently accepts. Versions older than the one in effect are
+/// excluded.
 pub type SupportedVersions = Arc<dyn Fn() -> Versions + Send + Sync>;
 
 impl Versions {
     pub const OF_THIS_PROGRAM: Self = Self { oldest: PROTOCOL_OLDEST, newest: PROTOCOL };
 
-    /// Those that are left where `in_force` is in force.
+    /// Returns the range without the versions older than `in_force`.
     #[must_use]
     pub fn since(self, in_force: u32) -> Self {
         Self { oldest: self.oldest.max(in_force), ..self }
     }
 
-    /// Whether there is a version that both speak.
+    /// Returns whether the two ranges overlap.
     pub fn have_one_in_common(self, other: Self) -> bool {
         self.oldest.max(other.oldest) <= self.newest.min(other.newest)
     }

@@ -1,18 +1,19 @@
-//! A token bucket: so many bytes a second, and no more than a moment's worth at once.
+//! A token bucket that limits the rate in bytes per second and allows a short burst.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// How much may be sent at once after a pause.
+/// The burst allowed after an idle period, as time at the full rate.
 const BURST: Duration = Duration::from_millis(100);
 
-/// Shared by all who send; whoever takes more than there is goes into debt, and waits until it is paid.
+/// A rate limiter shared by all senders. A sender may overdraw the bucket; the next one then waits until the debt is
+/// repaid.
 #[derive(Debug)]
 pub(super) struct RateLimiter {
     bytes_per_second: NonZeroU64,
-    /// When everything that was taken so far will have been paid, on the clock that `take` is given.
+    /// The time at which all bytes taken so far will have been repaid, on the clock that is passed to `take`.
     paid_at: Mutex<Duration>,
 }
 
@@ -21,7 +22,7 @@ impl RateLimiter {
         Self { bytes_per_second, paid_at: Mutex::new(Duration::ZERO) }
     }
 
-    /// Takes `bytes` at the time `now` and says how long to wait before they are sent.
+    /// Takes `bytes` from the bucket at the time `now`, and returns how long to wait before sending them.
     pub(super) fn take(&self, bytes: usize, now: Duration) -> Duration {
         let price = Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.get() as f64);
         let mut paid_at = self.paid_at.lock();

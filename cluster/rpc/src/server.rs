@@ -1,7 +1,8 @@
-//! Accepts connections of other nodes, finds out whose they are, and hands what they ask to the [`Service`].
+//! The RPC server: accepts connections, authenticates the peers and passes their requests to the [`Service`].
 //!
-//! Invariant: no frame, question or piece is read before [`identity::check`] has agreed to its caller. What an unidentified peer may say
-//! without that is the [`JoinHandler`](super::introduction::JoinHandler)'s, small, and little at a time.
+//! Invariant: no frame, request or piece is read before `identity::authenticate` has accepted its caller. An
+//! unidentified peer can only reach the [`JoinHandler`](super::introduction::JoinHandler), whose requests are limited
+//! in size and concurrency.
 
 mod caller;
 mod connection;
@@ -24,16 +25,16 @@ use super::transport::{Io, Listener};
 use crate::peers::Service;
 use unidentified::UnidentifiedConnections;
 
-/// Most requests to the join handler at a time, of all connections.
+/// Maximum number of concurrent requests to the join handler, across all connections.
 const QUESTIONS_MAX: usize = 64;
 
-/// Most bytes of such a question.
+/// Maximum size of a request to the join handler.
 const QUESTION_BYTES_MAX: usize = 256 << 10;
 
-/// After a failed accept, for instance without a file descriptor left.
+/// Delay after a failed accept, for example when file descriptors have run out.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-/// What all accepted connections share.
+/// State shared by all incoming connections.
 struct ServerState {
     shared: Arc<Shared>,
     service: Arc<dyn Service>,
@@ -43,7 +44,7 @@ struct ServerState {
     questions: Semaphore,
 }
 
-/// Serves whoever connects, until the network is closed.
+/// Accepts and serves connections until the network is closed.
 pub(super) async fn serve(
     shared: Arc<Shared>,
     listener: Arc<Mutex<Box<dyn Listener>>>,
@@ -59,7 +60,7 @@ pub(super) async fn serve(
         service,
         join_handler,
     });
-    // Nobody else has it: held for as long as this runs.
+    // The lock is uncontended, so it is held for as long as this task runs.
     let mut listener = listener.lock().await;
     loop {
         tokio::select! {

@@ -1,4 +1,4 @@
-//! Errors of calls as gRPC says them, and back: the one place for both.
+//! All conversions between call errors and gRPC statuses.
 
 use pharos_model::NodeId;
 use tonic::{Code, Status};
@@ -6,30 +6,30 @@ use tonic::{Code, Status};
 use super::identity::AuthError;
 use crate::peers::CallError;
 
-/// Longest reason that is sent; it travels in a header.
+/// Maximum size of an error message, which is sent in a header.
 const REASON_BYTES_MAX: usize = 2048;
 
-/// The service's own words.
+/// Returns the status for an error of the service itself.
 pub(super) fn rejected(error: &CallError) -> Status {
     Status::aborted(truncated(error.to_string()))
 }
 
-/// Not read, because of who asks.
+/// Returns the status for a request that was not read because its caller failed authentication.
 pub(super) fn permission_denied(rejection: &AuthError) -> Status {
     Status::permission_denied(truncated(rejection.to_string()))
 }
 
-/// Not begun, because too much is under way.
+/// Returns the status for a request that was not started because a concurrency limit was reached.
 pub(super) fn resource_exhausted(reason: String) -> Status {
     Status::resource_exhausted(truncated(reason))
 }
 
-/// Not understood.
+/// Returns the status for a malformed request.
 pub(super) fn invalid_argument(reason: &str) -> Status {
     Status::invalid_argument(reason)
 }
 
-/// What the caller makes of it.
+/// Converts a status to the error that the caller sees.
 pub(super) fn call_error(node: NodeId, status: &Status) -> CallError {
     match status.code() {
         Code::Aborted => CallError::Rejected { reason: status.message().to_owned() },
@@ -40,7 +40,7 @@ pub(super) fn call_error(node: NodeId, status: &Status) -> CallError {
     }
 }
 
-/// A status with the causes that its message leaves out.
+/// Formats a status, including the causes that its message omits.
 pub(super) fn status_text(status: &Status) -> String {
     let mut words = status.message().to_owned();
     let mut cause = std::error::Error::source(status);

@@ -1,4 +1,4 @@
-//! Nodes that talk over real loopback sockets, or in memory where time is to stand still.
+//! RPC tests, over real loopback sockets or, where time has to be paused, in memory.
 
 mod calls;
 mod faults;
@@ -35,7 +35,7 @@ const SINK: Method = Method(0x101);
 const STUCK: Method = Method(0x102);
 const SOURCE: Method = Method(0x103);
 
-/// Which nodes there are, as all nodes of a test see it.
+/// The membership list that all nodes of a test share.
 #[derive(Clone, Default)]
 struct AddressBook(Arc<Mutex<HashMap<NodeId, PeerMembership>>>);
 
@@ -54,19 +54,19 @@ impl AddressBook {
     }
 }
 
-/// Answers, waits, refuses, and remembers what it was asked.
+/// A scripted service that responds, blocks or rejects, and records its requests.
 #[derive(Default)]
 struct Script {
     numbers: Mutex<Vec<u64>>,
     begun: AtomicUsize,
-    /// How many calls and uploads that wait, or downloads, are there now.
+    /// Number of blocked calls, blocked uploads and open downloads.
     held: Arc<AtomicUsize>,
     go_on: Notify,
-    /// Pieces that downloads gave.
+    /// Number of pieces that downloads have produced.
     produced: Arc<AtomicUsize>,
 }
 
-/// One of [`Script::held`].
+/// A guard that counts one request in [`Script::held`].
 struct InFlightGuard(Arc<AtomicUsize>);
 
 impl Drop for InFlightGuard {
@@ -91,7 +91,7 @@ fn number(body: &[u8]) -> u64 {
     u64::from_le_bytes(body[..8].try_into().expect("eight bytes"))
 }
 
-/// The `n`th piece of a download: 64 KiB that say which they are.
+/// Returns the `n`th piece of a download: 64 KiB that encode `n`.
 fn piece(n: usize) -> Bytes {
     let mut piece = vec![n as u8; 64 << 10];
     piece[..8].copy_from_slice(&(n as u64).to_le_bytes());
@@ -179,7 +179,7 @@ impl JoinHandler for Script {
     }
 }
 
-/// A node of a test; it ends when it is dropped.
+/// A test node. It shuts down when it is dropped.
 struct TestNode {
     network: Arc<Network>,
     script: Arc<Script>,
@@ -207,7 +207,7 @@ fn setup(node: NodeId, book: &AddressBook, registry: &Registry) -> NetworkOption
 }
 
 impl TestNode {
-    /// A member of `book` that serves on a port of its own.
+    /// Starts a member of `book` that listens on a port of its own.
     async fn start(node: NodeId, book: &AddressBook) -> Self {
         Self::start_with(node, book, "127.0.0.1:0", |_| ()).await
     }
@@ -233,10 +233,10 @@ impl TestNode {
         self.network.call(to, method, body.into(), TIMEOUT).await
     }
 
-    /// Calls until the answer comes.
+    /// Retries a call to `to` until it succeeds.
     async fn reaches(&self, to: NodeId) {
         while self.call(to, ECHO, "?").await.is_err() {
-            // Lets time pass where it stands still while anybody works.
+            // Sleeping lets paused time advance, which it does only when all tasks are idle.
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
@@ -246,7 +246,7 @@ impl TestNode {
         tokio::spawn(async move { network.call(to, method, body, TIMEOUT).await })
     }
 
-    /// The sum of all metrics of the name that have these labels.
+    /// Returns the sum of all series of the metric `name` that have these labels.
     fn metric(&self, name: &str, labels: &[(&str, &str)]) -> f64 {
         let families = self.registry.gather();
         let metrics = families.iter().filter(|family| family.name() == name).flat_map(|family| family.get_metric());
@@ -260,7 +260,7 @@ impl TestNode {
     }
 }
 
-/// Waits for what has to come true.
+/// Waits until `holds` returns true.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let waits = async {
         while !holds() {

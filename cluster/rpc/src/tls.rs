@@ -1,10 +1,11 @@
-//! Mutual TLS between nodes, and when it may be left out.
+//! Mutual TLS between nodes, and the conditions under which plaintext is allowed.
 //!
-//! Both sides show a certificate of the cluster's own authority, and it has to name (subjectAltName, DNS or IP) the host of
-//! the advertised address of the node that it says it is. Ids cannot be in certificates that are made before a node first
-//! starts, for they are drawn then; hosts are known to whoever makes certificates, for instance to cert-manager. Whoever
-//! gives all nodes one certificate for all hosts, or a wildcard, gives up telling them apart.
-//! Certificates need both extended key usages, `serverAuth` and `clientAuth`, if they name any.
+//! Both sides present a certificate signed by the cluster's own CA. The certificate must name (in subjectAltName, as
+//! DNS or IP) the host of the advertised address of the node that the peer claims to be. Certificates name hosts rather
+//! than node ids because an id is generated at a node's first start, whereas the issuer (for example cert-manager)
+//! knows the hosts in advance. With a wildcard, or one certificate for all hosts, nodes cannot be told apart.
+//!
+//! A certificate that lists extended key usages must list both `serverAuth` and `clientAuth`.
 
 mod validity;
 
@@ -24,7 +25,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::transport::{Io, host_of, is_loopback};
 pub(super) use validity::Validity;
 
-/// A node's certificate with what leads up to the authority, its key, and the authorities that nodes trust: contents of PEM files.
+/// The contents of three PEM files: the node's certificate chain, its private key and the trusted CA certificates.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TlsOptions {
     pub cert: Vec<u8>,
@@ -42,18 +43,18 @@ impl fmt::Debug for TlsOptions {
 #[derive(Clone, Debug)]
 pub enum Security {
     Mutual(TlsOptions),
-    /// Not at all, and therefore on this machine only.
+    /// Plaintext, allowed only on loopback addresses.
     PlainOnLoopback,
-    /// Not at all: whoever reaches the port can read and write everything.
+    /// Plaintext on any address. Any client that can reach the port can read and write all data.
     Plain,
 }
 
-/// Why TLS cannot be used as it was given, or must be.
+/// The reason why the TLS configuration is invalid, or why TLS is required.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error("cannot read the {what} of the cluster's TLS: {reason}")]
     Pem { what: &'static str, reason: String },
-    #[error("the cluster's TLS certificate, key and authorities do not go together: {reason}")]
+    #[error("the cluster's TLS certificate, key and CA certificates do not match: {reason}")]
     Config { reason: String },
     #[error(
         "`{address}` is not a loopback address: nodes talk over a network with TLS only; give certificate, key and \
@@ -64,7 +65,7 @@ pub enum TlsError {
     StartedPlain,
 }
 
-/// [`Security`], ready to be used. Connections are made and accepted through it.
+/// The loaded form of [`Security`]. All outgoing and incoming connections pass through it.
 pub(super) enum ConnectionSecurity {
     Mutual(RwLock<Arc<Configs>>),
     PlainOnLoopback,
@@ -96,7 +97,7 @@ impl ConnectionSecurity {
         })
     }
 
-    /// Connections from now on use `options`; those that are open stay.
+    /// Uses `options` for new connections. Open connections are not affected.
     pub(super) fn replace(&self, options: &TlsOptions) -> Result<(), TlsError> {
         let Self::Mutual(configs) = self else { return Err(TlsError::StartedPlain) };
         let fresh = Arc::new(Configs::new(options)?);
@@ -104,13 +105,13 @@ impl ConnectionSecurity {
         Ok(())
     }
 
-    /// Of the own certificate; `None` without one.
+    /// Returns the validity period of this node's certificate, or `None` if it has none.
     pub(super) fn validity(&self) -> Option<Validity> {
         let Self::Mutual(configs) = self else { return None };
         configs.read().validity
     }
 
-    /// Fails if nothing may be sent to or from `address`.
+    /// Fails if plaintext is restricted to loopback and `address` is not a loopback address.
     pub(super) fn check_address(&self, address: &str) -> Result<(), TlsError> {
         match self {
             Self::PlainOnLoopback if !is_loopback(address) => {
@@ -120,7 +121,7 @@ impl ConnectionSecurity {
         }
     }
 
-    /// This side called: the other has to be the host of `address`.
+    /// Performs the client handshake. The server's certificate must name the host of `address`.
     pub(super) async fn secure_outgoing(&self, io: Box<dyn Io>, address: &str) -> io::Result<Box<dyn Io>> {
         let Self::Mutual(configs) = self else { return Ok(io) };
         let config = Arc::clone(&configs.read().client);
@@ -128,7 +129,8 @@ impl ConnectionSecurity {
         Ok(Box::new(TlsConnector::from(config).connect(name, io).await?))
     }
 
-    /// The other side called; its certificate is looked at when it has said who it is.
+    /// Performs the server handshake. The client's certificate is returned, so that its host can be checked once the
+    /// client has identified itself.
     pub(super) async fn secure_incoming(&self, io: Box<dyn Io>) -> io::Result<(Box<dyn Io>, Option<Certificate>)> {
         let Self::Mutual(configs) = self else { return Ok((io, None)) };
         let config = Arc::clone(&configs.read().server);
@@ -139,7 +141,7 @@ impl ConnectionSecurity {
     }
 }
 
-/// A caller's certificate, signed by the cluster's authority.
+/// A caller's certificate, verified to be signed by the cluster's CA.
 #[derive(Debug)]
 pub(super) struct Certificate(CertificateDer<'static>);
 

@@ -1,4 +1,4 @@
-//! How bytes get from node to node: TCP, or what a simulation puts in its place.
+//! The byte transport between nodes: TCP, or a substitute in simulations.
 
 #[cfg(any(test, feature = "simulation"))]
 pub mod memory;
@@ -11,30 +11,30 @@ use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A connection's bytes.
+/// The byte stream of a connection.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin + 'static {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Io for T {}
 
-/// Connects and listens. Implementations: [`Tcp`], and for tests one in memory.
+/// A factory for connections and listeners. Implemented by [`Tcp`] and, for tests, in memory.
 #[async_trait]
 pub trait Transport: fmt::Debug + Send + Sync + 'static {
-    /// `address` is `host:port`; names are resolved each time.
+    /// Connects to `address` (`host:port`). Names are resolved on every call.
     async fn connect(&self, address: &str) -> io::Result<Box<dyn Io>>;
 
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>>;
 }
 
-/// Connections that others make to this node.
+/// A source of incoming connections.
 #[async_trait]
 pub trait Listener: Send + 'static {
-    /// Where it listens: with the port that the system chose, if it was asked to.
+    /// Returns the bound address, including the port that the operating system chose if port 0 was requested.
     fn address(&self) -> String;
 
     async fn accept(&mut self) -> io::Result<Box<dyn Io>>;
 }
 
-/// The machine's network. Small packets leave at once (TCP_NODELAY): what belongs together is written together.
+/// The TCP transport. It sets `TCP_NODELAY`, because writes are already batched.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp;
 
@@ -64,13 +64,13 @@ impl Listener for TcpListener {
     }
 }
 
-/// The host of `host:port`, brackets of IPv6 taken off.
+/// Returns the host part of `host:port`, without the brackets of an IPv6 address.
 pub(super) fn host_of(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
 
-/// Whether what is sent to `address` stays on this machine.
+/// Returns whether `address` is a loopback address.
 pub(super) fn is_loopback(address: &str) -> bool {
     let host = host_of(address);
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())

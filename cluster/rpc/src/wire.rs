@@ -1,4 +1,4 @@
-//! The messages of `proto/peer.proto`.
+//! The messages generated from `proto/peer.proto`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -7,7 +7,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 pub(super) use peer::frame::Kind;
 pub(super) use peer::*;
 
-/// Where a request says who calls: an encoded [`Caller`].
+/// The metadata key under which a request carries its encoded [`Caller`].
 const CALLER_KEY: &str = "pharos-caller-bin";
 
 #[allow(

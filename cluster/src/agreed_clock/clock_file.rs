@@ -1,4 +1,4 @@
-//! Keeps what a node knows of the time for its next start. Layout: `docs/format/log.md`.
+//! Persists the settled time across restarts. The layout is in `docs/format/log.md`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,9 +16,9 @@ use crate::blocking;
 
 const FILE: &str = "clock.json";
 const VERSION: u32 = 1;
-/// Between two looks at the clock.
+/// Interval at which the clock is sampled.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// How old the file may be. Less than [`super::SETTLED_AHEAD_MAX_MS`], so that a crash delays nothing.
+/// Interval at which the file is written. It is less than [`super::SETTLED_AHEAD_MAX_MS`], so a crash delays nothing.
 const KEEP_EVERY: Duration = Duration::from_secs(300);
 
 #[derive(Serialize, Deserialize)]
@@ -28,7 +28,7 @@ struct File {
     kept: SavedClock,
 }
 
-/// The file of one node. Only that node's process uses it.
+/// The clock file of one node. Only that node's process uses it.
 #[derive(Clone, Debug)]
 pub struct ClockFile {
     fs: Arc<dyn FileSystem>,
@@ -37,18 +37,18 @@ pub struct ClockFile {
 }
 
 impl ClockFile {
-    /// `dir` is the node's directory.
+    /// Creates a handle for the clock file in `dir`, the node's storage directory.
     pub fn new(fs: Arc<dyn FileSystem>, dir: &Path, clock: Arc<AgreedClock>) -> Self {
         Self { fs, path: dir.join(FILE), clock }
     }
 
-    /// What was kept by the last run. A file that cannot be read is as good as none.
+    /// Returns the state that the previous run saved. An unreadable file is treated as missing.
     pub fn load(&self) -> Option<SavedClock> {
         match self.read() {
             Ok(kept) => Some(kept),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
-                warn!(path = %self.path.display(), %error, "cannot read what the last run knew of the time, using the clock of this machine. Check that it is right");
+                warn!(path = %self.path.display(), %error, "cannot read the saved clock state, using the clock of this machine. Check that it is correct");
                 None
             }
         }
@@ -58,18 +58,18 @@ impl ClockFile {
         let bytes = read_all(&*self.fs.open(&self.path)?)?;
         let file: File = serde_json::from_slice(&bytes)?;
         if file.version != VERSION {
-            return Err(io::Error::other(format!("version {}, this program knows {VERSION}", file.version)));
+            return Err(io::Error::other(format!("version {}, this binary supports {VERSION}", file.version)));
         }
         Ok(file.kept)
     }
 
-    /// Writes the file; before the clock has begun there is nothing to write. Blocks while the disk works.
+    /// Writes the file, unless the clock has not been initialized yet. Blocks on disk I/O.
     pub fn save(&self) -> io::Result<()> {
         let Some(kept) = self.clock.kept() else { return Ok(()) };
         replace(&*self.fs, &self.path, &serde_json::to_vec(&File { version: VERSION, kept })?)
     }
 
-    /// Looks at the clock and writes the file from time to time; to be dropped at the end.
+    /// Periodically samples the clock and writes the file, until the future is dropped.
     pub async fn run(self) {
         let mut kept_at = None;
         loop {
@@ -80,9 +80,9 @@ impl ClockFile {
                 match blocking::spawn(move || clock_file.save()).await {
                     Ok(Ok(())) => kept_at = Some(now),
                     Ok(Err(error)) => {
-                        warn!(path = %self.path.display(), %error, "cannot write what this node knows of the time, retrying")
+                        warn!(path = %self.path.display(), %error, "cannot save the clock state, retrying")
                     }
-                    Err(error) => warn!(%error, "writing what this node knows of the time failed"),
+                    Err(error) => warn!(%error, "the task that saves the clock state failed"),
                 }
             }
             sleep(LOOK_EVERY).await;
@@ -120,7 +120,7 @@ mod tests {
         assert_eq!(second.clock.settled_ms(), settled_ms + super::super::SETTLED_AHEAD_MAX_MS);
     }
 
-    /// Files as they were written once. They never change.
+    /// Fixtures of files that have been written before must remain readable. Never change them.
     #[test]
     fn kept_files_are_read() {
         let disk = Sim::new();

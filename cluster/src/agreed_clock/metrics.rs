@@ -11,26 +11,26 @@ pub struct ClockMetrics {
 }
 
 impl ClockMetrics {
-    /// Fails when `registry` has metrics of these names already.
+    /// Registers the metrics. Fails if `registry` already has metrics with these names.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         Ok(Self {
             ahead_seconds: metrics::register(
                 registry,
                 Gauge::new(
                     "pharos_clock_ahead_seconds",
-                    "How far this node's own clock is ahead of the time that most nodes agree on.",
+                    "How far this node's own clock is ahead of the time that a quorum of nodes agrees on.",
                 )?,
             )?,
             corrections: metrics::counter(
                 registry,
                 "pharos_clock_corrections_total",
-                "How often this node began to use the time of other nodes, because its own clock differs from most.",
+                "Times that this node switched to the time of other nodes because its own clock differed from the quorum's.",
             )?,
             unsettled_seconds: metrics::register(
                 registry,
                 Gauge::new(
                     "pharos_clock_unsettled_seconds",
-                    "How far the clock is ahead of the time by which data is sealed and deleted: after the clock was set, or the node was down for long.",
+                    "How far the clock is ahead of the time used for sealing and retention. Rises after a clock jump or a long downtime.",
                 )?,
             )?,
         })

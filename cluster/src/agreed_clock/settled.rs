@@ -1,8 +1,10 @@
-//! The time that a node's clock has shown for a day of running.
+//! The settled time: the time that a node's clock has shown consistently for a day of uptime.
 //!
-//! What is deleted by a wrong clock does not come back, and samples of now are refused where that clock has closed the day. So a clock that
-//! jumps counts only once it has gone on like that for a day: until then the time from before goes on at the pace of the monotonic clock.
-//! That a node was down looks the same, so its data is closed later by that time, for a day.
+//! Data deleted because of a wrong clock cannot be recovered, and current samples are rejected once such a clock has
+//! sealed their time range. A clock jump therefore takes effect only after it has persisted for a day. Until then, the
+//! earlier time advances with the monotonic clock.
+//!
+//! Downtime is indistinguishable from a jump, so for a day after a restart, sealing lags by the length of the downtime.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,24 +12,24 @@ use std::time::Duration;
 use pharos_model::time::TimestampMs;
 use serde::{Deserialize, Serialize};
 
-/// Between two readings that are remembered.
+/// Interval between two stored readings.
 const READ_EVERY: Duration = Duration::from_secs(3600);
-/// From the first to the last of them a day has passed.
+/// Number of stored readings. A day passes between the first and the last.
 const READINGS: usize = 25;
 
-/// Clocks are known by their start, as in [`super::opinion`].
+/// Tracks the settled time. Clocks are represented by their start, as in `vote`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SettledTime {
     start_ms: TimestampMs,
-    /// What the clock's start was at each hour of running, newest last.
+    /// The clock's start at each hour of uptime, newest last.
     readings_ms: VecDeque<TimestampMs>,
-    /// When the next of them is due.
+    /// Monotonic time at which the next reading is due.
     next_at: Duration,
-    /// The clock's start when it was looked at last.
+    /// The clock's start when it was last sampled.
     last_ms: TimestampMs,
 }
 
-/// What the next start has to know. Readings are relative to the settled time.
+/// The state that is persisted for the next start. Readings are relative to the settled time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedClock {
     pub settled_ms: TimestampMs,
@@ -38,14 +40,14 @@ pub struct SavedClock {
 }
 
 impl SavedClock {
-    /// Where nothing was kept: the time of the newest sample.
+    /// Builds the state from the timestamp of the newest sample, for a node without a saved state.
     pub fn of_sample(newest_ms: TimestampMs) -> Self {
         Self { settled_ms: newest_ms, ..Self::default() }
     }
 }
 
 impl SettledTime {
-    /// At the start of a node, whose clock has this start; `None` if it has no data.
+    /// Initializes the state at startup. `clock_ms` is the clock's start, and `kept` is `None` if the node has no data.
     pub(super) fn begin(kept: Option<SavedClock>, clock_ms: TimestampMs, now: Duration) -> Self {
         let SavedClock { settled_ms, readings_ms, next_in_ms } =
             kept.unwrap_or_else(|| SavedClock::of_sample(clock_ms.saturating_add(ms(now))));
@@ -57,11 +59,12 @@ impl SettledTime {
         Self { start_ms, readings_ms, next_at, last_ms: clock_ms }
     }
 
-    /// Takes in what the clock's start is now. Answers how far it was set since the last look.
+    /// Records the clock's current start. Returns how far the clock has jumped since the previous call, in
+    /// milliseconds.
     pub(super) fn look(&mut self, clock_ms: TimestampMs, now: Duration) -> i64 {
         let set_by_ms = clock_ms.saturating_sub(self.last_ms);
         while self.next_at <= now {
-            // Hours that nobody looked at count for what was seen before.
+            // Hours without a sample are filled with the previous value.
             let is_newest = self.next_at + READ_EVERY > now;
             self.readings_ms.push_back(if is_newest { clock_ms } else { self.last_ms });
             if self.readings_ms.len() > READINGS {
@@ -104,10 +107,10 @@ mod tests {
     const DAY: i64 = 24 * HOUR;
     const BEGAN: i64 = 100 * DAY;
 
-    /// A node that runs, is stopped, and is looked at every minute. Times are since its first start.
+    /// A simulated node that runs, stops, and samples its clock every minute. Times are relative to its first start.
     struct Scene {
         true_ms: i64,
-        /// Since the last start.
+        /// Uptime since the last start.
         ran_ms: i64,
         settled: SettledTime,
     }
@@ -125,7 +128,7 @@ mod tests {
             BEGAN + self.true_ms + off_ms - self.ran_ms
         }
 
-        /// Runs on with a clock that is so far off. Answers how far the settled time is off then.
+        /// Runs for `for_ms` with a clock offset of `off_ms`. Returns the resulting offset of the settled time.
         fn run(&mut self, for_ms: i64, off_ms: i64) -> i64 {
             let until = self.true_ms + for_ms;
             self.settled.look(self.clock_start(off_ms), self.now());

@@ -8,9 +8,9 @@ const HOUR: i64 = 3_600 * SECOND;
 const DAY: i64 = 24 * HOUR;
 const BEGAN: i64 = 20_000 * DAY;
 
-/// A node whose clock is compared with those of others.
+/// A node whose clock is compared with the clocks of other nodes.
 struct Scene {
-    /// The right time.
+    /// The true time.
     truth: ManualClock,
     own: Arc<ManualClock>,
     clock: AgreedClock,
@@ -32,17 +32,17 @@ impl Scene {
         self.clock.look();
     }
 
-    /// Sets the own clock to be so far off.
+    /// Sets the local clock to an offset of `off_ms` from the true time.
     fn set(&self, off_ms: i64) {
         self.own.set_by(off_ms - (self.own.now_ms() - self.truth.now_ms()));
     }
 
-    /// Asks two other voters, whose clocks are so far off, and says how far this node's time is.
+    /// Polls other voters whose clocks have the given offsets, and returns the offset of this node's time.
     fn asks(&self, others_off: &[Option<i64>]) -> i64 {
         self.observes(&others_off.iter().map(|off| off.map(|off| (off, 0))).collect::<Vec<_>>())
     }
 
-    /// As [`Self::asks`]; others' settled time may be off as well.
+    /// Like [`Self::asks`], but the other voters' settled times may have an offset too.
     fn observes(&self, others_off: &[Option<(i64, i64)>]) -> i64 {
         let start_ms = self.truth.now_ms() - ms(self.own.monotonic());
         let shown = |&(off, settled_off): &(i64, i64)| OtherClock {

@@ -1,41 +1,43 @@
-//! What the clocks of several nodes say together.
+//! Combines the clock readings of several nodes into an agreed time.
 //!
-//! A clock is known by its *start*: what it showed, or would have shown, when this node's monotonic clock began. So clocks that were asked
-//! one after the other can be compared, and a start stays the same until the clock is set.
+//! A clock is represented by its *start*: the time that it showed, or would have shown, when this node's monotonic
+//! clock was zero. This makes readings taken at different moments comparable, and a start stays constant until the
+//! clock is set.
 
 use std::cmp::Reverse;
 
 use pharos_model::time::TimestampMs;
 
-/// Clocks that differ by less agree: a node whose own clock is so near to the others' goes by it as it is.
+/// Clocks that differ by at most this much agree. A node whose clock is this close to the agreed time uses it
+/// uncorrected.
 pub const CLOCK_DIFFERENCE_MAX_MS: i64 = 5_000;
 
-/// What other clocks say of the own one.
+/// The outcome of comparing the local clock with other clocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClockVote {
-    /// A strict majority agrees on a clock with this start.
+    /// A quorum agrees on a clock with this start.
     Majority { start_ms: TimestampMs },
-    /// Somebody differs from the own clock, and nobody has a majority.
+    /// At least one clock differs from the local clock, and no time has a quorum.
     Disputed,
-    /// Nobody says otherwise.
+    /// No time has a quorum, but no clock contradicts the local clock.
     Unknown,
 }
 
-/// What one round of questions brought.
+/// The responses of one polling round.
 #[derive(Clone, Debug, Default)]
 pub struct Answers {
-    /// The others that were asked, whether they answered or not.
+    /// Number of other nodes that were polled, whether or not they responded.
     pub asked: usize,
-    /// Whether the own clock has a vote beside theirs.
+    /// Whether the local clock has a vote too.
     pub own_votes: bool,
     pub clocks: Vec<OtherClock>,
 }
 
-/// Another node's clock by its starts.
+/// Another node's clock and settled time, each represented by its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OtherClock {
     pub start_ms: TimestampMs,
-    /// Of the time that has lasted there; see [`super::settled`]. Missing while the node opens.
+    /// The start of that node's settled time; see `settled`. `None` while the node is starting.
     pub settled_start_ms: Option<TimestampMs>,
 }
 
@@ -44,8 +46,9 @@ impl Answers {
         self.asked + usize::from(self.own_votes)
     }
 
-    /// What follows for an own clock with this start. `kept_ms` is the start that was agreed on before: a clock that was set since then
-    /// may have left a majority that goes on without it, and then the node votes for the time from before.
+    /// Returns the outcome for a local clock with the start `own_ms`. `kept_ms` is the previously agreed start. If the
+    /// local clock has been set since then and no quorum forms with it, the node votes for the previously agreed time
+    /// instead.
     pub(super) fn opinion(&self, own_ms: TimestampMs, kept_ms: Option<TimestampMs>) -> ClockVote {
         let voting_for = |vote_ms: TimestampMs| {
             let others = self.clocks.iter().map(|clock| clock.start_ms);
@@ -59,7 +62,8 @@ impl Answers {
         }
     }
 
-    /// The start of the settled time that a majority of the voters has reached. What one of them says cannot move it beyond what others say.
+    /// Returns the latest start of the settled time that a quorum of the voters has reached. A single voter cannot move
+    /// it beyond what the others report.
     pub(super) fn settled(&self, own_ms: Option<TimestampMs>) -> Option<TimestampMs> {
         let others = self.clocks.iter().filter_map(|clock| clock.settled_start_ms);
         let mut latest_first: Vec<_> = others.chain(own_ms.filter(|_| self.own_votes)).collect();
@@ -68,8 +72,8 @@ impl Answers {
     }
 }
 
-/// The start on which more than half of the voters agree: of two such groups, which share clocks, the larger one's, then the one nearer to
-/// the own clock. One clock alone decides nothing.
+/// Returns the median start of a group of agreeing clocks that forms a quorum. Of overlapping groups, the largest wins,
+/// and then the one closest to the local clock. A single clock never forms a quorum.
 fn majority(voters: usize, mut clocks: Vec<TimestampMs>, own_ms: TimestampMs) -> Option<TimestampMs> {
     clocks.sort_unstable();
     let agreeing = |from: usize| {
@@ -115,7 +119,7 @@ mod tests {
             (1, false, vec![DAY], ClockVote::Disputed),
             (4, true, vec![1, DAY, DAY, DAY], majority(DAY)),
             (4, true, vec![1, DAY, DAY], ClockVote::Disputed),
-            // A chain: whoever is in the middle agrees with both sides.
+            // A chain: the clock in the middle agrees with both of the others.
             (2, true, vec![4 * SECOND, 8 * SECOND], majority(4 * SECOND)),
             (2, false, vec![i64::MIN, i64::MAX], ClockVote::Disputed),
         ] {

@@ -1,4 +1,5 @@
-//! Every case that operators run into, then all combinations of answers: whatever nodes say, no list bootstraps two clusters.
+//! Tests of the cases that operators run into, and of all combinations of responses: no list ever bootstraps two
+//! clusters.
 
 use super::*;
 
@@ -12,7 +13,7 @@ fn process(address: &str) -> u64 {
     address.bytes().map(u64::from).sum()
 }
 
-/// A node of the list.
+/// Returns the flags of a node on the list.
 fn flags(address: &str) -> BootstrapFlags {
     BootstrapFlags {
         name: "one".to_owned(),
@@ -31,7 +32,7 @@ fn fresh(address: &str) -> ProbeAnswer {
     ProbeAnswer::Fresh { process: process(address), name: "one".to_owned(), initial_nodes: list(&LIST) }
 }
 
-/// A node of the cluster "1f", in which a, b and c are nodes 1, 2 and 3, and node 9 was removed.
+/// Returns the response of a member of cluster "1f", in which a, b and c are nodes 1, 2 and 3, and node 9 was removed.
 fn member(address: &str) -> ProbeAnswer {
     ProbeAnswer::InCluster(cluster_member(address))
 }
@@ -134,7 +135,7 @@ fn a_member_goes_on_whatever_is_silent_or_fresh() {
         let probes = probes(&[("b:1", answer), ("c:1", None)]);
         assert_eq!(decide(&was_member(NodeId(1)), &flags("a:1"), &probes), Decision::Resume);
     }
-    // One that moved to an address that is not on the list.
+    // A member that has moved to an address that is not on the list.
     assert_eq!(decide(&was_member(NodeId(1)), &flags("x:1"), &[]), Decision::Resume);
 }
 
@@ -155,7 +156,7 @@ fn a_removed_node_that_comes_back_is_refused() {
     let probes = probes(&[("b:1", Some(member("b:1"))), ("c:1", None)]);
     refused(
         decide(&was_member(NodeId(9)), &flags("a:1"), &probes),
-        "node 0000000000000009 was removed from the cluster, says b:1",
+        "node 0000000000000009 was removed from the cluster, according to b:1",
     );
 }
 
@@ -163,9 +164,9 @@ fn a_removed_node_that_comes_back_is_refused() {
 fn wrong_names_are_refused() {
     let other = ProbedMember { name: "two".to_owned(), ..cluster_member("b:1") };
     let answers = [("b:1", Some(ProbeAnswer::InCluster(other))), ("c:1", Some(member("c:1")))];
-    refused(decide_fresh(&flags("a:1"), &answers), "the node at b:1 is in cluster `two`, this one is to be in `one`");
+    refused(decide_fresh(&flags("a:1"), &answers), "the node at b:1 is in cluster `two`, this one is configured for `one`");
     let unlike = ProbeAnswer::Fresh { process: 2, name: "two".to_owned(), initial_nodes: list(&LIST) };
-    refused(decide_fresh(&flags("a:1"), &[("b:1", Some(unlike))]), "the node at b:1 is to be in cluster `two`");
+    refused(decide_fresh(&flags("a:1"), &[("b:1", Some(unlike))]), "the node at b:1 is configured for cluster `two`");
     let renamed = BootstrapFlags { name: "two".to_owned(), ..flags("a:1") };
     refused(decide(&was_member(NodeId(1)), &renamed, &[]), "storage path belongs to cluster `one`");
     let unnamed = BootstrapFlags { name: String::new(), ..flags("a:1") };
@@ -215,7 +216,7 @@ fn an_address_at_which_somebody_else_answers_is_refused() {
     refused(decide_fresh(&joining("d:1", &["a:1"]), &[("d:1", Some(other_fresh))]), "another node answers at d:1");
 }
 
-/// All answers that a node can give, or none.
+/// Returns every response that a node can give, including no response.
 fn all_answers(address: &str) -> Vec<Option<ProbeAnswer>> {
     let fresh_with = |name: &str, nodes: &[&str]| ProbeAnswer::Fresh {
         process: process(address),

@@ -1,7 +1,7 @@
-//! Brings the configuration of a Raft group to the members that it should have, one change at a time.
+//! Moves the configuration of a Raft group towards its target membership, one change at a time.
 //!
-//! Invariant: no change is asked for that a majority of the voters to be could not commit, so none gets stuck half-way while nobody
-//! else dies, and none makes a voter of a node that does not have the data.
+//! Invariant: a change is planned only if a quorum of the new voters can commit it, so it cannot get stuck halfway
+//! unless another node dies. No change promotes a node that does not have the data.
 
 use std::collections::BTreeSet;
 
@@ -11,9 +11,9 @@ use super::step::{Guard, Step};
 use super::{View, leaders};
 use crate::group::GroupReport;
 
-/// Who should be in a group.
+/// The target membership of a group.
 pub(super) struct TargetConfig {
-    /// Who should rather lead first.
+    /// The voters, in order of preference for leadership.
     pub voters: Vec<NodeId>,
     pub learners: BTreeSet<NodeId>,
 }
@@ -27,13 +27,13 @@ impl TargetConfig {
         self.voters.contains(&node) || self.learners.contains(&node)
     }
 
-    /// Whether the group is exactly that.
+    /// Returns whether the group's configuration is stable and equals this target.
     pub(super) fn is_reached(&self, report: &GroupReport) -> bool {
         report.is_stable && report.voters == self.voter_set() && report.learners == self.learners
     }
 }
 
-/// The next change; none when the goal is reached, or waits for somebody who is dead or lags.
+/// Returns the next change, or `None` if the target is reached or progress depends on a node that is dead or lagging.
 pub(super) fn next_config_change(
     view: View<'_>,
     guard: Guard,
@@ -58,7 +58,7 @@ fn change_voters(view: View<'_>, guard: Guard, report: &GroupReport, goal: &Targ
     if voters.contains(&report.leader) {
         return can_vote(view, report, &voters).then_some(Step::ChangeVoters { guard, voters });
     }
-    // Who leads and goes hands over before, so that nobody has to wait for an election.
+    // A leader that is leaving the group transfers leadership first, to avoid waiting for an election.
     let stay: Vec<NodeId> = goal.voters.iter().copied().filter(|node| report.voters.contains(node)).collect();
     if !stay.is_empty() {
         let best = stay.iter().find(|node| leaders::can_lead(view, report, **node));
@@ -69,7 +69,7 @@ fn change_voters(view: View<'_>, guard: Guard, report: &GroupReport, goal: &Targ
     can_vote(view, report, &both).then_some(Step::ChangeVoters { guard, voters: both })
 }
 
-/// Whether all new voters and a majority of all are alive and have the data.
+/// Returns whether all new voters, and a quorum of `voters`, are alive and have caught up.
 fn can_vote(view: View<'_>, report: &GroupReport, voters: &BTreeSet<NodeId>) -> bool {
     let ready = |node: &&NodeId| view.is_alive(**node) && report.has_caught_up(**node, view.limits.lag_entries_max);
     let ready: BTreeSet<NodeId> = voters.iter().filter(ready).copied().collect();

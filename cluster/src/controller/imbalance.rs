@@ -1,20 +1,20 @@
-//! How far it is to where the controller goes by itself, for those who wait for it.
+//! Measures how far the cluster is from the controller's target, for callers that wait for it to converge.
 
 use serde::{Deserialize, Serialize};
 
 use super::{ControllerLimits, Observed, View, moves};
 use crate::meta::Topology;
 
-/// What is not where it should be.
+/// The difference between the current placement and the target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Imbalance {
-    /// Replicas that should be on another node, or be there and are not; those on their way too.
+    /// Number of replicas that are misplaced or missing, including those that are being moved.
     pub replicas: usize,
-    /// Partitions that another node should lead, one that is alive.
+    /// Number of partitions whose preferred leader is alive but is not the leader.
     pub leaders: usize,
 }
 
-/// Nothing is left when the controller has come to rest, or when nobody can take what is left.
+/// Computes the imbalance. It is zero when the controller has converged, or when no node can take the remaining work.
 pub fn imbalance(topology: &Topology, observed: &Observed, limits: &ControllerLimits) -> Imbalance {
     let view = View { topology, observed, limits, in_flight: &[] };
     let mut imbalance = Imbalance::default();

@@ -1,5 +1,6 @@
-//! Who leads: the first replica that can; and not a node that is drained, or has lost something, if another can. One transfer at a time
-//! for each node, for a node that takes over many groups at once answers none of them.
+//! Plans leadership transfers. The first eligible replica should lead, and a draining node or a damaged replica should
+//! not lead if another can. Each node takes part in one transfer at a time, because a node that takes on many groups at
+//! once becomes unresponsive in all of them.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,8 @@ use super::step::{GroupKey, Guard, Step};
 use crate::group::GroupReport;
 use crate::meta::PartitionPlacement;
 
-/// Transfers in groups where nothing else happens, and none on nodes that take part in one of `steps`, or one under way.
+/// Plans transfers for the groups in `at_rest`. Skips nodes that take part in a transfer that is in `steps` or in
+/// flight.
 pub(super) fn leader_transfers(view: View<'_>, at_rest: &BTreeSet<PartitionId>, steps: &[Step]) -> Vec<Step> {
     let mut busy: BTreeSet<NodeId> =
         steps.iter().chain(view.in_flight).flat_map(transfer).flat_map(|(guard, to)| [guard.leader, to]).collect();
@@ -33,7 +35,7 @@ fn transfer(step: &Step) -> Option<(Guard, NodeId)> {
     }
 }
 
-/// Who should lead instead of who does.
+/// Returns the node that should replace the current leader, if any.
 fn better_leader(
     view: View<'_>,
     partition: PartitionId,
@@ -42,18 +44,18 @@ fn better_leader(
 ) -> Option<NodeId> {
     let can_lead = |node: &NodeId| *node != report.leader && can_lead(view, report, *node);
     if view.topology.is_active(report.leader) && !view.is_damaged(report.leader, partition, placed) {
-        // A leader that works is only left for the one that is preferred.
+        // A healthy leader is replaced only by the preferred leader.
         return placed.replicas.first().copied().filter(can_lead);
     }
     placed.replicas.iter().copied().find(can_lead)
 }
 
-/// Whether a transfer to the node would soon succeed, and the node stays.
+/// Returns whether a transfer to the node would succeed soon, and the node is active rather than draining.
 pub(super) fn can_lead(view: View<'_>, report: &GroupReport, node: NodeId) -> bool {
     can_accept_leadership(view, report, node) && view.topology.is_active(node)
 }
 
-/// Whether a transfer to the node would soon succeed.
+/// Returns whether a transfer to the node would succeed soon.
 pub(super) fn can_accept_leadership(view: View<'_>, report: &GroupReport, node: NodeId) -> bool {
     let caught_up = report.has_caught_up(node, view.limits.lag_entries_max);
     let leaving = view.observed.nodes.get(&node).is_some_and(|report| report.leaving);

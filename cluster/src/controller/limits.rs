@@ -1,29 +1,32 @@
-//! How fast, and how long something is waited for.
+//! The controller's concurrency limits and timeouts.
 
 use std::time::Duration;
 
-/// Bounds of what the controller does at once.
+/// Limits on the controller's concurrent work, and its timeouts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerLimits {
-    /// Most moves at a time in the cluster. Default 8.
+    /// Maximum number of concurrent moves in the cluster. Default 8.
     pub moves_max: usize,
-    /// Most moves at a time that a node takes part in as the one who comes or the one who sends: they share its disk and network
-    /// with writes and queries. Default 2.
+    /// Maximum number of concurrent moves in which one node is the sender or the receiver. Moves share the node's disk
+    /// and network with writes and queries. Default 2.
     pub moves_per_node_max: usize,
-    /// Heard from within this, a node is alive. Default 3 s.
+    /// A node that was heard from within this time counts as alive. Default 3 s.
     pub alive_silence_max: Duration,
-    /// A replica that lacks at most so many entries has caught up: the rest comes while it is taken in. Default 1000.
+    /// A replica that lags by at most this many entries counts as caught up; it receives the rest during its promotion.
+    /// Default 1000.
     pub lag_entries_max: u64,
-    /// A move is given up when the node that comes is silent for so long, or so many of those who are to hold the partition that they
-    /// cannot agree to it: long enough for a restart. Default 2 min.
+    /// A move is cancelled when the new node has been silent for this long, or when so many of the target replicas have
+    /// been that they cannot commit the move. Default 2 min, which is enough for a restart.
     pub move_silence_max: Duration,
-    /// Another node takes a silent one's vote in the metadata group after so long. That costs nothing, all have the
-    /// metadata, and keeps the group able to lose the next one. Default 1 min.
+    /// A voter of the metadata group that has been silent for this long is replaced. This is cheap because all nodes
+    /// have the metadata, and it lets the group tolerate another failure. Default 1 min.
     pub meta_voter_silence_max: Duration,
-    /// A node that is silent for so long loses its replicas, as if it were drained; it stays a member. Default never: most nodes come
-    /// back, and copying is dear. Half an hour and more makes sense where nobody is on call.
+    /// A node that has been silent for this long loses its replicas as if it were drained, but remains a member.
+    /// Disabled by default, because most nodes return and copying replicas is expensive. Half an hour or more is
+    /// reasonable if no operator is on call.
     pub dead_after: Option<Duration>,
-    /// If more nodes than this are dead by `dead_after`, none loses anything: that is an outage to be waited out. Default 1.
+    /// If more nodes than this are dead under `dead_after`, none loses its replicas, because that indicates an outage
+    /// that should be waited out. Default 1.
     pub dead_at_a_time_max: usize,
 }
 

@@ -1,8 +1,10 @@
-//! Who votes in the metadata group: three nodes, five from five on, spread over zones. All other members are learners.
+//! Chooses the voters of the metadata group: three nodes, or five in clusters of at least five, spread over zones. All
+//! other members are learners.
 //!
-//! Voters stay while they are fit: the ones who go are nodes that are removed or silent, drained ones when an active one can take their
-//! place, and one of two in a zone when a node of another zone is there. While there is nobody else a drained node keeps its vote: of two
-//! voters none can be lost. It leads only where nobody else can.
+//! Voters are kept while they are suitable. A voter is replaced if it is removed or silent, if it is draining and an
+//! active node can take its place, or if it shares a zone with another voter and a node in another zone is available. A
+//! draining node without a replacement keeps its vote, because two voters cannot tolerate a failure. It leads only if
+//! no other node can.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +33,7 @@ pub(super) fn next(view: View<'_>) -> Vec<Step> {
     step.into_iter().collect()
 }
 
-/// How many vote among so many nodes.
+/// Returns the number of voters for a cluster of `nodes` nodes.
 fn voter_count(nodes: usize) -> usize {
     match nodes {
         0..=2 => nodes,
@@ -40,7 +42,7 @@ fn voter_count(nodes: usize) -> usize {
     }
 }
 
-/// Chosen among those who vote and those who could at once: a fresh node becomes a learner first.
+/// Chooses among the current voters and the nodes that could vote immediately. A new node becomes a learner first.
 fn voters(view: View<'_>, report: &GroupReport) -> Vec<NodeId> {
     let ready = |node| view.is_alive(node) && report.has_caught_up(node, view.limits.lag_entries_max);
     let may_vote = |member: &&Member| {
@@ -56,7 +58,7 @@ fn voters(view: View<'_>, report: &GroupReport) -> Vec<NodeId> {
             let node = member.spec.id;
             let silent = view.is_silent_for(node, view.limits.meta_voter_silence_max);
             let in_zone = chosen.iter().filter(|other| other.spec.zone == member.spec.zone).count();
-            // A majority that lives is worth more than one that is spread, and that more than one that stays.
+            // A live quorum matters more than spreading over zones, which matters more than keeping the current voters.
             let stays = report.voters.contains(&node);
             (silent, !view.topology.is_active(node), in_zone, !stays, node != report.leader, node)
         };

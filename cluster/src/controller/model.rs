@@ -1,8 +1,8 @@
-//! A simulated cluster that the controller works on, from a seed: nodes die, return, come, are drained and removed; what is observed is
-//! old; steps come late, twice or never, which is what a crash of the controller between any two of them looks like.
+//! A seeded model of a cluster for testing the controller. Nodes die, return, join, are drained and are removed.
+//! Observations are stale. Steps arrive late, twice or never, which models a controller crash between any two of them.
 //!
-//! Checked all the time: [`world::World::check`]. Checked once faults have stopped: everything is where it should be, and no more was
-//! copied than the changes of members asked for.
+//! [`world::World::check`] runs after every round. Once the faults have stopped, the test checks that the cluster
+//! reaches its target, and that no more replicas were copied than the membership changes required.
 
 mod group;
 mod world;
@@ -11,7 +11,7 @@ use super::Imbalance;
 use pharos_fs::sim::Random;
 use world::World;
 
-/// Rounds with faults, then rounds to settle.
+/// Number of rounds with faults, followed by the number of rounds allowed for convergence.
 const FAULTY_ROUNDS: u64 = 120;
 const CALM_ROUNDS: u64 = 600;
 
@@ -23,7 +23,7 @@ fn run(seed: u64) {
     for _ in 0..random.below(5) {
         world.join();
     }
-    // Half of the runs begin with a cluster that has settled.
+    // Half of the runs start from a converged cluster.
     if random.below(2) == 0 {
         (0..200).for_each(|_| world.round(false));
     }

@@ -1,5 +1,5 @@
-//! Which moves begin: from where replicas are to where [`crate::placement`] wants them, the most urgent first, as many as the limits
-//! let. Then, when nothing moves, which replica is preferred as the leader.
+//! Decides which replica moves start. Moves lead from the current placement to the target of [`crate::placement`], most
+//! urgent first and within the limits. When no replica is moving, this module updates the preferred leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,14 +11,14 @@ use crate::group::GroupReport;
 use crate::meta::{MemberState, PartitionPlacement, ReplicaMove};
 use crate::placement::{Candidate, Replicas, replication_factor, target};
 
-/// Why a replica moves, the most urgent first.
+/// The reason for a move, most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
-    /// One of the copies is damaged and is made anew.
+    /// A replica is damaged and has to be rebuilt.
     Damaged,
-    /// One of the copies is gone for ever, or is taken for that.
+    /// A replica is permanently lost, or presumed to be.
     Lost,
-    /// There are fewer copies than there could be.
+    /// The partition has fewer replicas than it could have.
     Missing,
     Drained,
     Balance,
@@ -50,7 +50,7 @@ pub(super) fn next(view: View<'_>, at_rest: &BTreeSet<PartitionId>) -> Vec<Step>
             steps.push(Step::BeginMove { partition, epoch: placed.epoch, replica_move });
         }
     }
-    // Who should lead depends on who holds what, so it is decided when that is.
+    // Preferred leaders depend on the placement, so they are chosen only once it is final.
     let moves = starting_moves(view).next().is_some()
         || view.topology.placement.iter().any(|placed| placed.replica_move.is_some());
     if steps.is_empty() && !moves {
@@ -59,7 +59,7 @@ pub(super) fn next(view: View<'_>, at_rest: &BTreeSet<PartitionId>) -> Vec<Step>
     steps
 }
 
-/// Moves that begin by a step that is under way, as far as the metadata did not say so yet.
+/// Returns the moves whose `BeginMove` step is in flight and not yet visible in the metadata.
 fn starting_moves(view: View<'_>) -> impl Iterator<Item = (PartitionId, ReplicaMove)> {
     let in_metadata = move |partition: PartitionId| {
         let placed = view.topology.placement.get(usize::from(partition.0));
@@ -73,7 +73,7 @@ fn starting_moves(view: View<'_>) -> impl Iterator<Item = (PartitionId, ReplicaM
     })
 }
 
-/// Who should hold each partition, by partition.
+/// Returns the target replicas of each partition, indexed by partition.
 pub(super) fn target_placement(view: View<'_>) -> Vec<Replicas> {
     let given_up = view.presumed_dead();
     let mut hosts = Candidate::of(view.topology.members.values());
@@ -82,8 +82,11 @@ pub(super) fn target_placement(view: View<'_>) -> Vec<Replicas> {
     target(&hosts, current.len() as u16, replication_factor(hosts.len()), &current)
 }
 
-/// Takes a damaged replica away. What takes its place is decided when it is gone: a node drops what it has before it gets anything. But for
-/// one that has a vote already, left over from a move that was given up by an old report: without it too few may be sound.
+/// Plans a move that removes a damaged replica. The replacement is chosen after the removal, because a node must drop
+/// its old replica before it receives a new one.
+///
+/// The exception is a node that is already a voter, left over from a move that was cancelled on the basis of a stale
+/// report. It is added in the same move, because there may be too few healthy replicas without it.
 fn remove_damaged(
     view: View<'_>,
     partition: PartitionId,
@@ -95,7 +98,7 @@ fn remove_damaged(
     Some((Reason::Damaged, ReplicaMove { add, remove: Some(damaged) }))
 }
 
-/// The first exchange on the way from one set to the other; who is gone for ever goes first.
+/// Returns the first move on the way from `now` to `wanted`. Permanently lost replicas are removed first.
 fn first_move(
     view: View<'_>,
     given_up: &BTreeSet<NodeId>,
@@ -121,14 +124,14 @@ fn reason(view: View<'_>, given_up: &BTreeSet<NodeId>, moving: ReplicaMove) -> R
     moving.remove.map_or(Reason::Missing, |node| removal_reason(view, given_up, node))
 }
 
-/// Whether the move would come to its end as things are now, and leave the partition able to lose what it can lose before.
+/// Returns whether the move could complete in the current state without reducing the partition's fault tolerance.
 fn may_begin(
     view: View<'_>,
     (partition, placed): (PartitionId, &PartitionPlacement),
     report: &GroupReport,
     (reason, moving): (Reason, ReplicaMove),
 ) -> bool {
-    // A replica from before has to be dropped first: what the node says must be of the time since this placement.
+    // An old replica has to be dropped first, so the node's report must be at least as recent as this placement.
     let is_empty = |node: NodeId| {
         let node_report = view.observed.nodes.get(&node);
         node_report.is_some_and(|node_report| {
@@ -140,20 +143,20 @@ fn may_begin(
     let after = PartitionPlacement { replica_move: Some(moving), ..placed.clone() }.after_move();
     let sound = |nodes: &[NodeId]| nodes.iter().filter(|node| view.is_healthy(**node, partition, placed)).count();
     let voters: Vec<NodeId> = report.voters.iter().copied().collect();
-    // For balance's sake alone nothing moves off a dead node, nor where one is waited for.
+    // A move purely for balance requires all current replicas to be healthy.
     let enough = match reason {
         Reason::Balance => sound(&placed.replicas) == placed.replicas.len(),
         Reason::Lost | Reason::Missing | Reason::Drained => sound(&after) > after.len() / 2,
-        // Those who are left have to agree to it as they are, and go on alone.
+        // The remaining voters must be able to commit the change, and to continue on their own.
         Reason::Damaged => sound(&voters) > voters.len() / 2 && sound(&after) > after.len() / 2,
     };
-    // Leaders leave a drained node first: they do not have to wait for data.
+    // A draining node transfers its leadership first, because that does not have to wait for data.
     let leads = moving.remove == Some(report.leader) && reason == Reason::Drained;
     let handed_over = !leads || !after.iter().any(|node| super::leaders::can_lead(view, report, *node));
     can_come && enough && handed_over
 }
 
-/// How many more moves there may be.
+/// The number of additional moves that may start.
 struct MoveBudget {
     in_cluster: usize,
     per_node_max: usize,
@@ -190,7 +193,7 @@ impl MoveBudget {
     }
 }
 
-/// Who sends and who receives. Nobody when a replica only goes.
+/// Returns the sender and the receiver of a move. Empty if the move only removes a replica.
 fn copying(moving: ReplicaMove, leader: Option<NodeId>) -> Vec<NodeId> {
     moving.add.map_or(Vec::new(), |add| leader.into_iter().chain([add]).collect())
 }

@@ -1,4 +1,4 @@
-//! What groups and nodes report. Any of it may be old.
+//! The reports of groups and nodes. Any of them may be stale.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,37 +8,39 @@ use pharos_model::{NodeId, PartitionId};
 use super::limits::ControllerLimits;
 use crate::group::GroupReport;
 
-/// Everything known beside the metadata.
+/// The controller's inputs other than the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
-    /// The metadata group's own.
+    /// The report of the metadata group.
     pub meta: Option<GroupReport>,
-    /// Of each group the report of the highest term; none while it has no leader that was heard of.
+    /// For each partition, the report with the highest term. Missing while no leader has reported.
     pub partitions: BTreeMap<PartitionId, GroupReport>,
     pub nodes: BTreeMap<NodeId, NodeReport>,
 }
 
-/// What is known of a node.
+/// The last known state of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeReport {
-    /// Since something came from it; since the observer began, when nothing ever did.
+    /// Time since the last message from the node, or since the observer started if there has been none.
     pub silence: Duration,
-    /// Revision of the topology that it had applied when it said the rest.
+    /// The topology revision that the node had applied when it sent this report.
     pub revision: u64,
-    /// Partitions of which it has a replica on disk.
+    /// The partitions of which the node has a replica on disk.
     pub replicas: BTreeSet<PartitionId>,
-    /// Those among them that lost something others count on. They take no part.
+    /// The replicas that have lost data that other nodes rely on. They do not participate in their groups.
     pub damaged: BTreeSet<PartitionId>,
-    /// It is about to stop, and hands its leads over.
+    /// The node is shutting down and is transferring its leaderships.
     pub leaving: bool,
-    /// The newest version of the protocol that it speaks; unknown of one that does not report.
+    /// The newest protocol version that the node supports. `None` if it has not reported.
     pub protocol: Option<u32>,
-    /// How far its own clock is ahead of the time that most agree on; unknown while they do not, or if it does not report.
+    /// How far the node's clock is ahead of the agreed time. `None` if there is no agreement or the node has not
+    /// reported.
     pub clock_ahead_ms: Option<i64>,
 }
 
 impl Observed {
-    /// Without what damaged replicas had: it was acknowledged once, and is gone.
+    /// Returns the observations without the match indexes of damaged replicas, which have lost entries that they once
+    /// acknowledged.
     #[must_use]
     pub(super) fn without_damaged(&self) -> Self {
         let mut observed = self.clone();
@@ -52,7 +54,7 @@ impl Observed {
         observed
     }
 
-    /// Whether something came from the node lately.
+    /// Returns whether the node was heard from recently.
     pub fn is_alive(&self, node: NodeId, limits: &ControllerLimits) -> bool {
         self.nodes.get(&node).is_some_and(|report| report.silence <= limits.alive_silence_max)
     }

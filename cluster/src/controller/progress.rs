@@ -1,4 +1,5 @@
-//! Takes a partition one step on: its move if there is one, and its group's configuration to what the placement says.
+//! Plans the next step for one partition: advances its move if it has one, and otherwise aligns its group's
+//! configuration with the placement.
 
 use std::collections::BTreeSet;
 
@@ -10,12 +11,12 @@ use super::step::{Guard, Step};
 use crate::group::GroupReport;
 use crate::meta::{PartitionPlacement, ReplicaMove};
 
-/// Where a partition is on its way.
+/// The result of planning for one partition.
 pub(super) enum Progress {
     Step(Step),
-    /// Something is under way, or it is unknown.
+    /// A change is in progress, or the group's state is unknown.
     Blocked,
-    /// Nothing moves, and its group is what the placement says or as near as it gets.
+    /// There is no move, and the group matches the placement as closely as it currently can.
     Idle,
 }
 
@@ -30,7 +31,8 @@ pub(super) fn next(view: View<'_>, partition: PartitionId, placed: &PartitionPla
     };
     match step {
         Some(step) => Progress::Step(step),
-        // Also when a replica is missing that cannot come now: a move that replaces it is the way on.
+        // This includes a missing replica that cannot be added at the moment, because progress then needs a move that
+        // replaces it.
         None if placed.replica_move.is_none() && report.is_stable => Progress::Idle,
         None => Progress::Blocked,
     }
@@ -47,15 +49,17 @@ fn advance_move(
     if after.is_reached(report) {
         return Some(Step::FinishMove { partition, epoch, replica_move });
     }
-    // One who stays is damaged: it is made anew before anything else changes, for the others are needed as they are.
+    // If a remaining replica is damaged, it is rebuilt before any other change, because the other replicas are needed
+    // as they are.
     let stays = placed.replicas.iter().filter(|node| Some(**node) != replica_move.remove);
     let hurt = stays.copied().any(|node| view.is_damaged(node, partition, placed));
-    // Once it may have a vote, there is only the way forward.
+    // Once the new node may be a voter, the move can only go forward.
     let coming = replica_move.add.filter(|node| !report.voters.contains(node));
     let Some(coming) = coming else {
         let as_before =
             report.is_stable && report.voters.iter().eq(&placed.replicas.iter().copied().collect::<BTreeSet<_>>());
-        // Too few could agree until somebody comes back; should that one come under another name, it is let in once the move is given up.
+        // Without a quorum, the move is stuck until a node returns. If that node returns under a new id, it can be
+        // added only after the move is cancelled.
         let silent = |node: &&NodeId| view.is_silent_for(**node, view.limits.move_silence_max);
         let too_few = after.voters.iter().filter(silent).count() >= after.voters.len().div_ceil(2);
         if (hurt || too_few) && as_before {
@@ -65,7 +69,7 @@ fn advance_move(
     };
     let lost = view.is_silent_for(coming, view.limits.move_silence_max) || view.is_damaged(coming, partition, placed);
     if !view.topology.is_active(coming) || lost || hurt {
-        // Out of the group first: that fails if it has a vote meanwhile.
+        // Remove the learner from the group first. That step fails if it has become a voter in the meantime.
         return Some(match report.has_member(coming) {
             true => Step::RemoveLearner { guard, node: coming },
             false => Step::CancelMove { partition, epoch, replica_move },
@@ -78,7 +82,7 @@ fn advance_move(
     configure::next_config_change(view, guard, report, &goal)
 }
 
-/// Replicas on nodes that neither the placement nor the group knows any more.
+/// Plans drops for replicas on nodes that are in neither the placement nor the group.
 pub(super) fn stale_replicas(view: View<'_>, partition: PartitionId, placed: &PartitionPlacement) -> Vec<Step> {
     let report = view.observed.partitions.get(&partition).filter(|report| report.is_stable);
     let Some(report) = report else { return Vec::new() };

@@ -1,5 +1,5 @@
-//! When a newer version of the protocol comes into force: as soon as every member speaks it. One that is away may come back with an old
-//! program, so it is waited for until it is back or removed.
+//! Raises the protocol version in effect as soon as every member supports a newer one. A member that is down may return
+//! with an old binary, so the upgrade waits until it returns or is removed.
 
 use std::collections::BTreeSet;
 

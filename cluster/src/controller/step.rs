@@ -1,4 +1,4 @@
-//! What is to be done, for one group or node.
+//! The steps that the controller issues, each for one group or node.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,16 +24,16 @@ impl fmt::Display for GroupKey {
     }
 }
 
-/// When a change of a group was right: see [`crate::controller`] for who checks it.
+/// The conditions under which a change to a group is valid. See [`crate::controller`] for where they are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Guard {
     pub group: GroupKey,
-    /// Whom to ask.
+    /// The leader that executes the step.
     pub leader: NodeId,
     pub term: u64,
-    /// Log index of the configuration.
+    /// Raft log index of the group's configuration.
     pub config: u64,
-    /// Of the partition's placement; 0 for the metadata group, which has none.
+    /// Epoch of the partition's placement. Zero for the metadata group, which has no placement.
     pub epoch: u64,
 }
 
@@ -49,7 +49,7 @@ impl Guard {
     }
 }
 
-/// One step.
+/// One action of the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     BeginMove {
@@ -67,13 +67,13 @@ pub enum Step {
         epoch: u64,
         replica_move: ReplicaMove,
     },
-    /// Puts another replica first.
+    /// Makes `leader` the preferred leader by putting it first in the placement.
     PreferLeader {
         partition: PartitionId,
         epoch: u64,
         leader: NodeId,
     },
-    /// Begins to send the log to a node that has no vote.
+    /// Starts replicating the Raft log to a node without a vote.
     AddLearner {
         guard: Guard,
         node: NodeId,
@@ -82,22 +82,23 @@ pub enum Step {
         guard: Guard,
         node: NodeId,
     },
-    /// Makes these the voters. Who was one and is not among them leaves the group.
+    /// Sets the voters. Current voters that are not in the set leave the group.
     ChangeVoters {
         guard: Guard,
         voters: BTreeSet<NodeId>,
     },
-    /// By the recipe of the measurements; given up when the target does not lead soon.
+    /// Transfers leadership to `to`. The transfer is abandoned if that node does not become the leader soon.
     TransferLeader {
         guard: Guard,
         to: NodeId,
     },
-    /// All members speak this version of the protocol: it comes into force.
+    /// Puts a protocol version into effect that all members support.
     RaiseProtocol {
         to: u32,
         speakers: BTreeSet<NodeId>,
     },
-    /// The node is in neither the placement of that epoch nor the configuration of that index.
+    /// Deletes the replica of a node that is in neither the placement of `epoch` nor the configuration at the index
+    /// `config`.
     DropReplica {
         partition: PartitionId,
         node: NodeId,
@@ -107,7 +108,7 @@ pub enum Step {
 }
 
 impl Step {
-    /// The label of its metric.
+    /// Returns the metric label for this kind of step.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::BeginMove { .. } => "begin_move",
@@ -123,7 +124,7 @@ impl Step {
         }
     }
 
-    /// What it does, as said to operators.
+    /// Describes the step for operators.
     fn action(&self) -> String {
         let all = |nodes: &BTreeSet<NodeId>| nodes.iter().map(|node| node.to_string()).collect::<Vec<_>>().join(", ");
         match self {
@@ -140,7 +141,7 @@ impl Step {
         }
     }
 
-    /// The group that it is about.
+    /// Returns the group that the step applies to.
     pub fn group(&self) -> GroupKey {
         match self {
             Self::BeginMove { partition, .. }

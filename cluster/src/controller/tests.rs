@@ -1,4 +1,4 @@
-//! Single decisions; what they lead to together is for [`super::model`].
+//! Tests of single decisions. [`super::model`] tests their combined effect.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use super::*;
 use crate::meta::{Cluster, NodeSpec, ReplicaMove};
 use crate::placement::Replicas;
 
-/// A cluster in which all is well, as the controller sees it.
+/// The controller's view of a healthy cluster.
 struct Scene {
     topology: Topology,
     observed: Observed,
@@ -15,7 +15,8 @@ struct Scene {
 }
 
 impl Scene {
-    /// Partitions with these replicas, led by the first, and as many nodes; zones by node.
+    /// Builds a cluster of `nodes` nodes with the given placement. Each partition is led by its first replica, and
+    /// `zone` assigns the zones.
     fn new(placement: &[Replicas], nodes: u64, zone: fn(NodeId) -> &'static str) -> Self {
         let partitions = placement.len() as u16;
         let cluster = Cluster { id: "1f".to_owned(), name: "one".to_owned(), partitions };
@@ -107,7 +108,7 @@ fn three() -> Scene {
     )
 }
 
-/// The same, with a fourth node that holds nothing.
+/// Like `three`, plus a fourth node without replicas.
 fn four() -> Scene {
     Scene::new(
         &[
@@ -246,7 +247,7 @@ fn a_leader_that_goes_hands_over_before() {
     scene.begin(0, Some(NodeId(4)), Some(NodeId(1)));
     scene.report(0).learners.insert(NodeId(4));
     assert_eq!(transfers(&scene.next()), [(NodeId(1), NodeId(2))]);
-    // Unless nobody else has a vote.
+    // The exception is a leader that is the only voter.
     let mut alone = Scene::new(&[vec![NodeId(1)]], 2, no_zone);
     alone.topology.drain(NodeId(1), 0).unwrap();
     alone.begin(0, Some(NodeId(2)), Some(NodeId(1)));
@@ -485,7 +486,7 @@ fn a_group_with_a_step_under_way_has_no_other_and_its_nodes_no_transfer() {
     assert_eq!(plan_steps(&scene.topology, &scene.observed, &scene.limits, &[transfer]), []);
 }
 
-/// A node says that its replica is damaged.
+/// Makes a node report its replica as damaged.
 fn damaged(scene: &mut Scene, node: NodeId, partition: u16) {
     scene.observed.nodes.get_mut(&node).unwrap().damaged.insert(PartitionId(partition));
 }
@@ -534,7 +535,7 @@ fn a_damaged_replica_stays_where_no_majority_is_sound_without_it() {
     scene.silent(NodeId(3), 0);
     damaged(&mut scene, NodeId(3), 0);
     assert_eq!(begun(&scene.next()), []);
-    // Two are all there are.
+    // A group with only two replicas has no quorum without the damaged one.
     let mut scene = Scene::new(&[vec![NodeId(1), NodeId(2)]], 2, no_zone);
     damaged(&mut scene, NodeId(2), 0);
     assert_eq!(scene.next(), []);

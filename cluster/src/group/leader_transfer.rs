@@ -1,8 +1,9 @@
-//! Handing a group's lead to another voter.
+//! Leadership transfer to another voter.
 //!
-//! The library has no such thing, and an election at a voter that lacks an entry, or while its leader works, leaves the group without a
-//! leader for seconds. So the leader stops proposing, waits until the other has everything, and asks it to stand for election.
-//! Commands that come meanwhile wait, and then learn who leads. When it fails they go on here.
+//! Openraft does not provide this. An election on a voter that lacks an entry, or while the leader is still writing,
+//! leaves the group without a leader for seconds. The leader therefore pauses proposals, waits until the target has all
+//! entries, and then requests it to start an election. Commands that arrive in the meantime wait and are then
+//! redirected to the new leader. If the transfer fails, they are proposed here.
 
 use std::time::Duration;
 
@@ -14,17 +15,18 @@ use crate::group_messages;
 use crate::method;
 use crate::proposer::leader_text;
 
-/// What was proposed before has its answer by then, or the lead stays.
+/// Timeout for the proposals in flight to complete. The transfer fails after it.
 const SETTLE_MAX: Duration = Duration::from_secs(2);
-/// The other has everything by then, or the lead stays.
+/// Timeout for the target to catch up. The transfer fails after it.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
-/// With more than three voters, those who heard the leader last grant nothing for as long as an election takes at most.
+/// Timeout for the election. With more than three voters, those that recently heard from the leader reject votes for up
+/// to the maximum election timeout.
 const ELECT_MAX: Duration = Duration::from_secs(5);
 const CALL_MAX: Duration = Duration::from_millis(500);
-/// Before the next attempt.
+/// Delay between two attempts.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// Why the lead was not handed over.
+/// The reason why a leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeaderTransferError {
     #[error("this node is not the leader, {}", leader_text(*leader))]
@@ -44,7 +46,7 @@ pub enum LeaderTransferError {
 }
 
 impl Group {
-    /// Makes `to` the leader, as far as this node can. Bounded; a lead that it has already is a success.
+    /// Transfers leadership to `to`, in bounded time. Succeeds immediately if `to` is already the leader.
     pub async fn transfer(&self, to: NodeId) -> Result<(), LeaderTransferError> {
         let Ok(_turn) = self.changing.try_lock() else { return Err(LeaderTransferError::InProgress) };
         let status = self.status();
@@ -67,7 +69,7 @@ impl Group {
         Ok(())
     }
 
-    /// Waits until a member has every entry of the log. Nothing is proposed meanwhile.
+    /// Waits until a member has every entry of the Raft log. Proposals must be paused.
     async fn wait_matched(&self, node: NodeId) -> Result<(), LeaderTransferError> {
         let mut changes = self.raft.data_metrics();
         let matched = async {
@@ -89,7 +91,8 @@ impl Group {
                 if group_messages::decode_bool(&answer) == Ok(true) {
                     return Ok(());
                 }
-                // A leader whose own lease refused the vote learns of the higher term from the answer to this.
+                // If this leader rejected the vote because of its own lease, it learns the higher term from the
+                // heartbeat response.
                 drop(self.raft.trigger().heartbeat().await);
                 tokio::time::sleep(PAUSE).await;
                 let now = self.status();
@@ -102,7 +105,7 @@ impl Group {
         tokio::time::timeout(waited, attempts).await.unwrap_or(Err(LeaderTransferError::NotElected { node, waited }))
     }
 
-    /// Stands for election because the leader of `term` asks. Tells whether this node leads.
+    /// Starts an election at the request of the leader of `term`. Returns whether this node has become the leader.
     pub(crate) async fn handle_timeout_now(&self, leader: NodeId, term: u64) -> bool {
         let status = self.status();
         let after = |status: &GroupStatus| status.term > term;
@@ -112,7 +115,7 @@ impl Group {
         if self.is_vote_suspended() {
             return false;
         }
-        // The leader that asks, or the election that it asked for before.
+        // Proceed only if this node follows the requesting leader, or is a candidate from an earlier request.
         if !(self.has_voted_for(leader, term) || self.has_voted_for(self.node_id, status.term) && after(&status)) {
             return false;
         }

@@ -1,4 +1,4 @@
-//! Changes of a group's members, asked of its leader. All may be repeated: what is done already succeeds again.
+//! Membership changes, executed on a group's leader. All are idempotent: repeating a completed change succeeds.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,17 +11,17 @@ use serde::{Deserialize, Serialize};
 use super::{Group, GroupStatus};
 use crate::proposer::leader_text;
 
-/// A change that a majority has not taken by then is left to itself.
+/// Timeout for a quorum to commit a change. The change may still complete afterwards.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
 
-/// What becomes of voters that are voters no more.
+/// What happens to voters that lose their vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemovedVoters {
     AsLearner,
     Entirely,
 }
 
-/// Why members were not changed.
+/// The reason why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
     #[error("this node is not the leader, {}", leader_text(*leader))]
@@ -34,14 +34,14 @@ pub enum MembershipError {
     Changed { term: u64, config: u64 },
     #[error("a group needs a voter")]
     NoVoters,
-    /// Perhaps done, perhaps later: to be repeated.
-    #[error("no majority confirmed the change within {waited:?}")]
+    /// The outcome is unknown, and the change may still complete. The caller should retry.
+    #[error("no quorum confirmed the change within {waited:?}")]
     Unconfirmed { waited: Duration },
     #[error("the replica is stopped: {reason}")]
     Stopped { reason: String },
 }
 
-/// The state of a group that a change was decided for.
+/// The term and configuration for which a change was planned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConfigPosition {
     pub term: u64,
@@ -55,12 +55,12 @@ pub struct ConfigPosition {
 pub enum MembershipChange {
     AddLearner(NodeId),
     RemoveLearner(NodeId),
-    /// Who was a voter and is not among these leaves the group.
+    /// Sets the voters. Current voters that are not in the set leave the group.
     ChangeVoters(BTreeSet<NodeId>),
 }
 
 impl Group {
-    /// Carries a change out if the group still is in the state that it was decided for. Bounded.
+    /// Executes a change, in bounded time, if the group is still in the state for which it was planned.
     pub async fn step(&self, at: ConfigPosition, step: MembershipChange) -> Result<(), MembershipError> {
         let (change, leaving) = match step {
             MembershipChange::AddLearner(node) => {
@@ -79,19 +79,20 @@ impl Group {
         self.apply_change(change, leaving).await
     }
 
-    /// Fails unless this node leads the group in that term and with that configuration.
+    /// Fails unless this node is the leader in the given term and with the given configuration.
     pub fn check(&self, at: ConfigPosition) -> Result<(), MembershipError> {
         let now = ConfigPosition { term: self.leader_status()?.term, config: self.config() };
         if now == at { Ok(()) } else { Err(MembershipError::Changed { term: now.term, config: now.config }) }
     }
 
-    /// Takes a node in that gets everything and has no vote. Returns when a majority knows; it catches up from then on.
+    /// Adds a learner, which receives all entries but has no vote. Returns once the change is committed; the learner
+    /// catches up afterwards.
     pub async fn add_learner(&self, node: NodeId) -> Result<(), MembershipError> {
         let change = || ChangeMembers::AddNodes([(node, BasicNode::default())].into());
         self.change(|status| status.is_member(node), change, RemovedVoters::AsLearner).await
     }
 
-    /// As a leader: whether a member lacks at most `lag` entries.
+    /// Returns whether a member lags by at most `lag` entries. Fails unless this node is the leader.
     pub fn caught_up(&self, node: NodeId, lag: u64) -> Result<bool, MembershipError> {
         let status = self.leader_status()?;
         if !status.is_member(node) {
@@ -102,7 +103,7 @@ impl Group {
         Ok(node == self.node_id || (matched > 0 && matched + lag >= last))
     }
 
-    /// Makes these members the voters. Whoever leads on may be another, if this node is not among them.
+    /// Sets the voters. If this node is not among them, leadership passes to another node.
     pub async fn change_voters(&self, voters: BTreeSet<NodeId>, leaving: RemovedVoters) -> Result<(), MembershipError> {
         if voters.is_empty() {
             return Err(MembershipError::NoVoters);
@@ -127,7 +128,7 @@ impl Group {
         if status.is_leader { Ok(status) } else { Err(MembershipError::NotLeader { leader: status.leader }) }
     }
 
-    /// Carries a change out unless it is `done`.
+    /// Executes a change unless `done` shows that it is already in effect.
     async fn change(
         &self,
         done: impl Fn(&GroupStatus) -> bool,
@@ -148,7 +149,7 @@ impl Group {
     ) -> Result<(), MembershipError> {
         let changed = async {
             let written = self.raft.change_membership(change, leaving == RemovedVoters::AsLearner).await?;
-            // What the group says of its members follows a little later.
+            // The group's reported membership is updated slightly later, so wait for it.
             let mut statuses = self.raft.server_metrics();
             let _ = statuses.wait_for(|now| *now.membership_config.log_id() >= Some(written.log_id)).await;
             Ok(())
@@ -160,7 +161,7 @@ impl Group {
         }
     }
 
-    /// Whether the members that the group goes by are committed.
+    /// Returns whether the configuration in effect is committed.
     pub(super) fn members_committed(&self) -> bool {
         let metrics = self.raft.server_metrics();
         let since = *metrics.borrow().membership_config.log_id();

@@ -1,4 +1,4 @@
-//! Opening a group: what the log lost is seen to, the state machine is brought up to date, the core started.
+//! Opens a group: handles data lost from the WAL, brings the state machine up to date and starts the Raft core.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ use crate::raft::{
 };
 
 impl Group {
-    /// Replays what the state machine lacks and starts the core. Where this node is the only voter, waits until it leads and has
-    /// applied everything.
+    /// Replays the entries that the state machine lacks and starts the Raft core. If this node is the only voter, waits
+    /// until it is the leader and has applied everything.
     pub(crate) async fn open(
         context: &GroupContext,
         id: GroupId,
@@ -65,7 +65,7 @@ impl Group {
         };
         let led = tokio::time::timeout(waited, opened.elect_sole_voter()).await;
         if let Err(error) = led.unwrap_or(Err(GroupError::NoLeader { group: id, waited })) {
-            // The core may wait for a log that cannot write; it ends when the log does.
+            // The core may be blocked on a WAL that cannot write. Stopping the WAL first unblocks it.
             stop_log(&context.log).await;
             stop_core(&raft).await;
             return Err(error);
@@ -81,7 +81,8 @@ impl Group {
         let core = raft.clone();
         let worker = Mutex::new(Some(tokio::spawn(async move {
             if let Err(panic) = catch_panic(work).await {
-                // Commands would be taken and never written. A group that has ended ends the node, and the next start goes on.
+                // Without the worker, commands would be accepted but never written. Stopping the group shuts the node
+                // down, and a restart recovers.
                 error!(group = %id, panic, "writing to a replica panicked: this node shuts down, start it again");
                 stop_core(&core).await;
             }
@@ -107,14 +108,14 @@ impl Group {
 }
 
 impl GroupContext {
-    /// Fails when the group's replica lost something, unless it may be the only one.
+    /// Fails if the replica has lost data, unless it can be the group's only replica.
     pub(crate) fn check_damage(&self, group: GroupId) -> Result<(), GroupError> {
         let lossy = self.log.damage().has(group) && !(self.is_sole)(group);
         if lossy { Err(GroupError::DataLost { group }) } else { Ok(()) }
     }
 }
 
-/// Makes the vote on disk fit a log that lost something.
+/// Adjusts the persisted vote if the Raft log has lost entries.
 async fn repair_vote(
     context: &GroupContext,
     log: &GroupLog,
@@ -133,18 +134,19 @@ async fn repair_vote(
         && machine.applied().is_none()
         && log.hard_state().vote.is_some()
     {
-        // With its first entries gone the group has lost its members. It had none but this node, so starting again can
-        // contradict nobody.
-        error!(%group, "log and checkpoint are lost, starting empty: samples that were in no data file yet are gone");
+        // The group lost its membership together with its first entries. This node was the only member, so starting
+        // over cannot conflict with another replica.
+        error!(%group, "Raft log and checkpoint are lost, starting empty: samples that were not yet in a data file are lost");
         reset_vote(&mut store.clone()).await.map_err(core_error)?;
     } else if lossy {
-        // In the old term other entries would get the positions of those that are gone.
+        // In the old term, new entries would get the same log ids as the lost ones.
         resign(&mut store.clone()).await.map_err(core_error)?;
     }
     Ok(())
 }
 
-/// Whether nobody else can count on what the group has lost: what is left of it names no other member, nor may it have had one.
+/// Returns whether no other node can rely on the lost data: the remaining state names no other member, and the group
+/// cannot have had one.
 async fn has_no_other_member(
     context: &GroupContext,
     start: StartMode,
@@ -158,7 +160,7 @@ async fn has_no_other_member(
     Ok(if nodes.peek().is_none() { start == StartMode::Bootstrap } else { nodes.all(|node| node == context.node_id) })
 }
 
-/// A group whose core runs.
+/// A group whose Raft core has been started.
 struct RunningCore<'a> {
     node_id: NodeId,
     id: GroupId,
@@ -170,8 +172,9 @@ struct RunningCore<'a> {
 }
 
 impl RunningCore<'_> {
-    /// Where this node is the only voter, makes it the leader: at once if it was, by an election of one voter else. Waits until
-    /// everything is applied. A group with other voters, or without any, is left as it is.
+    /// If this node is the only voter, makes it the leader and waits until everything is applied. A previous leader
+    /// resumes immediately; otherwise a single-voter election is held. A group with other voters, or with none, is left
+    /// as it is.
     async fn elect_sole_voter(self) -> Result<(), GroupError> {
         let Self { node_id, id, start, raft, machine, log, resumed } = self;
         let core_error = |reason: String| GroupError::Core { group: id, reason };
@@ -182,7 +185,8 @@ impl RunningCore<'_> {
         } else if !GroupStatus::of(&raft.server_metrics().borrow()).is_sole_voter(node_id)
             || is_vote_suspended(log, raft)
         {
-            // Barred: it was alone once, is made anew, and has not come further than to that in the log of those who lead now.
+            // A suspended vote means that this node was once the only voter, was dropped and recreated, and has not yet
+            // caught up beyond that old configuration.
             return Ok(());
         } else if resumed.is_none() {
             raft.trigger().elect().await.map_err(|error| core_error(error.to_string()))?;

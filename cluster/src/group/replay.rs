@@ -1,4 +1,4 @@
-//! Brings a state machine up to date from the log when its group is opened.
+//! Replays the Raft log into a state machine when its group is opened.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use tracing::error;
 use super::{GroupContext, GroupError, RestoredStateMachine, StartMode};
 use crate::raft::{AppliedState, StateMachineDriver, from_entry};
 
-/// Most bytes of entries that are read and applied at once.
+/// Maximum size of a batch of entries that is read and applied at once.
 const REPLAY_BYTES_MAX: usize = 4 << 20;
 
-/// Brings a state machine to the last entry known to be committed, before the core starts: the library would apply the whole
-/// backlog in one piece.
+/// Applies all entries that are known to be committed. This runs before the Raft core starts, because openraft would
+/// apply the whole backlog in one batch.
 pub(super) async fn replay(
     context: &GroupContext,
     log: &GroupLog,
@@ -34,7 +34,7 @@ pub(super) async fn replay(
             %group,
             checkpoint = applied,
             log_after = purged,
-            "samples are lost that neither a checkpoint nor the log has, the partition continues without them. Check the disk"
+            "samples that are in neither a checkpoint nor the WAL are lost, the partition continues without them. Check the disk"
         );
         return do_without(context, log, restored).await;
     }
@@ -52,7 +52,8 @@ pub(super) async fn replay(
     Ok(machine)
 }
 
-/// Goes on after the newest entry of the log, with what the state machine has: what comes after a gap means something else without it.
+/// Skips to the end of the Raft log and continues with the state machine as it is. Entries after a gap are not applied,
+/// because they would mean something different without the missing ones.
 async fn do_without(
     context: &GroupContext,
     log: &GroupLog,
@@ -63,7 +64,7 @@ async fn do_without(
     let machine =
         StateMachineDriver::new(restored.machine, Some(state), context.metrics.clone(), Arc::clone(&context.clock));
     let saving = Arc::clone(&machine);
-    // Else the next start would do without what comes from now on, too.
+    // Without this checkpoint, the next start would also skip the entries that are written from here on.
     let saved = crate::blocking::spawn(move || saving.checkpoint()).await;
     let saved = saved.map_err(|panicked| GroupError::Apply { group, reason: panicked.to_string() })?;
     saved.map(|_| machine).map_err(|error| GroupError::Apply { group, reason: error.to_string() })

@@ -1,28 +1,29 @@
-//! What the leader of a group reports of it. Travels between nodes as JSON.
+//! The report that a leader gives about its group. It is sent between nodes as JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pharos_model::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// What the leader of a group says.
+/// A leader's view of its group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupReport {
     pub leader: NodeId,
     pub term: u64,
-    /// Log index of the configuration that is in force. With the term it names one; alone too, once it is committed.
+    /// Log index of the configuration in effect. It identifies a configuration together with the term, or by itself
+    /// once it is committed.
     #[serde(rename = "config")]
     pub config_index: u64,
-    /// While the configuration changes from one set of voters to another, those of both.
+    /// The voters. During joint consensus, the union of both sets.
     pub voters: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
-    /// The configuration is committed and has one set of voters.
+    /// Whether the configuration is committed and is not a joint configuration.
     #[serde(rename = "settled")]
     pub is_stable: bool,
     /// Index of the leader's last entry.
     #[serde(rename = "last")]
     pub last_index: u64,
-    /// Index of the last entry that each member is known to have; none while the leader has not heard of it.
+    /// Index of the last entry that each member is known to have. Missing until the member has responded to the leader.
     #[serde(rename = "matched")]
     pub match_index: BTreeMap<NodeId, u64>,
 }
@@ -32,7 +33,7 @@ impl GroupReport {
         self.voters.contains(&node) || self.learners.contains(&node)
     }
 
-    /// Entries that the node lacks; unknown when the leader has not heard of it.
+    /// Returns the number of entries that the node lacks, or `None` if it has not responded to the leader.
     pub fn lag(&self, node: NodeId) -> Option<u64> {
         if node == self.leader {
             return Some(0);
@@ -40,7 +41,8 @@ impl GroupReport {
         self.match_index.get(&node).map(|matched| self.last_index.saturating_sub(*matched))
     }
 
-    /// Whether a member lacks at most so many entries, and knows that it is a member: it has the configuration in force.
+    /// Returns whether a member lags by at most `lag_entries_max` entries and has the configuration in effect, so that
+    /// it knows it is a member.
     pub fn has_caught_up(&self, node: NodeId, lag_entries_max: u64) -> bool {
         let knows =
             node == self.leader || self.match_index.get(&node).is_some_and(|matched| *matched >= self.config_index);

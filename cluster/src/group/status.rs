@@ -1,4 +1,4 @@
-//! Where a group stands: who leads it in which term, and who are its members. And how far it has come.
+//! A group's status (term, leader and members) and its replication progress.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,11 +17,11 @@ use crate::read_error::ReadError;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupStatus {
     pub term: u64,
-    /// Whom this node takes for the leader. May be one that was.
+    /// The leader as far as this node knows. May be stale.
     pub leader: Option<NodeId>,
-    /// This node was elected in this term, and knows of no later one.
+    /// Whether this node was elected in this term and knows of no later term.
     pub is_leader: bool,
-    /// One configuration, or two while voters change.
+    /// One voter set, or two during joint consensus.
     pub voters: Vec<BTreeSet<NodeId>>,
     pub learners: BTreeSet<NodeId>,
 }
@@ -29,7 +29,7 @@ pub struct GroupStatus {
 impl GroupStatus {
     pub(super) fn of(metrics: &RaftServerMetrics<NodeId, BasicNode>) -> Self {
         let members = metrics.membership_config.membership();
-        // The vote is the one on disk, the leader the one in memory: of two terms for a moment.
+        // The vote comes from disk and the leader from memory, so they can briefly belong to different terms.
         let elected = metrics.vote.committed.then_some(metrics.vote.leader_id.node_id);
         Self {
             term: metrics.vote.leader_id.term,
@@ -52,12 +52,12 @@ impl GroupStatus {
         self.voters.iter().all(|voters| voters.iter().eq([&node])) && !self.voters.is_empty()
     }
 
-    /// Nobody else is a member.
+    /// Returns whether `node` is the only member.
     pub(crate) fn is_alone(&self, node: NodeId) -> bool {
         self.is_sole_voter(node) && self.learners.is_empty()
     }
 
-    /// All voters of all configurations.
+    /// Returns the union of all voter sets.
     pub fn all_voters(&self) -> BTreeSet<NodeId> {
         self.voters.iter().flatten().copied().collect()
     }
@@ -67,7 +67,7 @@ impl GroupStatus {
 pub(crate) struct StatusWatch(watch::Receiver<RaftServerMetrics<NodeId, BasicNode>>);
 
 impl StatusWatch {
-    /// `false` when the group has ended.
+    /// Waits for the next change. Returns `false` if the group has stopped.
     pub(crate) async fn next(&mut self) -> bool {
         self.0.changed().await.is_ok()
     }
@@ -86,7 +86,7 @@ impl Group {
         StatusWatch(self.raft.server_metrics())
     }
 
-    /// The newest entry that is applied here, and every one after it.
+    /// Returns a watch on the id of the newest entry applied on this replica.
     pub fn applied(&self) -> watch::Receiver<Option<LogId>> {
         self.machine.progress()
     }
@@ -101,7 +101,8 @@ impl Group {
         }
     }
 
-    /// As the leader of `term`: the newest entry applied, once everything is that was answered before this node led.
+    /// Waits until this node, as the leader of `term`, has applied everything that was acknowledged before its
+    /// leadership. Returns the applied index.
     pub(crate) async fn applied_in_term(&self, term: u64, timeout: Duration) -> Result<u64, ReadError> {
         let mut applied = self.applied();
         let leader = LeaderTerm { term, node: self.node_id };
@@ -111,16 +112,17 @@ impl Group {
         {
             return Ok(applied.index);
         }
-        let reason = format!("the leader of term {term} has not applied what was there before it within {timeout:?}");
+        let reason = format!("the leader of term {term} has not applied the entries of its predecessors within {timeout:?}");
         Err(ReadError::LeadershipUnconfirmed { group: self.id, reason })
     }
 
-    /// Whether the vote of this node is `leader`'s in `term`: then no later leader was elected with it.
+    /// Returns whether this node's current vote is for `leader` in `term`. If so, its vote has not elected a later
+    /// leader.
     pub(crate) fn has_voted_for(&self, leader: NodeId, term: u64) -> bool {
         self.log.hard_state().vote.is_some_and(|vote| (vote.node, vote.term) == (leader, term))
     }
 
-    /// What the leader says of its group; none when this node does not lead it.
+    /// Returns the leader's report, or `None` if this node is not the leader.
     pub fn report(&self) -> Option<GroupReport> {
         let status = self.status();
         if !status.is_leader || self.is_ended() {
@@ -141,12 +143,12 @@ impl Group {
         })
     }
 
-    /// The newest entry of the log.
+    /// Returns the id of the last entry in the Raft log.
     pub(crate) fn last(&self) -> Option<LogId> {
         self.raft.data_metrics().borrow().last_log.as_ref().map(to_log_id)
     }
 
-    /// As a leader, the newest entry that a member is known to have.
+    /// Returns the newest entry that a member is known to have. Only the leader knows this.
     pub(super) fn matched(&self, member: NodeId) -> Option<LogId> {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow();

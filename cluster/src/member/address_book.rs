@@ -1,4 +1,4 @@
-//! Where nodes are: by this node's metadata, and by what others said who know it better.
+//! The addresses of the cluster's nodes, from this node's metadata and from nodes with newer metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,14 +13,15 @@ use tokio::sync::watch;
 use crate::leader_router::Replicas;
 use crate::meta::{Member, Topology, TopologyView};
 
-/// The address book. What was heard counts as long as it is newer than the own metadata, and for nodes that this does not know.
+/// The address book. Addresses learned from other nodes apply while they are newer than the local metadata, and for
+/// nodes that the local metadata does not know.
 #[derive(Debug, Default)]
 pub(super) struct AddressBook {
     pub(super) view: TopologyView,
     learned: watch::Sender<KnownMembers>,
 }
 
-/// Members and removed nodes as somebody else told them.
+/// The members and removed nodes as of one metadata revision, as reported by another node.
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownMembers {
     pub(super) revision: u64,
@@ -29,7 +30,7 @@ pub(super) struct KnownMembers {
 }
 
 impl AddressBook {
-    /// Takes note of what a node of this cluster says.
+    /// Stores the member list of another node of this cluster, unless a newer one is already known.
     pub(super) fn update(&self, learned: KnownMembers) {
         self.learned.send_if_modified(|newest| {
             let is_newer = learned.revision >= newest.revision;
@@ -40,7 +41,7 @@ impl AddressBook {
         });
     }
 
-    /// What this node knows best.
+    /// Returns the newest member list that this node knows.
     pub(super) fn known(&self) -> KnownMembers {
         let learned = self.learned.borrow().clone();
         match self.view.get() {
@@ -54,7 +55,7 @@ impl AddressBook {
         let learned = self.learned.borrow();
         let by_own = own.as_ref().map_or(PeerMembership::Unknown, |topology| in_topology(topology, node));
         let by_learned = learned.status(node);
-        // A tombstone is for ever, whoever has it.
+        // Removal is permanent, so a tombstone in either source counts.
         if by_own == PeerMembership::Removed || by_learned == PeerMembership::Removed {
             return PeerMembership::Removed;
         }
@@ -63,10 +64,11 @@ impl AddressBook {
         if first == PeerMembership::Unknown { second } else { first }
     }
 
-    /// Returns when somebody has told that the node was removed: one that was not there then may never have it in its own metadata.
+    /// Waits until another node reports that `node` was removed. A node that was down at the time may never see the
+    /// removal in its own metadata.
     pub(super) async fn removed(&self, node: NodeId) {
         let mut learned = self.learned.subscribe();
-        // The book has the sender.
+        // This cannot fail, because the address book owns the sender.
         drop(learned.wait_for(|learned| learned.removed.contains(&node)).await);
     }
 
@@ -75,13 +77,14 @@ impl AddressBook {
         Arc::new(move |node| book.status(node))
     }
 
-    /// What this node speaks, without versions that the cluster has left behind.
+    /// Returns a callback for the protocol versions that this node accepts, excluding those older than the version in
+    /// effect.
     pub(super) fn spoken(&self, versions: Versions) -> SupportedVersions {
         let view = self.view.clone();
         Arc::new(move || view.get().map_or(versions, |topology| versions.since(topology.protocol())))
     }
 
-    /// Whom to ask for the leader of a group.
+    /// Returns a callback that lists the nodes to try when looking for a group's leader.
     pub(super) fn replicas(self: &Arc<Self>) -> Replicas {
         let book = Arc::clone(self);
         Arc::new(move |group| book.replicas_of(group))
@@ -98,7 +101,7 @@ impl AddressBook {
     }
 }
 
-/// Members that are not removed, as the metadata has them.
+/// Returns a callback for the addresses of the current members, according to the metadata.
 pub(super) fn addresses(topology: watch::Receiver<Arc<Topology>>) -> ReadAddresses {
     let address = |member: &Member| (member.spec.id, member.spec.peer.clone());
     Arc::new(move || topology.borrow().current_members().map(address).collect())

@@ -1,4 +1,5 @@
-//! Tells the cluster where this node is, and learns where the others are while no leader finds it.
+//! Publishes this node's addresses to the cluster, and refreshes the addresses of other nodes while no leader is in
+//! contact.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,11 +17,11 @@ use crate::bootstrap::{BootstrapFlags, addresses};
 use crate::meta::MemberChange;
 use crate::node::{NodeAddresses, RaftNode};
 
-/// Nodes that are asked in one go.
+/// Maximum number of nodes that are probed in one round.
 const ASKED_MAX: usize = 64;
 const ASKED_AT_ONCE: usize = 8;
 
-/// Puts this node's addresses and zone into the metadata where they are not what they are there.
+/// Writes this node's addresses and zone to the metadata whenever they differ from what is recorded there.
 pub(super) async fn announce(node: Arc<RaftNode>, addresses: NodeAddresses, clock: Arc<dyn Clock>, retry: Duration) {
     let spec = addresses.spec(node.node_id());
     let mut topology = node.meta().topology();
@@ -38,13 +39,13 @@ pub(super) async fn announce(node: Arc<RaftNode>, addresses: NodeAddresses, cloc
                         peer = spec.peer,
                         http = spec.http,
                         zone = spec.zone,
-                        "the cluster has this node's new addresses"
+                        "published this node's new addresses to the cluster"
                     )
                 }
                 Err(error) => {
                     warn!(
                         error = &error as &dyn std::error::Error,
-                        "cannot tell the cluster this node's new addresses, retrying"
+                        "cannot publish this node's new addresses to the cluster, retrying"
                     );
                     tokio::time::sleep(retry).await;
                     continue;
@@ -57,7 +58,7 @@ pub(super) async fn announce(node: Arc<RaftNode>, addresses: NodeAddresses, cloc
     }
 }
 
-/// Asks all nodes that are known, while nothing comes from a leader of the metadata: others may have moved meanwhile.
+/// Probes the known nodes while no metadata leader is in contact, because their addresses may have changed.
 pub(super) struct AddressRefresher {
     pub(super) node: Arc<RaftNode>,
     pub(super) network: Arc<Network>,

@@ -1,4 +1,4 @@
-//! Compares this node's clock with those of others: of the voters of the metadata group, of whom there are five at most.
+//! Compares this node's clock with those of the metadata group's voters, of which there are at most five.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,20 +15,20 @@ use crate::agreed_clock::{AgreedClock, Answers, OtherClock};
 use crate::method;
 use crate::node::RaftNode;
 
-/// The protocol since which nodes tell their time.
+/// The first protocol version in which nodes report their time.
 const TIME_SINCE: u32 = 2;
-/// Between two rounds of questions.
+/// Interval between polling rounds.
 const ROUND_EVERY: Duration = Duration::from_secs(10);
-/// Between two rounds if the own clock is set again and again.
+/// Minimum interval between rounds, which applies if the local clock keeps jumping.
 const ROUND_PAUSE_MIN: Duration = Duration::from_secs(1);
-/// Who answers later is not heard: nobody knows when its clock showed what it says.
+/// Slower responses are ignored, because it is too uncertain when their clock was read.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// What a node's clock shows.
+/// A reading of a node's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Time {
     now_ms: i64,
-    /// What it has shown for a day; missing while the node opens.
+    /// The node's settled time. `None` while the node is starting.
     #[serde(default)]
     settled_ms: Option<i64>,
 }
@@ -51,7 +51,7 @@ impl Comparison {
     pub(super) async fn run(self) {
         loop {
             sleep(ROUND_PAUSE_MIN).await;
-            // Ends early when the own clock is set.
+            // The wait ends early if the local clock jumps.
             drop(timeout(ROUND_EVERY - ROUND_PAUSE_MIN, self.clock.was_set()).await);
             self.round().await;
         }
@@ -68,7 +68,7 @@ impl Comparison {
         self.clock.observe(&Answers { asked, own_votes, clocks: answers.into_iter().flatten().collect() });
     }
 
-    /// What it shows is from the middle of the way there and back.
+    /// Reads another node's clock. The reading is assumed to be from the midpoint of the round trip.
     async fn ask(&self, node: NodeId) -> Option<OtherClock> {
         let asked_at = self.clock.monotonic();
         let answer = self.peers.call(node, method::TIME, Bytes::new(), ANSWER_MAX).await.ok()?;

@@ -1,5 +1,5 @@
-//! The controller at work: rounds on whoever leads the metadata group. A round begins its steps and does not wait for them: one node that is
-//! slow would hold up what is for others.
+//! Runs the controller's rounds on the leader of the metadata group. A round starts its steps without waiting for them,
+//! so that one slow node does not delay the steps for other nodes.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -21,13 +21,13 @@ use crate::meta::PlacementChange;
 use crate::method;
 use crate::metrics::ControllerMetrics;
 
-/// Steps that are carried out at once; the others come in later rounds.
+/// Maximum number of steps in flight. Further steps are deferred to later rounds.
 const STEPS_AT_ONCE: usize = 64;
-/// Of these most that one node carries out: it may be the one that is slow.
+/// Maximum number of steps in flight on one node, so that a slow node cannot occupy all slots.
 const STEPS_OF_A_NODE: usize = 16;
-/// After a step the pause is this part of what it else is.
+/// After a successful step, the pause between rounds is divided by this.
 const STEPPED_PAUSE_PART: u32 = 10;
-/// Longer than a change of members or a transfer takes at most.
+/// Timeout of a step. It is longer than any membership change or leadership transfer takes.
 const STEP_MAX: Duration = Duration::from_secs(15);
 
 pub(super) struct ControllerLoop {
@@ -37,12 +37,12 @@ pub(super) struct ControllerLoop {
     pub(super) lead_silence: Duration,
 }
 
-/// Steps that are being carried out.
+/// The steps that are being executed.
 #[derive(Default)]
 struct InFlightSteps<'a> {
     begun: u64,
     steps: BTreeMap<u64, Step>,
-    /// Ends with its number, and whether it was done.
+    /// Each future resolves to the number of its step and whether the step succeeded.
     running: FuturesUnordered<BoxFuture<'a, (u64, bool)>>,
 }
 
@@ -54,7 +54,7 @@ impl<'a> InFlightSteps<'a> {
         self.running.push(Box::pin(async move { (number, carry_out.await) }));
     }
 
-    /// Returns whether a step was done when one has ended.
+    /// Waits for the next step to finish and returns whether it succeeded.
     async fn next(&mut self) -> bool {
         match self.running.next().await {
             Some((number, done)) => {
@@ -65,7 +65,7 @@ impl<'a> InFlightSteps<'a> {
         }
     }
 
-    /// Lets steps go on while something else is done. Also tells whether one of them was done.
+    /// Drives the steps while awaiting `other`. Also returns whether any step succeeded in that time.
     async fn during<T>(&mut self, other: impl Future<Output = T>) -> (T, bool) {
         let mut other = pin!(other);
         let mut stepped = false;
@@ -78,7 +78,8 @@ impl<'a> InFlightSteps<'a> {
         }
     }
 
-    /// Lets steps go on until the next round: soon after a step, for then the next one is likely to be there.
+    /// Drives the steps until the next round. The pause is shortened after a successful step, because a follow-up step
+    /// is then likely.
     async fn pause(&mut self, pause: Duration, stepped: bool) {
         let part = pause / STEPPED_PAUSE_PART;
         let mut until = Instant::now() + if stepped { part } else { pause };
@@ -94,7 +95,7 @@ impl<'a> InFlightSteps<'a> {
     }
 }
 
-/// Those steps that begin now, so that no more than allowed are under way.
+/// Returns the steps that can start without exceeding the in-flight limits.
 fn admitted(steps: Vec<Step>, in_flight: impl Iterator<Item = Step>) -> Vec<Step> {
     let node = |step: &Step| StepRequest::of(step).map(|(node, _)| node);
     let mut by_node: BTreeMap<NodeId, usize> = BTreeMap::new();
@@ -137,19 +138,20 @@ impl ControllerLoop {
         }
     }
 
-    /// The steps to begin, and whether one of those under way was done meanwhile.
+    /// Plans one round. Returns the steps to start, and whether a step in flight succeeded in the meantime.
     async fn round(&self, in_flight: &mut InFlightSteps<'_>) -> (Vec<Step>, bool) {
         let observe = async {
             let topology = self.gatherer.node().meta().read_topology().await?;
             let observed = self.gatherer.collect(&topology).await;
             Ok::<_, crate::meta::MetaError>((topology, observed))
         };
-        // Those that end while others report count as under way: what was reported may be from before.
+        // Steps that finish while the reports are being collected still count as in flight, because the reports may
+        // predate them.
         let before: Vec<Step> = in_flight.steps.values().cloned().collect();
         let (observed, stepped) = in_flight.during(observe).await;
         let (topology, observed) = match observed {
             Ok(observed) => observed,
-            // Somebody else leads by now, or nobody can.
+            // Leadership has moved, or there is no quorum.
             Err(error) => {
                 debug!(%error, "rebalancing has to wait");
                 return (Vec::new(), stepped);
@@ -163,7 +165,7 @@ impl ControllerLoop {
         (steps, stepped)
     }
 
-    /// Whether it was done.
+    /// Executes a step and returns whether it succeeded.
     async fn carry_out(&self, step: Step) -> bool {
         let outcome = match StepRequest::of(&step) {
             Some((node, task)) => self.send_step(node, task).await,
@@ -185,7 +187,7 @@ impl ControllerLoop {
         called.map(drop).map_err(|error| error.to_string())
     }
 
-    /// Changes the placement in the metadata, or the protocol.
+    /// Executes a step that changes the metadata: the placement or the protocol version.
     async fn change_placement(&self, step: &Step) -> Result<(), String> {
         let meta = self.gatherer.node().meta();
         let (partition, epoch, change) = match step {
@@ -202,7 +204,7 @@ impl ControllerLoop {
             Step::RaiseProtocol { to, speakers } => {
                 return meta.raise_protocol(*to, speakers.clone()).await.map_err(|error| error.to_string());
             }
-            _ => return Err("it is no change of the metadata".to_owned()),
+            _ => return Err("the step is not a metadata change".to_owned()),
         };
         let placed = meta.change_placement(*partition, *epoch, change).await;
         placed.map(drop).map_err(|error| error.to_string())

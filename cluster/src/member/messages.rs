@@ -1,5 +1,5 @@
-//! What members say to each other beside what their groups do: reports, steps, admissions. JSON: few, small, and readable; layout in
-//! `docs/format/wire.md`.
+//! Messages between members that are outside of Raft: reports, steps and join requests. They are few and small, so they
+//! use JSON for readability. The layout is in `docs/format/wire.md`.
 
 use bytes::Bytes;
 use pharos_model::NodeId;
@@ -12,25 +12,25 @@ use crate::group::MembershipChange;
 use crate::meta::Cluster;
 use pharos_wal::entry::{META_GROUP, group_of};
 
-/// What a node says about itself and the groups that it leads.
+/// A node's report about itself and the groups that it leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Report {
-    /// Of the topology that it had applied before it looked at the rest.
+    /// The topology revision that the node had applied before it collected the other fields.
     pub revision: u64,
-    /// Partitions of which it has anything on disk.
+    /// The partitions of which the node has any data on disk.
     pub replicas: Vec<u16>,
-    /// Those among them that are damaged and wait to be made anew.
+    /// The replicas that are damaged and are waiting to be rebuilt.
     #[serde(default)]
     pub damaged: Vec<u16>,
-    /// By the number of the group.
+    /// The reports of the groups that the node leads, by group number.
     pub leads: Vec<(u32, GroupReport)>,
-    /// It is about to stop.
+    /// The node is shutting down.
     #[serde(default)]
     pub leaving: bool,
-    /// The newest version of the protocol that it speaks. One that does not say speaks the first.
+    /// The newest protocol version that the node supports. A report without this field means version 1.
     #[serde(default = "first_protocol")]
     pub protocol: u32,
-    /// How far its own clock is ahead of the agreed time, if there is one.
+    /// How far the node's clock is ahead of the agreed time, if there is an agreement.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
 }
@@ -39,7 +39,7 @@ fn first_protocol() -> u32 {
     1
 }
 
-/// When a change of a group is right; see [`crate::controller`].
+/// The conditions under which a change to a group is valid; see [`crate::controller`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StepGuard {
     pub group: u32,
@@ -48,7 +48,7 @@ pub(super) struct StepGuard {
     pub epoch: u64,
 }
 
-/// A step that one node carries out: the leader of a group, or who has a replica.
+/// A step that is sent to one node: a group's leader, or the node that holds a replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum StepRequest {
@@ -57,7 +57,7 @@ pub(super) enum StepRequest {
     Drop { partition: u16, epoch: u64, config: u64 },
 }
 
-/// Details of an application.
+/// The details of a join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct JoinRequest {
     pub http: String,
@@ -65,7 +65,7 @@ pub(super) struct JoinRequest {
     pub replaces: Option<NodeId>,
 }
 
-/// The node is a member.
+/// The response to a successful join request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct JoinResponse {
     pub cluster: Cluster,
@@ -84,7 +84,7 @@ impl StepGuard {
 }
 
 impl StepRequest {
-    /// The node to hand a step to, and what it is told; none for changes of the metadata.
+    /// Returns the node that executes `step` and the request for it, or `None` for a metadata change.
     pub(super) fn of(step: &Step) -> Option<(NodeId, Self)> {
         let change = |guard: &Guard, step| Some((guard.leader, Self::Change { at: StepGuard::of(*guard), step }));
         match step {

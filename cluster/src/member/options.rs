@@ -1,4 +1,4 @@
-//! What a member is made of.
+//! The configuration and dependencies of a member, and its startup phases.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,35 +19,36 @@ use crate::controller::ControllerLimits;
 use crate::metrics::ControllerMetrics;
 use crate::node::{NodeAddresses, NodeOptions};
 
-/// How a member is started.
+/// Options for starting a member.
 pub struct MemberOptions {
     pub flags: BootstrapFlags,
-    /// Where it listens for other nodes, `host:port`.
+    /// The address on which the node listens for other nodes, `host:port`.
     pub listen: String,
-    /// Where its HTTP interface is reached; may be empty.
+    /// The advertised address of the node's HTTP API. May be empty.
     pub http: String,
-    /// May be empty.
+    /// The node's zone. May be empty.
     pub zone: String,
-    /// Of its `cluster` only `remove`, `times` and `spoken` are read: the rest is what this makes.
+    /// Options of the Raft node. Of `node.cluster`, only `remove`, `times` and `spoken` are read; the member fills in
+    /// the rest.
     pub node: NodeOptions,
-    /// The clock of `node`, which others are compared with.
+    /// The clock of `node`, which is compared with the clocks of other nodes.
     pub clock: Arc<AgreedClock>,
     pub limits: ControllerLimits,
     pub times: MemberTimes,
     pub security: Security,
-    /// Reads the certificates of `security` anew: those that change are used without a restart.
+    /// Reloads the certificates of `security`, so that changed certificates are used without a restart.
     pub certificates: Option<ReadTls>,
     pub transport: Arc<dyn Transport>,
     pub rpc: RpcOptions,
     pub rpc_metrics: RpcMetrics,
     pub metrics: ControllerMetrics,
-    /// Missing in simulations, which have no datagrams.
+    /// `None` in simulations, which have no UDP.
     pub gossip: Option<GossipOptions>,
-    /// Answers methods from [`pharos_rpc::peers::Method::APPLICATION`] on.
+    /// The service for methods from [`pharos_rpc::peers::Method::APPLICATION`] on.
     pub embedder: Arc<dyn Service>,
-    /// Of all jitter.
+    /// Seed for all jitter.
     pub seed: u64,
-    /// Told what the start waits for.
+    /// Receives the startup phase, including what the startup is waiting for.
     pub start_phase: watch::Sender<Phase>,
 }
 
@@ -66,16 +67,17 @@ impl MemberOptions {
     }
 }
 
-/// Pauses. Those before others are asked are shortened by up to a half, so that nodes do not ask in step.
+/// Intervals and timeouts of a member. The intervals before probes are shortened by a random jitter of up to half, so
+/// that nodes do not probe in lockstep.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberTimes {
-    /// Before a start asks others again. Default 1 s.
+    /// Interval between probes during startup. Default 1 s.
     pub probe: Duration,
-    /// Between rounds of the controller. Default 1 s.
+    /// Interval between controller rounds. Default 1 s.
     pub round: Duration,
-    /// Before something of this node's own is tried again. Default 1 s.
+    /// Delay before a failed operation of this node is retried. Default 1 s.
     pub retry: Duration,
-    /// Longest wait for a cluster to take this node in, before it is asked again. Default 10 s.
+    /// Timeout of a join request, after which it is retried. Default 10 s.
     pub admission: Duration,
 }
 
@@ -86,7 +88,7 @@ impl Default for MemberTimes {
     }
 }
 
-/// Where a start is.
+/// The phase of a member's startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     #[default]
@@ -95,12 +97,12 @@ pub enum Phase {
         nodes: Vec<String>,
         reason: WaitReason,
     },
-    /// The node at this address was asked to take this one in; it did not yet for that reason, if there is one.
+    /// A join request was sent to the node at `through`. `reason` is the error of the last attempt, if any.
     Joining {
         through: String,
         reason: Option<String>,
     },
-    /// Reads its directory, catches up with the metadata.
+    /// The node is reading its directory and catching up with the metadata.
     Opening,
     Member,
 }

@@ -1,4 +1,4 @@
-//! What others ask of this node: by its join handler before they are in the cluster, and by calls of members.
+//! Serves the requests of other nodes: probes and join requests from non-members, and calls from members.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock, Weak};
@@ -22,7 +22,7 @@ use crate::method;
 use crate::node::RaftNode;
 use crate::service::GroupService;
 
-/// This node to others. Made before its node is open.
+/// This node's RPC service. It is created before the Raft node is open.
 pub(super) struct PeerService {
     pub(super) own: NodeId,
     pub(super) flags: BootstrapFlags,
@@ -33,14 +33,14 @@ pub(super) struct PeerService {
     pub(super) lead_silence: Duration,
     /// The id of the cluster, once this node is in it.
     pub(super) cluster: OnceLock<String>,
-    /// Not held: the network serves this, and the node holds the network.
+    /// A weak reference to avoid a cycle: the network holds this service, and the node holds the network.
     pub(super) node: OnceLock<Weak<RaftNode>>,
 }
 
 impl PeerService {
     fn node(&self) -> Result<Arc<RaftNode>, CallError> {
         let node = self.node.get().and_then(Weak::upgrade);
-        node.ok_or_else(|| rejected("this node is not open, it starts or it stops"))
+        node.ok_or_else(|| rejected("this node is not open: it is starting or shutting down"))
     }
 }
 
@@ -57,7 +57,8 @@ impl JoinHandler for PeerService {
         introduction
     }
 
-    /// Makes the applicant a member. The controller sees it then, makes it a learner of the metadata group, and gives it its share.
+    /// Adds the applicant as a member. The controller then makes it a learner of the metadata group and assigns
+    /// replicas to it.
     async fn handle_join(&self, applicant: Introduction, details: Bytes) -> Result<Bytes, CallError> {
         let JoinRequest { http, zone, replaces } = messages::decode(&details)?;
         let node = self.node()?;
@@ -103,7 +104,7 @@ impl Service for PeerService {
     }
 }
 
-/// What a node says about itself; whom it knows is left out.
+/// Builds a node's introduction, without the member lists.
 pub(super) fn introduction_of(flags: &BootstrapFlags, node: NodeId, cluster: Option<String>) -> Introduction {
     Introduction {
         process: flags.process,
@@ -118,12 +119,12 @@ pub(super) fn introduction_of(flags: &BootstrapFlags, node: NodeId, cluster: Opt
     }
 }
 
-/// What a node of this cluster said about who is where.
+/// Extracts the member list from the introduction of a node of this cluster.
 pub(super) fn known_members(introduction: Introduction) -> KnownMembers {
     let Introduction { node, address, revision, members, removed, .. } = introduction;
     let mut known_members =
         KnownMembers { revision, members: members.into_iter().collect(), removed: BTreeSet::from_iter(removed) };
-    // Of itself it knows best.
+    // A node is the authority on its own address.
     known_members.members.insert(node, address);
     known_members
 }

@@ -1,4 +1,5 @@
-//! Opens the replicas that the placement gives this node. Dropping is the controller's to say: see [`super::step_executor`].
+//! Opens the replicas that the placement assigns to this node. Only the controller drops replicas; see
+//! [`super::step_executor`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,8 +9,8 @@ use tracing::warn;
 
 use crate::node::RaftNode;
 
-/// Looks at every change of the placement, and every now and then: opening may have failed, and a replica may be dropped by a step that
-/// was right just before the placement named this node again.
+/// Reconciles on every placement change and also periodically. Opening may have failed, or a step that was valid just
+/// before the placement named this node again may have dropped a replica.
 pub(super) async fn reconcile_replicas(node: Arc<RaftNode>, every: Duration) {
     let mut topology = node.meta().topology();
     loop {
@@ -30,7 +31,7 @@ pub(super) async fn reconcile_replicas(node: Arc<RaftNode>, every: Duration) {
                 warn!(%partition, error = &error as &dyn std::error::Error, "cannot open a replica, retrying");
             }
         }
-        // An end of the metadata is the end of the node.
+        // The metadata group has stopped, so the node is shutting down.
         if let Ok(Err(_)) = tokio::time::timeout(every, topology.changed()).await {
             return;
         }

@@ -1,4 +1,4 @@
-//! What all nodes report, asked of each in one call.
+//! Collects the reports of all nodes, with one call per node.
 
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
@@ -17,23 +17,23 @@ use crate::meta::Topology;
 use crate::method;
 use crate::node::RaftNode;
 
-/// A node that does not report within this does in a later round.
+/// Timeout of a report request. A node that misses it reports in a later round.
 const REPORT_MAX: Duration = Duration::from_secs(2);
-/// Nodes that are asked at once.
+/// Maximum number of concurrent report requests.
 const ASKED_AT_ONCE: usize = 64;
 
-/// Asks all members.
+/// Collects reports from all members.
 pub(super) struct ReportCollector {
     pub(super) node: Arc<RaftNode>,
     pub(super) peers: Arc<dyn Peers>,
-    /// When this began to observe, by the monotonic clock.
+    /// Monotonic time at which this collector started.
     pub(super) began: Duration,
     pub(super) clock: Arc<AgreedClock>,
 }
 
-/// What this node reports.
+/// Builds this node's report.
 pub(super) fn report(node: &RaftNode, clock: &AgreedClock) -> Report {
-    // First: what is looked at after that is not older.
+    // Read the revision first, so that the other fields are at least as recent.
     let revision = node.meta().topology().borrow().revision;
     let leads = node.groups().iter().filter_map(|group| Some((group.id().0, group.report()?))).collect();
     let replicas = node.replicas().into_iter().map(|partition| partition.0).collect();
@@ -92,8 +92,8 @@ impl ReportCollector {
     }
 }
 
-/// Of two who say that they lead, the one of the higher term does, and in one term the one of the higher id: that is how the library
-/// orders leaders.
+/// Adds a leader's report. If two nodes claim leadership, the higher term wins, and within a term the higher node id,
+/// which is how openraft orders leaders.
 fn add(observed: &mut Observed, group: GroupId, report: GroupReport) {
     if group == META_GROUP {
         if observed.meta.as_ref().is_none_or(|known| is_older(known, &report)) {

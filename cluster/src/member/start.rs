@@ -1,5 +1,5 @@
-//! The start of a member: asks, decides, and opens the node. One whose part of the metadata is damaged or gone gives its name up and
-//! joins as another node.
+//! Member startup: probes other nodes, decides how to take part and opens the node. A node whose metadata replica is
+//! damaged or missing gives up its id and joins as a new node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -25,10 +25,10 @@ use crate::group::StartMode;
 use crate::node::{ClusterOptions, NodeDir, NodeError, NodeOptions, OpenPartition, RaftNode};
 use crate::service::GroupService;
 
-/// Nodes that are probed at once.
+/// Maximum number of concurrent probes.
 const PROBES_AT_ONCE: usize = 16;
 
-/// A node that is open among others.
+/// An open node and its network.
 pub(super) struct Started {
     pub(super) node: Arc<RaftNode>,
     pub(super) network: Arc<Network>,
@@ -36,14 +36,14 @@ pub(super) struct Started {
     pub(super) random: fastrand::Rng,
 }
 
-/// How the node takes part.
+/// How the node takes part in the cluster.
 enum StartOutcome {
     Bootstrap,
     Joined(JoinResponse),
     GoOn { cluster: String },
 }
 
-/// Between half of a pause and all of it.
+/// Returns a random duration between half of `pause` and all of it.
 pub(super) fn jittered(pause: Duration, random: &mut fastrand::Rng) -> Duration {
     pause.mul_f64(0.5 + random.f64() / 2.0)
 }
@@ -65,13 +65,13 @@ pub(super) async fn start(
     }
     error!(
         error = &error as &dyn std::error::Error,
-        "metadata on this node is missing or damaged: rejoining with a new node id, and copying its data from other nodes. Check the disk, nothing else is to be done"
+        "metadata on this node is missing or damaged: rejoining with a new node id, and copying its data from other nodes. Check the disk, no other action is needed"
     );
     NodeDir::lock(Arc::clone(&fs), path)?.reset_identity(options.node.fresh.node, through)?;
     start_once(&fs, path, &open, options, Arc::default()).await
 }
 
-/// Addresses of other members, as far as this node knows, and of nodes that may know.
+/// Returns the addresses of the other known members, and of the nodes named in the flags.
 fn other_addresses(book: &AddressBook, flags: &BootstrapFlags) -> Vec<String> {
     let mut others: BTreeSet<String> = book.known().members.into_values().collect();
     others.extend(addresses(flags).into_iter().map(str::to_owned));
@@ -79,7 +79,8 @@ fn other_addresses(book: &AddressBook, flags: &BootstrapFlags) -> Vec<String> {
     others.into_iter().collect()
 }
 
-/// What is left over by a crash is removed when a partition comes here again.
+/// Removes the stores of all partitions. Anything that a crash leaves behind is removed when the partition is next
+/// placed on this node.
 async fn remove_stores(options: &MemberOptions) -> Result<(), NodeError> {
     for partition in (0..options.node.partitions).map(PartitionId) {
         let remove = Arc::clone(&options.node.cluster.remove);
@@ -99,7 +100,7 @@ async fn start_once(
 ) -> Result<Started, MemberError> {
     let mut dir = NodeDir::lock(Arc::clone(fs), path)?;
     if dir.is_initialized() && dir.cluster().is_none() {
-        // From a program that knew no other nodes: its cluster is written in its log only.
+        // The directory was written by a binary without cluster support, so its cluster is recorded only in the WAL.
         let cluster = ClusterOptions { spoken: options.node.cluster.spoken, ..ClusterOptions::alone() };
         let alone = NodeOptions { cluster, ..options.node.clone() };
         RaftNode::open(dir, alone, Arc::clone(open)).await?.shutdown().await;
@@ -108,7 +109,8 @@ async fn start_once(
     let own = dir.node_id(options.node.fresh.node)?;
     let network = Arc::new(network(own, &book, options)?);
     let groups = Arc::new(GroupService::default());
-    // Said from the first moment on: a node that was taken for fresh once would let another found the cluster anew.
+    // Report the cluster id from the start. If this node appeared fresh even once, another node could bootstrap the
+    // cluster again.
     let cluster = OnceLock::new();
     if let Some(known) = dir.cluster() {
         cluster.get_or_init(|| known.id.clone());
@@ -151,7 +153,7 @@ async fn start_once(
             StartOutcome::GoOn { cluster } => Some(cluster.clone()),
         };
         if let Some(cluster) = &expected {
-            // Before the node is open: others are needed for that, and have to reach it.
+            // This must precede opening the node, which requires other nodes to be able to reach it.
             network.set_cluster_id(cluster);
             front.cluster.get_or_init(|| cluster.clone());
         }
@@ -162,7 +164,7 @@ async fn start_once(
             return Err(MemberError::OtherCluster { expected, found });
         }
         let node = Arc::new(node);
-        // In this order: who hears that there is a cluster may ask to be taken in.
+        // The order matters: a node that sees the cluster id may send a join request immediately.
         front.node.get_or_init(|| Arc::downgrade(&node));
         network.set_cluster_id(&found);
         front.cluster.get_or_init(|| found);
@@ -177,7 +179,7 @@ async fn start_once(
     }
 }
 
-/// How the node is to take part. One that comes back with a new id bootstraps nothing: its cluster is there.
+/// Returns the effective flags. A node that rejoins under a new id never bootstraps, because its cluster exists.
 fn flags(dir: &NodeDir, given: &BootstrapFlags) -> BootstrapFlags {
     match dir.rejoin_addresses() {
         [] => given.clone(),
@@ -209,12 +211,12 @@ struct MemberStarter<'a> {
     flags: &'a BootstrapFlags,
     network: &'a Arc<Network>,
     book: &'a Arc<AddressBook>,
-    /// Why addresses do not answer, as it was logged.
+    /// The last logged error for each unreachable address.
     silent: Mutex<BTreeMap<String, String>>,
 }
 
 impl MemberStarter<'_> {
-    /// Asks until it is decided how the node takes part.
+    /// Probes other nodes until it is decided how this node takes part.
     async fn join_or_resume(&self, state: &OwnState, random: &mut fastrand::Rng) -> Result<StartOutcome, MemberError> {
         let flags = self.flags;
         let mut asked: usize = 0;
@@ -242,7 +244,8 @@ impl MemberStarter<'_> {
         }
     }
 
-    /// Asks all addresses at once. A refusal is meant for this node, and waiting does not help against it.
+    /// Probes all addresses concurrently. A rejection is fatal, because it concerns this node and retrying would not
+    /// help.
     async fn probe(&self, state: &OwnState) -> Result<Vec<Probe>, MemberError> {
         let cluster = match state {
             OwnState::Fresh => None,
@@ -277,10 +280,11 @@ impl MemberStarter<'_> {
         Ok(probes)
     }
 
-    /// Asks to be taken in. What is refused is asked again, with the reason told: the cluster may have no leader now.
+    /// Sends a join request. On failure, reports the reason and returns `None` so that the caller retries, because the
+    /// cluster may just be without a leader.
     async fn request_join(&self, JoinRoute { via, replaces }: JoinRoute) -> Option<JoinResponse> {
         let me = introduction_of(&self.options.flags, self.own, None);
-        // Taken in before, by an answer that got lost.
+        // This node may already have been admitted by an earlier request whose response was lost.
         let replaces = replaces.filter(|node| *node != self.own);
         let application = JoinRequest { http: self.options.http.clone(), zone: self.options.zone.clone(), replaces };
         let timeout = self.options.times.admission;
@@ -302,7 +306,8 @@ impl MemberStarter<'_> {
         }
     }
 
-    /// Logs why an address does not answer, once for each reason: wrong certificates look like nobody to who waits.
+    /// Logs why an address is unreachable, whenever the reason changes. Otherwise a certificate error would look like a
+    /// node that is down.
     fn log_unreachable(&self, address: &str, reason: String) {
         let mut silent = self.silent.lock();
         if silent.get(address) != Some(&reason) {
@@ -314,7 +319,7 @@ impl MemberStarter<'_> {
         }
     }
 
-    /// Tells where the start is, and logs it when that changes.
+    /// Publishes the startup phase, and logs it when it changes.
     fn set_phase(&self, phase: Phase) {
         let changed = self.options.start_phase.send_if_modified(|now| {
             let changed = *now != phase;

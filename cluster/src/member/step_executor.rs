@@ -1,4 +1,5 @@
-//! Carries a step out that the controller decided, perhaps long ago: at the node that it is for, if it still is right there.
+//! Executes a controller step on its target node. The step may have been planned long ago, so it is first checked to be
+//! still valid.
 
 use std::time::Duration;
 
@@ -9,10 +10,10 @@ use super::messages::{StepGuard, StepRequest};
 use crate::group::{ConfigPosition, Group};
 use crate::node::RaftNode;
 
-/// Why a step was not carried out; said to the controller.
+/// The reason why a step was not executed, which is returned to the controller.
 type RejectReason = String;
 
-/// `lead_silence`: a replica is not dropped while a leader was heard within that.
+/// Executes a step. A replica is not dropped if a leader has contacted it within `lead_silence`.
 pub(super) async fn carry_out(node: &RaftNode, task: StepRequest, lead_silence: Duration) -> Result<(), RejectReason> {
     match task {
         StepRequest::Change { at, step } => {
@@ -35,7 +36,7 @@ pub(super) async fn carry_out(node: &RaftNode, task: StepRequest, lead_silence: 
     }
 }
 
-/// The group that a step is for, if the placement here is that of the step.
+/// Returns the group that a step applies to, if the local placement has the step's epoch.
 fn guarded_group(node: &RaftNode, at: StepGuard) -> Result<std::sync::Arc<Group>, RejectReason> {
     let id = GroupId(at.group);
     if let Some(partition) = partition_of(id) {

@@ -1,4 +1,5 @@
-//! Clusters of several members in one process: real network code over a transport in memory, each on a simulated disk.
+//! Tests of clusters with several members in one process. They use the real RPC code over an in-memory transport, and a
+//! simulated disk per member.
 
 mod comings;
 mod damage;
@@ -36,16 +37,16 @@ use crate::node::tests::options as node_options;
 use crate::raft::RaftTimes;
 use crate::status::PartitionState;
 
-/// Longest wait for anything that has to come; a machine that is busy with other things takes its time.
+/// Timeout for any expected event. It is generous because the machine may be busy.
 const SOON: Duration = Duration::from_secs(120);
 const PARTITIONS: u16 = 4;
 
 type Stores = Arc<Mutex<BTreeMap<PartitionId, Arc<Journal>>>>;
 
-/// Members by the port that they are reached at.
+/// A test cluster, with its members keyed by port.
 #[derive(Default)]
 struct TestCluster {
-    /// What nodes speak that are started from now on.
+    /// The protocol versions of the nodes that are started next.
     spoken: Versions,
     memory: Memory,
     sims: BTreeMap<u16, Sim>,
@@ -54,7 +55,7 @@ struct TestCluster {
     started: u64,
 }
 
-/// No methods of its own.
+/// An application service without any methods.
 struct NoApplication;
 
 #[async_trait::async_trait]
@@ -80,7 +81,7 @@ fn addresses(ports: &[u16]) -> Vec<String> {
     ports.iter().copied().map(address).collect()
 }
 
-/// The flags of a node that begins a cluster with others.
+/// Returns the flags of a node that bootstraps a cluster with other nodes.
 fn listed(port: u16, list: &[u16]) -> BootstrapFlags {
     BootstrapFlags {
         name: "main".to_owned(),
@@ -90,7 +91,7 @@ fn listed(port: u16, list: &[u16]) -> BootstrapFlags {
     }
 }
 
-/// The flags of a node that comes later.
+/// Returns the flags of a node that joins later.
 fn coming(port: u16, through: u16) -> BootstrapFlags {
     BootstrapFlags {
         name: "main".to_owned(),
@@ -135,7 +136,7 @@ impl TestCluster {
         }
     }
 
-    /// Starts nodes at the same time: none waits for the others to be open.
+    /// Starts nodes concurrently, without waiting for one to open before starting the next.
     async fn try_start(&mut self, all: Vec<BootstrapFlags>) -> Vec<Result<u16, MemberError>> {
         let mut starting = Vec::new();
         for flags in all {
@@ -176,7 +177,7 @@ impl TestCluster {
         }
     }
 
-    /// A cluster of these nodes, which has come to rest.
+    /// Starts a cluster of these nodes and waits for it to converge.
     async fn of(ports: &[u16]) -> Self {
         let mut village = Self::default();
         village.start(ports.iter().map(|&port| listed(port, ports)).collect()).await;
@@ -184,7 +185,7 @@ impl TestCluster {
         village
     }
 
-    /// Ends a node without its help.
+    /// Kills a node without a graceful shutdown.
     async fn kill(&mut self, port: u16) {
         let member = self.members.remove(&port).unwrap();
         let left = self.sims[&port].kill();
@@ -211,7 +212,8 @@ impl TestCluster {
         self.members[&port].node().node_id()
     }
 
-    /// Waits until every partition is on three of exactly these nodes, or on as many as there are, evenly, and all works.
+    /// Waits until the cluster is healthy and balanced, with every partition on three of exactly these nodes, or on all
+    /// of them if there are fewer.
     async fn rests(&self, ports: &[u16]) {
         let nodes: BTreeSet<NodeId> = ports.iter().map(|port| self.id(*port)).collect();
         let factor = nodes.len().min(3);
@@ -254,7 +256,7 @@ impl TestCluster {
         }
     }
 
-    /// Waits until each of these nodes has these commands in every partition that the placement gives it.
+    /// Waits until each of these nodes has these commands in every partition that is placed on it.
     async fn has(&self, ports: &[u16], commands: &[&str]) {
         for port in ports {
             let topology = self.members[port].node().meta().topology();
@@ -271,7 +273,7 @@ impl TestCluster {
     }
 }
 
-/// Waits until something is so.
+/// Waits until `is_so` returns true.
 async fn eventually(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let polled = async {
         while !is_so().await {

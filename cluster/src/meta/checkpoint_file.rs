@@ -1,7 +1,8 @@
-//! The files of metadata checkpoints: content and position under one checksum. Layout in `docs/format/metadata.md`.
+//! The checkpoint files of the metadata group. Each holds the content and the Raft position under one checksum. The
+//! layout is in `docs/format/metadata.md`.
 //!
-//! The newest is `checkpoint`, the one before it `checkpoint.previous`: the log goes back to that one, so either is enough. One that is
-//! damaged is kept as `.damaged`.
+//! The newest file is `checkpoint`, and the one before it is `checkpoint.previous`. The Raft log is retained back to
+//! the previous checkpoint, so either file is sufficient. A corrupt file is kept with the extension `.damaged`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,7 @@ pub(super) struct Checkpoint {
     pub content: Bytes,
 }
 
-/// Makes a checkpoint the newest, and reads it back: log is dropped next.
+/// Writes a new checkpoint and verifies it by reading it back, because the Raft log is purged next.
 pub(super) fn write(
     fs: &dyn FileSystem,
     path: &Path,
@@ -37,7 +38,8 @@ pub(super) fn write(
     }
     match fs.rename(path, &previous(path)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
-        // Between the two there is only the one before, and the log since.
+        // A crash between the two renames leaves only the previous checkpoint, which is sufficient together with the
+        // Raft log.
         _ => fs.rename(&fresh, path)?,
     }
     Ok(fs.sync_dir(path.parent().unwrap_or(path))?)
@@ -47,14 +49,14 @@ fn previous(path: &Path) -> PathBuf {
     path.with_extension("previous")
 }
 
-/// The newest checkpoint that is whole; `None` when there is none.
+/// Returns the newest intact checkpoint, or `None` if there is none.
 pub(super) fn newest(fs: &dyn FileSystem, path: &Path) -> Result<Option<Checkpoint>, CheckpointError> {
     for (path, aside) in [(path, "damaged"), (&previous(path), "previous-damaged")] {
         match read(fs, path) {
             Ok(None) => {}
             Err(CheckpointError::Damaged { reason }) => {
                 let aside = path.with_extension(aside);
-                error!(reason, path = %aside.display(), "damaged checkpoint of the metadata renamed, using an older one and the log. Check the disk");
+                error!(reason, path = %aside.display(), "renamed a damaged checkpoint of the metadata, using an older one and the WAL. Check the disk");
                 fs.rename(path, &aside)?;
                 fs.sync_dir(path.parent().unwrap_or(path))?;
             }
@@ -64,7 +66,7 @@ pub(super) fn newest(fs: &dyn FileSystem, path: &Path) -> Result<Option<Checkpoi
     Ok(None)
 }
 
-/// `None` when there is no checkpoint.
+/// Reads a checkpoint file. Returns `None` if it does not exist.
 fn read(fs: &dyn FileSystem, path: &Path) -> Result<Option<Checkpoint>, CheckpointError> {
     let file = match fs.open(path) {
         Ok(file) => file,
@@ -98,7 +100,8 @@ fn encode(raft_state: &[u8], content: &[u8]) -> Vec<u8> {
     out
 }
 
-/// With its version: of another one only that is right.
+/// Decodes a checkpoint and returns it with its format version. For an unknown version, only the version number is
+/// meaningful.
 fn decode(bytes: Bytes) -> Option<(u32, Checkpoint)> {
     let head = bytes.get(..HEAD_BYTES)?;
     let mut hasher = crc32fast::Hasher::new();

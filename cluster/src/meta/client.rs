@@ -1,4 +1,5 @@
-//! Reads and changes of the metadata. Linearizable: a read sees every change that was answered before it began (M1).
+//! The client for reading and changing the metadata. It is linearizable: a read sees every change that was acknowledged
+//! before the read started (M1).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,10 +21,10 @@ use crate::proposer::ProposeError;
 use crate::read_error::ReadError;
 use crate::read_index::ReadIndexer;
 
-/// The protocol version since which there are silences in the metadata.
+/// The first protocol version that stores silences in the metadata.
 const SILENCES_SINCE: u32 = 4;
 
-/// Why the metadata could not be read or changed.
+/// The reason why the metadata could not be read or changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetaError {
     #[error("cannot read the metadata")]
@@ -34,63 +35,68 @@ pub enum MetaError {
     Refused { reason: String },
     #[error("the cluster is not created yet")]
     NoCluster,
-    /// Nodes of an older release do not know this change, and would come to another state by it.
+    /// Nodes of an older release do not know this change, and their state would diverge.
     #[error(
-        "this needs version {needed} of the cluster's protocol, and version {in_force} is in force until all nodes run a release \
-         that speaks the newer one"
+        "this needs version {needed} of the cluster's protocol, and version {in_force} is in effect until all nodes run a release that supports the newer one"
     )]
     Protocol { needed: u32, in_force: u32 },
-    #[error("the answer of the metadata leader cannot be read: run the same release on all nodes")]
+    #[error("cannot decode the response of the metadata leader: run the same release on all nodes")]
     UnexpectedAnswer,
 }
 
-/// Why a manifest pointer was not swapped.
+/// The reason why a manifest pointer was not swapped.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SwapError {
     #[error("the manifest changed meanwhile, it is at version {}", current.as_ref().map_or(0, |pointer| pointer.version))]
     Conflict { current: Option<ManifestPointer> },
-    /// Unless the cause says that nothing was written, the same swap may be tried again: it succeeds once.
+    /// The outcome is unknown unless the cause says that nothing was written. Retrying is safe: the swap takes effect
+    /// once.
     #[error(transparent)]
     Meta(#[from] MetaError),
 }
 
-/// Why a partition's placement was not changed.
+/// The reason why a partition's placement was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PlacementError {
     #[error("the placement changed meanwhile, it is at epoch {}", current.epoch)]
     Conflict { current: PartitionPlacement },
-    /// Unless the cause says that nothing was written, the same change may be tried again: it succeeds once.
+    /// The outcome is unknown unless the cause says that nothing was written. Retrying is safe: the change takes effect
+    /// once.
     #[error(transparent)]
     Meta(#[from] MetaError),
 }
 
-/// Why a document was not changed.
+/// The reason why a document was not changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DocumentError {
     #[error("document {name} changed meanwhile, it is at version {current}")]
     Conflict { name: String, current: u64 },
-    /// Perhaps it was: of an attempt before this one nobody would know any more.
+    /// The outcome is unknown: an earlier attempt may have succeeded, but the version that it would have created is no
+    /// longer retained.
     #[error(
-        "document {name} is at version {current}, and it is not known any more whether this change is an older one"
+        "document {name} is at version {current}, and it is no longer known whether this change was applied earlier"
     )]
     Overtaken { name: String, current: u64 },
-    /// Unless the cause says that nothing was written, the same change may be tried again: it succeeds once.
+    /// The outcome is unknown unless the cause says that nothing was written. Retrying is safe: the change takes effect
+    /// once.
     #[error(transparent)]
     Meta(#[from] MetaError),
 }
 
-/// Why silences were not written.
+/// The reason why silences were not written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SilenceError {
-    /// Another change came first, perhaps after this one was written by an attempt whose answer was lost.
+    /// Another change came first. It may have followed an earlier, successful attempt of this write whose response was
+    /// lost.
     #[error("silence {id} changed meanwhile, it is at version {current}")]
     Conflict { id: String, current: u64 },
-    /// Unless the cause says that nothing was written, the same may be tried again: it is written once.
+    /// The outcome is unknown unless the cause says that nothing was written. Retrying is safe: the write takes effect
+    /// once.
     #[error(transparent)]
     Meta(#[from] MetaError),
 }
 
-/// A change of who holds a partition, if its placement is still at `epoch`.
+/// A change to a partition's placement, applied only if the placement is still at the expected epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlacementChange {
     Begin(ReplicaMove),
@@ -100,28 +106,28 @@ pub enum PlacementChange {
     Prefer(NodeId),
 }
 
-/// A change of members. Repeating one that succeeded succeeds.
+/// A membership change. Repeating a successful change succeeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
-    /// Takes a node in, or takes note of what it says about itself. At the address of another member only in its place: that one
-    /// is removed, by force if that is needed and allowed.
+    /// Adds a node, or updates its addresses and zone. A node may use another member's address only if it `replaces`
+    /// that member, which is then removed, by force if that is necessary and `force` is set.
     Put { node: NodeSpec, replaces: Option<NodeId>, force: bool },
-    /// What the node holds goes elsewhere, leaders first; it still works.
+    /// Moves the node's leaderships and then its replicas to other nodes. The node keeps running.
     Drain(NodeId),
-    /// The node may hold replicas again.
+    /// Allows a draining node to hold replicas again.
     Undrain(NodeId),
-    /// The node is gone for ever. What `force` risks is told at [`Topology::partitions_without_quorum`].
+    /// Removes the node permanently. See [`Topology::partitions_without_quorum`] for the risk of `force`.
     Remove { node: NodeId, force: bool },
 }
 
-/// Talks to the metadata group.
+/// A client of the metadata group.
 #[derive(Clone, Debug)]
 pub struct MetaClient {
     group: Arc<Group>,
     machine: Arc<MetaStateMachine>,
     router: Arc<LeaderRouter>,
     reads: Arc<ReadIndexer>,
-    /// A read or a change that takes longer is given up.
+    /// Timeout of each read or change.
     timeout: Duration,
 }
 
@@ -136,19 +142,19 @@ impl MetaClient {
         Self { group, machine, router, reads, timeout }
     }
 
-    /// After this returns, the local copy has everything that was answered when it was called.
+    /// Waits until the local replica has applied everything that was acknowledged before this call.
     async fn read_barrier(&self) -> Result<(), ReadError> {
         let index = self.reads.read_index(self.group.id(), self.timeout).await?;
         self.group.wait_applied(index, self.timeout).await
     }
 
-    /// The cluster's name and partition count.
+    /// Returns the cluster's name and partition count.
     pub async fn cluster(&self) -> Result<Cluster, MetaError> {
         self.read_barrier().await?;
         self.machine.cluster().ok_or(MetaError::NoCluster)
     }
 
-    /// Founds the cluster, or tells what it was founded as. A cluster without members gets this one.
+    /// Creates the cluster, or returns the existing one. A cluster without members gets `first_member`.
     pub(crate) async fn bootstrap(&self, cluster: Cluster, first_member: FirstMember) -> Result<Cluster, MetaError> {
         match self.change(Command::Bootstrap(Bootstrap { cluster, first_member: Some(first_member) })).await? {
             Answer::Cluster(cluster) => Ok(cluster),
@@ -156,18 +162,18 @@ impl MetaClient {
         }
     }
 
-    /// Members and placement as far as this node has applied them, and each change from then on. Not linearizable.
+    /// Returns a watch on the locally applied members and placement. Not linearizable.
     pub fn topology(&self) -> watch::Receiver<Arc<Topology>> {
         self.machine.topology()
     }
 
-    /// Members and placement with every change that was answered before.
+    /// Reads the members and placement linearizably.
     pub async fn read_topology(&self) -> Result<Arc<Topology>, MetaError> {
         self.read_barrier().await?;
         Ok(Arc::clone(&self.machine.topology().borrow()))
     }
 
-    /// Changes members; `at_ms` is what the clock says, in milliseconds since 1970.
+    /// Applies a membership change. `at_ms` is the current time in milliseconds since the Unix epoch.
     pub async fn change_members(&self, change: MemberChange, at_ms: i64) -> Result<(), MetaError> {
         let command = match change {
             MemberChange::Put { node, replaces, force } => Command::PutNode { node, replaces, force, at_ms },
@@ -181,7 +187,7 @@ impl MetaClient {
         }
     }
 
-    /// Raises the protocol in force to a version that these members speak, if there are no others.
+    /// Raises the protocol version in effect to `to`, which `speakers` support. Fails if the cluster has other members.
     pub(crate) async fn raise_protocol(&self, to: u32, speakers: BTreeSet<NodeId>) -> Result<(), MetaError> {
         match self.change(Command::RaiseProtocol { to, speakers }).await? {
             Answer::Done => Ok(()),
@@ -211,19 +217,19 @@ impl MetaClient {
         }
     }
 
-    /// Documents as far as this node has applied them, and each change from then on. Not linearizable.
+    /// Returns a watch on the locally applied documents. Not linearizable.
     pub fn documents(&self) -> watch::Receiver<Arc<Documents>> {
         self.machine.documents()
     }
 
-    /// Documents with every change that was answered before.
+    /// Reads the documents linearizably.
     pub async fn read_documents(&self) -> Result<Arc<Documents>, MetaError> {
         self.read_barrier().await?;
         Ok(Arc::clone(&self.machine.documents().borrow()))
     }
 
-    /// Makes `content` a document's current version if it is still at version `expected` (0 when there is none). Repeating a
-    /// change that succeeded succeeds.
+    /// Stores `content` as a document's new version if the document is still at version `expected` (0 if it does not
+    /// exist). Repeating a successful change succeeds.
     pub async fn put_document(
         &self,
         name: &str,
@@ -256,19 +262,20 @@ impl MetaClient {
         }
     }
 
-    /// Silences as far as this node has applied them, and each change from then on. Not linearizable, and needs no majority.
+    /// Returns a watch on the locally applied silences. Not linearizable, and does not need a quorum.
     pub fn silences(&self) -> watch::Receiver<Arc<Silences>> {
         self.machine.silences()
     }
 
-    /// Silences with every change that was answered before.
+    /// Reads the silences linearizably.
     pub async fn read_silences(&self) -> Result<Arc<Silences>, MetaError> {
         self.read_barrier().await?;
         Ok(Arc::clone(&self.machine.silences().borrow()))
     }
 
-    /// Writes all of these silences by their ids, or none if one is at another version than expected. Those that are to be kept until
-    /// before `forget_before_ms` are forgotten, in milliseconds since 1970. Repeating a change that succeeded succeeds.
+    /// Writes all of these silences atomically, or none if any is not at its expected version. Also deletes the
+    /// silences whose retention ends before `forget_before_ms`, in milliseconds since the Unix epoch. Repeating a
+    /// successful change succeeds.
     pub async fn write_silences(
         &self,
         writes: BTreeMap<String, SilenceWrite>,
@@ -285,12 +292,12 @@ impl MetaClient {
         }
     }
 
-    /// By which mark the cluster's object store is known, as far as this node has applied it. Never changes.
+    /// Returns the locally applied marker that identifies the cluster's object store. Once set, it never changes.
     pub fn store(&self) -> Option<String> {
         self.machine.store()
     }
 
-    /// Says by which mark the object store is known, unless one was said before. Returns the one in force.
+    /// Sets the marker that identifies the object store, unless one is already set. Returns the marker in effect.
     pub async fn mark_store(&self, mark: String) -> Result<String, MetaError> {
         match self.change(Command::MarkStore { mark }).await? {
             Answer::Store(mark) => Ok(mark),
@@ -298,7 +305,7 @@ impl MetaClient {
         }
     }
 
-    /// The current manifests of a tenant's data files in some partitions, all at one moment.
+    /// Returns a consistent snapshot of a tenant's manifest pointers in the given partitions.
     pub async fn manifests_of(
         &self,
         tenant: &TenantId,
@@ -308,14 +315,14 @@ impl MetaClient {
         Ok(self.machine.manifests_of(tenant.as_str(), partitions))
     }
 
-    /// All manifests, by partition and tenant.
+    /// Returns all manifest pointers, ordered by partition and tenant.
     pub async fn manifests(&self) -> Result<Vec<ManifestRow>, MetaError> {
         self.read_barrier().await?;
         Ok(self.machine.manifests())
     }
 
-    /// Points to `object` if the manifest is still at version `expected` (0 when there is none). Repeating a swap that
-    /// succeeded succeeds.
+    /// Sets the manifest pointer to `object` if it is still at version `expected` (0 if there is none). Repeating a
+    /// successful swap succeeds.
     pub async fn swap_manifest(
         &self,
         partition: PartitionId,

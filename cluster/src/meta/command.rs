@@ -1,4 +1,5 @@
-//! What is proposed to the metadata group, and what it answers. JSON: few, small, and readable in a log.
+//! The commands of the metadata group and their results. They are few and small, so they use JSON, which is readable in
+//! the Raft log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,9 +11,9 @@ use super::member::NodeSpec;
 use super::silences::SilenceWrite;
 use super::topology::{Cluster, PartitionPlacement, ReplicaMove};
 
-/// Longest name of a manifest object in bytes.
+/// Maximum length of a manifest's object name, in bytes.
 pub const OBJECT_NAME_BYTES_MAX: usize = 1024;
-/// Longest mark of an object store in bytes.
+/// Maximum length of an object store marker, in bytes.
 pub(super) const STORE_MARK_BYTES_MAX: usize = 64;
 
 /// The first member of a cluster.
@@ -22,16 +23,16 @@ pub struct FirstMember {
     pub at_ms: i64,
 }
 
-/// The current manifest of one partition's and tenant's data files.
+/// Points to the current manifest of one tenant in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestPointer {
-    /// 1 for the first manifest, one more with each swap.
+    /// The version, which starts at 1 and is incremented by each swap.
     pub version: u64,
-    /// Name in the object store.
+    /// The manifest's name in the object store.
     pub object: String,
 }
 
-/// A pointer with whose it is.
+/// A manifest pointer with its partition and tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManifestRow {
     pub partition: u16,
@@ -43,17 +44,18 @@ pub struct ManifestRow {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Command {
-    /// Bootstraps the cluster; answered with the cluster that there is. One from before clusters had names and members gets both.
+    /// Creates the cluster, and returns the cluster that exists afterwards. A cluster created before clusters had names
+    /// and members gets both.
     #[serde(rename = "found")]
     Bootstrap(Bootstrap),
-    /// Points to another manifest if the version is still `expected`; 0 when there is none.
+    /// Swaps a manifest pointer if its version is still `expected` (0 if there is none).
     SwapManifest {
         partition: u16,
         tenant: String,
         expected: u64,
         object: String,
     },
-    /// Takes a node in, or takes note of what it says about itself.
+    /// Adds a node, or updates its addresses and zone.
     PutNode {
         node: NodeSpec,
         replaces: Option<NodeId>,
@@ -93,16 +95,16 @@ pub(super) enum Command {
         to: u64,
         at_ms: i64,
     },
-    /// Raises the protocol in force to a version that these members speak.
+    /// Raises the protocol version in effect to one that `speakers` support.
     RaiseProtocol {
         to: u32,
         speakers: BTreeSet<NodeId>,
     },
-    /// Says by which mark the object store of the cluster is known, unless one was said before.
+    /// Sets the marker that identifies the cluster's object store, unless one is already set.
     MarkStore {
         mark: String,
     },
-    /// Writes all of these silences by their ids, or none, and forgets those that need not be kept any more.
+    /// Writes all of these silences or none, and deletes those whose retention has expired.
     WriteSilences {
         writes: BTreeMap<String, SilenceWrite>,
         forget_before_ms: i64,
@@ -117,7 +119,7 @@ pub(super) struct Bootstrap {
     pub first_member: Option<FirstMember>,
 }
 
-/// A move of a partition that is at an epoch.
+/// A move of a partition, conditional on its placement epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PartitionMove {
     pub partition: u16,
@@ -131,30 +133,31 @@ pub(super) struct PartitionMove {
 pub(super) enum Answer {
     Cluster(Cluster),
     Swapped(ManifestPointer),
-    /// The version was another one; the pointer that there is.
+    /// The manifest pointer is at a different version. Holds the current pointer.
     Conflict(Option<ManifestPointer>),
     Done,
     Placed(PartitionPlacement),
-    /// The epoch was another one; the placement that there is.
+    /// The placement is at a different epoch. Holds the current placement.
     PlacedElsewhere(PartitionPlacement),
     Written(DocumentVersion),
-    /// The document was at another version; the one that it is at.
+    /// The document is at a different version. Holds the current version.
     WrittenMeanwhile(u64),
-    /// The same, and so far on that nobody knows any more whether this command was the next one.
+    /// Like `WrittenMeanwhile`, but the document has advanced so far that it is unknown whether this command had
+    /// already been applied.
     Overtaken(u64),
-    /// The mark in force.
+    /// The object store marker in effect.
     Store(String),
-    /// A silence was at another version; the one that it is at.
+    /// A silence is at a different version, which is `current`.
     SilenceWrittenMeanwhile {
         id: String,
         current: u64,
     },
-    /// The command is not understood or not allowed, on any replica.
+    /// The command is unknown or not allowed. Every replica rejects it.
     Refused(String),
 }
 
 impl Answer {
-    /// Whether nothing was changed.
+    /// Returns whether the command was rejected and changed nothing.
     pub(super) fn is_rejection(&self) -> bool {
         match self {
             Self::Conflict(_)

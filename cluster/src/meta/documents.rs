@@ -1,7 +1,9 @@
-//! Configuration as documents: text with a name, versions, and compare-and-set. What the text means is for others to know.
+//! Configuration documents: named, versioned strings that are updated by compare-and-swap. This module does not
+//! interpret their content.
 //!
-//! Invariants: versions of a document count from 1 without a gap and never change; the newest is current. Older ones are kept
-//! as far as [`DOCUMENT_VERSIONS_MAX`] and [`DOCUMENTS_BYTES_MAX`] let them. A document is taken back by making it empty.
+//! Invariants: a document's versions are numbered from 1 without gaps and never change, and the newest is current.
+//! Older versions are retained as far as [`DOCUMENT_VERSIONS_MAX`] and [`DOCUMENTS_BYTES_MAX`] allow. A document is
+//! withdrawn by making it empty.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,30 +11,30 @@ use serde::{Deserialize, Serialize};
 
 use super::topology::CHANGES_MAX;
 
-/// Most documents.
+/// Maximum number of documents.
 pub const DOCUMENTS_MAX: usize = 64;
-/// Longest name of a document in bytes.
+/// Maximum length of a document name, in bytes.
 pub const DOCUMENT_NAME_BYTES_MAX: usize = 64;
-/// Longest content of one version in bytes: as JSON it fits an entry.
+/// Maximum size of one version in bytes, chosen so that its JSON encoding fits into a Raft entry.
 pub const DOCUMENT_BYTES_MAX: usize = 256 << 10;
-/// Versions that are kept, the current one too.
+/// Maximum number of retained versions, including the current one.
 pub const DOCUMENT_VERSIONS_MAX: usize = 10;
-/// Most bytes of all versions of all documents together.
+/// Maximum total size of all versions of all documents.
 pub const DOCUMENTS_BYTES_MAX: usize = 8 << 20;
 
-/// One version.
+/// One version of a document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DocumentVersion {
     pub version: u64,
-    /// When it was asked for, in milliseconds since 1970 by the clock of the node that was asked.
+    /// The time of the request in milliseconds since the Unix epoch, by the clock of the node that received it.
     pub at_ms: i64,
-    /// The version whose content was taken again, if this is a way back.
+    /// For a rollback, the version whose content was restored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rolled_back_to: Option<u64>,
     pub content: String,
 }
 
-/// A document with the versions that are kept, oldest first, at least one.
+/// A document's retained versions, oldest first. There is always at least one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Document {
     versions: VecDeque<DocumentVersion>,
@@ -45,12 +47,13 @@ pub struct Documents {
     by_name: BTreeMap<String, Document>,
 }
 
-/// Why no version was added.
+/// The reason why no version was added.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DocumentRejection {
-    /// The document is at this version; 0 when there is none.
+    /// The document is at this version (0 if it does not exist).
     Conflict(u64),
-    /// It is at this version, and the one after the expected is not kept: this change may have made it, when it was asked for before.
+    /// The document is at this version, and the version after the expected one is no longer retained. An earlier
+    /// attempt of this change may have created it.
     HistoryLost(u64),
     Refused(String),
 }
@@ -60,7 +63,7 @@ impl Document {
         self.versions.back().expect("a document has a version")
     }
 
-    /// The versions that are kept, oldest first.
+    /// Returns the retained versions, oldest first.
     pub fn versions(&self) -> impl DoubleEndedIterator<Item = &DocumentVersion> {
         self.versions.iter()
     }
@@ -69,7 +72,7 @@ impl Document {
         self.versions.iter().find(|kept| kept.version == version)
     }
 
-    /// What to say to somebody who expects another version.
+    /// Returns the rejection for a caller that expected a different version.
     fn conflict(&self, expected: u64) -> DocumentRejection {
         let current = self.current().version;
         let oldest = self.versions.front().map_or(current, |oldest| oldest.version);
@@ -94,12 +97,12 @@ impl Documents {
         self.by_name.iter().map(|(name, document)| (name.as_str(), document))
     }
 
-    /// Bytes of all contents.
+    /// Returns the total size of all retained versions, in bytes.
     pub fn bytes(&self) -> usize {
         self.by_name.values().map(Document::bytes).sum()
     }
 
-    /// Makes `content` current if the document is at version `expected`, 0 when there is none.
+    /// Makes `content` current if the document is at version `expected` (0 if it does not exist).
     pub(super) fn put(
         &mut self,
         name: &str,
@@ -109,8 +112,8 @@ impl Documents {
     ) -> Result<DocumentVersion, DocumentRejection> {
         check_name(name)?;
         let document = self.by_name.get(name);
-        // The same change again, by somebody who did not learn how the first one ended. Others may have changed the document since: then
-        // it is told by its time, too.
+        // Detect a retry by a caller that missed the first result. If the document has been changed since, the
+        // timestamp must match too.
         let written = document.and_then(|document| document.version(expected.saturating_add(1)));
         let newest = document.map_or(0, |document| document.current().version);
         let repeated = written.filter(|written| {
@@ -168,11 +171,11 @@ impl Documents {
         if version.content.len() > DOCUMENT_BYTES_MAX {
             let bytes = version.content.len();
             return Err(DocumentRejection::Refused(format!(
-                "document of {bytes} bytes, allowed are {DOCUMENT_BYTES_MAX}"
+                "document of {bytes} bytes, the limit is {DOCUMENT_BYTES_MAX}"
             )));
         }
         if current == 0 && self.by_name.len() >= DOCUMENTS_MAX {
-            return Err(DocumentRejection::Refused(format!("there are {DOCUMENTS_MAX} documents, no more are kept")));
+            return Err(DocumentRejection::Refused(format!("there are {DOCUMENTS_MAX} documents, which is the limit")));
         }
         let own = self.by_name.get(name);
         let others = self.bytes() - own.map_or(0, Document::bytes);
@@ -185,14 +188,15 @@ impl Documents {
         version.version = current + 1;
         let document = self.by_name.entry(name.to_owned()).or_insert_with(|| Document { versions: VecDeque::new() });
         document.versions.push_back(version.clone());
-        // The one before stays whatever it takes, for the way back.
+        // The previous version is always retained for a rollback: the check above has reserved its space.
         while document.versions.len() > DOCUMENT_VERSIONS_MAX || others + document.bytes() > DOCUMENTS_BYTES_MAX {
             document.versions.pop_front();
         }
         Ok(version)
     }
 
-    /// The reason why documents that were read are none that commands lead to.
+    /// Validates documents that were read from a checkpoint. Returns the reason if no sequence of commands could have
+    /// produced them.
     pub(super) fn invalid(&self) -> Option<String> {
         let broken = |document: &Document| {
             let follows =

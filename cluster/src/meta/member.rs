@@ -1,39 +1,39 @@
-//! Members of the cluster: nodes that are in it, and those that were.
+//! The types that describe current and former cluster members.
 
 use pharos_model::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// Longest address of a node in bytes.
+/// Maximum length of a node's address, in bytes.
 pub const ADDRESS_BYTES_MAX: usize = 256;
-/// Longest name of a zone in bytes.
+/// Maximum length of a zone name, in bytes.
 pub const ZONE_BYTES_MAX: usize = 64;
-/// Longest name of a cluster in bytes.
+/// Maximum length of a cluster name, in bytes.
 pub const CLUSTER_NAME_BYTES_MAX: usize = 64;
-/// Most members that are not removed.
+/// Maximum number of members, not counting removed ones.
 pub const MEMBERS_MAX: usize = 1000;
-/// Most members that were removed: about 10 MiB of metadata. Nothing ever takes one away.
+/// Maximum number of removed members, which amounts to about 10 MiB of metadata. Tombstones are never deleted.
 pub const TOMBSTONES_MAX: usize = 65_536;
 
-/// What a node says about itself.
+/// A node's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeSpec {
     pub id: NodeId,
-    /// Where other nodes reach it, `host:port`; empty while it takes part in no cluster of several.
+    /// The node's advertised peer address, `host:port`. Empty while the node is standalone.
     pub peer: String,
-    /// Where its HTTP interface is reached; empty when it is not told.
+    /// The advertised address of the node's HTTP API. Empty if not configured.
     pub http: String,
-    /// Nodes of one zone are expected to fail together; empty when it is not told.
+    /// The node's zone. Nodes in one zone are expected to fail together. Empty if not configured.
     pub zone: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberState {
-    /// Holds replicas.
+    /// The node holds replicas.
     Active,
-    /// Gives away what it holds, and still works.
+    /// The node is running, and its replicas are being moved to other nodes.
     Draining,
-    /// Was declared gone for ever. The id is never admitted again.
+    /// The node was removed permanently. Its id is never admitted again.
     Removed,
 }
 
@@ -43,7 +43,8 @@ pub struct Member {
     #[serde(flatten)]
     pub spec: NodeSpec,
     pub state: MemberState,
-    /// When it came into that state, in milliseconds since 1970 by the clock of the node that asked for it.
+    /// When the member entered this state, in milliseconds since the Unix epoch by the clock of the node that requested
+    /// the change.
     pub since_ms: i64,
 }
 
@@ -54,7 +55,7 @@ impl Member {
 }
 
 impl NodeSpec {
-    /// The reason why nobody can be a member like this.
+    /// Returns the reason why this spec is invalid, if it is.
     pub(super) fn invalid(&self) -> Option<String> {
         let fields = [
             ("peer address", &self.peer, ADDRESS_BYTES_MAX),
@@ -62,6 +63,6 @@ impl NodeSpec {
             ("zone", &self.zone, ZONE_BYTES_MAX),
         ];
         let too_long = fields.into_iter().find(|(_, value, most)| value.len() > *most);
-        too_long.map(|(field, value, most)| format!("{field} of {} bytes, allowed are {most}", value.len()))
+        too_long.map(|(field, value, most)| format!("{field} of {} bytes, the limit is {most}", value.len()))
     }
 }

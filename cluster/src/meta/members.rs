@@ -1,15 +1,15 @@
-//! Changes of members. Each is answered in the same way when it is repeated.
+//! Membership changes. Each returns the same result when it is repeated.
 
 use pharos_model::NodeId;
 
 use super::member::{MEMBERS_MAX, Member, MemberState, NodeSpec, TOMBSTONES_MAX};
 use super::topology::{PartitionPlacement, Topology};
 
-/// Why a change is not made; said to whoever asked.
+/// The reason why a change is rejected, which is returned to the caller.
 type RejectReason = String;
 
 impl Topology {
-    /// Makes a cluster without members one of this member, which holds everything. No change where there are members.
+    /// Adds the first member and places all partitions on it. Does nothing if the cluster already has members.
     pub(crate) fn bootstrap(&mut self, spec: NodeSpec, at_ms: i64) {
         let Some(cluster) = self.cluster.as_ref().filter(|_| self.members.is_empty()) else { return };
         let partitions = cluster.partitions.into();
@@ -19,8 +19,8 @@ impl Topology {
         self.members.insert(spec.id, Member { spec, state: MemberState::Active, since_ms: at_ms });
     }
 
-    /// Takes a node in, or takes note of where it is now. At the address of another member only if it `replaces` that one, which
-    /// is removed then as by [`Topology::remove`].
+    /// Adds a node, or updates its addresses and zone. A node may use another member's address only if it `replaces`
+    /// that member, which is then removed as by [`Topology::remove`].
     pub(crate) fn put_member(
         &mut self,
         spec: NodeSpec,
@@ -61,7 +61,7 @@ impl Topology {
         if known.is_some_and(|member| member.spec == spec) && replaces.is_none_or(|old| self.is_tombstone(old)) {
             return Ok(());
         }
-        // Before who goes is removed: an only node can be replaced by force.
+        // Insert the new member before removing the old one, so that a cluster's only node can be replaced by force.
         let (state, since_ms) = known.map_or((MemberState::Active, at_ms), |member| (member.state, member.since_ms));
         let previous = self.members.insert(id, Member { spec, state, since_ms });
         if let Some(old) = replaces
@@ -77,7 +77,7 @@ impl Topology {
         Ok(())
     }
 
-    /// What the node holds is to go elsewhere.
+    /// Marks a node as draining, so that its replicas are moved to other nodes.
     pub(crate) fn drain(&mut self, id: NodeId, at_ms: i64) -> Result<(), RejectReason> {
         let state = self.present_state(id)?;
         if state == MemberState::Active && self.active().count() == 1 {
@@ -87,19 +87,19 @@ impl Topology {
         Ok(())
     }
 
-    /// The node may hold replicas again.
+    /// Allows a draining node to hold replicas again.
     pub(crate) fn undrain(&mut self, id: NodeId, at_ms: i64) -> Result<(), RejectReason> {
         self.present_state(id)?;
         self.change_state(id, MemberState::Active, at_ms);
         Ok(())
     }
 
-    /// Declares a node gone for ever. Refused while that leaves a partition with so few replicas that they are no majority of
-    /// those it has now, which is what its group needs to replace the node.
+    /// Removes a node permanently. This is rejected if a partition would be left without a quorum of its current
+    /// replicas, which its group needs to replace the node.
     ///
-    /// `force` does it all the same: for a node whose disk is lost. Partitions without a majority then have no leader: they take
-    /// no writes and no reads of what is not in data files, and no move can begin, until a removed node's replicas are made up
-    /// for by hand. The last active member is not removed even so.
+    /// `force` skips that check, for a node whose disk is lost. Partitions without a quorum then have no leader. They
+    /// accept no writes, serve reads only from data files, and cannot start a move until the removed node's replicas
+    /// are restored manually. The last active member cannot be removed, even by force.
     pub(crate) fn remove(&mut self, id: NodeId, force: bool, at_ms: i64) -> Result<(), RejectReason> {
         let Some(member) = self.members.get(&id) else { return Err(unknown(id)) };
         if member.is_removed() {
@@ -124,8 +124,8 @@ impl Topology {
         Ok(())
     }
 
-    /// Partitions that this member has or gets, and that have no majority without it: of their replicas now, or of those after
-    /// the move that is under way, whose voters its group may have already.
+    /// Returns the partitions that would have no quorum without `gone`. Both the current replicas and those after a
+    /// move in progress are checked, because the group may already use the new voters.
     fn would_lose_quorum(&self, gone: NodeId) -> Vec<usize> {
         let lost = |placed: &PartitionPlacement| {
             let sets = [&placed.replicas, &placed.after_move()];
@@ -134,13 +134,14 @@ impl Topology {
         self.placement.iter().enumerate().filter(|(_, placed)| lost(placed)).map(|(at, _)| at).collect()
     }
 
-    /// Partitions of which so many replicas were removed that the rest is no majority. Only force leads there.
+    /// Returns the partitions that have lost their quorum because too many replicas were removed. Only a forced removal
+    /// can cause this.
     pub fn partitions_without_quorum(&self) -> Vec<usize> {
         let lost = |(_, placed): &(usize, &PartitionPlacement)| !self.has_majority(&placed.replicas, None);
         self.placement.iter().enumerate().filter(lost).map(|(at, _)| at).collect()
     }
 
-    /// Whether more than half of the nodes are members, even without `gone`.
+    /// Returns whether more than half of `nodes` are still members without `gone`.
     fn has_majority(&self, nodes: &[NodeId], gone: Option<NodeId>) -> bool {
         let stays = |node: &&NodeId| Some(**node) != gone && !self.is_tombstone(**node);
         nodes.iter().filter(stays).count() > nodes.len() / 2

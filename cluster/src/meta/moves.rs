@@ -1,20 +1,21 @@
-//! Changes of a partition's placement: compare-and-set of its epoch, each at most once however often it is asked for.
+//! Placement changes of a partition. Each is a compare-and-swap on the epoch and takes effect at most once, however
+//! often it is retried.
 
 use pharos_model::NodeId;
 
 use super::topology::{PartitionPlacement, ReplicaMove, Topology};
 
-/// Why a placement is not changed.
+/// The reason why a placement change is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PlacementRejection {
-    /// The epoch was another one, or another move is under way.
+    /// The epoch differs, or another move is in progress.
     Conflict,
-    /// It could not be right at any epoch.
+    /// The change would be invalid at any epoch.
     Refused(String),
 }
 
 impl Topology {
-    /// Begins a move if the placement is still at `epoch` and nothing moves.
+    /// Starts a move if the placement is still at `epoch` and no other move is in progress.
     pub(crate) fn begin_move(
         &mut self,
         partition: u16,
@@ -39,13 +40,13 @@ impl Topology {
             )));
         }
         if let Some(node) = add.filter(|node| !self.is_active(*node)) {
-            return Err(PlacementRejection::Refused(format!("node {node} is no active member")));
+            return Err(PlacementRejection::Refused(format!("node {node} is not an active member")));
         }
         self.change_placement(partition, |placed| placed.replica_move = Some(moving));
         Ok(())
     }
 
-    /// Ends the move that began at `epoch`: who came is a replica, who went is none.
+    /// Completes the move that started at `epoch`, adding and removing the replicas that it names.
     pub(crate) fn finish_move(
         &mut self,
         partition: u16,
@@ -55,7 +56,7 @@ impl Topology {
         self.end_move(partition, epoch, moving, true)
     }
 
-    /// Gives up the move that began at `epoch`.
+    /// Cancels the move that started at `epoch`.
     pub(crate) fn cancel_move(
         &mut self,
         partition: u16,
@@ -73,7 +74,7 @@ impl Topology {
         finish: bool,
     ) -> Result<(), PlacementRejection> {
         let placed = self.placed(partition)?;
-        // Asked again by somebody who did not learn how it ended.
+        // A retry by a caller that missed the first result.
         if epoch.checked_add(1) == Some(placed.epoch) && ended(placed, moving, finish) {
             return Ok(());
         }
@@ -87,7 +88,7 @@ impl Topology {
         Ok(())
     }
 
-    /// Makes a replica the preferred leader, if the placement is still at `epoch` and nothing moves.
+    /// Makes a replica the preferred leader, if the placement is still at `epoch` and no move is in progress.
     pub(crate) fn set_preferred_leader(
         &mut self,
         partition: u16,
@@ -129,7 +130,7 @@ impl Topology {
     }
 }
 
-/// Whether these replicas are those after the move, or those before it.
+/// Returns whether the replicas reflect the completed move if `finish` is set, or the cancelled move if it is not.
 fn ended(placed: &PartitionPlacement, moving: ReplicaMove, finish: bool) -> bool {
     let has = |node: NodeId| placed.replicas.contains(&node);
     moving.add.is_none_or(|node| has(node) == finish) && moving.remove.is_none_or(|node| has(node) != finish)

@@ -1,30 +1,29 @@
-//! Which member somebody means.
+//! Resolves a name that an operator gives to a member.
 
 use pharos_model::NodeId;
 
 use super::member::Member;
 use super::topology::Topology;
 
-/// Digits of an id.
+/// Number of hexadecimal digits in a node id.
 const ID_DIGITS: usize = 16;
-/// Fewest digits that stand for an id: fewer are likely to mean another node tomorrow.
+/// Minimum length of an id prefix. A shorter prefix is likely to match a different node later.
 pub const PREFIX_DIGITS_MIN: usize = 4;
 
-/// Why it is not known who is meant.
+/// The reason why a name does not identify a node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ResolveError {
     #[error(
-        "no node of the cluster is called {name:?}: a node's id has {ID_DIGITS} hexadecimal digits, of which the first \
-         {PREFIX_DIGITS_MIN} and more stand for it where they are unique; its peer and HTTP addresses do too"
+        "no node of the cluster is called {name:?}: a node's id has {ID_DIGITS} hexadecimal digits, and a unique prefix of at least {PREFIX_DIGITS_MIN} digits is enough; its peer and HTTP addresses are also accepted"
     )]
     Unknown { name: String },
-    #[error("{name:?} fits several nodes, give more digits: {}", nodes.join(", "))]
+    #[error("{name:?} matches several nodes, give more digits: {}", nodes.join(", "))]
     Ambiguous { name: String, nodes: Vec<String> },
 }
 
 impl Topology {
-    /// The node that is meant by a whole id, one of the addresses of a member that is not removed, or the first digits of such a member's id.
-    /// A whole id is taken as it is: whether there is such a member is for who acts on it to say.
+    /// Resolves a full id, an address of a current member, or a prefix of a current member's id. A full id is returned
+    /// without checking that the member exists; the caller does that.
     pub fn resolve_node(&self, name: &str) -> Result<NodeId, ResolveError> {
         let is_id = !name.is_empty() && name.len() <= ID_DIGITS && name.bytes().all(|byte| byte.is_ascii_hexdigit());
         if is_id && name.len() == ID_DIGITS {

@@ -1,6 +1,7 @@
-//! Silences as small texts by id, several written at once or none. What they say is for others to know.
+//! Silences, stored as small strings by id and written in atomic batches. This module does not interpret their content.
 //!
-//! Each says until when it is kept. When it is forgotten follows from the times in commands alone, so that all replicas forget the same.
+//! Each silence carries its retention time. Deletion depends only on the timestamps in commands, so all replicas delete
+//! the same silences.
 
 use std::collections::BTreeMap;
 
@@ -8,28 +9,28 @@ use serde::{Deserialize, Serialize};
 
 use super::topology::CHANGES_MAX;
 
-/// Most silences, those that ended and are still shown among them.
+/// Maximum number of silences, including expired ones that are still shown.
 pub const SILENCES_MAX: usize = 10_000;
-/// Longest id of a silence in bytes.
+/// Maximum length of a silence id, in bytes.
 pub const SILENCE_ID_BYTES_MAX: usize = 64;
-/// Longest content of one silence in bytes.
+/// Maximum size of one silence's content, in bytes.
 pub const SILENCE_BYTES_MAX: usize = 32 << 10;
-/// Most bytes of all ids and contents together.
+/// Maximum total size of all ids and contents.
 pub const SILENCES_BYTES_MAX: usize = 16 << 20;
-/// Most silences that are written at once: as JSON they fit an entry.
+/// Maximum number of silences in one write, chosen so that their JSON encoding fits into a Raft entry.
 pub const SILENCE_WRITES_MAX: usize = 8;
 
-/// A silence as it is now.
+/// The current state of a silence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SilenceText {
-    /// 1 for a new one, one more with each change.
+    /// The version, which starts at 1 and is incremented by each change.
     pub version: u64,
-    /// It may be forgotten after this time, in milliseconds since 1970.
+    /// The time after which the silence may be deleted, in milliseconds since the Unix epoch.
     pub keep_until_ms: i64,
     pub content: String,
 }
 
-/// What a silence is to become if it is still at version `expected`, 0 when there is none.
+/// The new state of a silence, written only if the silence is still at version `expected` (0 if it does not exist).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SilenceWrite {
     pub expected: u64,
@@ -44,10 +45,10 @@ pub struct Silences {
     by_id: BTreeMap<String, SilenceText>,
 }
 
-/// Why nothing was written.
+/// The reason why a write was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Unwritten {
-    /// This silence is at that version; 0 when there is none.
+    /// The id of a conflicting silence and its current version (0 if it does not exist).
     Conflict(String, u64),
     Refused(String),
 }
@@ -69,12 +70,12 @@ impl Silences {
         self.by_id.is_empty()
     }
 
-    /// Bytes of all ids and contents.
+    /// Returns the total size of all ids and contents, in bytes.
     pub fn bytes(&self) -> usize {
         self.by_id.iter().map(|(id, silence)| id.len() + silence.content.len()).sum()
     }
 
-    /// Whether all of it may be written.
+    /// Checks that the whole batch may be written.
     pub(super) fn check(
         &self,
         writes: &BTreeMap<String, SilenceWrite>,
@@ -100,25 +101,26 @@ impl Silences {
         let reason = if silences > SILENCES_MAX {
             format!("there are {} silences, no more than {SILENCES_MAX} are kept", self.len())
         } else if bytes > SILENCES_BYTES_MAX {
-            format!("all silences would take {bytes} bytes, allowed are {SILENCES_BYTES_MAX}")
+            format!("all silences would take {bytes} bytes, the limit is {SILENCES_BYTES_MAX}")
         } else {
             return Ok(());
         };
         Err(Unwritten::Refused(format!("{reason}; one that has ended counts until its retention is over")))
     }
 
-    /// Writes what was checked, and forgets what need not be kept.
+    /// Writes a batch that has passed `check`, and deletes the silences whose retention has expired.
     pub(super) fn write(&mut self, writes: BTreeMap<String, SilenceWrite>, forget_before_ms: i64) {
         self.by_id.retain(|_, silence| silence.keep_until_ms >= forget_before_ms);
         self.by_id.extend(writes.into_iter().map(|(id, write)| (id, write.written())));
     }
 
-    /// Whether this was written already, for somebody who did not learn how it ended.
+    /// Returns whether the batch has already been written, which identifies a retry.
     fn has(&self, writes: &BTreeMap<String, SilenceWrite>) -> bool {
         writes.iter().all(|(id, write)| self.get(id).is_some_and(|silence| write.made(silence)))
     }
 
-    /// The reason why silences that were read are none that commands lead to.
+    /// Validates silences that were read from a checkpoint. Returns the reason if no sequence of commands could have
+    /// produced them.
     pub(super) fn invalid(&self) -> Option<String> {
         let broken = self.iter().find(|(_, silence)| silence.version == 0 || silence.version > CHANGES_MAX);
         broken.map(|(id, silence)| format!("silence {id} has version {}", silence.version))
@@ -139,10 +141,10 @@ impl SilenceWrite {
     }
 }
 
-/// What does not depend on the silences that there are.
+/// Runs the checks that do not depend on the stored silences.
 fn check_each(writes: &BTreeMap<String, SilenceWrite>, forget_before_ms: i64) -> Result<(), String> {
     if writes.len() > SILENCE_WRITES_MAX {
-        return Err(format!("{} silences written at once, allowed are {SILENCE_WRITES_MAX}", writes.len()));
+        return Err(format!("{} silences written at once, the limit is {SILENCE_WRITES_MAX}", writes.len()));
     }
     for (id, write) in writes {
         if id.is_empty() || id.len() > SILENCE_ID_BYTES_MAX {
@@ -150,7 +152,7 @@ fn check_each(writes: &BTreeMap<String, SilenceWrite>, forget_before_ms: i64) ->
         }
         let bytes = write.content.len();
         if bytes > SILENCE_BYTES_MAX {
-            return Err(format!("silence of {bytes} bytes, allowed are {SILENCE_BYTES_MAX}"));
+            return Err(format!("silence of {bytes} bytes, the limit is {SILENCE_BYTES_MAX}"));
         }
         if write.keep_until_ms < forget_before_ms {
             return Err(format!("silence {id} would be forgotten at once: its retention is over"));

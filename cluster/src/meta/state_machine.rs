@@ -1,4 +1,4 @@
-//! The metadata as a state machine: kept in memory, checkpointed to one file.
+//! The state machine of the metadata group, held in memory and checkpointed to one file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,10 +23,10 @@ use super::topology::{Cluster, PartitionPlacement, Topology};
 use crate::metrics::MetaMetrics;
 use crate::state_machine::{CheckpointError, Collected, Export, FinishCheckpoint, Import, StateMachine};
 
-/// The document's format. 1 had a cluster and manifests only.
+/// Format version of the checkpoint document. Version 1 held only the cluster and the manifests.
 const DOCUMENT_VERSION: u32 = 2;
 
-/// All metadata, readable while entries are applied.
+/// All metadata. It can be read concurrently with applying entries.
 #[derive(Debug)]
 pub(crate) struct MetaStateMachine {
     fs: Arc<dyn FileSystem>,
@@ -40,16 +40,16 @@ pub(crate) struct MetaStateMachine {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct State {
-    /// Shared with readers; copied when it changes while one of them has it.
+    /// Shared with readers, and copied on write while a reader holds it.
     pub topology: Arc<Topology>,
     pub documents: Arc<Documents>,
     pub silences: Arc<Silences>,
     manifests: BTreeMap<(u16, String), ManifestPointer>,
-    /// By which mark the cluster's object store is known.
+    /// The marker that identifies the cluster's object store.
     store: Option<String>,
 }
 
-/// The state as it is written: a map's pairs become rows.
+/// The serialized form of the state, in which maps become lists of rows.
 #[derive(Serialize, Deserialize)]
 struct CheckpointDocument {
     #[serde(default = "first_version")]
@@ -77,7 +77,8 @@ fn first_version() -> u32 {
 }
 
 impl MetaStateMachine {
-    /// Opens the metadata kept in `dir`, empty when there is no checkpoint yet. Also returns what the checkpoint carried.
+    /// Opens the metadata in `dir`, which is empty if there is no checkpoint yet. Also returns the Raft state stored
+    /// with the checkpoint.
     pub(crate) fn open(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -118,17 +119,17 @@ impl MetaStateMachine {
         self.state.read().rows()
     }
 
-    /// Members and placement as far as this node has applied them, and each change from then on.
+    /// Returns a watch on the locally applied members and placement.
     pub(crate) fn topology(&self) -> watch::Receiver<Arc<Topology>> {
         self.topology.subscribe()
     }
 
-    /// Documents as far as this node has applied them, and each change from then on.
+    /// Returns a watch on the locally applied documents.
     pub(crate) fn documents(&self) -> watch::Receiver<Arc<Documents>> {
         self.documents.subscribe()
     }
 
-    /// Silences as far as this node has applied them, and each change from then on.
+    /// Returns a watch on the locally applied silences.
     pub(crate) fn silences(&self) -> watch::Receiver<Arc<Silences>> {
         self.silences.subscribe()
     }
@@ -138,7 +139,7 @@ impl MetaStateMachine {
         &self.metrics
     }
 
-    /// Tells readers what changed. With the state locked, so that they see changes in their order.
+    /// Notifies watchers of changes. It is called with the state locked, so that they see the changes in order.
     fn publish(&self, state: &State) {
         let members = publish(&self.topology, &state.topology);
         let documents = publish(&self.documents, &state.documents);
@@ -164,7 +165,7 @@ impl MetaStateMachine {
     }
 }
 
-/// Returns whether there was a change.
+/// Publishes `now` to the watchers and returns whether it differs from the previous value.
 fn publish<T: PartialEq>(readers: &watch::Sender<Arc<T>>, now: &Arc<T>) -> bool {
     readers.send_if_modified(|seen| {
         let changed = !Arc::ptr_eq(seen, now) && seen != now;
@@ -214,7 +215,7 @@ impl MetaStateMachine {
 }
 
 impl State {
-    /// The next state and the answer: a function of both alone.
+    /// Applies a command. The new state and the result depend only on the current state and the command.
     pub(super) fn apply_command(&mut self, command: Command) -> Answer {
         match command {
             Command::Bootstrap(bootstrap) => self.bootstrap(bootstrap),
@@ -222,7 +223,7 @@ impl State {
                 if object.len() > OBJECT_NAME_BYTES_MAX {
                     let bytes = object.len();
                     return Answer::Refused(format!(
-                        "object name of {bytes} bytes, allowed are {OBJECT_NAME_BYTES_MAX}"
+                        "object name of {bytes} bytes, the limit is {OBJECT_NAME_BYTES_MAX}"
                     ));
                 }
                 self.swap_manifest(partition, tenant, expected, object)
@@ -254,7 +255,7 @@ impl State {
             Command::RaiseProtocol { to, speakers } => self.member(|topology| topology.raise_protocol(to, &speakers)),
             Command::MarkStore { mark } if mark.len() > STORE_MARK_BYTES_MAX => {
                 let bytes = mark.len();
-                Answer::Refused(format!("mark of {bytes} bytes, allowed are {STORE_MARK_BYTES_MAX}"))
+                Answer::Refused(format!("mark of {bytes} bytes, the limit is {STORE_MARK_BYTES_MAX}"))
             }
             Command::MarkStore { mark } => Answer::Store(self.store.get_or_insert(mark).clone()),
             Command::WriteSilences { writes, forget_before_ms } => self.write_silences(writes, forget_before_ms),
@@ -265,7 +266,7 @@ impl State {
         let Bootstrap { cluster, first_member } = bootstrap;
         if cluster.name.len() > CLUSTER_NAME_BYTES_MAX {
             let bytes = cluster.name.len();
-            return Answer::Refused(format!("cluster name of {bytes} bytes, allowed are {CLUSTER_NAME_BYTES_MAX}"));
+            return Answer::Refused(format!("cluster name of {bytes} bytes, the limit is {CLUSTER_NAME_BYTES_MAX}"));
         }
         let topology = Arc::make_mut(&mut self.topology);
         let name = cluster.name.clone();
@@ -309,7 +310,7 @@ impl State {
         let key = (partition, tenant);
         let current = self.manifests.get(&key);
         let wanted = ManifestPointer { version: expected.saturating_add(1), object };
-        // The same swap again, by a caller who did not learn how the first one ended.
+        // A retry by a caller that missed the first result.
         if current == Some(&wanted) {
             return Answer::Swapped(wanted);
         }

@@ -1,4 +1,4 @@
-//! The state machine's rules: members, placement, documents, and what is read back from disk.
+//! Tests of the state machine's rules for members, placement and documents, and of reading it back from disk.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -53,7 +53,7 @@ fn placing(epoch: u64, add: impl Into<Option<NodeId>>, remove: impl Into<Option<
     PartitionMove { partition: 0, epoch, moving: ReplicaMove { add: add.into(), remove: remove.into() } }
 }
 
-/// A cluster of one partition on as many of the nodes as may hold it, and the rest.
+/// Returns a cluster with one partition on `replicas`, and `others` as further members.
 fn state(replicas: &[NodeId], others: &[NodeId]) -> State {
     let mut state = State::default();
     state.apply_command(bootstrap(1, Some(replicas[0])));
@@ -69,7 +69,7 @@ fn state(replicas: &[NodeId], others: &[NodeId]) -> State {
     state
 }
 
-/// Applies a command twice: the second time changes nothing and is answered alike.
+/// Applies a command twice, and asserts that the second time changes nothing and returns the same result.
 fn twice(state: &mut State, command: Command) -> Answer {
     let first = state.apply_command(command.clone());
     let after = state.clone();
@@ -98,7 +98,7 @@ fn who_founds_is_the_only_member_and_holds_everything() {
     assert_eq!(state.topology.current_members().count(), 1);
 }
 
-/// What a node alone wrote before there were members.
+/// The format that a standalone node wrote before the metadata had members.
 const FIRST_FORMAT: &[u8] = br#"{"cluster":{"id":"ab","partitions":2},
     "manifests":[{"partition":0,"tenant":"anonymous","version":3,"object":"x"}]}"#;
 
@@ -177,7 +177,7 @@ fn a_node_may_change_what_it_says_of_itself_but_not_take_an_address() {
     assert!(reason(twice(&mut state, taken)).contains("address node-1:9095 is that of node 0000000000000001"));
     let long = NodeSpec { zone: "z".repeat(65), ..spec(NodeId(3)) };
     let long = Command::PutNode { node: long, replaces: None, force: false, at_ms: 9 };
-    assert!(reason(state.apply_command(long)).contains("zone of 65 bytes, allowed are 64"));
+    assert!(reason(state.apply_command(long)).contains("zone of 65 bytes, the limit is 64"));
 }
 
 #[test]
@@ -347,7 +347,7 @@ fn a_document_that_was_changed_since_does_not_make_a_repeated_write_a_refused_on
     assert_eq!(written(state.apply_command(put_document(1, "b"))), (2, "b".to_owned()));
     assert_eq!(written(state.apply_command(roll_back(2, 1))), (3, "a".to_owned()));
     assert_eq!(state.documents.get("scrape").unwrap().current().version, 4);
-    // The same text from somebody else, later: that is refused.
+    // The same content from another caller at a later time is not a retry, so it is rejected.
     let later = Command::PutDocument { name: "scrape".to_owned(), expected: 1, content: "b".to_owned(), at_ms: 6 };
     assert_eq!(state.apply_command(later), Answer::WrittenMeanwhile(4));
 }
@@ -364,7 +364,7 @@ fn documents_are_bounded_in_number_size_and_history() {
     assert_eq!(state.apply_command(put_document(9, "x")), Answer::Overtaken(20), "who knows what version 10 was");
     assert_eq!(state.apply_command(roll_back(9, 12)), Answer::Overtaken(20));
     let big = "x".repeat(DOCUMENT_BYTES_MAX);
-    assert!(reason(state.apply_command(put_document(20, big.clone() + "x"))).contains("allowed are 262144"));
+    assert!(reason(state.apply_command(put_document(20, big.clone() + "x"))).contains("the limit is 262144"));
 
     let named = |name: String, expected, content: &str| Command::PutDocument {
         name,
@@ -386,7 +386,7 @@ fn documents_are_bounded_in_number_size_and_history() {
     for at in 32..DOCUMENTS_MAX {
         written(state.apply_command(named(format!("d{at}"), 0, "")));
     }
-    assert!(reason(state.apply_command(named("one.more".to_owned(), 0, ""))).contains("no more are kept"));
+    assert!(reason(state.apply_command(named("one.more".to_owned(), 0, ""))).contains("documents, which is the limit"));
     for name in ["", "a b", "ä", &"n".repeat(65)] {
         assert!(reason(state.apply_command(named(name.to_owned(), 0, ""))).contains("document names"));
     }
@@ -449,7 +449,7 @@ fn states_that_no_commands_lead_to_are_damage() {
     }
 }
 
-/// Commands that make some sense, about few nodes and one partition or two.
+/// Generates plausible commands for a few nodes and one or two partitions.
 fn any_command() -> impl Strategy<Value = Command> {
     let node = || (1..6u64).prop_map(NodeId);
     let placing = || {
@@ -482,8 +482,8 @@ fn any_command() -> impl Strategy<Value = Command> {
 }
 
 proptest! {
-    /// Whatever is asked: a state that can be read back, epochs and revisions that only rise, and the same answer for
-    /// who asks again at once.
+    /// After any commands, the state can be read back, epochs and revisions have only increased, and an immediate retry
+    /// returns the same result.
     #[test]
     fn any_commands_keep_the_invariants(commands in proptest::collection::vec(any_command(), 0..60)) {
         let mut state = State::default();
@@ -507,7 +507,7 @@ proptest! {
         let _ = serde_json::from_slice::<Command>(&bytes);
     }
 
-    /// Numbers at the end of their range are refused or in conflict, and nothing overflows.
+    /// Numbers at the end of their range are rejected or conflict, and nothing overflows.
     #[test]
     fn the_largest_numbers_do_no_harm(partition in any::<u16>(), node in any::<u64>()) {
         let mut state = state(&[1, 2].map(NodeId), &[NodeId(3)]);

@@ -1,10 +1,10 @@
-//! Who is in the cluster and who holds which partition.
+//! The cluster topology: the members, and the placement of each partition.
 //!
-//! Invariants, kept by every command and checked when the state is read:
-//! - as many placements as the cluster has partitions, none before it has a member;
-//! - replicas of a partition are different members, at least one; a move names a member that comes and is none of them, or
-//!   one that goes and is, or both;
-//! - an epoch never comes again: each change of a partition's placement but the begin of a move raises it.
+//! Every command maintains these invariants, and they are checked when the state is read:
+//! - There is one placement per partition, and none before the cluster has a member.
+//! - A partition's replicas are distinct members, and there is at least one. A move adds a member that is not a
+//!   replica, removes one that is, or does both.
+//! - An epoch is never reused. Every change to a partition's placement increments it, except for the start of a move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,35 +17,36 @@ use tokio::sync::watch;
 
 use super::member::{Member, MemberState};
 
-/// No number of changes comes near.
+/// An upper bound for counters of changes, which no real history approaches.
 pub(super) const CHANGES_MAX: u64 = 1 << 62;
 
-/// What makes this cluster this one; never changes, but that a cluster from before clusters had names gets one.
+/// The identity of a cluster. It never changes, except that a cluster created before clusters had names can be given
+/// one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// 32 hexadecimal digits, drawn when the cluster was first started.
+    /// 32 hexadecimal digits, chosen at random when the cluster was first started.
     pub id: String,
-    /// The operator's word for it; empty until it has one.
+    /// The name that the operator gave the cluster. Empty if it has none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
-    /// The number of partitions: stored data depends on it.
+    /// The number of partitions. Stored data depends on it.
     pub partitions: u16,
 }
 
-/// Where a partition is.
+/// The nodes that hold one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionPlacement {
-    /// One more with each change.
+    /// The version of this placement, incremented by each change except for the start of a move.
     pub epoch: u64,
-    /// The topology's revision when this last changed, the begin of a move too.
+    /// The topology revision of the last change, including the start of a move.
     pub revision: u64,
-    /// The voters of its group when no move is under way, the preferred leader first.
+    /// The voters of the group when no move is in progress, preferred leader first.
     pub replicas: Vec<NodeId>,
     #[serde(rename = "move", default, skip_serializing_if = "Option::is_none")]
     pub replica_move: Option<ReplicaMove>,
 }
 
-/// A replica on its way: a node that comes, one that goes, or both.
+/// A move in progress, which adds a replica, removes one, or does both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaMove {
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -65,40 +66,42 @@ impl fmt::Display for ReplicaMove {
     }
 }
 
-/// Members and placement, as of one point in the metadata group's log.
+/// The members and placement as of one point in the metadata group's Raft log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     pub cluster: Option<Cluster>,
-    /// One more with each change of members or placement.
+    /// Incremented by each change of members or placement.
     pub revision: u64,
-    /// All that ever were, tombstones too.
+    /// All past and present members, including tombstones.
     pub members: BTreeMap<NodeId, Member>,
-    /// By partition.
+    /// The placements, indexed by partition.
     pub placement: Vec<PartitionPlacement>,
-    /// The protocol in force if it was ever raised; see [`Topology::protocol`].
+    /// The protocol version in effect, if it was ever raised; see [`Topology::protocol`].
     pub raised_to: Option<u32>,
 }
 
-/// Where a node's copy of the topology can be seen, from the moment it is read back from disk. That is before the node is open, for to open
-/// it may need others, whose addresses are there. Clones share it.
+/// A handle to a node's local topology, available as soon as that has been read from disk. This is before the node is
+/// open, because opening may require the addresses of other nodes. Clones share the same view.
 #[derive(Clone, Debug, Default)]
 pub struct TopologyView(Arc<OnceLock<watch::Receiver<Arc<Topology>>>>);
 
 impl TopologyView {
+    /// Connects the view to a node's topology.
+    ///
     /// # Panics
-    /// When it shows another node's already.
+    /// If the view is already connected.
     pub(crate) fn set(&self, topology: watch::Receiver<Arc<Topology>>) {
         assert!(self.0.set(topology).is_ok(), "a view is of one node");
     }
 
-    /// None before the node has read it.
+    /// Returns the topology, or `None` before the node has read it.
     pub fn get(&self) -> Option<Arc<Topology>> {
         self.0.get().map(|topology| Arc::clone(&topology.borrow()))
     }
 }
 
 impl PartitionPlacement {
-    /// The replicas there will be when the move has ended: who comes takes the place of who goes.
+    /// Returns the replicas after the current move completes. The new node takes the position of the removed one.
     pub fn after_move(&self) -> Vec<NodeId> {
         let Some(ReplicaMove { add, remove }) = self.replica_move else { return self.replicas.clone() };
         let mut replicas = self.replicas.clone();
@@ -111,33 +114,33 @@ impl PartitionPlacement {
         replicas
     }
 
-    /// Whether the node has a replica or gets one.
+    /// Returns whether the node has a replica or is receiving one.
     pub fn includes(&self, node: NodeId) -> bool {
         self.replicas.contains(&node) || self.replica_move.is_some_and(|moving| moving.add == Some(node))
     }
 }
 
 impl Topology {
-    /// Members that are not removed.
+    /// Returns the members that have not been removed.
     pub fn current_members(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|member| !member.is_removed())
     }
 
-    /// Members that may get replicas.
+    /// Returns the members that may receive replicas.
     pub fn active(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|member| member.state == MemberState::Active)
     }
 
-    /// The version of the protocol that every member speaks. Never falls.
+    /// Returns the protocol version in effect, which every member supports. It never decreases.
     pub fn protocol(&self) -> u32 {
         self.raised_to.unwrap_or(PROTOCOL_OLDEST)
     }
 
-    /// Raises the protocol in force, which these members speak. Refused when there are others: a node may have come since they were
-    /// asked.
+    /// Raises the protocol version in effect to `to`, which `speakers` support. Rejected if there are other members,
+    /// because a node may have joined after the reports were collected.
     pub(crate) fn raise_protocol(&mut self, to: u32, speakers: &BTreeSet<NodeId>) -> Result<(), String> {
         if let Some(other) = self.current_members().find(|member| !speakers.contains(&member.spec.id)) {
-            return Err(format!("nobody asked node {} whether it speaks protocol version {to}", other.spec.id));
+            return Err(format!("node {} has not reported whether it supports protocol version {to}", other.spec.id));
         }
         if to > self.protocol() {
             self.raised_to = Some(to);
@@ -153,16 +156,17 @@ impl Topology {
         self.state(node) == Some(MemberState::Active)
     }
 
-    /// The next change's revision.
+    /// Increments the revision and returns it.
     pub(super) fn next_revision(&mut self) -> u64 {
         self.revision += 1;
         self.revision
     }
 
-    /// The reason why a state that was read is none that commands lead to.
+    /// Validates a topology that was read from a checkpoint. Returns the reason if no sequence of commands could have
+    /// produced it.
     pub(super) fn check(&self) -> Option<String> {
         if self.revision > CHANGES_MAX {
-            return Some(format!("revision {}, to which no changes lead", self.revision));
+            return Some(format!("revision {} is out of range", self.revision));
         }
         if self.protocol() > PROTOCOL {
             return Some(format!(
@@ -185,7 +189,7 @@ impl Topology {
     fn invalid_placement(&self, placed: &PartitionPlacement) -> Option<&'static str> {
         let different: BTreeSet<&NodeId> = placed.replicas.iter().collect();
         if placed.epoch > CHANGES_MAX || placed.revision > self.revision {
-            return Some("an epoch or revision that no changes lead to");
+            return Some("the epoch or revision is out of range");
         }
         let moving = placed.replica_move.unwrap_or(ReplicaMove { add: None, remove: None });
         let named = placed.replicas.iter().chain(&moving.add);
@@ -202,7 +206,7 @@ impl Topology {
         None
     }
 
-    /// Whether the one who comes is not there yet, who goes is, and somebody stays.
+    /// Returns whether the added node is not a replica yet, the removed node is one, and at least one replica remains.
     pub(super) fn move_fits(&self, placed: &PartitionPlacement, moving: ReplicaMove) -> bool {
         let comes = moving.add.is_none_or(|node| !placed.replicas.contains(&node));
         let goes = moving.remove.is_none_or(|node| placed.replicas.contains(&node));

@@ -1,4 +1,4 @@
-//! Makes the groups' checkpoints. Which is due is [`crate::checkpoint`]'s to say.
+//! The task that checkpoints the groups. [`crate::checkpoint`] decides which group is due.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use crate::group::Group;
 use crate::groups::Groups;
 use crate::state_machine::CheckpointError;
 
-/// Makes checkpoints as the policy says, one at a time.
+/// Makes checkpoints according to the policy, one at a time.
 pub(super) struct Checkpointer {
     pub own: NodeId,
     pub groups: Arc<Groups>,
     pub log: Arc<Log>,
     pub policy: CheckpointPolicy,
     pub clock: Arc<dyn Clock>,
-    /// Told when a store may have lost something.
+    /// Notified when a store may have lost data.
     pub store_lost: watch::Sender<Option<String>>,
 }
 
@@ -40,7 +40,8 @@ impl Checkpointer {
             let groups = self.groups.all();
             last.retain(|id, _| groups.iter().any(|group| group.id() == *id));
             self.trim(&groups).await;
-            // At most one for each group: a checkpoint that makes no room must not be made again at once.
+            // Limit each tick to as many checkpoints as there are groups, so that a checkpoint that frees no space is
+            // not repeated endlessly.
             for _ in 0..groups.len() {
                 let Some(due) = self.next_due_group(&groups, &mut last) else { break };
                 let made = tokio::select! {
@@ -72,10 +73,10 @@ impl Checkpointer {
 
     fn report(&self, group: GroupId, error: &CheckpointError) {
         if let CheckpointError::Lost(_) = error {
-            error!(%group, error = error as &dyn std::error::Error, "fsync before a checkpoint failed: this node shuts down. Check the disk, then start it again: the log still has the data");
+            error!(%group, error = error as &dyn std::error::Error, "fsync before a checkpoint failed: this node shuts down. Check the disk, then start it again: the WAL still has the data");
             self.store_lost.send_replace(Some(format!("{group}: {}", with_causes(error))));
         } else {
-            warn!(%group, error = error as &dyn std::error::Error, "checkpoint failed, retrying later: nothing is lost, the log keeps the data meanwhile");
+            warn!(%group, error = error as &dyn std::error::Error, "checkpoint failed, retrying later: nothing is lost, the WAL retains the data until then");
         }
     }
 
@@ -86,31 +87,32 @@ impl Checkpointer {
     ) -> Option<Arc<Group>> {
         let now = self.clock.monotonic();
         let is_short = self.log.space().is_short();
-        // Those that were closed since the round began have no place in it any more, and a new one at their place is due later.
+        // Skip groups that were closed since this tick began. A group that has replaced one is considered in a later
+        // tick.
         let is_open = |group: &&Arc<Group>| self.groups.get(group.id()).is_some_and(|open| Arc::ptr_eq(&open, group));
         let groups: Vec<&Arc<Group>> = groups.iter().filter(is_open).collect();
         let load = |group: &&Arc<Group>| {
-            // A group that is new here counts as if it had one a little ago.
+            // A newly opened group is treated as if it had a recent checkpoint.
             let head_start = head_start(self.policy.age_max, self.own, group.id());
             let last = last.entry(group.id()).or_insert(LastCheckpoint { head_start, ..LastCheckpoint::at(now) });
             GroupLoad {
                 log_bytes: group.log_bytes(),
                 has_log: group.has_log_to_cover(),
-                // What it keeps for a copy goes with no checkpoint, unless the disk is full.
+                // No checkpoint frees the segments that are retained for a snapshot receiver, unless the disk is full.
                 oldest_segment: group.oldest_segment().filter(|_| is_short || !group.has_copies()),
                 age: now.saturating_sub(last.at) + last.head_start,
                 failed_ago: last.failed_at.map(|at| now.saturating_sub(at)),
             }
         };
         let loads: Vec<GroupLoad> = groups.iter().map(load).collect();
-        // On a full disk any log is too much.
+        // On a full disk, treat the WAL as over its size limit.
         let log_bytes = if is_short { u64::MAX } else { self.bytes_since_oldest(&loads) };
         next_due(&loads, log_bytes, &self.policy).map(|at| Arc::clone(groups[at]))
     }
 }
 
 impl Checkpointer {
-    /// Bytes of the log that checkpoints can make shorter.
+    /// Returns the size of the part of the WAL that checkpoints can free.
     fn bytes_since_oldest(&self, loads: &[GroupLoad]) -> u64 {
         let Some(oldest) = loads.iter().filter_map(|load| load.oldest_segment).min() else { return 0 };
         let segments = self.log.segments();
@@ -121,7 +123,7 @@ impl Checkpointer {
 #[derive(Clone, Copy)]
 struct LastCheckpoint {
     at: Duration,
-    /// Counts as gone by then.
+    /// Time that counts as already elapsed at `at`.
     head_start: Duration,
     failed_at: Option<Duration>,
 }

@@ -1,7 +1,8 @@
-//! The node's directory: one process at a time, and the node's name.
+//! The node's directory, which provides the process lock and the node's identity.
 //!
-//! `lock` is locked while a process runs. `node.json` holds the node id: drawn once, never used again by a node with another
-//! log, so a log that is gone is not replaced in silence. It has a copy, which is used when it is gone or damaged.
+//! The file `lock` is locked while a process runs. `node.json` holds the node id. The id is chosen once and never used
+//! with a different WAL, so a lost WAL is not silently replaced. `node.json` has a backup, which is used if it is
+//! missing or corrupt.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use tracing::{error, warn};
 
 use crate::meta::Cluster;
 
-/// Why a node's directory cannot be used.
+/// The reason why a node's directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DirError {
     #[error("{dir} is used by another process, which holds the lock file {lock}")]
@@ -40,33 +41,34 @@ pub enum DirError {
 
 const NAME_FILE: &str = "node.json";
 const COPY_FILE: &str = "node.copy.json";
-/// Of the file while the first protocol is in force, and since: programs that speak only that one know the first.
+/// The file versions: the first while protocol version 1 is in effect, and the second afterwards. Binaries that support
+/// only protocol version 1 accept only the first.
 const VERSIONS: [u32; 2] = [1, 2];
 
-/// Who this node is.
+/// The content of `node.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct NodeIdentity {
     version: u32,
     node_id: NodeId,
-    /// All groups have existed; the log can no longer be empty.
+    /// Whether all groups have been created. From then on, the WAL must not be empty.
     initialized: bool,
-    /// The cluster it is in: that took it in, or as it was when the node was last opened. Missing where it was opened by a program that
-    /// knew no others.
+    /// The cluster that admitted the node, or that it was in when it was last opened. Missing if a binary without
+    /// cluster support opened it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cluster: Option<ClusterIdentity>,
-    /// The cluster has had other members, which may count on what is here.
+    /// Whether the cluster has ever had other members, which may rely on this node's data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "had_others")]
     had_other_members: bool,
-    /// The node gave its last name up, and comes back through these addresses; until it has.
+    /// The addresses through which the node rejoins after giving up its previous id. Cleared once it has rejoined.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "comes_back_through")]
     rejoin_addresses: Vec<String>,
-    /// What the node had under its last name is still to be removed.
+    /// Whether files from the node's previous id have yet to be removed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "is_unclean")]
     has_old_files: bool,
-    /// The protocol that was in force; missing for the first.
+    /// The protocol version in effect. Missing for version 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     protocol: Option<u32>,
 }
@@ -86,12 +88,12 @@ impl NodeIdentity {
     }
 }
 
-/// A node's cluster.
+/// The identity of a node's cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterIdentity {
-    /// 32 hexadecimal digits.
+    /// The cluster id, as 32 hexadecimal digits.
     pub id: String,
-    /// Empty until it has one.
+    /// The cluster name. Empty if it has none.
     pub name: String,
 }
 
@@ -111,7 +113,7 @@ pub struct NodeDir {
 }
 
 impl NodeDir {
-    /// Takes the directory, made if it is missing, for this process.
+    /// Locks the directory for this process, creating it if it is missing.
     pub fn lock(fs: Arc<dyn FileSystem>, dir: &Path) -> Result<Self, DirError> {
         let io_error = |path: &Path, source| DirError::Io { path: path.to_owned(), source };
         fs.create_dir_all(dir).map_err(|error| io_error(dir, error))?;
@@ -129,7 +131,7 @@ impl NodeDir {
             }
             (named, copied) => {
                 dir.identity = named?;
-                // Older programs write none, and would leave an old one here.
+                // Refresh the backup. Older binaries do not write it, so it may be stale.
                 let copied = copied.ok().flatten();
                 if let Some(identity) = dir.identity.as_ref().filter(|identity| copied.as_ref() != Some(identity))
                     && let Err(error) = dir.write_file(COPY_FILE, identity)
@@ -165,7 +167,7 @@ impl NodeDir {
         self.path.join("meta")
     }
 
-    /// The node's id: `fresh` from now on if it has none.
+    /// Returns the node's id. If it has none, `fresh` is stored as its id.
     pub(crate) fn node_id(&mut self, fresh: NodeId) -> Result<NodeId, DirError> {
         match &self.identity {
             Some(identity) => Ok(identity.node_id),
@@ -180,14 +182,16 @@ impl NodeDir {
         self.identity.as_ref().is_some_and(|identity| identity.initialized)
     }
 
-    /// The cluster that took the node in, or that it was in when it was last open.
+    /// Returns the cluster that admitted the node, or that it was in when it was last open.
     pub fn cluster(&self) -> Option<&ClusterIdentity> {
         self.identity.as_ref()?.cluster.as_ref()
     }
 
-    /// A cluster has taken the node in. Written before the node takes part in anything: from then on it may have a vote there, and a
-    /// cluster that cannot commit without that vote could not take it in once more. What the directory has from a name that was given
-    /// up goes before that: whoever takes a node in has seen that nothing is lost by it.
+    /// Records that a cluster has admitted the node. This must be written before the node takes part in anything: it
+    /// may then become a voter, and a cluster that needs its vote to commit could not admit it a second time.
+    ///
+    /// Files from a previous id are removed first. The cluster that admitted the node has checked that no data is lost
+    /// with them.
     pub(crate) fn join(&mut self, cluster: &Cluster) -> Result<(), DirError> {
         self.remove_old_files()?;
         let cluster = Some(ClusterIdentity::of(cluster));
@@ -197,7 +201,7 @@ impl NodeDir {
         }
     }
 
-    /// All groups have existed, in this cluster.
+    /// Records that all groups have been created, in this cluster.
     pub(crate) fn record(&mut self, cluster: &Cluster) -> Result<(), DirError> {
         let cluster = Some(ClusterIdentity::of(cluster));
         match &self.identity {
@@ -215,7 +219,7 @@ impl NodeDir {
         self.identity.as_ref().is_some_and(|identity| identity.had_other_members)
     }
 
-    /// The cluster has other members.
+    /// Records that the cluster has other members.
     pub(crate) fn note_others(&mut self) -> Result<(), DirError> {
         match &self.identity {
             Some(identity) if !identity.had_other_members => {
@@ -225,7 +229,8 @@ impl NodeDir {
         }
     }
 
-    /// The protocol in force. What the node writes from then on is nothing for programs that do not speak it, so they refuse the directory.
+    /// Records the protocol version in effect. Binaries that do not support it then reject the directory, because they
+    /// cannot read what the node writes from here on.
     pub(crate) fn note_protocol(&mut self, protocol: u32) -> Result<(), DirError> {
         match &self.identity {
             Some(identity) if protocol > identity.protocol.unwrap_or(PROTOCOL_OLDEST) => {
@@ -235,23 +240,25 @@ impl NodeDir {
         }
     }
 
-    /// Gives the node's name up, for what is on disk is not what others count on: it is a fresh node from now on, which joins its
-    /// cluster through these addresses. Until it is taken in, what it had stays.
+    /// Gives up the node's id, because its disk no longer holds the data that other nodes rely on. The node becomes a
+    /// fresh node that rejoins its cluster through the addresses in `through`. The old files are kept until it has been
+    /// admitted.
     pub(crate) fn reset_identity(&mut self, fresh: NodeId, through: Vec<String>) -> Result<(), DirError> {
         self.write(NodeIdentity { rejoin_addresses: through, has_old_files: true, ..NodeIdentity::fresh(fresh) })
     }
 
-    /// Whether what the directory has is from a name that was given up.
+    /// Returns whether the directory still holds files from a previous id.
     pub(crate) fn has_old_files(&self) -> bool {
         self.identity.as_ref().is_some_and(|identity| identity.has_old_files)
     }
 
-    /// Addresses through which a node comes back that gave its name up; none for others.
+    /// Returns the addresses through which a node that gave up its id rejoins. Empty for other nodes.
     pub(crate) fn rejoin_addresses(&self) -> &[String] {
         self.identity.as_ref().map_or(&[], |identity| &identity.rejoin_addresses)
     }
 
-    /// Copies of damaged segments are kept. May be repeated after a crash.
+    /// Removes the files of a previous id, except for the saved copies of damaged segments. Safe to repeat after a
+    /// crash.
     fn remove_old_files(&mut self) -> Result<(), DirError> {
         let Some(identity) = self.identity.clone().filter(|identity| identity.has_old_files) else { return Ok(()) };
         for (dir, is_old) in
@@ -263,7 +270,7 @@ impl NodeDir {
     }
 
     fn write(&mut self, identity: NodeIdentity) -> Result<(), DirError> {
-        // The copy first: it is never older than what it stands in for.
+        // Write the backup first, so that it is never older than the main file.
         self.write_file(COPY_FILE, &identity)?;
         self.write_file(NAME_FILE, &identity)?;
         self.identity = Some(identity);

@@ -1,4 +1,4 @@
-//! Opening a node, step by step; on an error everything is stopped again.
+//! The steps of opening a node. On an error, everything that was started is stopped again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,12 +26,12 @@ use crate::leader_router::{LeaderRouter, Routes};
 use crate::meta::{Cluster, FirstMember, MetaClient, MetaError, MetaStateMachine};
 use crate::read_index::ReadIndexer;
 
-/// Copies of stores in memory on their way to others, at most.
+/// Maximum number of Raft snapshots that are sent at the same time, because they are held in memory.
 const SNAPSHOTS_MAX: usize = 1;
 
 impl RaftNode {
-    /// Opens the node in a locked directory. When this returns, everything that the log knows to be committed is applied, and a node
-    /// alone leads all its groups.
+    /// Opens the node in a locked directory. On return, all entries that the WAL knows to be committed are applied, and
+    /// a standalone node leads all its groups.
     pub async fn open(mut dir: NodeDir, options: NodeOptions, open: OpenPartition) -> Result<Self, NodeError> {
         check_limits(&options)?;
         let node_id = dir.node_id(options.fresh.node)?;
@@ -81,7 +81,8 @@ impl RaftNode {
         let checkpointer =
             options.supervisor.run("checkpoints", Need::Vital, move || Arc::clone(&checkpointer).run(stops.clone()));
         let checkpointer = tokio::spawn(checkpointer);
-        // The id as `pharos cluster status` shows it, and as `node.json` and names of data files have it.
+        // Log the id in both forms: as `pharos cluster status` shows it, and as it appears in `node.json` and in the
+        // names of data files.
         info!(node = %node_id, node_id = node_id.0, cluster = cluster.id, partitions = cluster.partitions, "node started");
         Ok(Self {
             node_id,
@@ -108,7 +109,8 @@ impl RaftNode {
     }
 }
 
-/// The largest entry holds one command of the largest size, so its record is that and what stands before it.
+/// Checks that the largest entry fits into a WAL record. That entry holds one command of the maximum size, plus its
+/// headers.
 fn check_limits(options: &NodeOptions) -> Result<(), NodeError> {
     let (entry_bytes_max, record_bytes_max) = (options.proposer.entry_bytes_max, options.log.record_bytes_max);
     if commands_record_len(std::iter::once(entry_bytes_max)) as u64 > record_bytes_max {
@@ -170,7 +172,7 @@ fn monitor(
     (tokio::spawn(watching), known)
 }
 
-/// What the steps share.
+/// State shared by the steps of opening a node.
 struct NodeOpener<'a> {
     dir: &'a NodeDir,
     context: &'a GroupContext,
@@ -180,7 +182,7 @@ struct NodeOpener<'a> {
 }
 
 impl NodeOpener<'_> {
-    /// The metadata group, the cluster's name, then the partitions.
+    /// Opens the metadata group, determines the cluster's identity, and then opens the partitions.
     async fn open_groups(
         &self,
         router: &Arc<LeaderRouter>,
@@ -205,7 +207,7 @@ impl NodeOpener<'_> {
         } else {
             self.wait_for_metadata(&group, &machine).await?
         };
-        // A first start that was interrupted left partitions that nobody else can have.
+        // If the first start was interrupted, no other node can have these partitions yet.
         let is_bootstrap = self.options.cluster.start == StartMode::Bootstrap && !self.dir.is_initialized();
         let damaged = if alone || is_bootstrap {
             self.open_partitions((0..cluster.partitions).map(PartitionId), StartMode::Bootstrap).await?
@@ -217,8 +219,8 @@ impl NodeOpener<'_> {
         Ok((cluster, meta))
     }
 
-    /// Takes note of replicas that are not open because they have to be made anew; those that are open have nothing any more that somebody
-    /// could miss.
+    /// Records which replicas stay closed because they must be rebuilt. Clears the damage marks of the open ones, which
+    /// have lost nothing that another node relies on.
     async fn note_damage(&self, damaged: Vec<PartitionId>, alone: bool) -> Result<(), NodeError> {
         let open: Vec<_> = self.groups.all().into_iter().map(|group| group.id()).collect();
         let log = Arc::clone(&self.context.log);
@@ -232,7 +234,7 @@ impl NodeOpener<'_> {
         noted.await?.map_err(|source| NodeError::Damage { source })
     }
 
-    /// Founds the cluster at the first start; later makes sure that it is the one asked for.
+    /// Bootstraps the cluster at the first start. At later starts, checks that it matches the options.
     async fn bootstrap_or_check_cluster(&self, meta: &MetaClient) -> Result<Cluster, NodeError> {
         let asked = self.options.partitions;
         let id = format!("{:032x}", self.options.fresh.cluster);
@@ -248,13 +250,14 @@ impl NodeOpener<'_> {
             return Ok(cluster);
         }
         match meta.raise_protocol(newest, BTreeSet::from([self.context.node_id])).await {
-            // There are other members, which report what they speak.
+            // A rejection means that there are other members. The controller then raises the version from their
+            // reports.
             Ok(()) | Err(MetaError::Refused { .. }) => Ok(cluster),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Waits until the local copy of the metadata names the cluster: at once for a member that was here before.
+    /// Waits until the local metadata replica contains the cluster. Returns immediately for an existing member.
     async fn wait_for_metadata(&self, group: &Group, machine: &MetaStateMachine) -> Result<Cluster, NodeError> {
         let waited = self.options.leader_wait_max;
         let mut applied = group.applied();
@@ -271,12 +274,13 @@ impl NodeOpener<'_> {
         };
         tokio::select! {
             named = tokio::time::timeout(waited, named) => named.unwrap_or(Err(NodeError::JoinTimeout { waited })),
-            // A log that fails meanwhile takes nobody in.
+            // If the WAL fails in the meantime, the metadata will never arrive.
             reason = group.ended() => Err(GroupError::Core { group: group.id(), reason }.into()),
         }
     }
 
-    /// Opens all of them, and returns those that lost something others count on, or have it.
+    /// Opens the given partitions. Returns those that stay closed because they have lost data that other nodes rely on
+    /// or still have.
     async fn open_partitions(
         &self,
         partitions: impl Iterator<Item = PartitionId>,

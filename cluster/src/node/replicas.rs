@@ -1,4 +1,4 @@
-//! Replicas that come and go while the node runs. Both may be repeated after any failure.
+//! Opens and drops replicas while the node runs. Both operations are safe to repeat after any failure.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use crate::group::{Group, StartMode, drop_log};
 use pharos_wal::entry::{group_of, partition_of};
 
 impl RaftNode {
-    /// Opens a replica of a partition: the one that this node had, or an empty one, which waits until the group's leader takes it in.
+    /// Opens a replica of a partition: the existing one, or an empty one that waits for the group's leader to add it.
     pub async fn open_replica(&self, partition: PartitionId) -> Result<Arc<Group>, NodeError> {
         let _turn = self.moving.lock().await;
         if let Some(open) = self.replica(partition) {
             return Ok(open);
         }
         if !self.context.log.groups().contains(&group_of(partition)) {
-            // What a replica left that was dropped when the power went.
+            // Remove any store left behind by a drop that was interrupted by a power loss.
             self.remove_store(partition).await?;
         }
         let group = Arc::new(open_partition(&self.context, partition, StartMode::Join, &self.open).await?);
@@ -28,18 +28,19 @@ impl RaftNode {
         Ok(group)
     }
 
-    /// Closes the replica of a partition and removes its log and its store. Only right when the group's members do not name this node
-    /// any more, or never will hear of it; `config` is the log index of the configuration by which that is so. Should the replica come
-    /// back, it neither votes nor elects before it has a newer one.
+    /// Closes the replica of a partition and removes its Raft log and its store. This is safe only if the group's
+    /// configuration no longer includes this node, or its members will never hear from it. `config` is the log index of
+    /// that configuration. If the replica is recreated, it neither votes nor campaigns until it has a newer one.
     pub async fn drop_replica(&self, partition: PartitionId, config: u64) -> Result<(), NodeError> {
         let _turn = self.moving.lock().await;
         let id = group_of(partition);
         if let Some(group) = self.groups.remove(id) {
             group.close(self.drain_max).await;
         }
-        // The log first: a log without its store could not be opened again.
+        // Drop the Raft log first, because a log without its store could not be reopened.
         let damaged = self.context.log.damage().has(id);
-        // Also where nothing is left of the log: it remembers the configuration by which the replica is gone.
+        // Write the drop record even if nothing is left of a damaged log, because it stores the configuration at which
+        // the replica was dropped.
         if damaged || self.context.log.groups().contains(&id) {
             drop_log(&self.context.log.group(id), config).await?;
         }
@@ -59,15 +60,17 @@ impl RaftNode {
         Ok(())
     }
 
-    /// Partitions whose replicas here lost something that other members count on: they are not open, or cannot read all they have, and have
-    /// to be removed from their groups and dropped here before they may come back empty.
+    /// Returns the partitions whose local replicas have lost data that other members rely on. They are either closed or
+    /// cannot read all their data. Each must be removed from its group and dropped here before it can be recreated
+    /// empty.
     pub fn damaged_replicas(&self) -> BTreeSet<PartitionId> {
         let unreadable = self.unreadable.lock().clone();
         self.context.log.damage().groups().filter_map(partition_of).chain(unreadable).collect()
     }
 
-    /// Says which stores here cannot read something that they have. Their replicas take part as before, for log and votes are whole, and
-    /// are made anew from the others while a majority is sound.
+    /// Sets the partitions whose local stores cannot read some of their data. These replicas keep participating,
+    /// because their Raft logs and votes are intact. They are rebuilt from the other replicas while a quorum is
+    /// healthy.
     pub fn set_unreadable(&self, partitions: BTreeSet<PartitionId>) {
         *self.unreadable.lock() = partitions;
     }

@@ -1,4 +1,4 @@
-//! Whole nodes on a simulated disk: restarts, kills, power loss, full disks, checkpoints.
+//! Tests of whole nodes on a simulated disk: restarts, kills, power loss, full disks and checkpoints.
 
 mod damage;
 pub(crate) mod journal;
@@ -26,7 +26,7 @@ use crate::proposer::{ProposeError, RetryAdvice};
 
 const PARTITIONS: u16 = 3;
 
-/// A node with the stores of its partitions at hand.
+/// A running node, with access to the stores of its partitions.
 #[derive(Debug)]
 struct Running {
     node: RaftNode,
@@ -44,7 +44,7 @@ impl Running {
     }
 }
 
-/// Stops the node and gives its directory back.
+/// Stops the node and unlocks its directory.
 async fn stop(running: Running) {
     running.node.shutdown().await;
 }
@@ -71,7 +71,7 @@ pub(crate) fn options(partitions: u16) -> NodeOptions {
     }
 }
 
-/// One with a registry of its own.
+/// Returns a supervisor with its own metrics registry.
 pub(crate) fn supervisor(clock: Arc<dyn Clock>) -> Supervisor {
     Supervisor::register(&Registry::new(), clock, tokio::time::sleep).unwrap()
 }
@@ -147,7 +147,7 @@ async fn a_quiet_group_drops_the_log_that_an_earlier_process_left() {
     for command in numbered(30) {
         running.propose(0, command).await.unwrap();
     }
-    // Killed when the checkpoint was on disk and the log not yet dropped.
+    // Simulate a kill after the checkpoint reached the disk but before the Raft log was purged.
     let killed = sim.kill();
     running.node.partition(PartitionId(0)).checkpoint().await.unwrap();
     let store = Path::new("/stores/0");
@@ -174,7 +174,7 @@ async fn the_policy_keeps_the_log_small() {
     };
     let running = try_start(&sim, options).await.unwrap();
     let mut sent = 0;
-    // Idle groups hold the first segment with their first entries, so they must make checkpoints too.
+    // The first entries of idle groups pin the first segment, so those groups must checkpoint too.
     while running.metrics.raft.checkpoints.get() < 10 || running.node.log_bytes() > 768 << 10 {
         running.propose(0, vec![1; 8000]).await.unwrap();
         sent += 1;
@@ -214,7 +214,7 @@ async fn commands_that_wait_join_one_entry_and_two_are_in_flight() {
         tokio::spawn(async move { proposer.propose(command).await })
     });
     let mut waiting = vec![proposing.next().unwrap()];
-    // A proposer that comes late finds all of them, and needs one entry.
+    // Wait for the first entry. Otherwise a proposer that runs late would batch all commands into one entry.
     while running.metrics.raft.entries.get() == entries_before {
         tokio::task::yield_now().await;
     }
@@ -232,7 +232,7 @@ async fn commands_that_wait_join_one_entry_and_two_are_in_flight() {
     stop(running).await;
 }
 
-/// On one thread for everything that does not block.
+/// Runs all non-blocking work on a single thread.
 #[tokio::test]
 async fn a_small_command_that_takes_long_holds_up_no_other_group() {
     let running = start(&Sim::new()).await;
@@ -299,7 +299,7 @@ async fn timeouts_tell_what_was_written_from_what_was_not() {
     for command in ["a", "b"] {
         let mut proposed = Box::pin(proposer.propose_within(Bytes::from(command), Duration::ZERO, short));
         assert!(futures::poll!(&mut proposed).is_pending());
-        // It notices its timeout only when it is polled again.
+        // The proposal notices its timeout only when it is polled again.
         while running.metrics.raft.queued_proposals.get() > 0 {
             tokio::task::yield_now().await;
         }
@@ -360,7 +360,7 @@ async fn a_failed_sync_is_told_and_nothing_more_is_acknowledged() {
         running.propose(partition, "more").await.unwrap_err();
     }
     stop(running).await;
-    // A new process may go on with what is on disk.
+    // A new process can continue from what is on disk.
     let again = start(&sim.reboot(1)).await;
     again.propose(0, "works").await.unwrap();
     stop(again).await;
@@ -446,7 +446,7 @@ async fn a_store_that_is_gone_comes_back_from_the_log_while_that_has_everything(
     sim.delete(&Journal::path(PartitionId(0)));
     let running = start(&sim).await;
     assert_eq!(running.commands(0), ["x", "y"]);
-    // More than a segment, of which nobody needs anything then.
+    // Write more than a segment, so that the old segment is no longer needed.
     for _ in 0..40 {
         running.propose(0, vec![1; 8000]).await.unwrap();
     }
@@ -461,7 +461,7 @@ async fn a_store_that_is_gone_comes_back_from_the_log_while_that_has_everything(
     }
     stop(running).await;
     sim.delete(&Journal::path(PartitionId(0)));
-    // Now nobody has it. What comes from now on is kept all the same.
+    // The old commands are now lost, but new commands are still persisted.
     let running = start(&sim).await;
     assert_eq!(running.commands(0), [""; 0]);
     running.propose(0, "z").await.unwrap();
@@ -469,7 +469,7 @@ async fn a_store_that_is_gone_comes_back_from_the_log_while_that_has_everything(
     assert_eq!(start(&sim.reboot(1)).await.commands(0), ["z"]);
 }
 
-/// A log without power tries for ever.
+/// Waits for the simulated power loss. Without power, the WAL retries forever.
 async fn until_dark(sim: &Sim) {
     while !sim.is_dark() {
         tokio::task::yield_now().await;
@@ -570,7 +570,7 @@ async fn a_group_that_lost_entries_leads_in_a_new_term() {
     sim.put(&path, bytes);
     let again = start(&sim).await;
     assert_eq!(again.commands(1), numbered(1));
-    // Nothing tells whose else records were there: each group leads in a new term.
+    // It is unknown which other groups had records there, so every group leads in a new term.
     assert_eq!([term(&again, 0), term(&again, 1)], [before[0] + 1, before[1] + 1]);
     let terms = [term(&again, 0), term(&again, 1)];
     stop(again).await;

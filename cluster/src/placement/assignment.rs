@@ -1,4 +1,4 @@
-//! The placement while it is worked on: nodes and zones by position, and who holds what.
+//! The working state of the placement algorithm, in which nodes and zones are referred to by index.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,20 +11,20 @@ use super::{Candidate, Replicas, rendezvous_hash};
 pub(super) struct Assignment {
     nodes: Vec<NodeId>,
     zone_of: Vec<usize>,
-    /// Most replicas of one partition in each zone.
+    /// Maximum number of replicas of one partition in each zone.
     zone_max: Vec<usize>,
     replication_factor: usize,
-    /// By partition: nodes that hold it now, as far as they may, in their order.
+    /// For each partition, its current replicas in order, restricted to the candidates.
     before: Vec<Vec<usize>>,
-    /// By partition: nodes that are to hold it, the leader first.
+    /// For each partition, its target replicas, leader first.
     held: Vec<Vec<usize>>,
-    /// By node: partitions that it is to hold.
+    /// For each node, its target partitions.
     holds: Vec<BTreeSet<usize>>,
 }
 
 impl Assignment {
     pub(super) fn new(hosts: &[Candidate], partitions: u16, replication_factor: usize, current: &[Replicas]) -> Self {
-        // Sorted, so that the result depends on who is there and not on who was named first.
+        // Sort the hosts, so that the result does not depend on their order.
         let hosts: BTreeMap<NodeId, &str> = hosts.iter().map(|host| (host.node, host.zone.as_str())).collect();
         let nodes: Vec<NodeId> = hosts.keys().copied().collect();
         let zones: Vec<&str> = hosts.values().copied().collect::<BTreeSet<_>>().into_iter().collect();
@@ -45,7 +45,8 @@ impl Assignment {
         }
     }
 
-    /// Everyone keeps what is held now, as far as zones and the replication factor let it. The leader is never the one too many.
+    /// Keeps the current replicas, as far as the zones and the replication factor allow. The leader comes first, so it
+    /// is never the one dropped.
     pub(super) fn keep_current(&mut self) {
         for partition in 0..self.before.len() {
             for node in self.before[partition].clone() {
@@ -56,8 +57,9 @@ impl Assignment {
         }
     }
 
-    /// Partitions with too few replicas get the nodes that want them most, among those with the least to bear: below the mean
-    /// first, then up to the mean rounded up, then beyond it where zones leave no other.
+    /// Adds the missing replicas, each on the node with the highest rendezvous hash among the least loaded. Nodes below
+    /// the mean come first, then nodes below the mean rounded up, and then fuller nodes if the zones leave no other
+    /// choice.
     pub(super) fn add_missing(&mut self) {
         let replicas = self.replication_factor * self.held.len();
         let mean = replicas.checked_div(self.nodes.len()).unwrap_or(0);
@@ -72,14 +74,14 @@ impl Assignment {
                 let free = (0..self.nodes.len()).filter(|node| self.may_take(partition, *node));
                 let node =
                     free.min_by_key(|node| (class(*node), Reverse(rendezvous_hash(self.nodes[*node], partition))));
-                // There is one: a zone that is not full has a node that does not hold the partition.
+                // A node always exists: a zone that is not full has a node that does not hold the partition.
                 let node = node.expect("the zones have room for all replicas of a partition");
                 self.assign(partition, node);
             }
         }
     }
 
-    /// Moves replicas along chains until none makes two nodes more alike.
+    /// Moves replicas along augmenting paths until no path makes the loads of two nodes more equal.
     pub(super) fn balance_replicas(&mut self) {
         let loads = |board: &Self| board.holds.iter().map(BTreeSet::len).collect::<Vec<_>>();
         while let Some(hops) = shortest_path(&loads(self), |from, to| self.best_move(from, to)) {
@@ -89,7 +91,8 @@ impl Assignment {
         }
     }
 
-    /// The replicas of each partition, leaders spread evenly: who led goes on, unless that makes loads uneven.
+    /// Spreads the leaders evenly and returns the replicas of each partition. Current leaders are kept unless that
+    /// makes the loads uneven.
     pub(super) fn balance_leaders(mut self) -> Vec<Replicas> {
         let mut leads: Vec<BTreeSet<usize>> = vec![BTreeSet::new(); self.nodes.len()];
         for (partition, held) in self.held.iter().enumerate() {
@@ -119,8 +122,8 @@ impl Assignment {
         self.held.iter().map(named).collect()
     }
 
-    /// What `from` should hand to `to`: what moves anyway or goes back before what would stay, followers before leaders,
-    /// then what `to` wants most.
+    /// Chooses the partition that `from` should give to `to`. It prefers replicas that move anyway or would return to
+    /// their current node, then followers over leaders, and then the highest rendezvous hash for `to`.
     fn best_move(&self, from: usize, to: usize) -> Option<usize> {
         let fits = |partition: &usize| {
             let same_zone = self.zone_of[from] == self.zone_of[to];
@@ -157,8 +160,8 @@ impl Assignment {
     }
 }
 
-/// Most replicas of one partition in each zone: the smallest number that leaves room for all of them, and no more than the
-/// zone has nodes.
+/// Returns the maximum number of replicas of one partition in each zone: the smallest limit that leaves room for all
+/// replicas, capped at the zone's node count.
 fn zone_max(zone_of: &[usize], zones: usize, replication_factor: usize) -> Vec<usize> {
     let mut sizes = vec![0; zones];
     for zone in zone_of {

@@ -1,9 +1,9 @@
-//! Chains of hand-overs that make two nodes more alike.
+//! Augmenting paths: chains of reassignments that make the loads of two nodes more equal.
 //!
-//! Node loads are as even as the rules of who may hold what allow exactly when there is no such chain: it would be a cycle of
-//! negative cost in the flow of partitions to nodes, with the square of a node's load as its cost.
+//! The loads are as even as the placement rules allow if and only if no such path exists. A path would be a
+//! negative-cost cycle in the flow of partitions to nodes, where a node's cost is the square of its load.
 
-/// One thing handed from a node to another.
+/// The reassignment of one replica or leadership from one node to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Reassignment {
     pub partition: usize,
@@ -11,8 +11,8 @@ pub(super) struct Reassignment {
     pub to: usize,
 }
 
-/// The shortest chain from a node to one that has at least two less, begun at the fullest node that has one. `best` says what
-/// a node should hand to another, if it can hand anything.
+/// Returns the shortest path from a node to one whose load is lower by at least two, starting at the fullest node that
+/// has such a path. `best` chooses the partition that one node should give to another, if there is any.
 pub(super) fn shortest_path(
     loads: &[usize],
     best: impl Fn(usize, usize) -> Option<usize>,

@@ -1,4 +1,4 @@
-//! The promises of the module, for every number of nodes from 1 to 20 and many seeds.
+//! Tests of the module's guarantees, for 1 to 20 nodes and many seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +7,13 @@ use super::*;
 const PARTITIONS: [u16; 3] = [24, 64, 128];
 const NODES_MAX: usize = 20;
 
-/// How nodes are told zones.
+/// How zones are assigned to nodes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Zones {
     None,
-    /// So many, in turn.
+    /// This many zones, assigned round-robin.
     Even(usize),
-    /// One of four, by the hash of the node.
+    /// One of four zones, chosen by the node's hash.
     Random,
 }
 
@@ -39,7 +39,7 @@ fn place(hosts: &[Candidate], partitions: u16, current: &[Replicas]) -> Vec<Repl
     placed
 }
 
-/// Every partition has its replicas on different nodes, in zones as even as they can be.
+/// Asserts that every partition has its replicas on different nodes, spread over the zones as evenly as possible.
 fn check_rules(hosts: &[Candidate], partitions: u16, placed: &[Replicas]) {
     let zone_of: BTreeMap<NodeId, &str> = hosts.iter().map(|host| (host.node, host.zone.as_str())).collect();
     let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
@@ -71,13 +71,13 @@ fn leader_loads(hosts: &[Candidate], placed: &[Replicas]) -> Vec<usize> {
     loads(hosts, placed, |replicas| &replicas[..replicas.len().min(1)])
 }
 
-/// Replicas that a node did not have before.
+/// Counts the replicas that are on a node that did not have them before.
 fn copies(before: &[Replicas], after: &[Replicas]) -> usize {
     let new = |(before, after): (&Replicas, &Replicas)| after.iter().filter(|node| !before.contains(node)).count();
     before.iter().zip(after).map(new).sum()
 }
 
-/// Within one of the mean where zones are no hindrance. Zones of uneven sizes hold what they must.
+/// Asserts that loads are within one of the mean where the zones allow it. Zones of unequal size hold what they must.
 fn check_balance(hosts: &[Candidate], partitions: u16, placed: &[Replicas]) {
     let n = hosts.len();
     let mean = |total: usize| (total / n, total.div_ceil(n));
@@ -137,7 +137,7 @@ fn a_node_that_comes_gets_its_share_and_nothing_else_moves() {
         let copied = copies(&before, &after);
         let own = replica_loads(&after_hosts, &after)[nodes];
         let all = usize::from(partitions) * replication_factor(nodes + 1);
-        // Zones of random sizes may ask more of a node than its share.
+        // Zones of random sizes may require a node to take more than its share.
         if zones != Zones::Random {
             let most = 1.2 * all as f64 / (nodes + 1) as f64;
             assert!(copied as f64 <= most, "{copied} of {all} for node {nodes} in {zones:?}, seed {seed}");

@@ -1,4 +1,4 @@
-//! The commands that wait for a group: first in, first out, bounded by count and bytes.
+//! The FIFO queue of a group's commands, bounded by count and by bytes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tokio::sync::{Notify, oneshot};
 use super::{ProposeError, ProposerOptions};
 use crate::metrics::RaftMetrics;
 
-/// A command and who waits for its answer.
+/// A queued command and the channel for its result.
 #[derive(Debug)]
 pub(super) struct PendingCommand {
     id: u64,
@@ -27,33 +27,33 @@ pub(super) struct Queue {
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
     pushed: Notify,
-    /// An entry's commands were answered.
+    /// Notified when an entry has completed.
     answered: Notify,
     metrics: RaftMetrics,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// Tickets ascend.
+    /// The queued commands, in ascending ticket order.
     waiting: VecDeque<PendingCommand>,
     bytes: usize,
     next_ticket: u64,
-    /// When, on the monotonic clock, the next entry is to be proposed: by the most hurried command that waits.
+    /// Monotonic time at which the next entry is due, set by the most urgent queued command.
     due: Option<Duration>,
-    /// Entries whose commands have left and are not answered.
+    /// Number of entries that have been proposed and have not completed.
     in_flight: usize,
-    /// Nothing leaves, because the group's leader is about to change.
+    /// Whether proposals are paused for a leadership transfer.
     held: bool,
     closed: bool,
 }
 
-/// What the proposer is to do next.
+/// The proposer's next action.
 #[derive(Debug)]
 pub(super) enum Next {
     Propose(Vec<PendingCommand>),
-    /// Nothing is due so soon, unless something is pushed.
+    /// Nothing is due for this long, unless a command is pushed.
     Wait(Duration),
-    /// Nothing waits.
+    /// There is nothing to propose.
     Idle,
 }
 
@@ -62,7 +62,8 @@ impl Queue {
         Self { options, clock, state: Mutex::default(), pushed: Notify::new(), answered: Notify::new(), metrics }
     }
 
-    /// Adds a command that waits at most `linger` for others to share its entry. Returns its ticket, and where its answer comes.
+    /// Queues a command that waits at most `linger` for others to share its entry. Returns its ticket and the receiver
+    /// for its result.
     pub(super) fn push(
         &self,
         command: Bytes,
@@ -90,7 +91,8 @@ impl Queue {
         if sooner {
             state.due = Some(due);
         }
-        // The worker sleeps until what it knew to be due, or until an entry is answered.
+        // The worker sleeps until the due time that it last saw or until an entry completes, so wake it if this command
+        // makes the entry due earlier.
         let batch_bytes = self.options.batch_bytes_min;
         let fills_batch = state.bytes >= batch_bytes && state.bytes - bytes < batch_bytes;
         let wakes = sooner || fills_batch || self.fills_entry(&state);
@@ -104,7 +106,7 @@ impl Queue {
         Ok((id, answered))
     }
 
-    /// Takes a command out again; `false` when it has left already.
+    /// Removes a command from the queue. Returns `false` if it is no longer queued.
     pub(super) fn cancel(&self, ticket: u64) -> bool {
         let mut state = self.state.lock();
         let Ok(at) = state.waiting.binary_search_by_key(&ticket, |waiting| waiting.id) else { return false };
@@ -113,7 +115,7 @@ impl Queue {
         true
     }
 
-    /// The commands of the next entry once they are due or fill it.
+    /// Returns the commands of the next entry if they are due or fill it, and otherwise how long to wait.
     pub(super) fn next(&self) -> Next {
         let mut state = self.state.lock();
         if state.held && !state.closed {
@@ -150,19 +152,19 @@ impl Queue {
         Next::Propose(batch)
     }
 
-    /// The commands of an entry were answered.
+    /// Records that an entry has completed.
     pub(super) fn answered(&self) {
         self.state.lock().in_flight -= 1;
         self.answered.notify_waiters();
     }
 
-    /// Lets nothing leave, or again.
+    /// Pauses or resumes proposals.
     pub(super) fn hold(&self, held: bool) {
         self.state.lock().held = held;
         self.pushed.notify_one();
     }
 
-    /// Returns when no entry is in flight. Comes to an end only while the queue is held.
+    /// Waits until no entry is in flight. This is guaranteed to finish only while the queue is paused.
     pub(super) async fn settled(&self) {
         loop {
             let mut answered = std::pin::pin!(self.answered.notified());
@@ -174,12 +176,12 @@ impl Queue {
         }
     }
 
-    /// What waits is little, and there is an entry whose end it can wait for.
+    /// Returns whether the queued commands are small and can wait for an entry in flight to complete.
     fn waits_for_batch(&self, state: &State) -> bool {
         state.in_flight > 0 && state.bytes < self.options.batch_bytes_min
     }
 
-    /// What waits is worth an entry of its own, or keeps others out.
+    /// Returns whether the queued commands fill an entry, or take up half of the queue.
     fn fills_entry(&self, state: &State) -> bool {
         let ProposerOptions { queue_commands_max, queue_bytes_max, entry_bytes_max, .. } = self.options;
         state.bytes >= entry_bytes_max.min(queue_bytes_max / 2) || state.waiting.len() >= queue_commands_max / 2
@@ -191,7 +193,7 @@ impl Queue {
         self.metrics.queued_bytes.sub(waiting.command.len() as i64);
     }
 
-    /// Waits for a push or the close.
+    /// Waits until a command is pushed or the queue is closed.
     pub(super) async fn pushed(&self) {
         self.pushed.notified().await;
     }
@@ -201,15 +203,15 @@ impl Queue {
         self.pushed.notify_one();
     }
 
-    /// Closed and empty.
+    /// Returns whether the queue is closed and empty.
     pub(super) fn is_done(&self) -> bool {
         let state = self.state.lock();
         state.closed && state.waiting.is_empty()
     }
 }
 
-/// When a command has to leave that comes `now` and may wait for `linger`. All groups of a node take the same moments for it, so that
-/// their entries share a write and a sync.
+/// Returns the due time of a command that arrives at `now` and may wait for `linger`. The time is rounded down to a
+/// multiple of `linger`, so that the entries of all groups on a node share one write and one sync.
 fn due(now: Duration, linger: Duration) -> Duration {
     if linger.is_zero() {
         return now;

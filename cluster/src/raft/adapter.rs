@@ -1,4 +1,5 @@
-//! The library's traits for a state machine, on top of [`StateMachineDriver`]. What blocks leaves the async threads here.
+//! Openraft's state machine traits, implemented on top of [`StateMachineDriver`]. Blocking work is moved off the async
+//! threads here.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use super::state_machine::{LogId, Meta, RaftEntry, StateMachineDriver, meta};
 
 type Result<T> = std::result::Result<T, StorageError<NodeId>>;
 
-/// The library's handle on a state machine.
+/// Openraft's handle to a state machine.
 #[derive(Clone)]
 pub(crate) struct RaftStateMachineAdapter(pub Arc<StateMachineDriver>);
 
@@ -70,7 +71,8 @@ impl RaftStateMachine<TypeConfig> for RaftStateMachineAdapter {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for RaftStateMachineAdapter {
-    /// Tells the library of the last checkpoint, made just before by [`crate::group`], where a failure is not fatal.
+    /// Reports the last checkpoint to openraft. [`crate::group`] makes it just beforehand, because a failure there is
+    /// not fatal.
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>> {
         if !self.0.has_unreported_checkpoint() {
             let machine = Arc::clone(&self.0);
@@ -86,7 +88,7 @@ impl RaftSnapshotBuilder<TypeConfig> for RaftStateMachineAdapter {
     }
 }
 
-/// What the library takes in, of a copy that came from the leader.
+/// Wraps a snapshot received from the leader for openraft to install.
 pub(crate) fn received_snapshot(arrival: Arrival) -> Snapshot<TypeConfig> {
     Snapshot { meta: meta(&arrival.state), snapshot: Box::new(SnapshotData::received(arrival)) }
 }

@@ -1,4 +1,4 @@
-//! A copy of a store on its way in. What blocks of it is done on threads of its own, giving it up too.
+//! An incoming Raft snapshot. All blocking work on it, including discarding it, runs on blocking threads.
 
 use std::fmt;
 
@@ -7,10 +7,10 @@ use tokio::runtime::Handle;
 use super::codec::AppliedState;
 use crate::state_machine::{CheckpointError, Import};
 
-/// As much of a copy as has come, and the position that it has as a whole.
+/// The part of a snapshot that has been received so far, and the position of the complete snapshot.
 pub(crate) struct Arrival {
     pub(super) state: AppliedState,
-    /// There until it is installed or dropped.
+    /// Present until the snapshot is installed or dropped.
     import: Option<Box<dyn Import>>,
 }
 
@@ -19,7 +19,7 @@ impl Arrival {
         Self { state, import: Some(import) }
     }
 
-    /// Has something done with the copy.
+    /// Runs `work` on the import, on a blocking thread.
     pub(crate) async fn then(
         mut self,
         work: impl FnOnce(&mut dyn Import) -> Result<(), CheckpointError> + Send + 'static,
@@ -35,7 +35,7 @@ impl Arrival {
         work(self.import.as_mut().expect("a copy that has come is there").as_mut())
     }
 
-    /// Replaces what the state machine has.
+    /// Replaces the content of the state machine with the snapshot.
     pub(super) fn install(mut self) -> Result<AppliedState, CheckpointError> {
         let import = self.import.take().expect("a copy that has come is there");
         import.install(self.state.encode())?;
@@ -45,7 +45,7 @@ impl Arrival {
 
 impl Drop for Arrival {
     fn drop(&mut self) {
-        // Many files may have to go.
+        // Discarding the import may delete many files.
         if let Some(import) = self.import.take()
             && Handle::try_current().is_ok()
         {

@@ -1,6 +1,6 @@
-//! Bytes of what the library keeps in a log or a checkpoint: memberships and the applied state.
+//! Encodings of the openraft state that is stored in the WAL or in checkpoints: memberships and the applied state.
 //!
-//! Layout in `docs/format/log.md`. Decoding takes any bytes and never panics.
+//! The layout is in `docs/format/log.md`. Decoding never panics, whatever the input.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ type LogId = openraft::LogId<NodeId>;
 
 const STATE_VERSION: u8 = 1;
 
-/// How far a state machine has come; kept by its checkpoints as opaque bytes.
+/// The applied position and membership of a state machine. Checkpoints store it as opaque bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AppliedState {
     pub applied: Option<LogId>,
@@ -22,7 +22,7 @@ pub(crate) struct AppliedState {
 }
 
 impl AppliedState {
-    /// As if everything up to `last` were applied, in a group that has one member.
+    /// Returns the state of a single-member group in which everything up to `last` is applied.
     pub(crate) fn alone(node: NodeId, last: Option<entry::LogId>) -> Self {
         let applied = last.map(from_log_id);
         let membership = Membership::new(vec![BTreeSet::from([node])], BTreeMap::from([(node, BasicNode::default())]));
@@ -41,7 +41,7 @@ impl AppliedState {
         Self::read(&mut reader)
     }
 
-    /// Without the version, as part of something that has one.
+    /// Writes the state without a version byte, for embedding in a message that has its own.
     pub(super) fn put(&self, out: &mut Vec<u8>) {
         put_option_id(out, self.applied);
         put_option_id(out, *self.membership.log_id());
@@ -98,7 +98,7 @@ fn put_membership(out: &mut Vec<u8>, membership: &Membership<NodeId, BasicNode>)
     }
 }
 
-/// The last index there is counts as unreadable: every index has one after it.
+/// Reads an optional log id. The index `u64::MAX` is rejected, so that every index has a successor.
 pub(super) fn option_id(reader: &mut Reader<'_>) -> Result<Option<LogId>, Malformed> {
     reader.option("log id", |reader| {
         let leader = CommittedLeaderId::new(reader.u64("term")?, NodeId(reader.u64("node")?));

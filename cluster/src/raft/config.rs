@@ -1,4 +1,4 @@
-//! The library's settings, and what its entries and their answers hold.
+//! The openraft configuration, and the payload and response types of entries.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,7 +17,7 @@ impl fmt::Debug for Commands {
     }
 }
 
-/// One answer for each command of an entry; none for entries of the library itself.
+/// One result per command of an entry. Empty for openraft's own entries.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Responses(pub Vec<Bytes>);
 
@@ -27,14 +27,17 @@ impl fmt::Debug for Responses {
     }
 }
 
-/// How soon a group without a leader gets one. Shorter times find a dead leader sooner and take a slow one for dead.
+/// Raft's heartbeat and election timeouts. Shorter times detect a dead leader sooner, but may mistake a slow leader for
+/// a dead one.
 #[derive(Clone, Copy, Debug)]
 pub struct RaftTimes {
-    /// A leader is heard about so often, at most half as long again. An append has to be answered within it. Default 250 ms.
+    /// The heartbeat interval; the actual gap is at most 1.5 times as long. It is also the timeout of an append.
+    /// Default 250 ms.
     pub heartbeat: Duration,
-    /// A group does not elect before so long without a leader. Default 750 ms.
+    /// The minimum election timeout. Default 750 ms.
     pub election_min: Duration,
-    /// Followers are true to a leader for so long; then each waits between the two times. Default 1.5 s.
+    /// The maximum election timeout, and the length of a leader's lease. After the lease, each follower waits for a
+    /// time between the minimum and the maximum. Default 1.5 s.
     pub election_max: Duration,
 }
 
@@ -45,20 +48,21 @@ impl Default for RaftTimes {
     }
 }
 
-/// A partition's copy takes longer than the library's default of 200 ms.
+/// Timeout for installing a snapshot. A partition's snapshot takes longer than openraft's default of 200 ms.
 const INSTALL_SNAPSHOT_MS: u64 = 60_000;
 
-/// Settings of one group's core.
+/// Returns the openraft configuration of one group.
 pub(crate) fn library_config(group: u32, times: RaftTimes) -> Config {
     Config {
         cluster_name: format!("group-{group}"),
         heartbeat_interval: times.heartbeat.as_millis() as u64,
         election_timeout_min: times.election_min.as_millis() as u64,
         election_timeout_max: times.election_max.as_millis() as u64,
-        // Until [`crate::election_gate`] allows it.
+        // Elections stay disabled until `crate::election_gate` allows them.
         enable_elect: false,
         install_snapshot_timeout: INSTALL_SNAPSHOT_MS,
-        // Checkpoints and purges come from `crate::checkpoint`; left alone, the library would purge along with a snapshot.
+        // `crate::checkpoint` decides on checkpoints and purges. By default, openraft would purge along with each
+        // snapshot.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()

@@ -1,6 +1,7 @@
-//! A group's links to its other members, over the port to other nodes.
+//! Openraft's network traits, which connect a group to its other members over `Peers`.
 //!
-//! Whatever fails counts as a peer that cannot be reached: the library tries others of its errors again at once, without a pause.
+//! Every failure is reported as an unreachable peer, because openraft retries its other errors immediately, without
+//! backoff.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -29,38 +30,39 @@ use super::wire;
 use crate::method;
 use crate::metrics::RaftMetrics;
 
-/// A peer that failed is asked again after so long. Shorter than [`crate::election_gate`] waits for the leader of a node that is back.
+/// Delay before a failed peer is retried. It is shorter than the time for which [`crate::election_gate`] waits for the
+/// leader to contact a reconnected node.
 const RETRY: Duration = Duration::from_millis(200);
-/// After a snapshot that failed: the next one costs a copy of the whole store.
+/// Minimum delay after a failed snapshot, because each attempt copies the whole store.
 const SNAPSHOT_RETRY: Duration = Duration::from_secs(2);
 const SNAPSHOT_RETRY_MAX: Duration = Duration::from_secs(60);
-/// A snapshot of which nothing goes for so long is given up, and so is one that takes as long to be taken in.
+/// A snapshot is abandoned if its transfer makes no progress for this long, or if its installation takes this long.
 const SNAPSHOT_PAUSE_MAX: Duration = Duration::from_secs(600);
-/// Larger copies are refused by members that do not speak [`ANY_SIZE_SINCE`].
+/// Members whose protocol version is below [`ANY_SIZE_SINCE`] reject larger snapshots.
 const OLD_SNAPSHOT_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 4 << 30 };
 const ANY_SIZE_SINCE: u32 = 3;
 
-/// Makes the links of one group.
+/// Creates the network clients of one group.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupNetworkFactory {
     pub group: GroupId,
     pub peers: Arc<dyn Peers>,
-    /// SnapshotReceivers of stores that are in memory at once, on their way to others.
+    /// Limits the number of outgoing snapshots that are in memory at the same time.
     pub snapshots: Arc<Semaphore>,
-    /// Those of this group.
+    /// The members of this group that are receiving a snapshot.
     pub copies: SnapshotReceivers,
-    /// The version of the protocol in force.
+    /// The protocol version in effect.
     pub protocol: Arc<AtomicU32>,
     pub metrics: RaftMetrics,
 }
 
-/// The way of one group to one member.
+/// The client through which one group calls one member.
 #[derive(Debug)]
 pub(crate) struct GroupNetwork {
     network: GroupNetworkFactory,
     to: NodeId,
     holdback: SnapshotDelay,
-    /// Why the last snapshot was not sent.
+    /// The last logged reason why a snapshot was not sent.
     last_logged: String,
 }
 
@@ -68,17 +70,17 @@ pub(crate) struct GroupNetwork {
 enum LinkError {
     #[error(transparent)]
     Call(#[from] CallError),
-    #[error("node {node} gave an answer that cannot be read")]
+    #[error("cannot decode the response of node {node}")]
     Answer { node: NodeId },
-    #[error("cannot copy the replica for node {node}: {reason}")]
+    #[error("cannot create a Raft snapshot for node {node}: {reason}")]
     Copy { node: NodeId, reason: String },
-    #[error("node {node} took nothing of the copy for {waited:?}")]
+    #[error("the Raft snapshot for node {node} made no progress for {waited:?}")]
     TimedOut { node: NodeId, waited: Duration },
     #[error(
-        "the copy has more than the {max} bytes that nodes of an older release take: it waits until all are upgraded"
+        "the Raft snapshot exceeds the {max} bytes that nodes of an older release accept: it is sent once all nodes are upgraded"
     )]
     TooLarge { max: u64 },
-    #[error("this replica is damaged, waiting for another one to send the copy: {damage}")]
+    #[error("this replica is damaged, waiting for another one to send the Raft snapshot: {damage}")]
     Damaged { damage: String },
 }
 
@@ -112,16 +114,16 @@ impl GroupNetwork {
         decode(answer).map_err(|_| LinkError::Answer { node: self.to })
     }
 
-    /// Says why a snapshot was not sent, once for each reason.
+    /// Logs why a snapshot was not sent, whenever the reason changes.
     fn log_error(&mut self, error: &LinkError) {
         let reason = error.to_string();
         if self.last_logged != reason {
-            info!(group = %self.network.group, reason, "cannot send a copy of a replica to another node, retrying");
+            info!(group = %self.network.group, reason, "cannot send a Raft snapshot to another node, retrying");
             self.last_logged = reason;
         }
     }
 
-    /// SnapshotReceivers the store and sends it; the receiver has it on disk when this returns.
+    /// Exports the store and sends it. On success, the receiver has it on disk.
     async fn send_snapshot(&mut self, vote: Vote<NodeId>, snapshot: SnapshotData) -> Result<Vote<NodeId>, LinkError> {
         let node = self.to;
         let failed = |reason: String| LinkError::Copy { node, reason };
@@ -174,11 +176,11 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
         _: RPCOption,
     ) -> Result<SnapshotResponse<NodeId>, StreamingError<TypeConfig, Fatal<NodeId>>> {
         let metrics = self.network.metrics.clone();
-        // The log that the library goes on with when the copy is there.
+        // Retain the entries that openraft will replicate after the snapshot.
         self.network.copies.note(self.to, snapshot.meta.last_log_id.map_or(0, |last| last.index));
         let send = async {
             let snapshots = Arc::clone(&self.network.snapshots);
-            // It is never closed.
+            // The semaphore is never closed.
             let permit = snapshots.acquire().await;
             let begun = Instant::now();
             let sent = self.send_snapshot(vote, *snapshot.snapshot).await;
@@ -186,7 +188,7 @@ impl RaftNetwork<TypeConfig> for GroupNetwork {
             if let Err(error) = &sent {
                 self.log_error(error);
                 self.network.metrics.snapshots_failed.inc();
-                // The more it has cost, the later it is tried again.
+                // The longer the attempt took, the longer the backoff.
                 sleep(begun.elapsed().clamp(SNAPSHOT_RETRY, SNAPSHOT_RETRY_MAX)).await;
             }
             sent

@@ -1,4 +1,4 @@
-//! A snapshot as the library passes it around.
+//! The snapshot type that openraft passes around.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,15 +7,15 @@ use super::arrival::Arrival;
 use super::state_machine::{SnapshotCopy, StateMachineDriver};
 use crate::state_machine::CheckpointError;
 
-/// A copy of a state machine, made when it is asked for: the library wants the current snapshot often and its bytes only
-/// when a peer has fallen behind. The copy may therefore be newer than the snapshot's metadata, so it carries how far it has
-/// come, and is sent under that position.
+/// A lazily created snapshot of a state machine. Openraft asks for the current snapshot often, but needs its bytes only
+/// when a peer has fallen behind. The exported data may therefore be newer than the snapshot's metadata, so it carries
+/// its own position and is sent under that.
 pub(crate) struct SnapshotData(Source);
 
 enum Source {
     Live(Arc<StateMachineDriver>),
     Received(Arrival),
-    /// What the library hands out to be filled by whoever receives a snapshot.
+    /// The placeholder that openraft hands out to be filled by the receiver of a snapshot.
     Blank,
 }
 
@@ -32,15 +32,15 @@ impl SnapshotData {
         Self(Source::Blank)
     }
 
-    /// The copy that goes to another node. Entries are not applied while its state is written down.
+    /// Exports the snapshot for another node. No entries are applied while the state is captured.
     pub(super) fn into_snapshot(self) -> Result<SnapshotCopy, CheckpointError> {
         match self.0 {
             Source::Live(machine) => machine.export(),
-            Source::Received(_) | Source::Blank => Err(nothing("a copy that came is not passed on")),
+            Source::Received(_) | Source::Blank => Err(nothing("a received Raft snapshot cannot be forwarded")),
         }
     }
 
-    /// The copy that `machine` is to be replaced by.
+    /// Returns the import that will replace the content of `machine`.
     pub(super) fn into_arrival(self, machine: &StateMachineDriver) -> Result<Arrival, CheckpointError> {
         let other = match self.0 {
             Source::Received(arrival) => return Ok(arrival),

@@ -1,4 +1,5 @@
-//! Who gets a copy of the store, and which log has to be there for them when it has come, however long that takes.
+//! Tracks the members that are receiving a snapshot, and retains the Raft log entries that they need afterwards,
+//! however long the transfer takes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,12 +7,12 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use pharos_model::NodeId;
 
-/// Of one group: members with the index of the last entry that they do not need after their copy.
+/// The snapshot receivers of one group, each with the index of the last entry that its snapshot covers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SnapshotReceivers(Arc<Mutex<BTreeMap<NodeId, u64>>>);
 
 impl SnapshotReceivers {
-    /// A copy for the member begins, which has the entries up to `index` at least.
+    /// Records that a snapshot for `member` has started, which covers at least the entries up to `index`.
     pub(crate) fn note(&self, member: NodeId, index: u64) {
         self.0.lock().insert(member, index);
     }
@@ -20,8 +21,9 @@ impl SnapshotReceivers {
         self.0.lock().is_empty()
     }
 
-    /// Up to where the log may go, of which nobody else needs what is up to `upto`. `reached` says how far a member is; `None` for one that
-    /// is not waited for. Whoever is past that gets the log as all others do.
+    /// Returns the highest index, at most `upto`, that is safe to purge without removing entries that a snapshot
+    /// receiver still needs. `reached` returns a member's match index, or `None` if it is no longer waited for. A
+    /// member that has reached `upto` is no longer tracked.
     pub(crate) fn spare(&self, upto: u64, reached: impl Fn(NodeId) -> Option<u64>) -> u64 {
         let mut copies = self.0.lock();
         copies.retain(|member, _| reached(*member).is_some_and(|reached| reached < upto));

@@ -1,4 +1,5 @@
-//! A copy of a store on its way out: read twice, first to know its length and checksum, then to be sent. One piece is in memory at a time.
+//! Reads an outgoing Raft snapshot twice: first for its length and checksum, then to send it. Only one piece is in
+//! memory at a time.
 
 use std::future::Future;
 use std::pin::pin;
@@ -15,17 +16,17 @@ use tokio::time::{Instant, timeout};
 use crate::state_machine::{CheckpointError, Export};
 
 const PIECE_BYTES: usize = 256 << 10;
-/// So long a copy that lacks something is not sent.
+/// How long a snapshot with missing data is held back.
 const DAMAGED_WAIT: Duration = Duration::from_secs(60);
 
-/// What the receiver has to know before the copy comes.
+/// The length and checksum of a snapshot, which the receiver needs in advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Measure {
     pub bytes: u64,
     pub crc: u32,
 }
 
-/// Reads the copy as a whole, up to the piece that makes it longer than `bytes_max`.
+/// Reads the whole snapshot to measure it. Stops early at the piece that exceeds `bytes_max`.
 pub(super) async fn measure(export: &Arc<dyn Export>, bytes_max: u64) -> Result<Measure, CheckpointError> {
     let (mut bytes, mut crc) = (0, crc32fast::Hasher::new());
     for number in 0.. {
@@ -46,14 +47,15 @@ pub(super) async fn measure(export: &Arc<dyn Export>, bytes_max: u64) -> Result<
     Ok(Measure { bytes, crc: crc.finalize() })
 }
 
-/// Holds back a copy that lacks something: meanwhile another replica may lead, which has it. What nobody else has is sent without.
+/// Holds back a snapshot with missing data, in case a replica that has the data becomes the leader. If none does, the
+/// snapshot is sent without it.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotDelay {
     since: Option<Instant>,
 }
 
 impl SnapshotDelay {
-    /// Whether the copy, damaged or not, is not to be sent now.
+    /// Returns whether the snapshot should be held back for now.
     pub(super) fn holds(&mut self, is_damaged: bool) -> bool {
         if !is_damaged {
             self.since = None;
@@ -63,7 +65,7 @@ impl SnapshotDelay {
     }
 }
 
-/// The copy as it is sent; `moved` hears of each piece.
+/// Returns the snapshot as a stream. `moved` is notified for each piece.
 pub(super) fn pieces(export: Arc<dyn Export>, moved: watch::Sender<()>) -> ByteStream {
     unfold(Some((0, Bytes::new())), move |at| {
         let export = Arc::clone(&export);
@@ -93,7 +95,7 @@ fn panicked(error: tokio::task::JoinError) -> CheckpointError {
     CheckpointError::Store(error.into())
 }
 
-/// The outcome of `work`, unless nothing moves for so long.
+/// Returns the result of `work`, or `None` if `moves` reports no progress for `pause_max`.
 pub(super) async fn while_it_moves<T>(
     work: impl Future<Output = T>,
     mut moves: watch::Receiver<()>,
@@ -105,7 +107,7 @@ pub(super) async fn while_it_moves<T>(
             done = &mut work => return Some(done),
             moved = timeout(pause_max, moves.changed()) => match moved {
                 Ok(Ok(())) => {}
-                // The last piece has gone.
+                // The last piece has been sent.
                 Ok(Err(_)) => return timeout(pause_max, work).await.ok(),
                 Err(_) => return None,
             },
@@ -117,7 +119,7 @@ pub(super) async fn while_it_moves<T>(
 mod tests {
     use super::*;
 
-    /// Pieces of 300 KiB.
+    /// An export of this many pieces of 300 KiB.
     struct Large(usize);
 
     impl Export for Large {

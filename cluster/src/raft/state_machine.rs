@@ -1,7 +1,7 @@
-//! A state machine behind the port, with how far it has come: applied, checkpointed, installed.
+//! Drives a `StateMachine` and tracks its progress: what is applied, checkpointed and installed.
 //!
-//! Invariant: one lock is held while entries are applied and while a checkpoint is captured, so the position that a checkpoint
-//! carries is that of its content. Async threads never wait for it.
+//! Invariant: the same lock is held while entries are applied and while a checkpoint is captured, so a checkpoint's
+//! position matches its content. Async threads never wait for that lock.
 
 use std::sync::Arc;
 
@@ -24,55 +24,56 @@ pub(super) type RaftEntry = openraft::Entry<TypeConfig>;
 pub(super) type LogId = openraft::LogId<NodeId>;
 pub(super) type Meta = SnapshotMeta<NodeId, BasicNode>;
 
-/// Up to this many bytes of commands are applied on the async thread: some 6,000 samples, half a millisecond. Handing one scrape's to
-/// another thread costs about what applying them does.
+/// Commands up to this size are applied on the async thread. That is about 6,000 samples, or half a millisecond.
+/// Handing one scrape to another thread costs about as much as applying it.
 const APPLY_INLINE_BYTES_MAX: usize = 32 << 10;
 
-/// Index of the newest entry that is on disk in the state machine, or why no more can be written.
+/// Index of the newest entry that is durable in the state machine, or the reason why nothing more can be written.
 pub(crate) type DurableIndex = Result<Option<u64>, String>;
 
-/// One group's state machine. [`super::RaftStateMachineAdapter`] is what the library holds.
+/// The driver of one group's state machine. Openraft holds it through [`super::RaftStateMachineAdapter`].
 pub(crate) struct StateMachineDriver {
     port: Arc<dyn StateMachine>,
-    /// Held while the store's files are written as a whole; false once they may belong to another replica.
+    /// Locked while a checkpoint or snapshot rewrites the store's files. False once those files may belong to another
+    /// replica.
     open: Mutex<bool>,
     applied: Mutex<AppliedState>,
-    /// Held for moments.
+    /// Only locked briefly.
     saved: Mutex<Saved>,
-    /// Told when entries are applied, before their proposers are answered.
+    /// Updated when entries are applied, before their proposers receive the results.
     progress: watch::Sender<Option<entry::LogId>>,
     covered: watch::Sender<DurableIndex>,
-    /// Snapshots taken in.
+    /// Number of installed snapshots.
     install_count: watch::Sender<u64>,
     metrics: RaftMetrics,
     clock: Arc<dyn Clock>,
 }
 
-/// What is known of checkpoints.
+/// The state of a group's checkpoints.
 struct Saved {
-    /// The last checkpoint, as the library knows it.
+    /// The last checkpoint that was reported to openraft.
     snapshot: Option<Meta>,
-    /// A checkpoint that the library does not know yet.
+    /// A checkpoint that has not been reported to openraft yet.
     unreported: Option<Meta>,
     checkpoints: Checkpoints,
 }
 
-/// A state machine's copy with its position, for another node.
+/// An export of a state machine with its position, to be sent to another node.
 pub(crate) struct SnapshotCopy {
     pub state: AppliedState,
     pub export: Arc<dyn Export>,
 }
 
-/// Up to where the two newest checkpoints go. The older one is what is left if the newer is damaged.
+/// The positions of the two newest checkpoints. The older one is the fallback if the newer one is corrupt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Checkpoints {
-    /// `None` where there is none, or it is not known how far it goes.
+    /// `None` if there is no older checkpoint or its position is unknown.
     pub older: Option<LogId>,
     pub newest: Option<LogId>,
 }
 
 impl StateMachineDriver {
-    /// `restored` is what the state machine's last checkpoint carried.
+    /// Creates a driver. `restored` is the Raft state that was stored with the state machine's last checkpoint.
     pub(crate) fn new(
         port: Arc<dyn StateMachine>,
         restored: Option<AppliedState>,
@@ -95,7 +96,7 @@ impl StateMachineDriver {
         })
     }
 
-    /// The newest entry that is applied.
+    /// Returns the id of the newest applied entry.
     pub(crate) fn applied(&self) -> Option<LogId> {
         (*self.progress.borrow()).map(from_log_id)
     }
@@ -104,7 +105,7 @@ impl StateMachineDriver {
         self.saved.lock().checkpoints
     }
 
-    /// Changes with every entry that is applied.
+    /// Returns a watch on the id of the newest applied entry.
     pub(crate) fn progress(&self) -> watch::Receiver<Option<entry::LogId>> {
         self.progress.subscribe()
     }
@@ -113,18 +114,19 @@ impl StateMachineDriver {
         self.covered.subscribe()
     }
 
-    /// Counts the snapshots taken in: what they cover was applied without anybody being answered.
+    /// Returns the number of installed snapshots. Entries that a snapshot covers take effect without their proposers
+    /// receiving a result.
     pub(crate) fn install_count(&self) -> u64 {
         *self.install_count.borrow()
     }
 
-    /// Returns when other snapshots were taken in than `known`.
+    /// Waits until the number of installed snapshots differs from `known`.
     pub(crate) async fn installed(&self, known: u64) {
-        // Its sender is held here.
+        // This cannot fail, because the driver owns the sender.
         drop(self.install_count.subscribe().wait_for(|installs| *installs != known).await);
     }
 
-    /// Applies entries in order; those that the state machine holds already are skipped.
+    /// Applies entries in order, skipping those that the state machine already has.
     pub(crate) fn apply(&self, entries: Vec<RaftEntry>) -> Vec<Responses> {
         let started = self.clock.monotonic();
         let mut applied = self.applied.lock();
@@ -135,9 +137,9 @@ impl StateMachineDriver {
         answers
     }
 
-    /// Whether applying entries on an async thread holds nobody else up.
+    /// Returns whether the entries can be applied on an async thread without blocking other tasks.
     pub(super) fn applies_at_once(&self, entries: &[RaftEntry]) -> bool {
-        // Held for long while a checkpoint is captured.
+        // The lock is held for a long time while a checkpoint is captured.
         let is_free = self.applied.try_lock().is_some();
         is_free
             && entries.iter().map(|entry| bytes(commands(entry))).sum::<usize>() <= APPLY_INLINE_BYTES_MAX
@@ -163,7 +165,8 @@ impl StateMachineDriver {
         }
     }
 
-    /// Makes everything applied durable and returns up to where. Blocks; entries are applied meanwhile but for the capture.
+    /// Makes everything that has been applied durable, and returns that position. Blocks. Entries can be applied
+    /// concurrently, except while the state is captured.
     pub(crate) fn checkpoint(&self) -> Result<Option<LogId>, CheckpointError> {
         let started = self.clock.monotonic();
         let open = self.open.lock();
@@ -189,19 +192,19 @@ impl StateMachineDriver {
         Ok(applied.applied)
     }
 
-    /// Returns when nothing writes to the store any more: its files may be removed, and another replica may have them.
-    /// Blocks while a checkpoint is made.
+    /// Ends all writes to the store, after which its files may be removed or used by another replica. Blocks while a
+    /// checkpoint is in progress.
     pub(crate) fn close(&self) {
         *self.open.lock() = false;
     }
 
-    /// A copy of everything applied, with its position.
+    /// Exports everything that has been applied, with its position.
     pub(super) fn export(&self) -> Result<SnapshotCopy, CheckpointError> {
         let applied = self.applied.lock();
         Ok(SnapshotCopy { state: applied.clone(), export: self.port.export()?.into() })
     }
 
-    /// Begins to receive a copy whose position is `state`. Blocks.
+    /// Starts to receive a snapshot whose position is `state`. Blocks.
     pub(crate) fn begin_arrival(&self, state: AppliedState) -> Result<Arrival, CheckpointError> {
         Ok(Arrival::new(state, Arc::clone(&self.port).import()?))
     }
@@ -215,7 +218,7 @@ impl StateMachineDriver {
         let position = arrival.install()?;
         let applied = position.applied;
         *state = position;
-        // Older ones belong to another log.
+        // Older checkpoints belong to the Raft log that the snapshot has replaced.
         let checkpoints = Checkpoints { older: applied, newest: applied };
         *self.saved.lock() = Saved { snapshot: Some(meta.clone()), unreported: None, checkpoints };
         self.install_count.send_modify(|installs| *installs += 1);
@@ -224,12 +227,12 @@ impl StateMachineDriver {
         Ok(())
     }
 
-    /// The newest entry that is applied, with the membership at that point.
+    /// Returns the newest applied entry and the membership at that point.
     pub(super) fn applied_state(&self) -> AppliedState {
         self.applied.lock().clone()
     }
 
-    /// The last checkpoint that the library knows.
+    /// Returns the last checkpoint that was reported to openraft.
     pub(super) fn reported_checkpoint(&self) -> Option<Meta> {
         self.saved.lock().snapshot.clone()
     }
@@ -238,7 +241,7 @@ impl StateMachineDriver {
         self.saved.lock().unreported.is_some()
     }
 
-    /// The newest checkpoint, which the library knows from now on.
+    /// Returns the newest checkpoint and marks it as reported to openraft.
     pub(super) fn report_checkpoint(&self) -> Meta {
         let mut saved = self.saved.lock();
         let fresh = saved.unreported.take();
@@ -247,7 +250,7 @@ impl StateMachineDriver {
         meta
     }
 
-    /// Nothing becomes durable any more.
+    /// Records that nothing more can become durable.
     pub(super) fn set_failed(&self, reason: String) {
         drop(self.covered.send_replace(Err(reason)));
     }
@@ -261,7 +264,7 @@ impl StateMachineDriver {
     }
 }
 
-/// The snapshot's name follows from what it covers.
+/// Builds the snapshot metadata. The snapshot id is derived from the applied position.
 pub(super) fn meta(applied: &AppliedState) -> Meta {
     let id = applied.applied.map_or_else(|| "empty".to_owned(), |id| id.to_string());
     SnapshotMeta { last_log_id: applied.applied, last_membership: applied.membership.clone(), snapshot_id: id }

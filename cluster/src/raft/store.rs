@@ -1,4 +1,4 @@
-//! One group's log as the library wants it.
+//! Openraft's log storage traits, implemented on one group's part of the WAL.
 
 use std::fmt::Debug;
 use std::io;
@@ -21,12 +21,12 @@ type LogId = openraft::LogId<NodeId>;
 type RaftVote = openraft::Vote<NodeId>;
 type Result<T> = std::result::Result<T, StorageError<NodeId>>;
 
-/// Most bytes of commands that one replication request carries, unless one entry alone has more: the answer has to be there within a
-/// heartbeat's time, its flush on the other side included.
+/// Maximum size of the commands in one replication request, unless a single entry is larger. The response, including
+/// the follower's flush, must arrive within one heartbeat interval.
 const READ_BYTES_MAX: usize = 1 << 20;
 
-/// The core's own store. What it reads it applies, so entries leave memory with that; replication reads through
-/// [`LogReader`].
+/// The log store of the Raft core. The core reads entries only to apply them, so reading evicts them from memory.
+/// Replication reads through [`LogReader`] instead.
 #[derive(Clone, Debug)]
 pub(crate) struct LogStore {
     log: GroupLog,
@@ -44,8 +44,8 @@ impl LogStore {
         Self { log, covered: None }
     }
 
-    /// Drops no log before the state machine has what was in it on disk. When the library takes a snapshot in, it drops the log while
-    /// the snapshot is still being written.
+    /// Makes purges wait until the state machine has the purged entries on disk. When openraft installs a snapshot, it
+    /// purges the log while the snapshot is still being written.
     pub(crate) fn purge_after(self, machine: &StateMachineDriver) -> Self {
         Self { covered: Some(machine.covered()), ..self }
     }
@@ -167,24 +167,25 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// Gives up leading the group in the term of the vote, for good: the next leadership needs a new term.
+/// Permanently gives up the leadership of the vote's term. The next leadership needs a new term.
 pub(crate) async fn resign(store: &mut LogStore) -> std::result::Result<(), String> {
     let Some(vote) = store.read_vote().await.map_err(|error| error.to_string())? else { return Ok(()) };
     let vote = RaftVote::new(vote.leader_id.term, vote.leader_id.node_id);
     store.save_vote(&vote).await.map_err(|error| error.to_string())
 }
 
-/// Forgets whom this node voted for. Only right in a group that never had another voter.
+/// Resets this node's vote. This is safe only in a group that never had another voter.
 pub(crate) async fn reset_vote(store: &mut LogStore) -> std::result::Result<(), String> {
     store.save_vote(&RaftVote::default()).await.map_err(|error| error.to_string())
 }
 
-/// The writer answers each request; when it cannot, the log is gone.
+/// Waits for the WAL writer's response. The writer responds to every request, so a closed channel means that the WAL
+/// has stopped.
 async fn wait(answer: oneshot::Receiver<std::result::Result<(), LogError>>) -> std::result::Result<(), LogError> {
     answer.await.unwrap_or(Err(LogError::Stopped))
 }
 
-/// Half-open range of the indexes that `range` means.
+/// Converts `range` to a half-open range of indexes.
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let from = match range.start_bound() {
         Bound::Included(&from) => from,

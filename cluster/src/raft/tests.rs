@@ -1,4 +1,4 @@
-//! The library's own storage suite on the real log, and codecs.
+//! Runs openraft's storage test suite on the real WAL, and tests the codecs.
 
 mod wire;
 
@@ -23,7 +23,7 @@ use super::*;
 use crate::metrics::Metrics;
 use crate::state_machine::{CheckpointError, Collected, Export, FinishCheckpoint, Import, StateMachine};
 
-/// Keeps the commands it was given.
+/// A state machine that records the commands that it applies.
 #[derive(Default)]
 struct Recorder(Mutex<Vec<Bytes>>);
 
@@ -49,7 +49,7 @@ impl StateMachine for Recorder {
     }
 }
 
-/// Gives each test of the suite a group of its own in one log, as groups of a node have.
+/// Gives each test of the suite its own group in one shared WAL, as on a real node.
 struct Builder {
     log: Arc<Log>,
     next: AtomicU32,

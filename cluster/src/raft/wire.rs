@@ -1,7 +1,7 @@
-//! Bytes of the library's requests and answers between nodes. Layout in `docs/format/wire.md`.
+//! The wire format of openraft's requests and responses. The layout is in `docs/format/wire.md`.
 //!
-//! Decoding takes any bytes and never panics, and lets nothing through that the library takes for granted: entries follow one
-//! another, only a leader that was elected appends. Commands are slices of what was received, not copies.
+//! Decoding never panics, whatever the input. It also enforces what openraft assumes: entries are consecutive, and only
+//! an elected leader appends. Decoded commands are zero-copy slices of the received bytes.
 
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
@@ -19,7 +19,7 @@ type Vote = openraft::Vote<NodeId>;
 type AppendRequest = AppendEntriesRequest<TypeConfig>;
 type AppendResponse = AppendEntriesResponse<NodeId>;
 
-/// Of every message of this module.
+/// Format version of all messages in this module.
 const VERSION: u8 = 1;
 
 const SUCCESS: u8 = 0;
@@ -27,16 +27,16 @@ const PARTIAL: u8 = 1;
 const CONFLICT: u8 = 2;
 const HIGHER_VOTE: u8 = 3;
 
-/// Stands before a snapshot's bytes.
+/// The header that precedes a snapshot's bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotHeader {
     pub group: GroupId,
-    /// The leader's.
+    /// The leader's vote.
     pub vote: Vote,
-    /// How far the copy has come.
+    /// The position and membership of the snapshot.
     pub state: AppliedState,
     pub bytes: u64,
-    /// CRC-32 (IEEE) of the copy.
+    /// CRC-32 (IEEE) of the snapshot.
     pub crc: u32,
 }
 
@@ -156,7 +156,7 @@ impl SnapshotHeader {
     }
 }
 
-/// The answer to a snapshot: the receiver's vote.
+/// Encodes the response to a snapshot, which is the receiver's vote.
 pub(crate) fn encode_snapshot_response(vote: &Vote) -> Bytes {
     let mut out = vec![VERSION];
     put_vote(&mut out, vote);

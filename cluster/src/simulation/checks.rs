@@ -1,4 +1,4 @@
-//! What has to be so at the end of every run; each check tells what is not.
+//! The properties that every run must satisfy. Each check returns the violations that it finds.
 
 pub(super) mod clocks;
 pub(super) mod elements;

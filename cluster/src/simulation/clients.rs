@@ -1,4 +1,4 @@
-//! Clients of one member: they add elements, read, and write documents, until the member ends.
+//! The simulated clients of one member. They add elements, read, and write documents until the member stops.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::leader_router::{OnUnknownOutcome, SendOptions};
 use crate::member::Member;
 use crate::meta::{DocumentError, Documents};
 
-/// Documents that clients fight over.
+/// Number of documents that the clients contend for.
 const DOCUMENTS: usize = 2;
 const TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -29,7 +29,7 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Pauses are so long at most.
+    /// Sleeps for a random time of up to `most_ms`.
     async fn pause(&mut self, most_ms: u64) {
         sleep(Duration::from_millis(self.random.u64(1..most_ms))).await;
     }
@@ -91,14 +91,14 @@ impl Client {
                 Err(DocumentError::Conflict { current, .. }) => {
                     OperationResult::Conflict { expected: version, current, content }
                 }
-                // It may be written all the same.
+                // The write may have taken effect despite the error.
                 Err(DocumentError::Overtaken { .. } | DocumentError::Meta(_)) => continue,
             };
             self.history.lock().end(&name, at, what);
         }
     }
 
-    /// The version that the document is at.
+    /// Reads a document and returns its version.
     async fn read_document(&self, name: &str) -> Option<u64> {
         let began = self.history.lock().moment();
         let documents = self.member.node().meta().read_documents().await.ok()?;

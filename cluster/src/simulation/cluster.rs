@@ -1,4 +1,4 @@
-//! The hosts of a run, and the network between them: starts them, breaks them, mends them.
+//! The hosts of a run and the network between them. This module starts the hosts, and injects and heals faults.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -25,28 +25,28 @@ use pharos_wal::entry::{META_GROUP, group_of};
 const TICK: Duration = Duration::from_millis(4);
 const LATENCY_MIN: Duration = Duration::from_millis(1);
 const LATENCY_MAX: Duration = Duration::from_millis(12);
-/// Standings are looked at every so many ticks.
+/// Number of ticks between checks of the groups' statuses.
 const LOOK_EVERY: u64 = 4;
 
 pub(super) struct SimCluster {
     sim: RefCell<Sim<'static>>,
     now_ms: Arc<AtomicU64>,
-    /// How far the clocks of all hosts are off.
+    /// The clock offset that applies to all hosts.
     all_off_ms: Arc<AtomicI64>,
     shared: Shared,
     pub works: watch::Sender<bool>,
     pub houses: Vec<SimHost>,
-    /// Houses whose process does not run, and when it is started again; `None` for those that stay down.
+    /// The hosts whose process is down, each with its restart time, or `None` if it stays down.
     down: BTreeMap<Host, Option<Duration>>,
-    /// Houses that left the cluster.
+    /// The hosts that have left the cluster.
     pub gone: Vec<Host>,
-    /// What was on some disk is lost, and may be on too few others yet.
+    /// Whether a disk has lost data that may not be fully re-replicated yet.
     pub is_hurt: bool,
-    /// What ends when.
+    /// The active faults and the times at which they end.
     mends: Vec<(Duration, Fault)>,
     seen: Seen,
     random: fastrand::Rng,
-    /// What happened, for people.
+    /// A human-readable log of events.
     pub events: Vec<String>,
     ticks: u64,
 }
@@ -95,7 +95,7 @@ impl SimCluster {
         cluster
     }
 
-    /// A host more, whose process starts at once.
+    /// Adds a host and starts its process immediately.
     fn build(&mut self, flags: BootstrapFlags) {
         let host = self.houses.len();
         let (now_ms, all_off_ms) = (Arc::clone(&self.now_ms), Arc::clone(&self.all_off_ms));
@@ -112,7 +112,7 @@ impl SimCluster {
         self.sim.get_mut().host(name(host), live);
     }
 
-    /// A node that comes later.
+    /// Adds a host that joins the running cluster.
     pub(super) fn join(&mut self) -> Host {
         let host = self.houses.len();
         let through = (0..host).filter(|host| !self.gone.contains(host)).map(address).collect();
@@ -134,18 +134,18 @@ impl SimCluster {
         self.shared.history.lock()
     }
 
-    /// Houses that are to be in the cluster.
+    /// Returns the hosts that should be in the cluster.
     pub(super) fn present(&self) -> Vec<SimHost> {
         let present = self.houses.iter().enumerate().filter(|(host, _)| !self.gone.contains(host));
         present.map(|(_, sim_host)| sim_host.clone()).collect()
     }
 
-    /// Terms of groups that had a leader.
+    /// Returns the number of leaderships seen in all groups.
     pub(super) fn terms(&self) -> usize {
         self.seen.terms()
     }
 
-    /// One tick of the clock.
+    /// Advances the simulation by one tick.
     pub(super) fn step(&mut self) {
         self.now_ms.fetch_add(TICK.as_millis() as u64, Ordering::SeqCst);
         self.ticks += 1;
@@ -177,7 +177,7 @@ impl SimCluster {
         }
     }
 
-    /// Looks after a process that ended by itself, or whose machine lost power.
+    /// Handles a process that has exited by itself, or whose machine has lost power.
     fn attend(&mut self, host: Host) {
         if self.down.contains_key(&host) {
             return;
@@ -187,7 +187,7 @@ impl SimCluster {
         let pause = Duration::from_millis(self.random.u64(20..3000));
         match ended {
             Some(Ended::Refused(_)) if self.gone.contains(&host) => {}
-            // Whoever had it removed takes note of it soon.
+            // The operator action that removed the node handles this shortly.
             Some(Ended::Removed) => {}
             Some(Ended::Refused(reason)) => {
                 self.history().violated(format!("{} is refused: {reason}", name(host)));
@@ -208,7 +208,7 @@ impl SimCluster {
         }
     }
 
-    /// Ends the process of a host at once. `disk` is what it finds at the next start.
+    /// Kills the process of a host. `disk` is the disk that it finds at its next start.
     pub(super) fn stop(&mut self, host: Host, disk: Disk, again_after: Option<Duration>) {
         let sim_host = self.houses[host].clone();
         let member = {
@@ -229,14 +229,14 @@ impl SimCluster {
         self.sim.get_mut().bounce(name(host));
     }
 
-    /// The machine is lost; an empty one comes at its address.
+    /// Replaces the machine with an empty one at the same address.
     pub(super) fn replace(&mut self, host: Host) {
         self.log_event(format!("{} is replaced", name(host)));
         self.is_hurt = true;
         self.stop(host, Disk::new(), Some(Duration::from_millis(500)));
     }
 
-    /// The host has left: its process ends, and is started once more.
+    /// Marks the host as having left the cluster, kills its process and starts it once more.
     pub(super) fn leave(&mut self, host: Host) {
         self.log_event(format!("{} has left", name(host)));
         self.gone.push(host);
@@ -270,7 +270,7 @@ impl SimCluster {
         wrong.into_iter().for_each(|wrong| self.history().violated(wrong));
     }
 
-    /// Whether every group has three voters at least, none on its way in or out.
+    /// Returns whether every group has at least three voters and no membership change in progress.
     pub(super) fn has_three_of_all(&self) -> bool {
         let members: Vec<_> = self.present().iter().filter_map(SimHost::member).collect();
         let newest = members.iter().map(|member| Arc::clone(&member.node().meta().topology().borrow()));
@@ -339,7 +339,8 @@ impl SimCluster {
             Fault::NoDeletions(host) => self.houses[*host].disk().fail_removals(true),
             Fault::ExpiredCertificate(host) => self.set_expired(*host, true),
             Fault::Damage(host) => {
-                // One that was never open yet may come back without a log: it does not know whether it had one.
+                // Skip a node that has never been open. It may restart without a WAL, because it does not know whether
+                // it had one.
                 let runs = !up(&[*host]).is_empty() && self.houses[*host].member().is_some();
                 if !runs || self.is_hurt || !self.has_three_of_all() {
                     return;
@@ -359,14 +360,14 @@ impl SimCluster {
         self.houses[host].0.certificate_has_expired.store(has_expired, Ordering::SeqCst);
     }
 
-    /// Cuts what goes from one host to another where `is_cut` says so.
+    /// Cuts the link from one host to another wherever `is_cut` returns true.
     fn cut(&self, is_cut: impl Fn(Host, Host) -> bool) {
         for (from, to) in self.pairs().filter(|(from, to)| is_cut(*from, *to)) {
             self.sim.borrow().partition_oneway(name(from), name(to));
         }
     }
 
-    /// All ordered pairs.
+    /// Returns all ordered pairs of distinct hosts.
     fn pairs(&self) -> impl Iterator<Item = (Host, Host)> + use<> {
         let hosts = self.houses.len();
         (0..hosts).flat_map(move |from| (0..hosts).filter(move |to| *to != from).map(move |to| (from, to)))
@@ -388,7 +389,7 @@ impl SimCluster {
             Fault::ExpiredCertificate(host) => self.set_expired(*host, false),
             Fault::WrongClock(host, by) => drop(self.houses[*host].0.clock.off_ms.fetch_sub(*by, Ordering::SeqCst)),
             Fault::WrongClocks(by) => drop(self.all_off_ms.fetch_sub(*by, Ordering::SeqCst)),
-            // They end by themselves, or stay.
+            // These faults end by themselves or are permanent.
             Fault::PowerLoss(_) | Fault::PowerLossSoon { .. } | Fault::Kill(_) => {}
             Fault::FailedSync(_) | Fault::Damage(_) => {}
         }
@@ -400,7 +401,7 @@ impl SimCluster {
         }
     }
 
-    /// Nothing goes wrong any more.
+    /// Heals all faults.
     pub(super) fn mend_all(&mut self) {
         self.log_event("all is mended".to_owned());
         for (_, fault) in std::mem::take(&mut self.mends) {

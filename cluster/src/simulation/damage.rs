@@ -1,7 +1,8 @@
-//! Damage to what a node that does not run has on disk: bits that flip in its log, sectors that cannot be read, files that are gone.
+//! Damages the disk of a stopped node: flipped bits in the WAL, unreadable sectors and missing files.
 //!
-//! Left alone is the last batch of the log, for nobody could tell it from one that was torn when the power went; and with it
-//! what was acknowledged last would go. That disks do not do that is what a single replica's promise rests on.
+//! The last batch of the WAL is never damaged. That would be indistinguishable from a write torn by a power loss, and
+//! the most recently acknowledged data would be lost. The durability guarantee of a single replica assumes that disks
+//! do not do this.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +13,7 @@ use pharos_wal::segment::{self, HEADER_BYTES, SegmentPosition};
 
 const LOG: &str = "/node/log";
 
-/// Does some harm, and says which; `None` when there is nothing to harm.
+/// Applies some damage and returns a description of it, or `None` if there is nothing to damage.
 pub(super) fn corrupt_disk(disk: &Sim, random: &mut fastrand::Rng) -> Option<String> {
     match random.u8(..11) {
         8 | 9 => lose_sector_of_log(disk, random),
@@ -25,7 +26,7 @@ pub(super) fn corrupt_disk(disk: &Sim, random: &mut fastrand::Rng) -> Option<Str
     }
 }
 
-/// Numbers of the segments that there are, ascending.
+/// Returns the numbers of the existing segments in ascending order.
 fn segments(disk: &Sim) -> Vec<u64> {
     let in_log = disk.paths().into_iter().filter(|path| path.parent() == Some(Path::new(LOG)));
     let mut numbers: Vec<u64> = in_log.filter_map(|path| segment::parse_name(path.file_name()?.to_str()?)).collect();
@@ -43,11 +44,11 @@ fn lose(disk: &Sim, path: &Path) -> Option<String> {
     Some(format!("{} is gone", path.display()))
 }
 
-/// One that another follows: which was the last, nobody knows.
+/// Deletes a segment other than the last, because the loss of the last one cannot be detected.
 fn lose_segment(disk: &Sim, random: &mut fastrand::Rng) -> Option<String> {
     let numbers = segments(disk);
     let inner = numbers.len().checked_sub(2)?;
-    // The first may be gone because nobody needs it: that is seen where somebody does.
+    // The first segment may be missing because it is no longer needed. Its loss is detected only if a group needs it.
     let at = random.usize(1.min(inner)..=inner);
     lose(disk, &path(numbers[at]))
 }
@@ -58,7 +59,7 @@ fn lose_log(disk: &Sim) -> Option<String> {
     (!lost.is_empty()).then(|| "the log is gone".to_owned())
 }
 
-/// Some segment, its content, and the end of what may be harmed.
+/// Picks a segment, and returns its number, its content and the end of the range that may be damaged.
 fn some_segment(disk: &Sim, random: &mut fastrand::Rng) -> Option<(u64, Vec<u8>, usize)> {
     let numbers = segments(disk);
     let number = *numbers.get(random.usize(..numbers.len().max(1)))?;
@@ -89,7 +90,7 @@ fn lose_sector_of_log(disk: &Sim, random: &mut fastrand::Rng) -> Option<String> 
     })
 }
 
-/// Of a file that a start needs.
+/// Makes a sector unreadable in a file that is needed at startup.
 fn lose_sector(disk: &Sim, random: &mut fastrand::Rng) -> Option<String> {
     let store = ElementList::path(PartitionId(random.u16(..5)));
     let files = [Path::new("/node/node.json"), Path::new("/node/meta/checkpoint"), &store];

@@ -1,53 +1,53 @@
-//! What goes wrong in a run: a pure function of the seed.
+//! The fault plan of a run, which is a pure function of the seed.
 
 use std::time::Duration;
 
-/// A host by its number, from 0 on.
+/// The zero-based index of a host.
 pub(super) type Host = usize;
 
-/// What goes wrong, for a while.
+/// A temporary fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// The machines lose power, and with it what was not synced.
+    /// The machines lose power, and with it all unsynced data.
     PowerLoss(Vec<Host>),
-    /// The machine loses power in the middle of a write, so many operations from now.
+    /// The machine loses power in the middle of a write, after this many disk operations.
     PowerLossSoon { host: Host, operations: u64 },
-    /// The processes are killed; the machines go on.
+    /// The processes are killed, but the machines keep running.
     Kill(Vec<Host>),
-    /// These hosts hear and reach none of the others.
+    /// These hosts are partitioned from all others.
     Split(Vec<Host>),
-    /// Whoever leads most groups hears and reaches nobody.
+    /// The host that leads the most groups is isolated.
     LeaderAlone,
-    /// Nothing of what the host sends arrives.
+    /// All messages from the host are dropped.
     Mute(Host),
-    /// Nothing of what is sent to the host arrives.
+    /// All messages to the host are dropped.
     Deaf(Host),
     /// Each host reaches its two neighbours only.
     Ring,
-    /// What the two send each other takes so long.
+    /// The link between the two hosts has this latency.
     SlowLink(Host, Host, Duration),
-    /// One message in so many is lost between the two, which breaks their connections.
+    /// One in this many messages between the two hosts is lost, which breaks their connections.
     LossyLink(Host, Host, u32),
-    /// What the two send each other is held back and comes at the end, all at once.
+    /// Messages between the two hosts are held back and delivered all at once when the fault ends.
     HeldLink(Host, Host),
-    /// The host's wall clock is so many milliseconds ahead, or behind.
+    /// The host's wall clock is offset by this many milliseconds.
     WrongClock(Host, i64),
-    /// The clocks of all hosts are.
+    /// The wall clocks of all hosts are offset by this many milliseconds.
     WrongClocks(i64),
-    /// Every write with its sync takes so long at most.
+    /// Each write and its sync take up to this long.
     SlowDisk(Host, Duration),
-    /// The disk has room for so many bytes more.
+    /// The disk has only this many bytes free.
     FullDisk(Host, u64),
     /// Every write fails.
     BrokenDisk(Host),
     /// No file can be deleted.
     NoDeletions(Host),
-    /// The host makes no new connections, and takes none: its certificate is renewed too late.
+    /// The host can neither open nor accept connections, because its certificate is renewed too late.
     ExpiredCertificate(Host),
-    /// The next sync fails: the process has to end.
+    /// The next sync fails, which forces the process to exit.
     FailedSync(Host),
-    /// The process is killed, and finds some of what it had on disk damaged. Not while another disk's loss is being made up for, nor where
-    /// two replicas are all there are.
+    /// The process is killed, and finds part of its disk damaged when it restarts. Skipped while another disk's loss is
+    /// being repaired, or if there are only two replicas.
     Damage(Host),
 }
 
@@ -59,11 +59,11 @@ pub(super) enum Change {
     Undrain(Host),
     /// Drains the host, removes it, and tries to start it again.
     Remove(Host),
-    /// The machine is lost; an empty one comes at its address.
+    /// Replaces the machine with an empty one at the same address.
     Replace(Host),
 }
 
-/// A fault, how long it lasts, and the pause after its begin before the next.
+/// A fault, its duration, and the delay from its start to the next fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Timed {
     pub fault: Fault,
@@ -81,16 +81,16 @@ pub(super) struct PlanPhase {
 /// A whole run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// Hosts that begin the cluster.
+    /// Number of hosts that bootstrap the cluster.
     pub hosts: usize,
     pub partitions: u16,
-    /// Faults come while the cluster is being founded, too.
+    /// Whether faults also occur while the cluster is being bootstrapped.
     pub faults_at_start: bool,
     pub acts: Vec<PlanPhase>,
 }
 
 const DAY_MS: i64 = 86_400_000;
-/// Hosts at most, those that join later too.
+/// Maximum number of hosts, including those that join later.
 const HOSTS_MAX: usize = 6;
 
 impl Plan {
@@ -104,7 +104,7 @@ impl Plan {
             let change = (random.u8(..4) > 0).then(|| population.change(&mut random)).flatten();
             let mut faults: Vec<Timed> =
                 (0..random.usize(1..=8)).map(|_| timed(&mut random, population.hosts)).collect();
-            // Where two are left, or will be, what one of them lost may be lost altogether.
+            // With only two active nodes, data that one of them loses may be lost altogether.
             if population.active() < 3 {
                 faults.retain(|timed| !matches!(timed.fault, Fault::Damage(_)));
             }
@@ -113,7 +113,7 @@ impl Plan {
         plan
     }
 
-    /// All machines lose power at once.
+    /// Returns a plan in which all machines lose power at once.
     pub(super) fn blackout() -> Self {
         let seconds = Duration::from_secs;
         let calm = Timed { fault: Fault::WrongClock(0, 0), lasts: seconds(1), pause: seconds(5) };
@@ -123,7 +123,7 @@ impl Plan {
     }
 }
 
-/// Who is there as the plan goes on.
+/// Tracks the cluster's hosts while the plan is generated.
 struct Population {
     hosts: usize,
     present: Vec<Host>,
@@ -156,7 +156,7 @@ impl Population {
                 self.drained.retain(|drained| *drained != host);
                 Some(Change::Remove(host))
             }
-            // With two active nodes all voters are on both, and none can be lost.
+            // With two active nodes, every group needs both voters, so neither can be lost.
             4 if self.active() >= 3 => {
                 self.drained.retain(|drained| *drained != host);
                 Some(Change::Replace(host))
@@ -204,7 +204,7 @@ fn fault(random: &mut fastrand::Rng, hosts: usize) -> Fault {
     }
 }
 
-/// A day, mostly.
+/// Returns a random clock offset, usually one day.
 fn clock_error(random: &mut fastrand::Rng) -> i64 {
     match random.u8(..4) {
         0 | 1 => DAY_MS,
@@ -213,7 +213,7 @@ fn clock_error(random: &mut fastrand::Rng) -> i64 {
     }
 }
 
-/// Some hosts, perhaps all.
+/// Returns a random non-empty subset of the hosts.
 fn some(random: &mut fastrand::Rng, hosts: usize) -> Vec<Host> {
     let mut all: Vec<Host> = (0..hosts).collect();
     random.shuffle(&mut all);

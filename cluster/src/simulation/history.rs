@@ -1,5 +1,5 @@
-//! What clients did and saw. Moments are counted, in the order in which things really happened: what ended before something else began
-//! has the smaller number.
+//! The history of client operations and their results. Moments are logical timestamps in real order: an operation that
+//! completed before another started has the smaller number.
 
 use std::collections::BTreeMap;
 
@@ -10,43 +10,43 @@ pub(super) type Moment = u64;
 /// One partition's elements.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Elements {
-    /// All that were proposed.
+    /// All elements that were proposed.
     pub proposed: Vec<Element>,
-    /// Those that were answered, in that order: the first `n` were when the `n`-th answer came.
+    /// The acknowledged elements, in the order of their acknowledgement.
     pub answered: Vec<Element>,
 }
 
-/// A read or a write of a document that was answered.
+/// A read or a write of a document.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Access {
     pub began: Moment,
-    /// `None` when no answer came, or none that tells whether it was done.
+    /// `None` if there was no response, or if the outcome is unknown.
     pub ended: Option<Moment>,
     pub what: OperationResult,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum OperationResult {
-    /// The version that was seen, 0 when there was none, and its content.
+    /// The version that was read (0 if the document did not exist) and its content.
     Read { version: u64, content: String },
-    /// Written as this version.
+    /// The content was written as this version.
     Wrote { version: u64, content: String },
-    /// Refused because the document was at another version than `expected`.
+    /// The write was rejected because the document was not at version `expected`.
     Conflict { expected: u64, current: u64, content: String },
-    /// Nobody knows whether it was written.
+    /// The outcome of the write is unknown.
     Unknown { content: String },
 }
 
-/// All of a run.
+/// The history of a whole run.
 #[derive(Debug, Default)]
 pub(super) struct History {
     moments: Moment,
     elements_made: Element,
     pub elements: BTreeMap<u16, Elements>,
-    /// By document.
+    /// The accesses to each document.
     pub registers: BTreeMap<String, Vec<Access>>,
     pub reads: u64,
-    /// What must not have been seen.
+    /// The violations found so far.
     pub violations: Vec<String>,
 }
 
@@ -56,7 +56,7 @@ impl History {
         self.moments
     }
 
-    /// A new element that a client is about to propose.
+    /// Records and returns a new element that a client is about to propose.
     pub(super) fn propose(&mut self, partition: u16) -> Element {
         self.elements_made += 1;
         self.elements.entry(partition).or_default().proposed.push(self.elements_made);
@@ -75,7 +75,7 @@ impl History {
         self.elements.get(&partition).map_or_else(Vec::new, |elements| elements.answered[..count].to_vec())
     }
 
-    /// Something is about to be written to a document: what becomes of it is told by [`History::end`].
+    /// Records the start of a write to a document. [`History::end`] records its outcome.
     pub(super) fn begin(&mut self, document: &str, content: &str) -> usize {
         let began = self.moment();
         let accesses = self.registers.entry(document.to_owned()).or_default();
@@ -90,7 +90,7 @@ impl History {
     }
 
     pub(super) fn violated(&mut self, what: String) {
-        // The first tell the cause.
+        // Keep only the first violations, which point to the cause.
         if self.violations.len() < 10 && !self.violations.contains(&what) {
             self.violations.push(what);
         }

@@ -1,4 +1,4 @@
-//! One host: its disk, and the member that lives on it while the host runs.
+//! A simulated host: its disk, and the member process that runs on it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -43,14 +43,14 @@ use crate::raft::RaftTimes;
 
 pub(super) type Stores = Arc<Mutex<BTreeMap<PartitionId, Arc<ElementList>>>>;
 
-/// The simulated time, and what a host makes of it.
+/// A host's clock: the simulated time plus its offsets.
 #[derive(Debug, Default)]
 pub(super) struct HostClock {
-    /// Of the whole simulation, in milliseconds.
+    /// The global simulated time, in milliseconds.
     pub now_ms: Arc<AtomicU64>,
-    /// How far this host's wall clock is off, in milliseconds.
+    /// The offset of this host's wall clock, in milliseconds.
     pub off_ms: AtomicI64,
-    /// How far those of all hosts are off beside that.
+    /// An additional offset that applies to all hosts.
     pub all_off_ms: Arc<AtomicI64>,
 }
 
@@ -70,17 +70,17 @@ impl Clock for HostClock {
     }
 }
 
-/// What all hosts of a run share.
+/// State shared by all hosts of a run.
 #[derive(Clone)]
 pub(super) struct Shared {
     pub seed: u64,
     pub partitions: u16,
     pub history: Arc<Mutex<History>>,
-    /// Whether clients work.
+    /// Whether the clients should run.
     pub works: watch::Receiver<bool>,
 }
 
-/// A host; clones share it.
+/// A simulated host. Clones refer to the same host.
 #[derive(Clone)]
 pub(super) struct SimHost(pub Arc<Inner>);
 
@@ -96,28 +96,29 @@ pub(super) struct Inner {
 pub(super) struct State {
     pub disk: Option<Sim>,
     pub flags: BootstrapFlags,
-    /// How often a process was started here.
+    /// Number of times that a process has been started on this host.
     pub started: u64,
-    /// Of the running process, once it is open.
+    /// The member of the running process, once it is open.
     pub member: Option<Arc<Member>>,
-    /// What the running process goes by.
+    /// The agreed clock of the running process.
     pub agreed_clock: Option<Arc<AgreedClock>>,
-    /// A process began without knowing the time, with a wrong clock: nobody could have told it.
+    /// Whether a process started with a wrong clock and no saved clock state, so that it could not have known the true
+    /// time.
     pub began_wrong: bool,
     pub stores: Stores,
-    /// What its operator is to do.
+    /// The queued operator actions for this host.
     pub operator_actions: VecDeque<MemberChange>,
-    /// Why the process has ended by itself.
+    /// The reason why the process exited by itself.
     pub ended: Option<Ended>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Ended {
-    /// It is not to be started again.
+    /// The node was rejected and must not be restarted.
     Refused(String),
-    /// It has learnt, while it ran, that it was removed.
+    /// The node learned while running that it had been removed.
     Removed,
-    /// It is to be started again.
+    /// The node failed and should be restarted.
     Failed(String),
 }
 
@@ -139,7 +140,7 @@ impl SimHost {
         self.member().map(|member| member.node().node_id())
     }
 
-    /// A process, from its start to its end.
+    /// Runs one process from its start until it exits.
     pub(super) async fn live(self) {
         let (disk, flags, stores, process) = {
             let mut state = self.0.state.lock();
@@ -211,7 +212,7 @@ impl SimHost {
             sleep(Duration::from_millis(100)).await;
             let order = self.0.state.lock().operator_actions.pop_front();
             if let Some(order) = order {
-                // Whether it was done shows in the metadata.
+                // The run checks the outcome in the metadata.
                 drop(member.change_members(order).await);
             }
         }
@@ -227,7 +228,7 @@ impl SimHost {
             for path in ElementList::paths(partition) {
                 match removing.remove_file(&path) {
                     Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
-                    // For good, whenever the power goes.
+                    // Delete the file durably, so that a power loss cannot bring it back.
                     _ => removing.delete(&path),
                 }
             }
@@ -241,7 +242,7 @@ impl SimHost {
                 first_segment_bytes: 64 << 10,
                 record_bytes_max: 16 << 10,
                 retry_interval: ms(50),
-                // Most entries are read back from disk.
+                // A tiny cache, so that most entries are read back from disk.
                 cache_bytes_max: 512,
                 ..LogOptions::default()
             },
@@ -297,12 +298,12 @@ fn opener(disk: &Sim, stores: &Stores) -> OpenPartition {
     })
 }
 
-/// Tells hosts apart.
+/// Hashes a host name, to give each host a different seed.
 fn hash(name: &str) -> u64 {
     name.bytes().fold(0, |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
-/// No methods of its own.
+/// An application service without any methods.
 struct NoApplication;
 
 fn no_method() -> CallError {

@@ -11,10 +11,10 @@ use pharos_rpc::transport::{Io, Listener, Transport};
 
 pub(super) const PORT: u16 = 9000;
 
-/// Connections of the host that uses it.
+/// The transport of one host.
 #[derive(Debug)]
 pub(super) struct Wire {
-    /// The host's certificate: connections that are there stay, and there are no new ones.
+    /// Whether the host's certificate has expired. Existing connections stay open, and new ones fail.
     pub(super) has_expired: Arc<AtomicBool>,
 }
 
@@ -28,7 +28,7 @@ impl Transport for Wire {
         Ok(Box::new(stream))
     }
 
-    /// A host has one address.
+    /// Listens on the fixed port, because a host has only one address.
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         let listener = TcpListener::bind(("0.0.0.0", PORT)).await?;
         Ok(Box::new(SimListener { listener, address: address.to_owned(), has_expired: Arc::clone(&self.has_expired) }))

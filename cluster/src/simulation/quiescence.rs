@@ -1,4 +1,5 @@
-//! Whether a cluster has come to rest: everybody agrees who is in it, everything is where it should be, everything is applied.
+//! Checks whether a cluster has converged: all members agree on the membership, the placement is at its target, and all
+//! entries are applied.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use crate::meta::Topology;
 use crate::placement::{Candidate, replication_factor, target};
 use pharos_wal::entry::group_of;
 
-/// Why it has not; `None` when it has. `hosts` are those that should be in the cluster.
+/// Returns the reason why the cluster has not converged, or `None` if it has. `hosts` are the hosts that should be in
+/// the cluster.
 pub(super) fn unrest(hosts: &[SimHost]) -> Option<String> {
     let members: Option<Vec<Arc<Member>>> = hosts.iter().map(SimHost::member).collect();
     let Some(members) = members else { return Some("not all members are open".to_owned()) };
@@ -42,13 +44,13 @@ fn metadata(members: &[Arc<Member>], topology: &Topology) -> Option<String> {
     let known: BTreeSet<NodeId> = voters.union(&leader.learners).copied().collect();
     let candidates = active.union(&voters).count();
     let wanted = if candidates >= 5 { 5 } else { candidates.min(3) };
-    // Drained nodes vote where there are too few active ones.
+    // Draining nodes keep their vote if there are too few active nodes.
     let fit = voters.is_subset(&active) || active.is_subset(&voters);
     let settled = leader.voters.len() == 1 && fit && voters.len() == wanted && known == present;
     (!settled).then(|| format!("metadata: {leader:?} of {active:?} active, {present:?} present"))
 }
 
-/// What there is has to be what is wanted.
+/// Checks that the current placement equals the target.
 fn placement(topology: &Topology) -> Option<String> {
     let hosts = Candidate::of(topology.members.values());
     let current: Vec<Vec<NodeId>> = topology.placement.iter().map(|placed| placed.replicas.clone()).collect();
@@ -86,7 +88,8 @@ fn partitions(members: &[Arc<Member>], topology: &Topology) -> Option<String> {
     None
 }
 
-/// Where the one leader of these replicas stands, if all have the same and have applied it.
+/// Returns the status of the single leader of these replicas, provided that all have the same entries and have applied
+/// them.
 fn sole_leader(groups: &[Arc<Group>]) -> Result<GroupStatus, String> {
     let leaders: Vec<GroupStatus> =
         groups.iter().map(|group| group.status()).filter(|status| status.is_leader).collect();

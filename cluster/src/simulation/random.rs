@@ -1,4 +1,4 @@
-//! Randomness in a simulation: all of it from the seed, also what the Raft library draws.
+//! Randomness in a simulation. All of it comes from the seed, including the numbers that openraft draws.
 
 use std::cell::RefCell;
 
@@ -7,11 +7,11 @@ use pharos_wal::thread_scheduler::set_simulated;
 use rand::RngCore;
 
 thread_local! {
-    /// Of the simulation on this thread.
+    /// The random number generator of the simulation on this thread.
     static RANDOM: RefCell<Option<fastrand::Rng>> = const { RefCell::new(None) };
 }
 
-/// A simulation runs on this thread while this lives.
+/// A guard that marks this thread as running a simulation.
 #[derive(Debug)]
 pub(crate) struct Running(());
 
@@ -30,12 +30,12 @@ impl Drop for Running {
     }
 }
 
-/// Whether a simulation runs on this thread.
+/// Returns whether a simulation is running on this thread.
 pub(crate) fn is_running() -> bool {
     RANDOM.with_borrow(Option::is_some)
 }
 
-/// The Raft library's runtime: tokio, but for random numbers.
+/// The runtime for openraft: tokio, except for the random numbers.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runtime;
 
@@ -94,7 +94,7 @@ impl AsyncRuntime for Runtime {
     }
 }
 
-/// Draws from the simulation's randomness, outside of one from the thread's.
+/// Draws from the simulation's generator, or from the thread's outside of a simulation.
 #[derive(Debug)]
 pub(crate) struct Draws;
 

@@ -1,4 +1,4 @@
-//! One run: bootstraps a cluster, lets things go wrong, waits until it is at rest, and looks at what is left.
+//! One simulation run: bootstraps a cluster, injects faults, waits for it to converge and checks the result.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,38 +15,38 @@ use super::random::Running;
 use crate::member::Member;
 use crate::meta::{MemberChange, MemberState, Topology};
 
-/// Simulated time within which a cluster comes to rest once nothing goes wrong any more.
+/// Simulated time within which a cluster must converge after the last fault.
 const REST_MAX: Duration = Duration::from_secs(240);
-/// Simulated time within which a change that an operator asks for is made.
+/// Simulated time within which an operator's change must complete.
 const CHANGE_MAX: Duration = Duration::from_secs(120);
-/// An order that did not take effect is given again.
+/// Interval at which an operator action that had no effect is repeated.
 const ORDER_EVERY: Duration = Duration::from_secs(6);
 
-/// What a run came to.
+/// The result of a run.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Outcome {
-    /// What must not be; empty in a good run.
+    /// The violations found. Empty if the run passed.
     pub violations: Vec<String>,
-    /// What happened, in order.
+    /// The events of the run, in order.
     pub events: Vec<String>,
     pub answered: usize,
     pub reads: u64,
     pub terms: usize,
-    /// Simulated.
+    /// The simulated duration of the run.
     pub lasted: Duration,
-    /// All that clients saw and replicas have, as a number.
+    /// A hash of everything that the clients saw and the replicas hold.
     pub digest: u64,
 }
 
-/// A fault that has to be found out.
+/// A planted fault that the checks must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Planted {
     Nothing,
-    /// What disks say is synced of the log goes with the power, once the cluster has come to rest for the first time.
+    /// After the cluster first converges, disks report WAL syncs as done but lose that data on power loss.
     LyingDisks,
 }
 
-/// Runs a plan; what it leaves open follows from the seed.
+/// Runs a plan. The seed determines everything that the plan leaves open.
 pub(super) fn run(seed: u64, plan: &Plan, planted: Planted) -> Outcome {
     let _running = Running::with_seed(seed);
     let cluster = SimCluster::new(seed, plan.hosts, plan.partitions);
@@ -57,7 +57,7 @@ pub(super) fn run(seed: u64, plan: &Plan, planted: Planted) -> Outcome {
 
 struct Run {
     cluster: SimCluster,
-    /// When an order was given last.
+    /// The time of the last operator action.
     ordered_at: Option<Duration>,
 }
 
@@ -97,7 +97,7 @@ impl Run {
         }
     }
 
-    /// Runs until it is so; `false` when it is not in time.
+    /// Runs until `is_so` returns true. Returns `false` if that does not happen within `most`.
     fn run_until(&mut self, most: Duration, mut is_so: impl FnMut(&mut Self) -> bool) -> bool {
         let until = self.cluster.now() + most;
         while !is_so(self) {
@@ -134,7 +134,7 @@ impl Run {
         }
     }
 
-    /// An operator loses or gives up a machine only while the others have everything.
+    /// Starts a change. A machine is lost or given up only while the others have all data.
     fn begin_change(&mut self, change: Change) {
         self.cluster.log_event(format!("{change:?}"));
         match change {
@@ -148,7 +148,7 @@ impl Run {
             Change::Replace(host) => {
                 self.cluster.mend_all();
                 self.rest();
-                // It may have taken the cluster longer than the plan knew to have three of all again.
+                // The cluster may have taken longer than planned to restore three replicas of every group.
                 if !self.failed() && self.cluster.has_three_of_all() {
                     self.cluster.replace(host);
                 }
@@ -177,7 +177,8 @@ impl Run {
         }
     }
 
-    /// Whether two active members stay without the host: an order from before may not have been carried out.
+    /// Returns whether two active members remain without the host. An earlier operator action may not have taken
+    /// effect.
     fn spares(&self, host: Host) -> bool {
         let Some(id) = self.cluster.houses[host].id() else { return false };
         let topology = self.topology();
@@ -191,7 +192,7 @@ impl Run {
         }
     }
 
-    /// Has some other member ask for a change of this one, from time to time.
+    /// Has another member request `change` for the node `id`, at most once per `ORDER_EVERY`.
     fn order(&mut self, id: NodeId, change: MemberChange) {
         if self.ordered_at.is_some_and(|at| self.cluster.now() < at + ORDER_EVERY) {
             return;
@@ -207,7 +208,7 @@ impl Run {
         self.topology()?.state(id)
     }
 
-    /// The newest metadata that any member has.
+    /// Returns the newest topology that any member has.
     fn topology(&self) -> Option<Arc<Topology>> {
         let members = self.members();
         let topologies = members.iter().map(|member| Arc::clone(&member.node().meta().topology().borrow()));
@@ -218,7 +219,8 @@ impl Run {
         self.cluster.present().iter().filter_map(SimHost::member).collect()
     }
 
-    /// Who left is told so when it comes again, or later if nobody was there who knew.
+    /// Checks that every removed node learns of its removal: at its restart, or later if no node that knew was
+    /// reachable.
     fn check_removed(&mut self) {
         for host in self.cluster.gone.clone() {
             let sim_host = self.cluster.houses[host].clone();

@@ -1,4 +1,4 @@
-//! What a partition replicates in a simulation: a list of elements, each added once however often it is proposed.
+//! The state machine of a simulated partition: a list of elements, each added once however often it is proposed.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -33,7 +33,7 @@ struct Elements {
 }
 
 impl ElementList {
-    /// With what its last checkpoint carried, or the one before where that is gone.
+    /// Opens the store, and returns the Raft state of its last checkpoint, or of the previous one if the last is lost.
     pub(super) fn open(disk: &Sim, partition: PartitionId) -> std::io::Result<(Arc<Self>, Option<Bytes>)> {
         let (mut kept, mut raft_state) = (Elements::default(), None);
         for path in Self::paths(partition) {
@@ -45,7 +45,7 @@ impl ElementList {
                     raft_state = Some(bytes.slice(4..4 + state_bytes));
                     break;
                 }
-                // Out of the way of the one before.
+                // Delete the unreadable file, so that it does not replace the previous checkpoint later.
                 Err(error) if is_lost(&error) => disk.delete(&path),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
@@ -59,19 +59,19 @@ impl ElementList {
         Path::new("/stores").join(partition.to_string())
     }
 
-    /// The newest checkpoint and the one before.
+    /// Returns the paths of the newest and the previous checkpoint.
     pub(super) fn paths(partition: PartitionId) -> [PathBuf; 2] {
         let newest = Self::path(partition);
         let previous = previous(&newest);
         [newest, previous]
     }
 
-    /// In the order in which they were added.
+    /// Returns the elements in the order in which they were added.
     pub(super) fn elements(&self) -> Vec<Element> {
         self.kept.lock().order.clone()
     }
 
-    /// Those of `elements` that are not here.
+    /// Returns those of `elements` that the store does not have.
     pub(super) fn lacks(&self, elements: &[Element]) -> Vec<Element> {
         let kept = self.kept.lock();
         elements.iter().copied().filter(|element| !kept.known.contains(element)).collect()

@@ -1,4 +1,4 @@
-//! Runs of many seeds.
+//! Tests that run the simulation with many seeds.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,16 +10,16 @@ use tracing_subscriber::fmt::time::FormatTime;
 use super::faults::Plan;
 use super::run::{Outcome, Planted, run};
 
-/// Seeds of a test that is not told how many: `make simulate` runs more, in a faster build.
+/// Default number of seeds. `make simulate` runs more, in a faster build.
 const SEEDS: u64 = 10;
-/// Failures that are told in full.
+/// Maximum number of failures that are reported in full.
 const REPORTED_MAX: usize = 3;
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap_or_else(|_| panic!("{name} is no number: {value}")))
 }
 
-/// What a run in a process of its own printed, and whether it was good.
+/// Runs a seed in a child process. Returns whether it passed, and its output.
 fn run_alone(seed: u64) -> (bool, String) {
     let program = std::env::current_exe().expect("this program has a path");
     let mut child = Command::new(program);
@@ -29,7 +29,7 @@ fn run_alone(seed: u64) -> (bool, String) {
     (output.status.success(), format!("{out}{err}"))
 }
 
-/// The simulated time.
+/// Formats log timestamps as simulated time.
 struct SimulatedTime;
 
 impl FormatTime for SimulatedTime {
@@ -38,11 +38,11 @@ impl FormatTime for SimulatedTime {
     }
 }
 
-/// Logs what `PHAROS_SIM_LOG` names, as `RUST_LOG` does for programs.
+/// Enables logging with the filter in `PHAROS_SIM_LOG`, which has the syntax of `RUST_LOG`.
 fn log_if_asked() {
     if let Ok(filter) = std::env::var("PHAROS_SIM_LOG") {
         let log = tracing_subscriber::fmt().with_timer(SimulatedTime).with_env_filter(filter).with_ansi(false);
-        // Another test of this process may log already.
+        // Another test in this process may have enabled logging already.
         drop(log.try_init());
     }
 }
@@ -56,7 +56,8 @@ fn reported(seed: u64, outcome: &Outcome) -> String {
     )
 }
 
-/// Each seed has a process of its own: tokio numbers the tasks of a process, and drops them by their numbers.
+/// Each seed runs in its own process, because tokio numbers tasks per process and drops them in the order of those
+/// numbers.
 #[test]
 fn clusters_keep_their_promises() {
     if let Some(seed) = variable("PHAROS_SIM_SEED") {
@@ -96,7 +97,7 @@ fn clusters_keep_their_promises() {
     assert!(failures.is_empty(), "seeds {seeds:?} failed\n{}", words.join("\n\n"));
 }
 
-/// Where tokio's randomness can be set.
+/// Runs only in builds in which tokio's randomness can be seeded.
 #[cfg(tokio_unstable)]
 #[test]
 fn a_seed_fixes_everything() {
@@ -112,7 +113,8 @@ fn a_seed_fixes_everything() {
 #[test]
 fn disks_that_lie_about_syncs_are_found_out() {
     let outcome = run(1, &Plan::blackout(), Planted::LyingDisks);
-    // Something acknowledged is missed, or nodes see for themselves that their logs lack what they had written, and do not open.
+    // Either an acknowledged write is missing, or nodes detect that their WALs lack data that they had written and
+    // refuse to open.
     let signs = [" lost ", " missed ", "not all members are open"];
     let is_sign = |violation: &String| signs.iter().any(|sign| violation.contains(sign));
     assert!(outcome.violations.iter().any(is_sign), "{outcome:#?}");

@@ -9,7 +9,7 @@ fn spec(id: NodeId) -> NodeSpec {
     NodeSpec { id, peer: format!("node-{}:1", id.0), http: format!("node-{}:2", id.0), zone: "z".to_owned() }
 }
 
-/// Two partitions on nodes 1 and 2; node 3 is there.
+/// Returns a topology with two partitions on nodes 1 and 2, and node 3 as a further member.
 fn topology() -> Topology {
     let cluster = Cluster { id: "1f".to_owned(), name: "one".to_owned(), partitions: 2 };
     let mut topology = Topology { cluster: Some(cluster), ..Topology::default() };

@@ -1,6 +1,8 @@
-//! Which groups lost records to damage, until they are made anew or have lost nothing that anybody counts on.
+//! Tracks the groups that have lost records to corruption, until they are rebuilt or it is known that no other node
+//! relies on the lost records.
 //!
-//! Kept in a file beside the segments, written before a damaged log is repaired: a repaired one does not show the damage any more.
+//! The set is stored in a file next to the segments. It is written before a damaged WAL is repaired, because a repaired
+//! WAL no longer shows the damage.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -13,10 +15,11 @@ use super::entry::GroupId;
 
 pub(super) const NAME: &str = "damaged.json";
 
-/// Groups that may have forgotten entries that they acknowledged, or whom they voted for.
+/// The groups that may have forgotten their vote or entries that they acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Damage {
-    /// All groups, those too that the log has nothing of any more: nothing tells whose records were there.
+    /// Whether every group may be affected, because the owners of the lost records are unknown. This includes groups of
+    /// which nothing is left in the WAL.
     pub any: bool,
     groups: BTreeSet<u32>,
 }
@@ -34,7 +37,7 @@ impl Damage {
         self.any || self.groups.contains(&group.0)
     }
 
-    /// Those that are known by name.
+    /// Returns the groups that are individually known to be damaged.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> + '_ {
         self.groups.iter().map(|group| GroupId(*group))
     }
@@ -44,7 +47,7 @@ impl Damage {
         self.groups.extend(&other.groups);
     }
 
-    /// The group is made anew. Nothing changes where all may be damaged.
+    /// Clears the mark of a group that is being rebuilt. This has no effect on `any`.
     pub(super) fn remove(&mut self, group: GroupId) {
         self.groups.remove(&group.0);
     }
@@ -54,7 +57,7 @@ fn path(dir: &Path) -> PathBuf {
     dir.join(NAME)
 }
 
-/// What is known from before. A file that cannot be understood stands for anything.
+/// Reads the damage that earlier runs recorded. An unparsable file means that any group may be damaged.
 pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> io::Result<Damage> {
     let file = match fs.open(&path(dir)) {
         Ok(file) => file,
@@ -64,7 +67,7 @@ pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> io::Result<Damage> {
     Ok(serde_json::from_slice(&read_what_is_left(&*file)?.bytes).unwrap_or(Damage::of([], true)))
 }
 
-/// Durable when it returns.
+/// Writes the damage file durably, or removes it if there is no damage.
 pub(super) fn write(fs: &dyn FileSystem, dir: &Path, damage: &Damage) -> io::Result<()> {
     if damage.is_none() {
         return match fs.remove_file(&path(dir)) {

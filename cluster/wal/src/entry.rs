@@ -1,29 +1,29 @@
-//! What a log keeps for a group: its entries and its vote. Independent of the Raft library.
+//! The data that the WAL stores for a group: its entries and its vote. These types are independent of openraft.
 
 use std::fmt;
 
 use bytes::Bytes;
 use pharos_model::{NodeId, PartitionId};
 
-/// One replicated group of a node, unique in the node's log.
+/// Identifies one Raft group within a node's WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct GroupId(pub u32);
 
-/// The metadata group; partitions follow it.
+/// The id of the metadata group. The ids of partitions follow it.
 pub const META_GROUP: GroupId = GroupId(0);
 
-/// The group of a partition.
+/// Returns the group of a partition.
 pub fn group_of(partition: PartitionId) -> GroupId {
     GroupId(META_GROUP.0 + 1 + u32::from(partition.0))
 }
 
-/// The partition of a group; `None` for the metadata group.
+/// Returns the partition of a group, or `None` for the metadata group.
 pub fn partition_of(group: GroupId) -> Option<PartitionId> {
     let at = group.0.checked_sub(META_GROUP.0 + 1)?;
     u16::try_from(at).ok().map(PartitionId)
 }
 
-/// As operators know it: a group's number is another one than its partition's.
+/// Shows the name that operators know, because a group's number differs from its partition's.
 impl fmt::Display for GroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match partition_of(*self) {
@@ -33,16 +33,16 @@ impl fmt::Display for GroupId {
     }
 }
 
-/// Names one entry of a group for ever: the leader that proposed it and its place.
+/// The permanent identity of an entry: the leader that proposed it, and its index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct LogId {
     pub term: u64,
     pub node: NodeId,
-    /// Counted from 0 without gaps.
+    /// The zero-based position in the Raft log, which has no gaps.
     pub index: u64,
 }
 
-/// Whom this node votes for, and whether a quorum agreed.
+/// This node's vote, and whether a quorum has granted it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Vote {
     pub term: u64,
@@ -50,7 +50,7 @@ pub struct Vote {
     pub committed: bool,
 }
 
-/// One entry of a group's log.
+/// One entry of a group's Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub id: LogId,
@@ -59,16 +59,16 @@ pub struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// What a fresh leader writes to commit what came before it.
+    /// The empty entry that a new leader writes to commit the entries before it.
     Blank,
     /// Commands for the state machine, applied in order.
     Commands(Vec<Bytes>),
-    /// The group's members, encoded by the Raft adaptor.
+    /// The group's membership, encoded by the Raft adapter.
     Membership(Bytes),
 }
 
 impl Payload {
-    /// Bytes of content.
+    /// Returns the size of the content in bytes.
     pub fn bytes(&self) -> usize {
         match self {
             Self::Blank => 0,
@@ -78,21 +78,22 @@ impl Payload {
     }
 }
 
-/// What a group must remember beside its entries.
+/// The state that a group must persist in addition to its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     pub vote: Option<Vote>,
-    /// Newest entry known to be committed. May lag; replay up to it needs no agreement.
+    /// The newest entry that is known to be committed. It may lag behind. Entries up to it can be replayed without
+    /// contacting other nodes.
     pub committed: Option<LogId>,
-    /// Newest entry that a checkpoint covers. The log may still have it, and some before it.
+    /// The newest entry that a checkpoint covers. The WAL may still hold it and some entries before it.
     pub purged: Option<LogId>,
-    /// Log index of the configuration at which the group was last dropped from this node. Until there is a newer one, older ones
-    /// may name this node, which does not know any more what it did by them.
+    /// Log index of the configuration at which the group was last dropped from this node. Older configurations may
+    /// include this node, which no longer remembers how it acted under them.
     pub dropped: Option<u64>,
 }
 
 impl HardState {
-    /// What is left of it when the group is dropped at a configuration.
+    /// Returns the state that remains when the group is dropped at the configuration `config`.
     #[must_use]
     pub fn dropped_at(self, config: u64) -> Self {
         Self { vote: self.vote, dropped: self.dropped.max(Some(config)), ..Self::default() }

@@ -1,7 +1,8 @@
-//! Where a group's entries are: in memory while they wait to be applied, and at a location in a segment.
+//! The in-memory index of a group's entries. It holds entries until they are applied, and maps them to their locations
+//! in segments.
 //!
-//! Invariant: entries are consecutive; an entry without a location (not yet written) is in memory. Readers and the Raft core see
-//! an entry from the moment it is handed in; the writer adds its location once it is durable.
+//! Invariant: entries are consecutive, and an entry without a location (not yet written) is in memory. Readers and the
+//! Raft core see an entry as soon as it is submitted; the writer adds its location once it is durable.
 
 use std::collections::VecDeque;
 
@@ -12,7 +13,7 @@ use super::entry::{Entry, GroupId, HardState, LogId, Vote};
 use super::payload;
 use super::record::record_len;
 
-/// A written record: segment, offset and length of the whole record.
+/// The location of a written record: its segment, offset and total length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordLocation {
     pub segment: u64,
@@ -20,7 +21,7 @@ pub(super) struct RecordLocation {
     pub len: u32,
 }
 
-/// One group's part of the log. Shared by its store, its readers and the writer.
+/// The index of one group's part of the WAL, shared by its store, its readers and the writer.
 #[derive(Debug)]
 pub(super) struct GroupIndex {
     pub id: GroupId,
@@ -32,28 +33,30 @@ pub(super) struct GroupIndex {
 #[derive(Debug, Default)]
 struct State {
     hard: HardState,
-    /// The newest entry that is gone. Those after it are here, also the ones that a checkpoint covers: members that were away get them, and
-    /// so does this node if that checkpoint is damaged.
+    /// The newest entry that has been removed. All later entries are available, even those that a checkpoint covers.
+    /// They serve members that were down, and this node if that checkpoint is corrupt.
     gone: Option<LogId>,
-    /// What the log says is committed; newer ones are written along with the next entries.
+    /// The committed position last written to the WAL. A newer one is written along with the next entries.
     committed_written: Option<LogId>,
     first_index: u64,
     slots: VecDeque<Slot>,
-    /// One for each purge and truncation whose record is not on disk yet: the oldest segment that held entries before it.
+    /// One pin for each purge or truncation whose record is not durable yet. It names the oldest segment that held
+    /// entries before the operation.
     pins: VecDeque<Pin>,
-    /// Who proposed the entries, run-length encoded: each from its index to the next one's.
+    /// The leaders that proposed the entries, run-length encoded: each applies from its index up to the next one's.
     leaders: VecDeque<LogId>,
-    /// Bytes of records that no checkpoint covers.
+    /// Total size of the records that no checkpoint covers.
     uncovered_bytes: u64,
-    /// Counts truncations, so that the location of an entry that was replaced while it was written is not taken for that of its
-    /// successor.
+    /// Counts truncations. If an entry is replaced while it is being written, this keeps its location from being
+    /// assigned to its replacement.
     epoch: u32,
     cached_bytes: u64,
-    /// No entry before this one is in memory.
+    /// No entry before this index is in memory.
     cached_from: u64,
 }
 
-/// What must stay on disk until a purge or truncation is: recovery needs every entry that is not known to be gone.
+/// The segments that must stay on disk until a purge or truncation is durable. Recovery needs every entry that is not
+/// recorded as removed.
 #[derive(Clone, Copy, Debug)]
 enum Pin {
     /// The group had no entries.
@@ -71,7 +74,7 @@ struct Slot {
     entry: Option<Box<Entry>>,
 }
 
-/// Where one entry can be had.
+/// The place from which an entry can be read.
 #[derive(Debug)]
 pub(super) enum EntrySource {
     InMemory(Entry),
@@ -83,7 +86,7 @@ impl GroupIndex {
         Self { id, state: Mutex::default(), cache_bytes_max, cached_bytes }
     }
 
-    /// A group read back from its records: its consecutive entries, which begin after `gone`.
+    /// Fills the index from recovery. `entries` are consecutive and start after `gone`.
     pub(super) fn recovered(
         self,
         hard: HardState,
@@ -106,24 +109,24 @@ impl GroupIndex {
         self.state.lock().hard
     }
 
-    /// The newest entry, or the newest purged one when there is none.
+    /// Returns the newest entry, or the newest purged entry if the log is empty.
     pub(super) fn last(&self) -> Option<LogId> {
         let state = self.state.lock();
         let last = state.slots.len().checked_sub(1).and_then(|back| state.id_of(state.first_index + back as u64));
         last.or(state.hard.purged)
     }
 
-    /// The newest entry that the log has no more.
+    /// Returns the newest entry that has been removed.
     pub(super) fn gone(&self) -> Option<LogId> {
         self.state.lock().gone
     }
 
-    /// Bytes of records that wait for a checkpoint.
+    /// Returns the total size of the records that no checkpoint covers.
     pub(super) fn uncovered_bytes(&self) -> u64 {
         self.state.lock().uncovered_bytes
     }
 
-    /// The newest entry that is in a segment before this one.
+    /// Returns the newest entry in a segment before `segment`.
     pub(super) fn last_before(&self, segment: u64) -> Option<LogId> {
         let state = self.state.lock();
         let before =
@@ -131,7 +134,7 @@ impl GroupIndex {
         state.id_of(state.first_index + before.checked_sub(1)? as u64)
     }
 
-    /// The oldest segment with an entry that is here.
+    /// Returns the oldest segment that the group needs, for its entries or its pins.
     pub(super) fn oldest_segment(&self) -> Option<u64> {
         let state = self.state.lock();
         let pinned = state.pins.iter().filter_map(|pin| match pin {
@@ -143,8 +146,8 @@ impl GroupIndex {
         pinned.chain(first).min()
     }
 
-    /// Takes consecutive entries in, following the last one. Returns the epoch to hand to [`GroupIndex::set_location`], and the committed position
-    /// to write along if it is new.
+    /// Adds consecutive entries after the last one. Returns the epoch to pass to [`GroupIndex::set_location`], and the
+    /// committed position if it has to be written along with them.
     pub(super) fn push(&self, entries: &[Entry]) -> (u32, Option<LogId>) {
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -152,7 +155,8 @@ impl GroupIndex {
             let bytes = record_len(payload::entry_len(&entry.payload)) as u32;
             let slot = Slot { epoch: state.epoch, bytes, location: None, entry: Some(Box::new(entry.clone())) };
             if entry.id.index != state.next_index() {
-                // What comes before is covered by a snapshot, or else the group's next start tells that it is missing.
+                // A snapshot covers the entries before the gap. Otherwise, the group's next start reports them as
+                // missing.
                 let dropped: Vec<Slot> = state.slots.drain(..).collect();
                 self.forget(state, &dropped);
                 state.uncovered_bytes = 0;
@@ -168,7 +172,7 @@ impl GroupIndex {
         (state.epoch, committed)
     }
 
-    /// An entry that was pushed in `epoch` is durable at `location`.
+    /// Records that an entry that was pushed in `epoch` is durable at `location`.
     pub(super) fn set_location(&self, index: u64, epoch: u32, location: RecordLocation) {
         let mut state = self.state.lock();
         if let Some(slot) = state.slot_mut(index)
@@ -195,7 +199,7 @@ impl GroupIndex {
         state.count_uncovered();
     }
 
-    /// A checkpoint has the entries up to and including `upto`; they stay until they are trimmed.
+    /// Records that a checkpoint covers the entries up to and including `upto`. They remain until they are trimmed.
     pub(super) fn cover(&self, upto: LogId) {
         let mut state = self.state.lock();
         state.pin();
@@ -209,7 +213,7 @@ impl GroupIndex {
         self.trim(upto);
     }
 
-    /// Drops the entries up to and including `upto`, which are covered.
+    /// Drops the entries up to and including `upto`, which must already be covered.
     pub(super) fn trim(&self, upto: LogId) {
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -223,8 +227,8 @@ impl GroupIndex {
         self.forget(state, &dropped);
     }
 
-    /// Drops everything but the vote and the configuration at which that is done: a group that is made anew here must not vote twice
-    /// in a term, nor by a configuration that is old.
+    /// Drops everything except the vote and `config`, the configuration at the drop. A group that is recreated here
+    /// must not vote twice in a term, nor under an old configuration.
     pub(super) fn clear(&self, config: u64) {
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -239,12 +243,12 @@ impl GroupIndex {
         state.count_uncovered();
     }
 
-    /// Whether the log has, or had, entries of the group.
+    /// Returns whether the WAL has, or had, entries of the group.
     pub(super) fn has_entries(&self) -> bool {
         self.last().is_some()
     }
 
-    /// The record of the oldest purge, truncation or drop that was handed in is on disk.
+    /// Releases the oldest pin, because the record of its purge, truncation or drop is durable.
     pub(super) fn unpin(&self) {
         self.state.lock().pins.pop_front();
     }
@@ -266,13 +270,14 @@ impl GroupIndex {
         self.state.lock().hard.committed = committed;
     }
 
-    /// Where the entries of a range are, without those that the log does not have.
+    /// Returns the sources of the entries in a range, omitting those that the WAL does not have.
     pub(super) fn find(&self, from: u64, to: u64) -> Vec<(u64, EntrySource)> {
         let mut state = self.state.lock();
         state.range(from, to).map(|(index, slot)| (index, slot.found())).collect()
     }
 
-    /// As [`GroupIndex::find`] for the state machine: entries that are written leave memory, nobody else will ask soon.
+    /// Like [`GroupIndex::find`], but for applying. Written entries are evicted from memory, because no other reader is
+    /// likely to need them soon.
     pub(super) fn take(&self, from: u64, to: u64) -> Vec<(u64, EntrySource)> {
         let mut state = self.state.lock();
         let mut freed = 0;
@@ -289,12 +294,12 @@ impl GroupIndex {
         found
     }
 
-    /// Whether the log still has an entry.
+    /// Returns whether the WAL still has the entry at `index`.
     pub(super) fn has(&self, index: u64) -> bool {
         self.state.lock().slot_mut(index).is_some()
     }
 
-    /// Drops the oldest written entries from memory while there are too many.
+    /// Evicts the oldest written entries from memory while the cache exceeds its limit.
     fn shrink_cache(&self, state: &mut State) {
         state.cached_from = state.cached_from.max(state.first_index);
         while state.cached_bytes > self.cache_bytes_max {

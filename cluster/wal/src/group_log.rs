@@ -1,4 +1,4 @@
-//! What a group's Raft adaptor does with its part of the log.
+//! The interface through which a group's Raft adapter uses its part of the WAL.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use super::recovery::read_entry;
 use super::writer::{LogOperation, OnDurable, Request};
 use super::{LogError, Shared};
 
-/// One group's log. Clones share it. Requests of a group must be handed in one after another.
+/// One group's Raft log. Clones share it. A group must submit its requests one at a time.
 #[derive(Clone)]
 pub struct GroupLog {
     shared: Arc<Shared>,
@@ -30,7 +30,7 @@ impl GroupLog {
         self.group.id
     }
 
-    /// Appends entries that follow the last one; they can be read at once and are durable when `done` says so.
+    /// Appends entries after the last one. They can be read immediately, and are durable once `done` reports success.
     pub fn append(&self, entries: Vec<Entry>, done: OnDurable) {
         let (epoch, committed) = self.group.push(&entries);
         self.submit(LogOperation::Append { entries, epoch, committed }, Some(done));
@@ -47,39 +47,42 @@ impl GroupLog {
         self.submit(LogOperation::Truncate(index), Some(done));
     }
 
-    /// A checkpoint has the entries up to and including `upto`. They stay until [`GroupLog::trim`], once `done` says that this is on disk.
+    /// Records that a checkpoint covers the entries up to and including `upto`. They remain until [`GroupLog::trim`],
+    /// which may be called once `done` reports that this record is durable.
     pub fn cover(&self, upto: LogId, done: OnDurable) {
         self.group.cover(upto);
         let kept_from = self.group.gone().map_or(0, |gone| gone.index + 1);
         self.submit(LogOperation::Purge { upto, kept_from }, Some(done));
     }
 
-    /// Drops entries that are covered on disk, up to and including `upto`.
+    /// Drops the entries up to and including `upto`, which must already be durably covered.
     pub fn trim(&self, upto: LogId) {
         self.group.trim(upto);
         self.submit(LogOperation::Free, None);
     }
 
-    /// Drops the entries up to and including `upto`. Need not be durable: a log that still has them is as good.
+    /// Drops the entries up to and including `upto`. This need not be durable, because a log that still has them is
+    /// equivalent.
     pub fn purge(&self, upto: LogId) {
         self.group.purge(upto);
         self.submit(LogOperation::purge(upto), None);
     }
 
-    /// As [`GroupLog::purge`] where the log ends before `upto`: without the record it would not be the log that goes on from there.
+    /// Like [`GroupLog::purge`], for a log that ends before `upto`. This record must be durable, because the log
+    /// continues from `upto`.
     pub fn purge_past_end(&self, upto: LogId, done: OnDurable) {
         self.group.purge(upto);
         self.submit(LogOperation::purge(upto), Some(done));
     }
 
-    /// Drops the group at a configuration, by its log index: its entries go, at the next start it is not there. Only its vote and
-    /// that index stay.
+    /// Drops the group at the configuration with the log index `config`. Its entries are removed, and the group is
+    /// absent at the next start. Only its vote and that index are retained.
     pub fn drop_group(&self, config: u64, done: OnDurable) {
         self.group.clear(config);
         self.submit(LogOperation::Drop(config), Some(done));
     }
 
-    /// Notes what is committed; written with the next append.
+    /// Sets the committed position, which is written with the next append.
     pub fn set_committed(&self, committed: Option<LogId>) {
         self.group.set_committed(committed);
     }
@@ -88,37 +91,37 @@ impl GroupLog {
         self.group.hard_state()
     }
 
-    /// The newest entry that the log has no more: it begins after it.
+    /// Returns the newest entry that has been removed. The log starts after it.
     pub fn gone(&self) -> Option<LogId> {
         self.group.gone()
     }
 
-    /// The newest entry in segments before this one.
+    /// Returns the newest entry in a segment before `segment`.
     pub fn last_before(&self, segment: u64) -> Option<LogId> {
         self.group.last_before(segment)
     }
 
-    /// The newest entry, or the newest purged one when there is none.
+    /// Returns the newest entry, or the newest purged entry if the log is empty.
     pub fn last(&self) -> Option<LogId> {
         self.group.last()
     }
 
-    /// Bytes of records that no checkpoint covers yet.
+    /// Returns the total size of the records that no checkpoint covers yet.
     pub fn live_bytes(&self) -> u64 {
         self.group.uncovered_bytes()
     }
 
-    /// The oldest segment that the group needs.
+    /// Returns the oldest segment that the group needs.
     pub fn oldest_segment(&self) -> Option<u64> {
         self.group.oldest_segment()
     }
 
-    /// The entries `from..to`, as far as the log has them. May read files.
+    /// Returns those entries in `from..to` that the log has. May read from disk.
     pub fn read(&self, from: u64, to: u64) -> Result<Vec<Entry>, LogError> {
         self.load(self.group.find(from, to))
     }
 
-    /// As [`GroupLog::read`], for applying them: they leave memory.
+    /// Like [`GroupLog::read`], but for applying: the entries are evicted from memory.
     pub fn take_applied(&self, from: u64, to: u64) -> Result<Vec<Entry>, LogError> {
         self.load(self.group.take(from, to))
     }
@@ -130,7 +133,7 @@ impl GroupLog {
                 EntrySource::InMemory(entry) => entries.push(entry),
                 EntrySource::Written(location) => match self.load_one(location) {
                     Ok(entry) => entries.push(entry),
-                    // Purged while it was read: its segment may hold something else by now.
+                    // The entry was purged during the read, so its segment may have been recycled.
                     Err(_) if !self.group.has(index) => entries.clear(),
                     Err(error) => return Err(error),
                 },

@@ -1,15 +1,18 @@
-//! The log that all groups of a node share: the write-ahead log.
+//! The write-ahead log (WAL) that all Raft groups of a node share.
 //!
 //! ```text
 //! appends of all groups -> queue -> writer thread -> one write, one sync -> callbacks
 //!                                       |
 //!                     pre-written segments, recycled when every group has purged them
 //! ```
-//! Entries and votes are durable when their callback says so, in the order they were handed in. The log knows nothing of Raft's
-//! rules: what may be appended, truncated or purged is decided in the crate `cluster`. Bytes: `docs/format/log.md`.
 //!
-//! Disk full: [`LogSpace`] refuses proposals while everything already proposed has its room. Failed sync: the log ends, see
-//! [`Log::failed`]. Damage: [`RecoveryReport`].
+//! Entries and votes are durable when their callback reports success, in the order in which they were submitted. The
+//! WAL does not know Raft's rules: the `cluster` crate decides what may be appended, truncated or purged. The layout is
+//! in `docs/format/log.md`.
+//!
+//! - When the disk is full, [`LogSpace`] rejects new proposals, while those already accepted have their space reserved.
+//! - A failed sync stops the WAL; see [`Log::failed`].
+//! - Corruption is reported in the [`RecoveryReport`].
 
 pub mod metrics;
 
@@ -63,22 +66,23 @@ pub use repair::Quarantined;
 pub use space::{LogSpace, Reservation, SpaceError};
 pub use writer::OnDurable;
 
-/// How a log uses its disk and memory.
+/// Disk and memory settings of a WAL.
 #[derive(Clone, Copy, Debug)]
 pub struct LogOptions {
     /// Size of a segment file. Default 64 MiB.
     pub segment_bytes: u64,
-    /// Size of the first segment of a fresh log, smaller for a quick start. Default 8 MiB.
+    /// Size of the first segment of a new WAL, which is smaller so that startup is fast. Default 8 MiB.
     pub first_segment_bytes: u64,
-    /// Largest payload of a record. Default 1 MiB and 64 KiB: the largest entry with its lengths.
+    /// Maximum size of a record's payload. Default 1 MiB + 64 KiB, enough for the largest entry with its length
+    /// prefixes.
     pub record_bytes_max: u64,
-    /// Pre-written segments kept ready. Default 1.
+    /// Number of pre-written segments that are kept ready. Default 1.
     pub spare_segments: usize,
-    /// The writer takes about so much at once. Default 8 MiB.
+    /// Approximate maximum size of one write batch. Default 8 MiB.
     pub batch_bytes_max: usize,
-    /// Entries of one group kept in memory once they are written. Default 4 MiB.
+    /// Maximum size of one group's written entries that stay cached in memory. Default 4 MiB.
     pub cache_bytes_max: u64,
-    /// Pause before a write that failed is tried again. Default 1 s.
+    /// Delay before a failed write is retried. Default 1 s.
     pub retry_interval: Duration,
 }
 
@@ -97,7 +101,7 @@ impl Default for LogOptions {
 }
 
 impl LogOptions {
-    /// Offsets in a segment are 32 bits wide, and a segment must have room for more than one record.
+    /// Checks the options. Offsets in a segment are 32 bits wide, and a segment must have room for several records.
     fn validate(&self) -> Result<(), OpenError> {
         let least = 4 * self.record_bytes_max;
         for (field, bytes) in [("segment_bytes", self.segment_bytes), ("first_segment_bytes", self.first_segment_bytes)]
@@ -113,16 +117,16 @@ impl LogOptions {
     }
 }
 
-/// One segment in use.
+/// The size and age of a segment in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentLoad {
     pub number: u64,
     pub bytes: u64,
-    /// Since when it is written to.
+    /// Time since the segment was started.
     pub begun_ago: Duration,
 }
 
-/// Why a log could not be opened.
+/// The reason why a WAL could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error("cannot read or write {path}")]
@@ -135,13 +139,13 @@ pub enum OpenError {
     UnknownRecord { segment: u64, offset: u32 },
     #[error("log segment {segment} is damaged again right after its repair: check the disk")]
     RepairFailed { segment: u64 },
-    #[error("log option {field} is {bytes}, allowed are {least} to 4294967295")]
+    #[error("log option {field} is {bytes}, the valid range is {least} to 4294967295")]
     Option { field: &'static str, bytes: u64, least: u64 },
     #[error("cannot start a thread for the write-ahead log")]
     Thread(#[source] io::Error),
 }
 
-/// Why something was not written or read.
+/// The reason why a write or read failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
     #[error("the write-ahead log is closed")]
@@ -167,7 +171,7 @@ impl LogError {
 struct SegmentFile {
     file: Arc<dyn File>,
     len: u64,
-    /// Since when it is written to, by the monotonic clock; 0 for what was there at the start.
+    /// Monotonic time at which the segment was started. Zero for segments that existed at startup.
     begun_at: Duration,
 }
 
@@ -186,14 +190,14 @@ struct Shared {
     damage: Mutex<Damage>,
 }
 
-/// A node's log. Stops its threads when dropped.
+/// A node's WAL. Dropping it stops its threads.
 pub struct Log {
     shared: Arc<Shared>,
     threads: Mutex<Vec<LogThread>>,
 }
 
 impl Log {
-    /// Opens the log in `dir`, which must be held by this process alone, and reads it back. Blocks.
+    /// Opens and recovers the WAL in `dir`, which this process must hold exclusively. Blocks.
     pub fn open(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -262,7 +266,7 @@ impl Log {
         let prepare = move || {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| shared.spares.prepare_until_stopped())) {
                 shared.fail(&LogError::panicked(&*panic));
-                // The writer may wait for a segment that nobody prepares.
+                // Unblock the writer, which may be waiting for a segment that will never be prepared.
                 shared.spares.stop();
             }
         };
@@ -273,7 +277,7 @@ impl Log {
         Ok(())
     }
 
-    /// The part of one group, made when it is asked for first.
+    /// Returns one group's Raft log, creating it on first use.
     pub fn group(&self, id: GroupId) -> GroupLog {
         let mut groups = self.shared.groups.write();
         let fresh = || {
@@ -284,28 +288,29 @@ impl Log {
         GroupLog::new(Arc::clone(&self.shared), group)
     }
 
-    /// The groups that have entries, or had before a checkpoint covered them.
+    /// Returns the groups that have entries, or had entries that were purged after a checkpoint.
     pub fn groups(&self) -> Vec<GroupId> {
         let groups = self.shared.groups.read();
         groups.values().filter(|group| group.has_entries()).map(|group| group.id).collect()
     }
 
-    /// Groups that lost something to damage and have not been made anew.
+    /// Returns the groups that have lost data to corruption and have not been rebuilt.
     pub fn damage(&self) -> Damage {
         self.shared.damage.lock().clone()
     }
 
-    /// A group's replica is of no use for another reason, and is to be made anew as if its log were damaged. Blocks.
+    /// Marks a replica that is unusable for another reason, so that it is rebuilt as if its Raft log were damaged.
+    /// Blocks.
     pub fn mark_damaged(&self, group: GroupId) -> io::Result<()> {
         self.change_damage(|damage| damage.add(&Damage::of([group], false)))
     }
 
-    /// A group is made anew. Blocks.
+    /// Clears the damage mark of a group that is being rebuilt. Blocks.
     pub fn clear_damaged(&self, group: GroupId) -> io::Result<()> {
         self.change_damage(|damage| damage.remove(group))
     }
 
-    /// Nobody else counts on what any group lost. Blocks.
+    /// Clears all damage marks, when no other node relies on the lost data. Blocks.
     pub fn clear_all_damaged(&self) -> io::Result<()> {
         self.change_damage(|damage| *damage = Damage::default())
     }
@@ -322,22 +327,22 @@ impl Log {
         Ok(())
     }
 
-    /// Where proposers get room before they propose.
+    /// Returns the admission control from which proposers reserve space before they propose.
     pub fn space(&self) -> &Arc<LogSpace> {
         &self.shared.space
     }
 
-    /// Says why, once the log cannot be written any more. Then only a new process can go on.
+    /// Returns a watch that is set to the reason once the WAL has failed. Only a restart recovers from that.
     pub fn failed(&self) -> watch::Receiver<Option<String>> {
         self.shared.failed.subscribe()
     }
 
-    /// Bytes of all segments in use.
+    /// Returns the total size of the segments in use, in bytes.
     pub fn live_bytes(&self) -> u64 {
         self.shared.segments.read().values().map(|segment| segment.len).sum()
     }
 
-    /// All segments in use, oldest first.
+    /// Returns all segments in use, oldest first.
     pub fn segments(&self) -> Vec<SegmentLoad> {
         let now = self.shared.clock.monotonic();
         let segments = self.shared.segments.read();
@@ -349,7 +354,7 @@ impl Log {
         segments.iter().map(load).collect()
     }
 
-    /// Writes what waits, then ends the threads. Later requests get [`LogError::Stopped`]. Blocks.
+    /// Writes the queued requests and stops the threads. Later requests fail with [`LogError::Stopped`]. Blocks.
     pub fn stop(&self) {
         self.shared.queue.stop();
         self.shared.spares.stop();
@@ -373,7 +378,8 @@ impl std::fmt::Debug for Log {
     }
 }
 
-/// Whether a file of this name in its directory belongs to a log; copies of damaged segments are in a folder of their own.
+/// Returns whether a file with this name in the WAL directory belongs to the WAL. Quarantined segments are in a
+/// directory of their own.
 pub fn is_file_name(name: &str) -> bool {
     segment::parse_name(name).is_some()
         || segment::is_spare_name(name)
@@ -381,7 +387,7 @@ pub fn is_file_name(name: &str) -> bool {
         || name == damage::NAME
 }
 
-/// Creates the directory and removes drafts that a crash left.
+/// Creates the directory and removes temporary files left by a crash.
 fn make_dir(fs: &dyn FileSystem, dir: &Path) -> io::Result<()> {
     fs.create_dir_all(dir)?;
     if let Some(parent) = dir.parent() {
@@ -407,14 +413,15 @@ fn first_segment(
 }
 
 fn space_limits(options: &LogOptions) -> space::SpaceLimits {
-    /// Room for the states of a thousand groups, and as much again for their votes, purges and blank entries.
+    /// Enough for the base records of a thousand groups. The same amount is reserved again for their votes, purges and
+    /// blank entries.
     const HOUSEKEEPING_BYTES_MAX: u64 = 128 << 10;
     let housekeeping = HOUSEKEEPING_BYTES_MAX.min(options.segment_bytes / 16);
     space::SpaceLimits { record_bytes_max: options.record_bytes_max, segment_overhead: housekeeping, housekeeping }
 }
 
 impl Shared {
-    /// The log has ended before it was told to.
+    /// Records that the WAL has failed, unless the error only means that it was stopped.
     fn fail(&self, error: &LogError) {
         if matches!(error, LogError::Stopped) {
             return;

@@ -1,9 +1,9 @@
-//! What the log counts. Names that Prometheus uses for its write-ahead log are kept where the meaning is the same.
+//! WAL metrics. Where Prometheus has a WAL metric with the same meaning, its name is reused.
 
 use pharos_model::metrics::{counter, gauge, register};
 use prometheus::{Histogram, HistogramOpts, IntCounter, IntGauge, Registry};
 
-/// All metrics of a log. Clones share the same counters.
+/// All metrics of a WAL. Clones share the same counters.
 #[derive(Clone, Debug)]
 pub struct LogMetrics {
     pub sync_seconds: Histogram,
@@ -25,7 +25,7 @@ pub struct LogMetrics {
 }
 
 impl LogMetrics {
-    /// Fails when `registry` has metrics of these names already.
+    /// Registers the metrics. Fails if `registry` already has metrics with these names.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         let sync =
             HistogramOpts::new("prometheus_tsdb_wal_fsync_duration_seconds", "Duration of write-ahead log fsync.")

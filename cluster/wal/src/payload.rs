@@ -1,6 +1,7 @@
-//! Payloads of records, one codec for each kind. Layout in `docs/format/log.md`.
+//! The codecs of record payloads, one for each kind of record. The layout is in `docs/format/log.md`.
 //!
-//! Decoding takes any bytes and never panics: the checksum proves that we wrote them, not which version of us did.
+//! Decoding never panics, whatever the input. The checksum proves that Pharos wrote the bytes, but not which release
+//! did.
 
 use bytes::Bytes;
 use pharos_model::NodeId;
@@ -16,7 +17,7 @@ const MEMBERSHIP: u8 = 2;
 const LOG_ID_BYTES: usize = 24;
 const ENTRY_HEAD_BYTES: usize = LOG_ID_BYTES + 1;
 
-/// Bytes of an entry's payload.
+/// Returns the encoded size of an entry, in bytes.
 pub fn entry_len(payload: &Payload) -> usize {
     ENTRY_HEAD_BYTES
         + match payload {
@@ -26,14 +27,14 @@ pub fn entry_len(payload: &Payload) -> usize {
         }
 }
 
-/// Bytes that a command adds to its own in an entry.
+/// Bytes of overhead per command in an entry.
 pub const COMMAND_OVERHEAD_BYTES: usize = 4;
 
 fn commands_len(lengths: impl Iterator<Item = usize>) -> usize {
     4 + lengths.map(|len| COMMAND_OVERHEAD_BYTES + len).sum::<usize>()
 }
 
-/// Bytes in the log of an entry with commands of these lengths.
+/// Returns the size of the WAL record for an entry with commands of these lengths.
 pub fn commands_record_len(lengths: impl Iterator<Item = usize>) -> usize {
     record_len(ENTRY_HEAD_BYTES + commands_len(lengths))
 }
@@ -54,7 +55,7 @@ pub fn put_entry(out: &mut Vec<u8>, entry: &Entry) {
     }
 }
 
-/// Commands are slices of `bytes`, not copies.
+/// Decodes an entry. Its commands are zero-copy slices of `bytes`.
 pub fn entry(bytes: &Bytes) -> Result<Entry, Malformed> {
     let mut reader = Reader::new(bytes);
     let id = read_log_id(&mut reader)?;
@@ -72,7 +73,7 @@ pub fn entry(bytes: &Bytes) -> Result<Entry, Malformed> {
     Ok(Entry { id, payload })
 }
 
-/// The id of an encoded entry, without its payload.
+/// Decodes only the id of an entry.
 pub(super) fn entry_id(bytes: &[u8]) -> Result<LogId, Malformed> {
     read_log_id(&mut Reader::new(bytes))
 }
@@ -97,13 +98,13 @@ pub(super) fn log_id(bytes: &[u8]) -> Result<LogId, Malformed> {
     read_log_id(&mut Reader::new(bytes))
 }
 
-/// Entries up to `upto` are covered by a checkpoint; those from `kept_from` on are still in the log.
+/// Encodes a purge: a checkpoint covers the entries up to `upto`, and those from `kept_from` on are still retained.
 pub(super) fn put_purge(out: &mut Vec<u8>, upto: LogId, kept_from: u64) {
     put_log_id(out, upto);
     put_u64(out, kept_from);
 }
 
-/// Programs that kept nothing wrote no index.
+/// Decodes a purge. Older binaries retained no entries and did not write `kept_from`.
 pub(super) fn purge(bytes: &[u8]) -> Result<(LogId, u64), Malformed> {
     let mut reader = Reader::new(bytes);
     let upto = read_log_id(&mut reader)?;
@@ -126,20 +127,20 @@ fn put_hard_state(out: &mut Vec<u8>, state: &HardState) {
     put_option(out, state.dropped, put_index);
 }
 
-/// What a segment begins with for each group.
+/// The base record that each group has at the start of a segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupBase {
     pub state: HardState,
-    /// Records that it had in the segment before, without the base: by that, damage there is known to be the group's or not. Missing in
-    /// records of programs that did not count.
+    /// Number of records that the group had in the previous segment, excluding its base. It shows whether damage in
+    /// that segment affected the group. Missing in records of older binaries.
     pub records: Option<u64>,
-    /// Index of its newest entry then: by that it is known what was in segments before the first one that is there. Missing in records
-    /// of programs that did not tell.
+    /// Index of the group's newest entry when the segment was started. It shows which entries were in the segments
+    /// before the oldest remaining one. Missing in records of older binaries.
     pub last: Option<u64>,
 }
 
 impl GroupBase {
-    /// Whether a checkpoint had all entries of the group.
+    /// Returns whether a checkpoint covered all entries of the group.
     pub(super) fn is_covered(&self) -> bool {
         self.last.is_some() && self.last <= self.state.purged.map(|purged| purged.index)
     }
@@ -166,7 +167,7 @@ fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: fn(&mut Vec<u8>, T)) 
     }
 }
 
-/// The last index there is counts as unreadable: every index has one after it.
+/// Reads a log id. The index `u64::MAX` is rejected, so that every index has a successor.
 fn read_log_id(reader: &mut Reader<'_>) -> Result<LogId, Malformed> {
     let id = LogId { term: reader.u64("term")?, node: NodeId(reader.u64("node")?), index: read_entry_index(reader)? };
     require(id.index < u64::MAX, "index").map(|()| id)
@@ -181,7 +182,7 @@ fn read_hard_state(reader: &mut Reader<'_>) -> Result<HardState, Malformed> {
         vote: reader.option("vote", read_vote)?,
         committed: reader.option("committed", read_log_id)?,
         purged: reader.option("purged", read_log_id)?,
-        // Not in records of programs that dropped no groups.
+        // Missing in records of older binaries, which did not drop groups.
         dropped: if reader.is_empty() { None } else { reader.option("dropped", read_entry_index)? },
     })
 }

@@ -1,16 +1,16 @@
-//! The frame of one record: magic, checksum, length, group, kind. Layout in `docs/format/log.md`.
+//! The frame of a record: magic, checksum, length, group and kind. The layout is in `docs/format/log.md`.
 //!
-//! The checksum also covers the segment's sequence number and the record's offset, which are not stored in the frame: what a
-//! recycled segment held before, and a copy of a record inside another one's payload, can never be taken for a record.
-//! What a payload means is [`super::payload`]'s.
+//! The checksum also covers the segment's sequence number and the record's offset, which are not stored in the frame.
+//! Neither stale data in a recycled segment nor a record embedded in another record's payload can therefore be mistaken
+//! for a record. [`super::payload`] defines the payloads.
 
 use std::ops::Range;
 
 use super::entry::GroupId;
 
-/// Records begin at multiples of this, so that looking for the next one after damage is quick.
+/// Records start at multiples of this, which speeds up the search for the next record after corruption.
 pub const RECORD_ALIGN: usize = 8;
-/// Bytes before the payload.
+/// Size of the frame that precedes the payload.
 pub const FRAME_BYTES: usize = 24;
 const MAGIC: u32 = u32::from_le_bytes(*b"PhR1");
 
@@ -21,7 +21,7 @@ const GROUP: Range<usize> = 16..20;
 const KIND: usize = 20;
 const CHECKED_FROM: usize = 8;
 
-/// What a record says about its group.
+/// The kind of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
@@ -30,11 +30,12 @@ pub enum Kind {
     Committed = 3,
     Truncate = 4,
     Purge = 5,
-    /// All of a group's [`super::entry::HardState`], repeated where a segment begins so that older ones may go.
+    /// A group's complete [`super::entry::HardState`], repeated at the start of each segment so that older segments can
+    /// be deleted.
     Base = 6,
-    /// The last record of a segment that is followed by another.
+    /// The seal: the last record of a segment that is followed by another.
     SegmentEnd = 7,
-    /// The group is gone from this node, but for its vote.
+    /// The group was dropped from this node. Only its vote is retained.
     Drop = 8,
 }
 
@@ -54,24 +55,24 @@ impl Kind {
     }
 }
 
-/// A record read and checked.
+/// A decoded record whose checksum is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
     pub group: GroupId,
     pub kind: Kind,
-    /// Where the batch of this record begins: everything before was on disk before this record was written.
+    /// Offset of the start of this record's batch. Everything before it was durable before this record was written.
     pub batch_start: u32,
     pub payload: &'a [u8],
-    /// Bytes to the next record.
+    /// Distance to the next record, in bytes.
     pub len: usize,
 }
 
-/// Bytes of a record with so much payload.
+/// Returns the size of a record with `payload` bytes of payload.
 pub const fn record_len(payload: usize) -> usize {
     (FRAME_BYTES + payload).next_multiple_of(RECORD_ALIGN)
 }
 
-/// Where a record goes and whose it is.
+/// The position, group and kind of a record that is to be encoded.
 #[derive(Clone, Copy, Debug)]
 pub struct Frame {
     pub segment: u64,
@@ -82,7 +83,7 @@ pub struct Frame {
     pub kind: Kind,
 }
 
-/// Appends a record to `out`; `payload` writes the payload behind the frame.
+/// Appends a record to `out`. `payload` writes the payload after the frame.
 pub fn encode(out: &mut Vec<u8>, frame: Frame, payload: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.resize(start + FRAME_BYTES, 0);
@@ -101,13 +102,13 @@ pub fn encode(out: &mut Vec<u8>, frame: Frame, payload: impl FnOnce(&mut Vec<u8>
     bytes[CHECKSUM].copy_from_slice(&checksum.to_le_bytes());
 }
 
-/// The record at `offset` of a segment's bytes, or `None` when there is no valid one.
+/// Decodes the record at `offset` in a segment. Returns `None` if there is no valid record.
 pub fn decode(segment_bytes: &[u8], offset: usize, segment: u64) -> Option<Record<'_>> {
     let bytes = segment_bytes.get(offset..)?;
     decode_at(bytes, u32::try_from(offset).ok()?, segment)
 }
 
-/// As [`decode`], of bytes that begin with the record and were read from `offset`.
+/// Like [`decode`], for bytes that start with the record and were read from `offset`.
 pub fn decode_at(bytes: &[u8], offset: u32, segment: u64) -> Option<Record<'_>> {
     let frame = bytes.get(..FRAME_BYTES)?;
     if frame[..4] != MAGIC.to_le_bytes() {
@@ -132,7 +133,7 @@ pub fn decode_at(bytes: &[u8], offset: u32, segment: u64) -> Option<Record<'_>> 
     })
 }
 
-/// Where a record at `offset` ends by its own account, valid or not.
+/// Returns the end of the record at `offset` according to its own length field, whether or not the record is valid.
 pub fn claimed_end(segment_bytes: &[u8], offset: usize) -> usize {
     match segment_bytes.get(offset..offset + FRAME_BYTES) {
         Some(frame) if looks_like_record(frame) => offset + record_len(read_u32(&frame[LENGTH]) as usize),
@@ -140,7 +141,7 @@ pub fn claimed_end(segment_bytes: &[u8], offset: usize) -> usize {
     }
 }
 
-/// Whether a record may begin here; cheap enough to ask at every place of a segment.
+/// Returns whether a record may start here. This is cheap enough to call at every offset of a segment.
 pub fn looks_like_record(bytes: &[u8]) -> bool {
     bytes.starts_with(&MAGIC.to_le_bytes())
 }

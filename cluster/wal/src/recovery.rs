@@ -1,13 +1,16 @@
-//! Reading a log back: what every group still has, and what was found damaged.
+//! WAL recovery: reads back the state of every group and reports any damage.
 //!
-//! A torn tail is cut without a word: nothing in it was acknowledged. Damage elsewhere is handed to [`super::repair`], which
-//! quarantines the segment and rewrites what is left, so that a second reading finds a whole log; groups lose the entries
-//! that do not follow one another any more.
+//! A torn tail is truncated silently, because nothing in it was acknowledged. Other damage is passed to
+//! [`super::repair`], which quarantines the segment and rewrites what is left, so that a second pass finds an intact
+//! WAL. A group loses all entries after a gap.
 //!
-//! **Whose records were damaged** is told by the next segment, which begins with how many each group had before. Where it does not tell,
-//! any group may have lost something: entries that it acknowledged, or whom it voted for. A group that has all of its log in later
-//! segments lost nothing that counts: these begin with its vote, too. Segments before the first one may be given back, or lost: that one tells which
-//! entries each group had then, and those that were not purged meanwhile have to be there.
+//! **Attributing damage.** Each segment starts with the number of records that every group had in the previous one,
+//! which shows whose records were damaged. Without that information, any group may have lost its vote or entries that
+//! it acknowledged. A group whose whole Raft log is in later segments has lost nothing relevant, because those segments
+//! also start with its vote.
+//!
+//! Segments before the first one may have been recycled or lost. The first segment records which entries each group had
+//! at that point, and those that have not been purged since must be present.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -31,60 +34,61 @@ use super::spare::write_zeros;
 use super::writer::ActiveSegment;
 use super::{OpenError, SegmentFile};
 
-/// What opening a log found.
+/// The findings of WAL recovery.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecoveryReport {
     pub segments: usize,
     pub records: u64,
-    /// Bytes of records that the last batch lost: never acknowledged.
+    /// Bytes of records that were discarded from a torn last batch. They were never acknowledged.
     pub torn_bytes: u64,
     pub quarantined: Vec<Quarantined>,
-    /// Groups that lost entries because of damage, as far as it shows in what is left of them.
+    /// The groups that have lost entries to damage, as far as their remaining records show.
     pub losses: Vec<GroupLoss>,
-    /// Groups that may have lost something, at this start or one before, and have not been made anew.
+    /// The groups that may have lost data, at this start or an earlier one, and have not been rebuilt.
     pub damage: Damage,
 }
 
-/// What damage took from a group, as far as it shows.
+/// The visible loss of one group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupLoss {
     pub group: GroupId,
-    /// Index of the newest entry that is left.
+    /// Index of the newest remaining entry.
     pub last: Option<u64>,
-    /// Readable entries given up because some before them are gone.
+    /// Number of readable entries that were discarded because they follow a gap.
     pub entries: u64,
 }
 
-/// A log as read back.
+/// The recovered state of a WAL.
 #[derive(Debug, Default)]
 pub(super) struct Recovered {
     pub groups: BTreeMap<GroupId, RecoveredGroup>,
     pub segments: BTreeMap<u64, SegmentFile>,
-    /// The segment to go on with.
+    /// The segment in which writing continues.
     pub tail: Option<ActiveSegment>,
-    /// Records of each group in the newest segment, without the bases.
+    /// Number of records of each group in the newest segment, excluding base records.
     pub newest_records: BTreeMap<GroupId, u64>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct RecoveredGroup {
     pub hard: HardState,
-    /// The newest entry that the log has no more.
+    /// The newest entry that has been removed.
     pub gone: Option<LogId>,
-    /// Consecutive, from the one after `gone` up to `hard.purged`. A checkpoint has them too, so of damage there only these are lost.
+    /// The consecutive entries after `gone`, up to `hard.purged`. A checkpoint covers them, so damage among them loses
+    /// nothing else.
     pub covered: Vec<(LogId, RecordLocation)>,
-    /// Consecutive, beginning after `hard.purged`.
+    /// The consecutive entries after `hard.purged`.
     pub entries: Vec<(LogId, RecordLocation)>,
 }
 
 impl RecoveredGroup {
-    /// Index of its newest entry, or of the newest one purged.
+    /// Returns the index of the newest entry, or of the newest purged entry.
     pub(super) fn last(&self) -> Option<u64> {
         self.entries.last().map(|(id, _)| id.index).or(self.hard.purged.map(|id| id.index))
     }
 }
 
-/// Reads the log in `dir`, repairing it first if needed.
+/// Reads the WAL in `dir`, repairing it first if necessary.
 pub(super) fn recover(fs: &dyn FileSystem, dir: &Path) -> Result<(Recovered, RecoveryReport), OpenError> {
     let first = read(fs, dir)?;
     let mut report = first.report;
@@ -111,7 +115,7 @@ fn report_damage(report: &RecoveryReport) {
         error!(segment, ?ranges, ?copy, "damaged log segment quarantined. Check the disk");
     }
     for GroupLoss { group, last, entries } in &report.losses {
-        error!(%group, last, entries, "write-ahead log damaged: entries after the last one that is whole are lost here");
+        error!(%group, last, entries, "write-ahead log damaged: entries after the last intact one are lost on this node");
     }
     if report.damage.any {
         error!(
@@ -127,7 +131,8 @@ fn report_damage(report: &RecoveryReport) {
     }
 }
 
-/// Makes sure of what the last run may not have synced, now that it counts as part of the log.
+/// Completes recovery by syncing the tail. The previous run may not have synced it, and it counts as part of the WAL
+/// from here on.
 fn finish(
     dir: &Path,
     mut recovered: Recovered,
@@ -144,15 +149,16 @@ fn finish(
     Ok((recovered, report))
 }
 
-/// Writes the last batch once more before syncing: if the last run's sync failed, the kernel holds these bytes for clean and
-/// would not write them. What a torn batch left behind is zeroed, lest it follow a record written in its place.
+/// Rewrites the last batch before syncing. If the previous run's sync failed, the kernel considers these pages clean
+/// and would not write them. The remains of a torn batch are zeroed, so that they cannot follow a record that is
+/// written in its place.
 fn rewrite_tail(tail: &Tail) -> io::Result<()> {
     tail.file.write_all_at(&tail.bytes[tail.batch_start..tail.end], tail.batch_start as u64)?;
     write_zeros(&*tail.file, tail.end as u64, tail.leftover_end as u64)?;
     tail.file.sync_data()
 }
 
-/// The last segment, when more can be appended to it.
+/// The last segment, if more records can be appended to it.
 struct Tail {
     segment: u64,
     file: Arc<dyn File>,
@@ -162,14 +168,14 @@ struct Tail {
     leftover_end: usize,
 }
 
-/// One pass over all segments.
+/// The result of one pass over all segments.
 pub(super) struct Reading {
     pub recovered: Recovered,
     report: RecoveryReport,
     tail: Option<Tail>,
-    /// Segments to rewrite, with their unreadable ranges.
+    /// The segments to rewrite, with their unreadable ranges.
     pub repairs: BTreeMap<u64, Vec<Range<usize>>>,
-    /// Newest entry to keep of each group that lost some.
+    /// For each group that lost entries, the newest entry to keep.
     keep: LastIndexes,
 }
 
@@ -206,7 +212,7 @@ pub(super) fn read(fs: &dyn FileSystem, dir: &Path) -> Result<Reading, OpenError
         reader.take(number, &scan, segment::is_repaired(&bytes))?;
         reader.recovered.segments.insert(number, SegmentFile::new(&file, bytes.len() as u64));
         if goes_on && !lost.is_empty() {
-            // Nothing can be appended where the disk does not even read.
+            // Do not append to a segment with unreadable sectors.
             reader.repairs.entry(number).or_default();
         } else if goes_on && scan.damage.is_empty() {
             reader.report.torn_bytes = (scan.leftover_end - scan.end) as u64;
@@ -226,23 +232,25 @@ struct LogScanner {
     tail: Option<Tail>,
     repairs: BTreeMap<u64, Vec<Range<usize>>>,
     groups: BTreeMap<GroupId, GroupReplay>,
-    /// Records of each group in the segment that was read last, if that is damaged.
+    /// If the previously read segment is damaged: its number, and the number of records read for each group.
     damaged: Option<(u64, BTreeMap<GroupId, u64>)>,
-    /// Groups that had more records in a damaged segment than were read, with the newest such segment.
+    /// The groups that had more records in a damaged segment than could be read, each with the newest such segment.
     incomplete_groups: BTreeMap<GroupId, u64>,
-    /// It cannot be told whose records were damaged.
+    /// Whether some damage cannot be attributed to particular groups.
     any: bool,
-    /// The newest segment that is damaged, or was.
+    /// The newest segment that is damaged or was repaired.
     unsound: Option<u64>,
 }
 
-/// How many records each group had in the segment before, as this one says; `None` when it does not.
+/// Returns the number of records that each group had in the previous segment, according to this segment's base records.
+/// Returns `None` if they lack that count.
 fn bases(scan: &Scan<'_>) -> Option<Vec<(GroupId, u64)>> {
     let mut counts = Vec::new();
     for (_, record) in scan.records.iter().take_while(|(_, record)| record.kind == Kind::Base) {
         let base = payload::group_base(record.payload).ok()?;
         let count = base.records?;
-        // Else nothing can be missing: a checkpoint has the entries, and this segment says the rest again.
+        // A fully covered group cannot have lost anything: a checkpoint has its entries, and this segment repeats the
+        // rest.
         if !base.is_covered() {
             counts.push((record.group, count));
         }
@@ -250,25 +258,26 @@ fn bases(scan: &Scan<'_>) -> Option<Vec<(GroupId, u64)>> {
     Some(counts)
 }
 
-/// A group's records replayed. Entries may have gaps until the end, for later records may purge what was before them.
+/// The replay state of one group. Gaps are allowed until the end, because a later record may purge the entries before
+/// them.
 #[derive(Default)]
 struct GroupReplay {
     hard: HardState,
     entries: BTreeMap<u64, (LogId, RecordLocation)>,
-    /// Those up to the purged one.
+    /// The retained entries up to the purged one.
     covered: BTreeMap<u64, (LogId, RecordLocation)>,
-    /// All segments that hold entries of the group, with the highest index in them.
+    /// The segments that hold entries of the group, each with its highest index.
     highest: BTreeMap<u64, u64>,
-    /// The newest entry of those that were written before the first segment and that nothing was written in place of.
+    /// The newest entry that was written before the first segment and has not been replaced.
     before: Option<u64>,
 }
 
-/// A group's log as far as it goes without gaps.
+/// The gap-free part of a group's Raft log.
 struct Replayed {
     group: RecoveredGroup,
-    /// Entries behind a gap.
+    /// Number of entries after a gap.
     lost: u64,
-    /// Entries are missing that were there when the first segment began.
+    /// Whether entries are missing that existed when the first segment was started.
     begins_late: bool,
 }
 
@@ -279,14 +288,14 @@ impl LogScanner {
         let is_damaged = !scan.damage.is_empty();
         if is_damaged {
             self.repairs.insert(segment, scan.damage.clone());
-            // What it lost before is not known any more.
+            // If a repaired segment is damaged again, it is no longer known what it lost the first time.
             self.any |= repaired;
         }
         if is_damaged || repaired {
             self.unsound = Some(segment);
         }
         let mut records = BTreeMap::new();
-        // What bases say is said again by the next ones.
+        // Base records are not counted, because the next segment repeats their content.
         for (_, record) in scan.records.iter().filter(|(_, record)| record.kind != Kind::Base) {
             *records.entry(record.group).or_default() += 1;
         }
@@ -311,16 +320,17 @@ impl LogScanner {
         Ok(())
     }
 
-    /// Notes what was read of a segment, for the next one to tell what is missing.
+    /// Remembers the record counts of a damaged segment, so that the next segment's base records can show what is
+    /// missing.
     fn track_damage(&mut self, segment: u64, is_damaged: bool, records: BTreeMap<GroupId, u64>) {
-        // Two in a row: the second might have told.
+        // With two damaged segments in a row, the counts for the first one are lost.
         self.any |= self.damaged.is_some();
         self.damaged = is_damaged.then_some((segment, records));
     }
 
     fn finish(mut self) -> Reading {
         let mut keep = LastIndexes::new();
-        // Nothing comes after it that tells.
+        // If the last segment is damaged, no later segment can attribute the damage.
         let any = self.any || self.damaged.is_some();
         let mut damaged = BTreeSet::new();
         for (id, replay) in std::mem::take(&mut self.groups) {
@@ -342,7 +352,7 @@ impl LogScanner {
             }
             self.recovered.groups.insert(id, group);
         }
-        // Groups of which nothing is left at all.
+        // Add the groups of which no record is left at all.
         damaged.extend(self.incomplete_groups.into_keys());
         self.report.damage = Damage::of(damaged, any);
         let Self { recovered, report, tail, repairs, .. } = self;
@@ -351,12 +361,12 @@ impl LogScanner {
 }
 
 impl GroupReplay {
-    /// `is_first`: the record is in the first segment.
+    /// Replays one record. `is_first` means that the record is in the first segment.
     fn apply(&mut self, record: &Record<'_>, location: RecordLocation, is_first: bool) -> Result<(), Malformed> {
         match record.kind {
             Kind::Entry => {
                 let id = payload::entry_id(record.payload)?;
-                // What is purged stays so, whatever comes after it.
+                // A purge is final, so later records for purged entries are ignored.
                 if self.hard.purged.is_some_and(|purged| id.index <= purged.index) {
                     return Ok(());
                 }
@@ -400,7 +410,8 @@ impl GroupReplay {
             self.hard.purged = Some(upto);
             let after = self.entries.split_off(&(upto.index + 1));
             let before = std::mem::replace(&mut self.entries, after);
-            // A log that has the checkpoint's last entry has its history. Else a copy from another node replaced it.
+            // If the log has the checkpoint's last entry, it has the checkpoint's history. Otherwise a Raft snapshot
+            // has replaced it.
             if before.get(&upto.index).is_some_and(|(id, _)| *id == upto) {
                 self.covered.extend(before);
                 self.covered = self.covered.split_off(&kept_from);
@@ -410,8 +421,8 @@ impl GroupReplay {
         }
     }
 
-    /// The entries that a checkpoint has, as far back as they are certainly all there: after the newest `unsound` segment. Unless it is the
-    /// very first, the oldest only says after what the log begins.
+    /// Returns the newest removed entry, and the covered entries that are certainly complete: those after the newest
+    /// `unsound` segment. Unless it has index 0, the oldest of them only serves to mark where the log starts.
     fn covered(&mut self, unsound: Option<u64>) -> (Option<LogId>, Vec<(LogId, RecordLocation)>) {
         let Some(purged) = self.hard.purged else { return (None, Vec::new()) };
         let newest_first = std::mem::take(&mut self.covered).into_iter().rev().zip((0..=purged.index).rev());
@@ -441,7 +452,7 @@ impl GroupReplay {
     }
 }
 
-/// The entry in a record that was read from `location`, checked again.
+/// Decodes the entry in a record that was read from `location`, verifying its checksum again.
 pub(super) fn read_entry(bytes: Vec<u8>, location: RecordLocation) -> Option<super::entry::Entry> {
     let bytes = Bytes::from(bytes);
     let record = super::record::decode_at(&bytes, location.offset, location.segment)?;

@@ -1,7 +1,7 @@
-//! Puts a damaged log in order: the damaged segments are copied to `quarantine/`, then rewritten without what is lost.
+//! Repairs a damaged WAL: copies the damaged segments to `quarantine/`, and rewrites them without the lost records.
 //!
-//! Works from the newest segment to the oldest, so that a crash in between leaves damage for the next start to find, never a gap
-//! without a reason.
+//! Segments are repaired from the newest to the oldest. A crash in between therefore leaves damage for the next start
+//! to find, and never an unexplained gap.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,22 +16,22 @@ use super::payload;
 use super::record::{self, Frame, Kind, Record};
 use super::segment::{self, SegmentPosition};
 
-/// A segment that was damaged other than by a torn tail.
+/// A segment with damage other than a torn tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quarantined {
     pub segment: u64,
-    /// Unreadable ranges of bytes.
+    /// The unreadable byte ranges.
     pub ranges: Vec<Range<usize>>,
-    /// The copy; `None` for a segment that was gone.
+    /// The path of the quarantined copy. `None` if the segment was missing.
     pub copy: Option<PathBuf>,
 }
 
-/// The newest entry that a group keeps; entries above it are dropped wherever they are.
+/// The newest entry that each group keeps. Later entries are dropped from every segment.
 pub(super) type LastIndexes = BTreeMap<GroupId, Option<u64>>;
 
 const QUARANTINE: &str = "quarantine";
 
-/// Rewrites these segments. Those with unreadable ranges, or gone, are reported.
+/// Rewrites the given segments. Returns those that were missing or had unreadable ranges.
 pub(super) fn repair(
     fs: &dyn FileSystem,
     dir: &Path,
@@ -54,10 +54,10 @@ pub(super) fn repair(
 }
 
 enum Repaired {
-    /// Undamaged itself; it lost entries that followed damage elsewhere.
+    /// The segment itself was intact, but lost entries that followed damage elsewhere.
     Rewritten,
     Quarantined(PathBuf),
-    /// The segment was missing; an empty one stands in its place.
+    /// The segment was missing and has been replaced by an empty one.
     Replaced,
 }
 
@@ -78,7 +78,7 @@ fn repair_segment(
         Err(error) => return Err(error),
     };
     let bytes = read_what_is_left(&*file)?.bytes;
-    // As the last one: a torn tail in it is still only a torn tail.
+    // Scan it as the last segment, so that a torn tail still counts only as a torn tail.
     let scan = segment::scan(&bytes, number, SegmentPosition::Last);
     let kept: Vec<&Record<'_>> = scan.records.iter().map(|(_, record)| record).filter(|r| keeps(keep, r)).collect();
     let copy = if damaged { Some(quarantine(fs, dir, number, &bytes)?) } else { None };
@@ -91,7 +91,7 @@ fn keeps(keep: &LastIndexes, record: &Record<'_>) -> bool {
     payload::entry_id(record.payload).is_ok_and(|id| Some(id.index) <= last)
 }
 
-/// Writes a sealed segment of these records under the number, in one step.
+/// Atomically writes a sealed segment with these records.
 fn write_segment(fs: &dyn FileSystem, dir: &Path, number: u64, records: &[&Record<'_>]) -> io::Result<()> {
     let mut bytes = segment::repaired_header(number).to_vec();
     for record in records {
@@ -103,7 +103,7 @@ fn write_segment(fs: &dyn FileSystem, dir: &Path, number: u64, records: &[&Recor
     pharos_fs::replace(fs, &segment::path(dir, number), &bytes)
 }
 
-/// Each record its own batch: everything in a rewritten segment is durable, so nothing of it can be torn.
+/// Returns a frame that forms its own batch. Everything in a rewritten segment is durable, so none of it can be torn.
 fn durable_frame(segment: u64, offset: usize, group: GroupId, kind: Kind) -> Frame {
     let offset = offset as u32;
     Frame { segment, offset, batch_start: offset, group, kind }

@@ -1,24 +1,24 @@
-//! One file of the log: its name, its header, and reading it back.
+//! A WAL segment file: its name, its header, and how it is scanned.
 //!
-//! [`scan`] is pure and takes any bytes. It tells a torn tail, which power loss leaves in the last batch, from damage, which
-//! needs an explanation: a record that cannot be read although a later batch exists was on disk before.
+//! [`scan`] is pure and accepts any bytes. It distinguishes a torn tail, which a power loss leaves in the last batch,
+//! from damage. An unreadable record that is followed by a later batch was once durable, so it is damage.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use super::record::{self, Kind, RECORD_ALIGN, Record};
 
-/// Bytes before the first record.
+/// Size of the header that precedes the first record.
 pub const HEADER_BYTES: usize = 64;
 const MAGIC: &[u8; 8] = b"PHAROSLG";
 const VERSION: u32 = 1;
-/// Offset of the byte that says that the segment was rewritten.
+/// Offset of the header byte that marks a rewritten segment.
 const REPAIRED: usize = 24;
 
 const SUFFIX: &str = ".seg";
 const SPARE_PREFIX: &str = "spare-";
 
-/// The first bytes of a segment.
+/// Returns the header of a segment.
 pub fn header(segment: u64) -> [u8; HEADER_BYTES] {
     let mut bytes = [0; HEADER_BYTES];
     bytes[..8].copy_from_slice(MAGIC);
@@ -36,7 +36,8 @@ fn header_checksum(bytes: &[u8; HEADER_BYTES]) -> u32 {
     hasher.finalize()
 }
 
-/// The first bytes of a segment that was rewritten after damage: it may have fewer records than the next one says.
+/// Returns the header of a segment that was rewritten after damage. Such a segment may have fewer records than the next
+/// one states.
 pub(super) fn repaired_header(segment: u64) -> [u8; HEADER_BYTES] {
     let mut bytes = header(segment);
     bytes[REPAIRED] = 1;
@@ -45,18 +46,18 @@ pub(super) fn repaired_header(segment: u64) -> [u8; HEADER_BYTES] {
     bytes
 }
 
-/// Whether a segment was rewritten after damage. Only to be asked of one whose header is valid.
+/// Returns whether a segment was rewritten after damage. The result is meaningful only if its header is valid.
 pub(super) fn is_repaired(bytes: &[u8]) -> bool {
     bytes.get(REPAIRED) == Some(&1)
 }
 
-/// What the header of a segment tells.
+/// The result of checking a segment's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HeaderCheck {
     Valid,
-    /// Checksum or sequence number is wrong, or the file ends in it.
+    /// The checksum or the sequence number is wrong, or the header is truncated.
     Damaged,
-    /// Whole, but of a version that we do not know.
+    /// The header is intact, but has an unknown version.
     Version(u32),
 }
 
@@ -79,13 +80,13 @@ pub fn path(dir: &Path, segment: u64) -> PathBuf {
     dir.join(format!("{segment:020}{SUFFIX}"))
 }
 
-/// The sequence number in a segment's file name.
+/// Parses the sequence number from a segment's file name.
 pub fn parse_name(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(SUFFIX)?;
     (digits.len() == 20 && digits.bytes().all(|b| b.is_ascii_digit())).then(|| digits.parse().ok())?
 }
 
-/// A file that waits to become a segment.
+/// Returns the name of a spare file, which will become a segment.
 pub fn spare_name(number: u64) -> String {
     format!("{SPARE_PREFIX}{number}{SUFFIX}")
 }
@@ -94,7 +95,7 @@ pub fn is_spare_name(name: &str) -> bool {
     name.starts_with(SPARE_PREFIX) && name.ends_with(SUFFIX)
 }
 
-/// The number in a spare file's name.
+/// Parses the number from a spare file's name.
 pub fn spare_number(path: &Path) -> Option<u64> {
     path.file_name()?.to_str()?.strip_prefix(SPARE_PREFIX)?.strip_suffix(SUFFIX)?.parse().ok()
 }
@@ -103,20 +104,20 @@ pub fn spare_number(path: &Path) -> Option<u64> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SegmentPosition {
     Last,
-    /// It must end in a seal.
+    /// Another segment follows, so this one must end with a seal.
     NotLast,
 }
 
-/// What a segment holds.
+/// The contents of a segment.
 #[derive(Debug)]
 pub struct Scan<'a> {
-    /// Valid records with their offsets, in order; the seal is not among them.
+    /// The valid records with their offsets, in order, excluding the seal.
     pub records: Vec<(u32, Record<'a>)>,
-    /// Ranges that held records once and cannot be read any more.
+    /// Byte ranges that once held records and can no longer be read.
     pub damage: Vec<Range<usize>>,
-    /// Where the next record would go.
+    /// The offset at which the next record would be written.
     pub end: usize,
-    /// Leftovers of a torn batch lie in `end..leftover_end`; they must be zeroed before anything is appended.
+    /// The remains of a torn batch are in `end..leftover_end`. They must be zeroed before anything is appended.
     pub leftover_end: usize,
     pub sealed: bool,
 }
@@ -158,8 +159,8 @@ pub fn scan(bytes: &[u8], segment: u64, position: SegmentPosition) -> Scan<'_> {
     scan
 }
 
-/// Power loss may keep some sectors of the last batch and lose others. The first unreadable place that no later batch
-/// follows is where the log ends; the valid records behind it were never acknowledged.
+/// Truncates a torn tail. A power loss may persist some sectors of the last batch and lose others. The WAL ends at the
+/// first unreadable position that no later batch follows; the valid records after it were never acknowledged.
 fn cut_torn_tail(scan: &mut Scan<'_>) {
     let header_damaged = scan.damage.first().is_some_and(|range| range.start == 0);
     let gaps = scan.damage.iter().skip(usize::from(header_damaged));
@@ -173,14 +174,14 @@ fn cut_torn_tail(scan: &mut Scan<'_>) {
     scan.end = torn;
 }
 
-/// What looks like the end of an unsealed segment is damage where the medium has lost some of the next record: that may have been
-/// acknowledged.
+/// Reports unreadable sectors at the apparent end of an unsealed segment as damage, if they overlap the next record.
+/// That record may have been acknowledged.
 pub(super) fn note_lost(scan: &mut Scan<'_>, bytes: &[u8], lost: &[Range<usize>]) {
     let next = scan.end..record::claimed_end(bytes, scan.end);
     scan.damage.extend(lost.iter().filter(|lost| lost.start < next.end && next.start < lost.end).cloned());
 }
 
-/// Where the next valid record after `from` begins.
+/// Returns the offset of the next valid record after `from`.
 fn next_record(bytes: &[u8], from: usize, segment: u64) -> Option<usize> {
     (from + RECORD_ALIGN..bytes.len().saturating_sub(record::FRAME_BYTES - 1))
         .step_by(RECORD_ALIGN)

@@ -1,8 +1,9 @@
-//! Admission by disk space: nothing is proposed that has no pre-written room in a segment.
+//! Admission control by disk space: an entry is proposed only if pre-written space in a segment is reserved for it.
 //!
-//! Raft treats a failed append as fatal, so a full disk must be noticed before an entry exists. A proposer reserves the bytes
-//! of an entry here, waits while a new segment is being prepared, and is refused when that fails or the writer is held up.
-//! Some room is never given out: it takes votes, purges and the like, which free space again.
+//! Raft treats a failed append as fatal, so a full disk must be detected before an entry exists. A proposer reserves
+//! the entry's bytes here and waits while a new segment is being prepared. It is rejected if that fails or if the
+//! writer is stalled. Some space is never handed out; it is kept for votes, purges and similar records, which free
+//! space again.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use tokio::sync::Notify;
 
 use crate::metrics::LogMetrics;
 
-/// Why there is no room.
+/// The reason why no space can be reserved.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SpaceError {
     #[error("cannot write the write-ahead log: {reason}")]
@@ -31,11 +32,11 @@ pub struct LogSpace {
 
 #[derive(Clone, Copy, Debug)]
 pub struct SpaceLimits {
-    /// The largest record: so much may stay unused at the end of a segment.
+    /// Size of the largest record. Up to this much may stay unused at the end of a segment.
     pub record_bytes_max: u64,
-    /// What a fresh segment loses to its header and the groups' base records, at most.
+    /// Maximum space that the header and the groups' base records take in a new segment.
     pub segment_overhead: u64,
-    /// Never given to proposals.
+    /// Space that is never reserved for proposals.
     pub housekeeping: u64,
 }
 
@@ -44,11 +45,11 @@ struct State {
     current_left: u64,
     spares: Vec<u64>,
     reserved: u64,
-    /// Why the last attempt to prepare a segment failed.
+    /// The error of the last attempt to prepare a segment.
     prepare_error: Option<String>,
-    /// A proposal was refused for that, and no segment has come since.
+    /// Whether a proposal was rejected because of `prepare_error`, and no segment has been added since.
     is_refusing: bool,
-    /// Why the writer is held up.
+    /// The error that is stalling the writer.
     write_error: Option<String>,
     failed: Option<String>,
 }
@@ -58,8 +59,7 @@ impl LogSpace {
         Self { state: Mutex::default(), changed: Notify::new(), limits, metrics }
     }
 
-    /// Reserves space for `bytes` until the reservation is dropped. Waits for a segment that is being prepared; a dropped
-    /// call leaves nothing behind.
+    /// Reserves `bytes` until the reservation is dropped. Waits if a segment is being prepared. Cancel-safe.
     pub async fn reserve(self: &Arc<Self>, bytes: u64) -> Result<Reservation, SpaceError> {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
@@ -71,7 +71,7 @@ impl LogSpace {
         }
     }
 
-    /// `None` when there may be room soon.
+    /// Tries to reserve `bytes`. Returns `None` if space may become available soon.
     fn try_reserve(self: &Arc<Self>, bytes: u64) -> Result<Option<Reservation>, SpaceError> {
         let mut state = self.state.lock();
         self.check_open(&state)?;
@@ -86,12 +86,12 @@ impl LogSpace {
         Err(SpaceError::DiskFull { reason })
     }
 
-    /// Whether a proposal has a chance now; cheap, for refusing early.
+    /// Fails if the WAL is stalled or has failed. This is a cheap check for rejecting proposals early.
     pub fn check(&self) -> Result<(), SpaceError> {
         self.check_open(&self.state.lock())
     }
 
-    /// Whether the disk has no room for another segment, or not even for what is written now.
+    /// Returns whether the disk has no space for another segment, or even for the current write.
     pub fn is_short(&self) -> bool {
         let state = self.state.lock();
         state.prepare_error.is_some() || state.write_error.is_some()

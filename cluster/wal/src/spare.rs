@@ -1,10 +1,11 @@
-//! Segments written in advance, so that an append neither allocates blocks nor changes a file's size.
+//! Pre-written spare segments, so that an append neither allocates blocks nor changes a file's size.
 //!
-//! A thread of its own fills fresh files; files whose entries are all purged come back and keep what they held, which the checksums tell
-//! from new records. When the disk is full the thread looks again from time to time.
+//! A dedicated thread fills new files. Segments whose entries are all purged are recycled with their old content, which
+//! the checksums distinguish from new records. When the disk is full, the thread retries periodically.
 //!
-//! Btrfs and ZFS put what is written over a file in a new place, and that may find no room. So there a write's own error decides, and spare
-//! files are given up for it: that is why they are filled with what no file system can compress.
+//! Btrfs and ZFS are copy-on-write, so even an overwrite may run out of space. There, the write's own error is
+//! decisive, and spare files are deleted to make room for it. Spare files are filled with incompressible data for that
+//! reason.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,10 +20,10 @@ use super::segment;
 use super::space::LogSpace;
 use super::worker::Notifier;
 
-/// How much is filled in one write.
+/// Size of each write when a file is filled.
 const FILL_CHUNK_BYTES: usize = 1 << 20;
 
-/// A pre-written file that waits to become a segment.
+/// A pre-written file that will become a segment.
 #[derive(Debug)]
 pub(super) struct Spare {
     pub path: PathBuf,
@@ -43,7 +44,7 @@ pub(super) struct Spares {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Options {
     pub segment_bytes: u64,
-    /// How many wait at least, and how many are kept at most.
+    /// Number of spare files to keep ready. No more than this are retained.
     pub ready: usize,
     pub retry_interval: Duration,
 }
@@ -56,7 +57,7 @@ struct State {
 }
 
 impl Spares {
-    /// Takes over the spare files that an earlier run left in `dir`.
+    /// Adopts the spare files that an earlier run left in `dir`.
     pub(super) fn open(
         fs: Arc<dyn FileSystem>,
         dir: &Path,
@@ -80,7 +81,7 @@ impl Spares {
         Ok(Self { fs, dir: dir.to_owned(), options, space, state: Mutex::new(state), changed: Notifier::default() })
     }
 
-    /// Waits for a spare segment; `None` when stopped.
+    /// Waits for a spare segment. Returns `None` when stopped.
     pub(super) fn take(&self) -> Option<Spare> {
         let mut state = self.state.lock();
         loop {
@@ -96,11 +97,11 @@ impl Spares {
         }
     }
 
-    /// Makes room for a write that found none, by removing a spare file. Whether there was one.
+    /// Deletes a spare file to make room for a write that ran out of space. Returns whether a file was deleted.
     pub(super) fn give_up(&self, reason: &io::Error) -> bool {
         let mut state = self.state.lock();
         let Some(spare) = state.ready.pop() else { return false };
-        // Before the others are told that there is one less: nobody is to wait for another.
+        // Set the error before publishing the smaller count, so that no proposer waits for a replacement.
         self.space.set_unprepared(Some(reason.to_string()));
         self.space.set_spares(state.lens());
         drop(state);
@@ -109,12 +110,12 @@ impl Spares {
             Ok(()) => warn!(%reason, "disk full: removed a spare log segment to make space for a write"),
             Err(error) => warn!(%error, "disk full, and a spare log segment cannot be removed"),
         }
-        // There may have been enough until now, and the preparing thread asleep.
+        // The preparing thread may be asleep, because there were enough spare files until this point.
         self.changed.notify();
         removed.is_ok()
     }
 
-    /// Takes a segment back that nobody needs any more.
+    /// Recycles a segment that is no longer needed, or deletes it if it cannot serve as a spare file.
     pub(super) fn recycle(&self, path: &Path, file: Arc<dyn File>) -> io::Result<()> {
         let len = file.size()?;
         let number = {
@@ -131,7 +132,7 @@ impl Spares {
         if !unless_gone(self.fs.rename(path, &spare))? {
             return self.fs.sync_dir(&self.dir);
         }
-        // Else the old name might come back after power loss, with the content of the segment that the file is by then.
+        // Without this sync, a power loss could bring back the old name for a file that holds a newer segment by then.
         self.fs.sync_dir(&self.dir)?;
         self.add(Spare { path: spare, file, len });
         Ok(())
@@ -144,7 +145,7 @@ impl Spares {
         self.changed.notify();
     }
 
-    /// The preparing thread: keeps the wanted number of segments ready until stopped.
+    /// Runs the preparing thread, which keeps the configured number of spare files ready until it is stopped.
     pub(super) fn prepare_until_stopped(&self) {
         let mut failing = false;
         while let Some(number) = self.wait_for_want() {
@@ -170,7 +171,7 @@ impl Spares {
         }
     }
 
-    /// A number for the next spare file when one is wanted; `None` when stopped.
+    /// Waits until another spare file is needed and returns its number. Returns `None` when stopped.
     fn wait_for_want(&self) -> Option<u64> {
         let mut state = self.state.lock();
         loop {
@@ -198,14 +199,15 @@ impl Spares {
         match prepared {
             Ok(file) => Ok(Spare { path, file, len: self.options.segment_bytes }),
             Err(error) => {
-                // What was allocated so far is given back; when that fails too, the next start removes it.
+                // Free the space allocated so far. If that fails too, the next start removes the file.
                 drop(self.fs.remove_file(&draft));
                 Err(error)
             }
         }
     }
 
-    /// Begins no file that does not fit: until it failed, everything else on the disk would find no room either.
+    /// Fails if a new file would not fit. Filling it anyway would starve all other writers on the disk until the
+    /// attempt failed.
     fn check_space(&self) -> io::Result<()> {
         let needed = self.options.segment_bytes + self.rewritten_bytes();
         match self.fs.free_bytes(&self.dir)? {
@@ -217,7 +219,7 @@ impl Spares {
         }
     }
 
-    /// So much of a fresh file is written twice.
+    /// Returns the number of bytes of a new file that are written twice.
     fn rewritten_bytes(&self) -> u64 {
         self.options.segment_bytes.min(FILL_CHUNK_BYTES as u64)
     }
@@ -228,7 +230,7 @@ impl Spares {
         fastrand::Rng::with_seed(0).fill(&mut bytes);
         write_over(&*file, 0, self.options.segment_bytes, &bytes)?;
         file.sync_data()?;
-        // Shows whether there is still room where the first records are put in another place than this.
+        // Overwrite the start, to check that a copy-on-write file system still has room for the first records.
         write_over(&*file, 0, self.rewritten_bytes(), &bytes)?;
         file.sync_data()?;
         Ok(file)
@@ -240,12 +242,13 @@ impl Spares {
     }
 }
 
-/// Whether a write found no room.
+/// Returns whether the error means that the disk or the quota is full.
 pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Whether a name was there to be changed: an earlier try may have done it, and failed to make it durable.
+/// Returns whether the file existed. An earlier attempt may have renamed or removed it, and then failed to make that
+/// durable.
 fn unless_gone(changed: io::Result<()>) -> io::Result<bool> {
     match changed {
         Ok(()) => Ok(true),
@@ -254,12 +257,12 @@ fn unless_gone(changed: io::Result<()>) -> io::Result<bool> {
     }
 }
 
-/// Zeros the range of a file, growing it where needed.
+/// Fills a range of a file with zeros, extending the file if necessary.
 pub(super) fn write_zeros(file: &dyn File, from: u64, to: u64) -> io::Result<()> {
     write_over(file, from, to, &vec![0; FILL_CHUNK_BYTES.min(to.saturating_sub(from) as usize)])
 }
 
-/// Fills the range of a file with the same bytes again and again.
+/// Fills a range of a file by repeating `bytes`.
 fn write_over(file: &dyn File, from: u64, to: u64, bytes: &[u8]) -> io::Result<()> {
     let mut at = from;
     while at < to {
@@ -295,7 +298,7 @@ mod tests {
         let space = Arc::new(LogSpace::new(limits, LogMetrics::register(&Registry::new()).unwrap()));
         let spares = Spares::open(Arc::new(sim.clone()), dir, options, space).unwrap();
         sim.set_space_left(Some(options.segment_bytes));
-        // Any change of a file would use the last of the power.
+        // Any change to a file would trigger the power loss.
         sim.lose_power_after(0, 1);
         let error = spares.prepare(0).unwrap_err();
         assert!(is_full(&error), "{error}");

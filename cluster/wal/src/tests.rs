@@ -1,4 +1,4 @@
-//! What the log promises, tried on a simulated disk.
+//! Tests of the WAL's guarantees on a simulated disk.
 
 mod durability;
 mod faults;
@@ -28,7 +28,7 @@ fn dir() -> PathBuf {
     PathBuf::from(DIR)
 }
 
-/// Segments of 64 KiB, so that tests pass through many.
+/// Returns options with 64 KiB segments, so that tests rotate through many of them.
 fn small() -> LogOptions {
     LogOptions {
         segment_bytes: 64 << 10,
@@ -57,7 +57,7 @@ fn command_entry(index: u64, command: &[u8]) -> Entry {
     Entry { id: LogId { term: 1, node: NodeId(7), index }, payload }
 }
 
-/// Something asked of the log, to be waited for.
+/// A pending WAL request whose result can be awaited.
 struct Pending {
     receiver: mpsc::Receiver<Result<(), LogError>>,
     outcome: std::cell::OnceCell<Result<(), LogError>>,

@@ -1,4 +1,5 @@
-//! Threads in a simulation: each runs only while the task that drives it waits for it.
+//! Deterministic scheduling of threads in a simulation: each thread runs only while the task that drives it is waiting
+//! for it.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -10,13 +11,13 @@ use pharos_fs::FileSystem;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-/// Whose turn it is.
+/// Whether the thread or its driver may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Turn {
     Thread,
-    /// The thread waits to be notified, at most for so long.
+    /// The driver runs. The thread waits for a notification, with an optional timeout.
     Driver(Option<Duration>),
-    /// The thread has ended.
+    /// The thread has exited.
     Over,
 }
 
@@ -33,12 +34,12 @@ impl fmt::Debug for ThreadScheduler {
 }
 
 thread_local! {
-    /// A simulation runs on this thread.
+    /// Whether a simulation is running on this thread.
     static SIMULATED: Cell<bool> = const { Cell::new(false) };
     static OWN: RefCell<Option<Arc<ThreadScheduler>>> = const { RefCell::new(None) };
 }
 
-/// Says whether threads that are started on this thread from now on take turns.
+/// Sets whether threads that are subsequently spawned from this thread are scheduled deterministically.
 pub fn set_simulated(simulated: bool) {
     SIMULATED.set(simulated);
 }
@@ -48,7 +49,7 @@ pub(crate) fn is_simulated() -> bool {
 }
 
 impl ThreadScheduler {
-    /// Begins to drive a thread, from the runtime of the simulated host: with the host it stops.
+    /// Spawns the driver of a thread on the simulated host's runtime, so that it stops with the host.
     pub(crate) fn begin(fs: Arc<dyn FileSystem>) -> Arc<Self> {
         let turn = Mutex::new(Turn::Driver(None));
         let turns = Arc::new(Self { turn, passed: Condvar::new(), notified: Notify::new() });
@@ -81,12 +82,12 @@ impl ThreadScheduler {
         *turn
     }
 
-    /// Lets the thread run until it has ended.
+    /// Lets the thread run until it exits.
     pub(crate) fn run_to_end(&self) {
         while self.run() != Turn::Over {}
     }
 
-    /// The thread's body.
+    /// Runs `work` as the body of the scheduled thread.
     pub(crate) fn take_part(self: Arc<Self>, work: impl FnOnce()) {
         OWN.set(Some(Arc::clone(&self)));
         let _end = End(&self);
@@ -108,7 +109,7 @@ impl ThreadScheduler {
     }
 }
 
-/// Also when the thread panics.
+/// A guard that marks the thread as exited, even if it panics.
 struct End<'a>(&'a ThreadScheduler);
 
 impl Drop for End<'_> {
@@ -118,12 +119,13 @@ impl Drop for End<'_> {
     }
 }
 
-/// The threads that wait on one thing.
+/// The simulated threads that are waiting on one condition.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters(Mutex<Vec<Arc<ThreadScheduler>>>);
 
 impl Waiters {
-    /// Waits if this is a simulated thread, with what it guards unlocked; tells whether it is one.
+    /// On a simulated thread, waits with `guard` unlocked and returns `true`. On any other thread, returns `false`
+    /// immediately.
     pub(crate) fn wait<T>(&self, guard: &mut MutexGuard<'_, T>, pause: Option<Duration>) -> bool {
         let Some(own) = OWN.with_borrow(Clone::clone) else { return false };
         self.0.lock().push(Arc::clone(&own));

@@ -1,7 +1,7 @@
-//! A thread of the log, and what it waits on.
+//! The WAL's threads and their condition variable.
 //!
-//! In a simulation such a thread takes turns with the task that drives it: it runs only while that task waits for it, so what it does
-//! happens at one moment of the simulated time, in one order.
+//! In a simulation, such a thread runs only while the task that drives it is waiting for it. Its work therefore happens
+//! at a single instant of simulated time, in a deterministic order.
 
 use std::io;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(super) struct LogThread {
 }
 
 impl LogThread {
-    /// `fs` is what it works on: a simulated one says how long that takes.
+    /// Spawns a thread. `fs` is the file system that it works on; a simulated one determines how long that work takes.
     pub(super) fn spawn(
         name: &str,
         #[cfg_attr(not(any(test, feature = "simulation")), expect(unused_variables, reason = "for simulations"))]
@@ -43,7 +43,7 @@ impl LogThread {
         })
     }
 
-    /// Waits for its end, which it has been told to come to. Tells whether it panicked.
+    /// Waits for the thread, which must already have been signalled to stop. Returns an error if it panicked.
     pub(super) fn join(self) -> std::thread::Result<()> {
         #[cfg(any(test, feature = "simulation"))]
         if let Some(turns) = self.turns {
@@ -53,7 +53,7 @@ impl LogThread {
     }
 }
 
-/// Wakes a worker that waits.
+/// A condition variable that also works for simulated threads.
 #[derive(Debug, Default)]
 pub(super) struct Notifier {
     condvar: Condvar,
@@ -62,7 +62,7 @@ pub(super) struct Notifier {
 }
 
 impl Notifier {
-    /// May return without having been notified.
+    /// Waits for a notification. May wake up spuriously.
     pub(super) fn wait<T>(&self, guard: &mut MutexGuard<'_, T>) {
         #[cfg(any(test, feature = "simulation"))]
         if self.waiting.wait(guard, None) {

@@ -1,9 +1,12 @@
-//! The one thread that writes: everything that waits, of all groups, in one write and one sync.
+//! The single writer thread, which commits the queued requests of all groups with one write and one sync.
 //!
-//! Invariants: a record is acknowledged after a sync that followed its write; a batch is written when the one before it is on
-//! disk; a segment is sealed, on disk, before its successor exists. A write that fails is held and tried again, nothing is
-//! acknowledged meanwhile. A failed sync ends the log: the kernel may have dropped what it could not write, and would call
-//! the next sync a success.
+//! Invariants:
+//! - A record is acknowledged only after a sync that followed its write.
+//! - A batch is written only once the previous batch is on disk.
+//! - A segment is durably sealed before its successor exists.
+//!
+//! A failed write is retried, and nothing is acknowledged in the meantime. A failed sync stops the WAL, because the
+//! kernel may have dropped the data that it could not write and would report the next sync as a success.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -26,16 +29,16 @@ use super::spare::{Spare, is_full};
 use super::worker::Notifier;
 use super::{LogError, SegmentFile, Shared};
 
-/// The buffer is given back when a rare large batch made it bigger than this.
+/// The buffer is shrunk back to this size after a rare large batch.
 const BUFFER_BYTES_KEPT: usize = 4 << 20;
 const SEAL_BYTES: usize = record_len(0);
-/// Groups' records carry this where no group is meant.
+/// The group id of records that belong to no group.
 const NO_GROUP: GroupId = GroupId(u32::MAX);
 
-/// Called once, from the writer's thread, when the outcome is known.
+/// A callback that is called once, on the writer thread, when the outcome of a request is known.
 pub type OnDurable = Box<dyn FnOnce(Result<(), LogError>) + Send>;
 
-/// Something to make durable.
+/// A request to make an operation durable.
 pub(super) struct Request {
     pub group: Arc<GroupIndex>,
     pub work: LogOperation,
@@ -50,13 +53,13 @@ pub(super) enum LogOperation {
     },
     Vote(Vote),
     Truncate(u64),
-    /// `kept_from`: the oldest entry that is kept all the same.
+    /// A purge. `kept_from` is the oldest entry that is retained nevertheless.
     Purge {
         upto: LogId,
         kept_from: u64,
     },
     Drop(u64),
-    /// Writes nothing: segments may have become free.
+    /// Writes nothing, but makes the writer check for segments that have become free.
     Free,
 }
 
@@ -73,7 +76,7 @@ impl LogOperation {
     }
 }
 
-/// What waits for the writer. Bounded by its users: a group's core hands in one request at a time.
+/// The writer's request queue. Its users bound it: each group's core submits one request at a time.
 pub(super) struct Queue {
     state: Mutex<QueueState>,
     changed: Notifier,
@@ -91,7 +94,7 @@ impl Queue {
         Self { state: Mutex::default(), changed: Notifier::default(), length }
     }
 
-    /// Hands a request in; it comes back when the log has stopped.
+    /// Queues a request. Returns it as the error if the WAL has stopped.
     pub(super) fn push(&self, request: Request) -> Result<(), Request> {
         let mut state = self.state.lock();
         if state.stopping {
@@ -103,7 +106,8 @@ impl Queue {
         Ok(())
     }
 
-    /// Everything that waits, up to about `bytes_max`; `None` when stopped and empty.
+    /// Waits for requests and takes up to about `bytes_max` of them. Returns `None` when the queue is stopped and
+    /// empty.
     fn next(&self, bytes_max: usize) -> Option<Vec<Request>> {
         let mut state = self.state.lock();
         while state.requests.is_empty() {
@@ -124,7 +128,7 @@ impl Queue {
         Some(batch)
     }
 
-    /// Waits, and tells whether the log is to stop.
+    /// Waits for up to `interval`, and returns whether the WAL is stopping.
     fn pause(&self, interval: Duration) -> bool {
         let mut state = self.state.lock();
         if !state.stopping {
@@ -139,35 +143,35 @@ impl Queue {
     }
 }
 
-/// The segment that is written to.
+/// The segment that is being written.
 #[derive(Debug)]
 pub(super) struct ActiveSegment {
     pub segment: u64,
     pub file: Arc<dyn File>,
-    /// The file's size: nothing is written beyond.
+    /// The file's size. Nothing is written beyond it.
     pub len: u64,
-    /// Where the next record goes.
+    /// The offset of the next record.
     pub end: u64,
 }
 
-/// What the writer knows of a group.
+/// The writer's state for one group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct GroupTail {
     pub hard: HardState,
-    /// Its records in the current segment, without the base.
+    /// Number of the group's records in the current segment, excluding its base record.
     pub records: u64,
-    /// Index of its newest entry, or of the newest one purged.
+    /// Index of the group's newest entry, or of its newest purged entry.
     pub last: Option<u64>,
 }
 
 pub(super) struct Writer {
     shared: Arc<Shared>,
     current: ActiveSegment,
-    /// The batch being put together; it goes to `current.end`.
+    /// The batch that is being assembled. It will be written at `current.end`.
     buffer: Vec<u8>,
     placed: Vec<(Arc<GroupIndex>, u64, u32, RecordLocation)>,
     records: u64,
-    /// The groups' states as of the last record put.
+    /// The state of each group as of the last record added to the batch.
     groups: BTreeMap<GroupId, GroupTail>,
     /// Whether segments may have become free.
     purged: bool,
@@ -191,7 +195,7 @@ impl Writer {
         writer
     }
 
-    /// The thread's body: until stopped, and what waits by then is written too.
+    /// Runs the writer thread until it is stopped. Requests that are queued by then are still written.
     pub(super) fn run(mut self) {
         let mut failed = None;
         while let Some(batch) = self.shared.queue.next(self.shared.options.batch_bytes_max) {
@@ -208,7 +212,7 @@ impl Writer {
         }
     }
 
-    /// Whoever waits for an answer has one after a panic too, and the node ends.
+    /// Writes a batch and converts a panic to an error, so that waiting callers get a result and the node shuts down.
     fn commit_or_panic(&mut self, batch: &[Request]) -> Result<(), LogError> {
         let committed = catch_unwind(AssertUnwindSafe(|| self.write_batch(batch)));
         committed.unwrap_or_else(|panic| Err(LogError::panicked(&*panic)))
@@ -276,7 +280,7 @@ impl Writer {
         self.groups.entry(group).or_default()
     }
 
-    /// Adds a record to the batch, in a new segment if this one has no room left.
+    /// Adds a record to the batch, rotating to a new segment if the current one is full.
     fn put(
         &mut self,
         group: GroupId,
@@ -311,7 +315,7 @@ impl Writer {
         RecordLocation { segment: self.current.segment, offset, len: (self.buffer.len() - before) as u32 }
     }
 
-    /// Writes the batch and syncs it; then its entries have places.
+    /// Writes and syncs the batch, and then records the locations of its entries.
     fn flush(&mut self) -> Result<(), LogError> {
         if self.buffer.is_empty() {
             return Ok(());
@@ -347,7 +351,8 @@ impl Writer {
         })
     }
 
-    /// Waits before a failed write is tried again, unless room could be made for it. Proposals are refused meanwhile.
+    /// Handles a failed write: frees space for it if possible, and otherwise waits before the retry. Proposals are
+    /// rejected during the wait.
     fn stall(&mut self, error: &io::Error) -> Result<(), LogError> {
         self.shared.metrics.writes_failed.inc();
         if is_full(error) && self.shared.spares.give_up(error) {
@@ -370,7 +375,8 @@ impl Writer {
         }
     }
 
-    /// Seals the current segment and goes on in the next. The seal is a batch of its own: it proves all before it durable.
+    /// Seals the current segment and starts the next. The seal is a separate batch, so it proves that everything before
+    /// it is durable.
     fn rotate(&mut self) -> Result<(), LogError> {
         self.flush()?;
         self.encode(NO_GROUP, Kind::SegmentEnd, |_| {});
@@ -385,7 +391,8 @@ impl Writer {
                     break;
                 }
                 Err(error) => {
-                    // The file may hold anything now; another one is prepared. Leftovers are removed by the next start.
+                    // The file's content is undefined, so it is discarded and another is prepared. The next start
+                    // removes any leftovers.
                     drop(self.shared.fs.remove_file(&path));
                     self.stall(&error)?;
                 }
@@ -399,7 +406,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Gives back the oldest segments as far as no group needs them. Only from the oldest on: a record may depend on those before.
+    /// Recycles the oldest segments that no group needs. Segments are freed only from the oldest on, because a record
+    /// may depend on earlier ones.
     fn free_segments(&self) {
         let oldest = self.shared.groups.read().values().filter_map(|group| group.oldest_segment()).min();
         let needed = oldest.map_or(self.current.segment, |oldest| oldest.min(self.current.segment));
@@ -407,8 +415,9 @@ impl Writer {
         while let Some((segment, file)) = freed.pop_first() {
             let path = segment::path(&self.shared.dir, segment);
             if let Err(error) = self.shared.spares.recycle(&path, Arc::clone(&file.file)) {
-                // The later ones wait with it for the next purge: a start would take a gap between segments for damage.
-                warn!(%error, segment, "cannot reuse a log segment, trying again later: the log takes more space meanwhile");
+                // Keep the later segments too until the next purge, because recovery would treat a gap between segments
+                // as damage.
+                warn!(%error, segment, "cannot reuse a log segment, retrying later: the WAL takes more space until then");
                 freed.insert(segment, file);
                 return self.shared.put_back_segments(freed);
             }
@@ -420,7 +429,8 @@ impl Writer {
     }
 }
 
-/// Makes a pre-written file the segment of this number: header and the groups' states first, then the name.
+/// Turns a spare file into the segment with this number. The header and the base records are synced before the file is
+/// renamed.
 pub(super) fn start(
     fs: &dyn FileSystem,
     dir: &Path,

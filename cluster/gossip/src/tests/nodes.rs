@@ -1,4 +1,4 @@
-//! Nodes that hear each other over loopback.
+//! Tests of nodes that gossip over loopback.
 
 use tokio_util::task::AbortOnDropHandle;
 
@@ -105,7 +105,7 @@ async fn members_hear_each_other_and_notice_who_is_gone() {
     all.push(street.start(NodeId(3), secret.clone()));
     until("it is heard again", || all_alive(&all)).await;
     assert!(all[0].gossip.peer_state(NodeId(3)).unwrap().last_contact_at > silent_since);
-    // By then it has called each of those that it knows several times.
+    // By now the node has contacted each peer that it knows several times.
     assert_eq!(all[2].metrics.rejected("own").get(), 0, "it does not call itself");
 
     street.roster.send_modify(|roster| _ = roster.insert(NodeId(3), None));
@@ -159,7 +159,7 @@ async fn a_flood_is_bounded_and_gossip_comes_back_after_it() {
     let pausing = || one.metrics.pauses.get() > 0;
     let pours = async {
         while !pausing() {
-            // What does not fit is thrown away by the system.
+            // The kernel drops what does not fit into the socket buffer.
             let _ = flood.send_to(b"a flood of nothing", to).await;
         }
     };

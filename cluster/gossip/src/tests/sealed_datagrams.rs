@@ -1,11 +1,11 @@
-//! What is opened and what is not.
+//! Tests of which datagrams are accepted and which are dropped.
 
 use super::super::datagram_filter::DropReason;
 use super::super::socket::ReceiveBudget;
 use super::*;
 
 const CLUSTER: &str = "00000000000000000000000000000001";
-/// The node that reads, and those that write.
+/// The receiving node, followed by the senders.
 const HERE: NodeId = NodeId(1);
 const THERE: NodeId = NodeId(2);
 const GONE: NodeId = NodeId(3);
@@ -36,7 +36,7 @@ fn take(filter: &mut DatagramFilter, datagram: &[u8], now: Duration) -> Option<S
     Some(String::from_utf8_lossy(&opened.message).into_owned())
 }
 
-/// Why a datagram is refused, by what is counted.
+/// Passes a datagram to the filter and returns the drop reasons that the metrics counted.
 fn reason(filter: &mut DatagramFilter, metrics: &GossipMetrics, datagram: &[u8], now: Duration) -> Vec<&'static str> {
     let all = [
         "foreign",
@@ -69,7 +69,7 @@ fn what_a_member_seals_opens_once() {
     let much_later: Vec<Vec<u8>> = (0..200).map(|_| there.seal(b"x").unwrap()).collect();
     assert!(take(&mut filter, &much_later[199], at(2)).is_some());
     assert_eq!(reason(&mut filter, &metrics, &much_later[0], at(2)), ["repeated"], "too old to know");
-    // A process that was started again counts anew, and what its predecessors said still counts once.
+    // A restarted process counts from zero, and the datagrams of earlier processes still cannot be replayed.
     for process in 8..11 {
         assert!(take(&mut filter, &sealer(THERE, process, &[SECRET]).seal(b"again").unwrap(), at(3)).is_some());
     }
@@ -94,7 +94,7 @@ fn what_others_seal_does_not_open() {
     for (datagram, expected) in cases {
         assert_eq!(reason(&mut filter, &metrics, &datagram.unwrap(), at(1)), [expected]);
     }
-    // Sealed by one member in the name of another process, or changed on the way.
+    // A member has sealed the datagram in the name of another process, or it was altered in transit.
     let mut forged = sealer(THERE, 7, &[SECRET]).seal(b"x").unwrap();
     forged[16] ^= 1;
     assert_eq!(reason(&mut filter, &metrics, &forged, at(1)), ["forged"]);
@@ -112,7 +112,7 @@ fn a_secret_is_changed_in_three_steps_without_a_gap() {
         assert!(is_alive(pair[0], pair[1]) && is_alive(pair[1], pair[0]), "{pair:?}");
     }
     assert!(!is_alive(steps[0], steps[2]));
-    // Within a process, from one to the other, counters go on.
+    // A process keeps its counter when the secrets change.
     let (mut filter, metrics) = filter(&[SECRET]);
     let there = sealer(THERE, 7, &[SECRET]);
     let first = there.seal(b"x").unwrap();
@@ -140,7 +140,7 @@ fn a_flood_in_one_name_keeps_out_no_other() {
     assert!(take(&mut filter, &there.seal(b"x").unwrap(), at(6)).is_some());
 }
 
-/// A byte of the counter in a datagram.
+/// Offset of a byte of the counter in a datagram.
 const HEADER_COUNTER: usize = 24;
 
 #[test]

@@ -1,6 +1,8 @@
-//! The calls to one node: those that wait to be sent, in order, and those that wait for their answer. No IO, no time.
+//! The queue of calls to one node: unsent calls in order, and sent calls that await a response. Does no I/O and reads
+//! no clock.
 //!
-//! Invariant: a call is in `pending` until it is answered, given up or failed, and in `waiting` only while it is in `pending`.
+//! Invariant: a call is in `pending` until it completes, is cancelled or fails. It is in `waiting` only while it is
+//! also in `pending`.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +14,7 @@ use crate::metrics::PeerMetrics;
 use crate::peers::{CallError, Method};
 use crate::wire::{Frame, Kind};
 
-/// What a caller waits for.
+/// The result of a call.
 pub(super) type Answer = Result<Bytes, CallError>;
 
 #[derive(Debug)]
@@ -21,12 +23,12 @@ pub(super) struct CallQueue {
     calls_max: usize,
     bytes_max: usize,
     next_id: u64,
-    /// By ascending id.
+    /// Unsent calls, in ascending order of id.
     waiting: VecDeque<QueuedCall>,
     waiting_bytes: usize,
     cancels: VecDeque<u64>,
     ping: bool,
-    /// In order, as all that a simulation has to see happen the same way each time.
+    /// An ordered map, so that iteration is deterministic in simulations.
     pending: BTreeMap<u64, Pending>,
     metrics: PeerMetrics,
 }
@@ -44,7 +46,7 @@ struct Pending {
     sent: bool,
 }
 
-/// No more calls are taken for this node.
+/// The error returned when the queue for a node is full.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many calls to it at once: {calls} calls in flight, {bytes} bytes waiting to be sent")]
 pub(super) struct QueueFull {
@@ -85,12 +87,12 @@ impl CallQueue {
         Ok((id, receiver))
     }
 
-    /// A ping with the next packet.
+    /// Schedules a ping for the next packet.
     pub(super) fn ping(&mut self) {
         self.ping = true;
     }
 
-    /// What is to be sent next. A call counts as sent from here on.
+    /// Returns the next frame to send. A call counts as sent from this point on.
     pub(super) fn next_frame(&mut self) -> Option<Frame> {
         if std::mem::take(&mut self.ping) {
             return Some(Frame::new(Kind::Ping, 0, Bytes::new()));
@@ -106,19 +108,20 @@ impl CallQueue {
         Some(Frame { method: method.0.into(), ..Frame::new(Kind::Call, id, body) })
     }
 
-    /// Hands an answer to whoever waits for it; nobody may. Answers to what was not asked yet are none.
+    /// Delivers a response to its caller, if one is still waiting. Responses to calls that have not been sent yet are
+    /// ignored.
     pub(super) fn complete(&mut self, id: u64, answer: Answer) {
         if self.pending.get(&id).is_some_and(|pending| pending.sent)
             && let Some(pending) = self.pending.remove(&id)
         {
             self.metrics.unanswered.dec();
-            // Its caller may have gone this instant.
+            // The caller may have just been cancelled.
             let _ = pending.answer.send(answer);
         }
     }
 
-    /// Nobody waits for this answer any more. Returns whether the call was sent, in which case the other side hears of it;
-    /// `None` if it is answered already.
+    /// Cancels a call. Returns whether it had been sent, in which case a cancel frame is queued for the peer. Returns
+    /// `None` if the call has already completed.
     pub(super) fn cancel(&mut self, id: u64) -> Option<bool> {
         let pending = self.pending.remove(&id)?;
         self.metrics.unanswered.dec();
@@ -131,7 +134,8 @@ impl CallQueue {
         Some(pending.sent)
     }
 
-    /// The connection is gone, or there will be none: what was sent is lost, what was not is not.
+    /// Fails all calls because there is no connection. Sent calls fail with an unknown outcome; unsent calls fail as
+    /// certainly not received.
     pub(super) fn fail_all(&mut self, reason: &str) {
         for waiting in std::mem::take(&mut self.waiting) {
             self.left_queue(waiting.body.len());
@@ -232,7 +236,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever happens, the counts are those of what is there, and never beyond the limits.
+        /// After any sequence of operations, the counters match the queue's contents and stay within the limits.
         #[test]
         fn counts_stay_true(steps in proptest::collection::vec((0u8..5, 0usize..40), 0..200)) {
             let mut calls = calls(8, 64);

@@ -1,4 +1,4 @@
-//! Uploads to a node and downloads from it.
+//! The client side of uploads and downloads.
 
 use std::sync::Arc;
 
@@ -17,16 +17,16 @@ use crate::peers::{ByteStream, CallError, Method};
 use crate::status::call_error;
 use crate::wire::{DownloadPart, DownloadQuestion, Opening, UploadPart, download_part, put_caller, upload_part};
 
-/// A transfer under way: its place among those to the node, and in the metric.
+/// Held during a transfer: one of the peer's transfer permits, and a count in the transfers gauge.
 type TransferSlot = (OwnedSemaphorePermit, OneOf);
 
 impl PeerConnection {
-    /// Sends all pieces, then waits for the answer. Dropping it ends the upload at the other side.
+    /// Sends all pieces, then waits for the response. Dropping the future aborts the upload on the peer.
     pub(crate) async fn upload(&self, method: Method, header: Bytes, pieces: ByteStream) -> Result<Bytes, CallError> {
         self.try_upload(method, header, pieces).await.inspect_err(|error| self.shared.metrics.failures.count(error))
     }
 
-    /// Dropping the pieces ends the download at the other side.
+    /// Starts a download. Dropping the returned stream aborts the download on the peer.
     pub(crate) async fn download(&self, method: Method, header: Bytes) -> Result<ByteStream, CallError> {
         self.try_download(method, header).await.inspect_err(|error| self.shared.metrics.failures.count(error))
     }
@@ -35,14 +35,14 @@ impl PeerConnection {
         let _slot = self.slot()?;
         let mut client = self.ready().await?;
         let failure = Arc::new(Mutex::new(None));
-        // Dropped together with this future; the pieces end then, without an end being said.
+        // `_alive` is dropped together with this future, which terminates the stream without an end marker.
         let (_alive, given_up) = oneshot::channel::<()>();
         let opening =
             UploadPart { part: Some(upload_part::Part::Opening(Opening { method: method.0.into(), header })) };
         let parts = upload_parts(Arc::clone(&self.shared), pieces, Arc::clone(&failure));
         let parts = stream::once(async { opening }).chain(parts).take_until(given_up);
         let answer = client.upload(self.request(parts)?).await;
-        // Of two reasons, the first.
+        // A failure of the source stream is the root cause, so it takes precedence over the peer's error.
         if let Some(error) = failure.lock().take() {
             return Err(error);
         }
@@ -66,7 +66,7 @@ impl PeerConnection {
         .boxed())
     }
 
-    /// The connection, when there is one.
+    /// Returns a client for the connection, waiting for the first connection attempt if necessary.
     async fn ready(&self) -> Result<Client, CallError> {
         loop {
             let mut changed = std::pin::pin!(self.changed.notified());
@@ -103,7 +103,7 @@ impl PeerConnection {
     }
 }
 
-/// The pieces as they are sent, no faster than allowed. If they fail, `failure` says why.
+/// Converts `pieces` to rate-limited upload messages. If `pieces` fails, the error is stored in `failure`.
 fn upload_parts(
     shared: Arc<Shared>,
     pieces: ByteStream,
@@ -129,7 +129,7 @@ fn upload_parts(
     })
 }
 
-/// `None` after the end was said.
+/// Returns the next piece, or `None` after the end marker.
 async fn next_piece(parts: &mut Streaming<DownloadPart>) -> Result<Option<Bytes>, Status> {
     match parts.message().await?.and_then(|part| part.part) {
         Some(download_part::Part::Piece(piece)) => Ok(Some(piece)),

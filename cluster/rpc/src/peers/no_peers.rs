@@ -1,4 +1,4 @@
-//! A node alone.
+//! The `Peers` implementation for a standalone node.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use pharos_model::NodeId;
 
 use super::{ByteStream, CallError, Method, Peers};
 
-/// The peers of a node without any.
+/// The peers of a standalone node. Every call fails as unreachable.
 #[derive(Clone, Copy, Debug)]
 pub struct NoPeers;
 

@@ -1,4 +1,4 @@
-//! Which node an accepted connection and its requests come from.
+//! Identifies the node that an incoming connection and its requests come from.
 
 use std::sync::{Arc, OnceLock};
 
@@ -13,7 +13,7 @@ use crate::peer_record::{ConnectionMeter, PeerRecord};
 use crate::tls::Certificate;
 use crate::wire::take_caller;
 
-/// Who is on the other end, as far as that is known.
+/// The peer of an incoming connection, as far as it is known.
 pub(super) struct ConnectionPeer {
     pub(super) shared: Arc<Shared>,
     pub(super) certificate: Option<Certificate>,
@@ -22,7 +22,7 @@ pub(super) struct ConnectionPeer {
     pub(super) authorized: Notify,
 }
 
-/// Goes with every request that was let in.
+/// The caller's identity, attached to every authorized request.
 #[derive(Clone)]
 pub(super) struct AuthenticatedCaller {
     pub(super) node: NodeId,
@@ -38,7 +38,8 @@ impl ConnectionPeer {
         self.node.get().is_some_and(|node| (self.shared.members)(*node) == PeerMembership::Removed)
     }
 
-    /// Whose request it is, if it may be read. The first one says whose the connection is.
+    /// Authenticates a request by its headers and returns the caller. The first authorized request binds the connection
+    /// to that node.
     pub(super) fn authorize(&self, headers: &HeaderMap) -> Result<AuthenticatedCaller, AuthError> {
         let caller = take_caller(&MetadataMap::from_headers(headers.clone()));
         let node = authenticate(&self.shared.identity, caller, &self.shared.members, self.certificate.as_ref())?;

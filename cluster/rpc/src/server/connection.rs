@@ -1,4 +1,4 @@
-//! One accepted connection.
+//! Serves one incoming connection.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::transport::Io;
 use crate::wire::door_server::DoorServer;
 use crate::wire::peer_server::PeerServer;
 
-/// The connection, from its first byte to its last.
+/// Runs an incoming connection from the TLS handshake until it closes.
 pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
     let shared = &state.shared;
     let slot = state.unidentified.enter();
@@ -99,7 +99,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
         async move {
             if is_for::<DoorServer<JoinServer>>(&request) {
                 let Ok(_question) = state.questions.try_acquire() else {
-                    return reject(&state.shared, "too_many_questions", resource_exhausted("ask later".to_owned()));
+                    return reject(&state.shared, "too_many_questions", resource_exhausted("too many concurrent join requests, retry later".to_owned()));
                 };
                 return join_handler.call(request).await;
             }
@@ -111,7 +111,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
         .initial_stream_window_size(options.stream_window_bytes)
         .initial_connection_window_size(options.connection_window_bytes())
         .max_concurrent_streams(options.streams_max())
-        // A node may give up all of its streams at once.
+        // A peer may cancel all of its streams at once.
         .max_pending_accept_reset_streams(options.streams_max() as usize)
         .max_frame_size(FRAME_BYTES_MAX)
         .max_header_list_size(HEADERS_BYTES_MAX)
@@ -126,7 +126,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
     }
 }
 
-/// Hands the request on if its caller may ask.
+/// Authorizes a request and passes it to the peer service.
 async fn answer(
     connection_peer: &ConnectionPeer,
     peer: &mut PeerServer<PeerHandler>,
@@ -138,9 +138,9 @@ async fn answer(
             peer.call(request).await
         }
         Err(rejection) => {
-            // Anybody may send what no node sends, as often as they like.
+            // Any client can send requests without a caller at any rate, so these are logged only at debug level.
             match rejection {
-                AuthError::NoCaller => debug!("rejected a request that no node sends"),
+                AuthError::NoCaller => debug!("rejected a request without a caller identity"),
                 _ => warn!(refusal = %rejection, "rejected a request of another node"),
             }
             reject(&connection_peer.shared, rejection.label(), permission_denied(&rejection))

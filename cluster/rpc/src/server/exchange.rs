@@ -1,5 +1,5 @@
-//! One caller's calls on one connection. A stream that reads calls while it is asked for answers: so a caller who does not read its
-//! answers is not read either.
+//! Serves the calls of one caller on one connection. The response stream reads requests only when it is polled, which
+//! applies backpressure to a caller that does not read its responses.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -22,23 +22,24 @@ use crate::peers::{CallError, Method};
 use crate::status::truncated;
 use crate::wire::{Frame, Kind};
 
-/// Most frames that are looked at before others get their turn, and what is ready is sent.
+/// Maximum number of frames handled in one poll. The stream then yields, so that other tasks run and ready responses
+/// are sent.
 const FRAMES_AT_ONCE: usize = 128;
 
 type Work = CatchUnwind<AssertUnwindSafe<BoxFuture<'static, Result<Bytes, CallError>>>>;
 type Outcome = std::thread::Result<Result<Bytes, CallError>>;
 
-/// An answer, and the place of its call until it is sent.
+/// A response, with the permit that its call holds until the response is sent.
 type Answered = (Frame, CallPermit);
 
 pub(super) struct Exchange {
     state: Arc<ServerState>,
     from: AuthenticatedCaller,
     frames: Streaming<Frame>,
-    /// No more calls come; answers still go.
+    /// The request stream has ended. Outstanding responses are still sent.
     ended: bool,
     running: BTreeMap<u64, AbortHandle>,
-    /// Bounded by the calls that may be worked on at a time.
+    /// Responses of completed tasks. The channel is bounded in effect by the limit on concurrent calls.
     answers: mpsc::UnboundedReceiver<Answered>,
     answer: mpsc::UnboundedSender<Answered>,
 }
@@ -49,7 +50,7 @@ impl Exchange {
         Self { state: Arc::clone(state), from, frames, ended: false, running: BTreeMap::new(), answers, answer }
     }
 
-    /// Does what the frame asks; the answer if there is one already.
+    /// Handles a frame. Returns the response if one is ready immediately.
     fn take(&mut self, frame: Frame, cx: &mut Context<'_>) -> Option<Frame> {
         match frame.kind() {
             Kind::Call => self.begin(frame, cx),
@@ -60,13 +61,13 @@ impl Exchange {
                 None
             }
             Kind::Ping => Some(Frame::new(Kind::Pong, frame.id, Bytes::new())),
-            // Of one who answers, not of a caller.
+            // Only servers send these kinds.
             Kind::Answer | Kind::Rejection | Kind::ResourceExhausted | Kind::Pong => None,
         }
     }
 
-    /// Begins calls in the order in which they came: each gets as far as it gets without waiting before the next one is begun.
-    /// What is not answered then becomes a task.
+    /// Starts a call and polls it once, so that calls start in the order in which they arrived. A call that is not
+    /// complete after that poll is spawned as a task.
     fn begin(&mut self, frame: Frame, cx: &mut Context<'_>) -> Option<Frame> {
         let shared = &self.state.shared;
         let (id, options) = (frame.id, &shared.options);
@@ -80,7 +81,7 @@ impl Exchange {
         let (calls_max, bytes_max) = (options.serving_calls_max, options.serving_bytes_max);
         let Some(mut serving) = self.from.record.begin_call(frame.body.len(), calls_max, bytes_max) else {
             shared.metrics.rejected.with_label_values(&["busy"]).inc();
-            let reason = format!("too many calls of this caller at once: {calls_max} calls or {bytes_max} bytes");
+            let reason = format!("too many calls from this caller at once: the limit is {calls_max} calls or {bytes_max} bytes");
             return Some(Frame::new(Kind::ResourceExhausted, id, reason.into()));
         };
         shared.metrics.served_calls.count(method);
@@ -95,7 +96,7 @@ impl Exchange {
         let task = shared.tasks.spawn(async move {
             let frame = answer(id, work.await, bytes_max);
             serving.hold(frame.body.len());
-            // Nobody listens when the connection is gone.
+            // The receiver is gone if the connection has closed.
             let _ = answers.send((frame, serving));
         });
         self.running.insert(id, task.abort_handle());
@@ -103,7 +104,7 @@ impl Exchange {
     }
 }
 
-/// A service that panics refuses.
+/// Builds the response frame for a call. A panic in the service becomes a rejection.
 fn answer(id: u64, outcome: Outcome, bytes_max: usize) -> Frame {
     let outcome = outcome.unwrap_or_else(|_| {
         error!("a call of another node panicked");
@@ -111,7 +112,7 @@ fn answer(id: u64, outcome: Outcome, bytes_max: usize) -> Frame {
     });
     match outcome {
         Ok(body) if body.len() > bytes_max => {
-            let reason = format!("an answer of {} bytes is larger than any may be ({bytes_max})", body.len());
+            let reason = format!("the response of {} bytes exceeds the limit of {bytes_max} bytes", body.len());
             Frame::new(Kind::Rejection, id, reason.into())
         }
         Ok(body) => Frame::new(Kind::Answer, id, body),

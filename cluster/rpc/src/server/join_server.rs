@@ -1,4 +1,4 @@
-//! The [`JoinHandler`](crate::introduction::JoinHandler) on the wire.
+//! The gRPC adapter for the [`JoinHandler`](crate::introduction::JoinHandler).
 
 use std::sync::Arc;
 
@@ -19,7 +19,8 @@ pub(super) struct JoinServer {
 }
 
 impl JoinServer {
-    /// Whether the peer is who it says, as far as can be told of one who is no member.
+    /// Runs the checks that are possible for a non-member: the protocol versions, and that the certificate matches the
+    /// claimed address.
     fn identify(&self, introduction: wire::Introduction) -> Result<Introduction, AuthError> {
         let identity = &self.state.shared.identity;
         let caller = NodeId(introduction.node);
@@ -42,7 +43,7 @@ impl JoinServer {
 
 #[tonic::async_trait]
 impl JoinService for JoinServer {
-    /// Answers removed nodes too: what they learn is that they were.
+    /// Returns this node's introduction. Removed nodes get a response too, which is how they learn of their removal.
     async fn probe(&self, request: Request<wire::Introduction>) -> Result<Response<wire::Introduction>, Status> {
         self.identify(request.into_inner()).map_err(|rejection| self.rejected(&rejection))?;
         Ok(Response::new(self.state.join_handler.introduction().to_wire((self.state.shared.identity.spoken)())))
@@ -50,7 +51,7 @@ impl JoinService for JoinServer {
 
     async fn admit(&self, request: Request<wire::Application>) -> Result<Response<wire::Admission>, Status> {
         let wire::Application { applicant, details } = request.into_inner();
-        let applicant = applicant.ok_or_else(|| invalid_argument("an application without an introduction"))?;
+        let applicant = applicant.ok_or_else(|| invalid_argument("the join request has no introduction"))?;
         let applicant = self.identify(applicant).map_err(|rejection| self.rejected(&rejection))?;
         let caller = applicant.node;
         if (self.state.shared.members)(caller) == PeerMembership::Removed {

@@ -1,4 +1,4 @@
-//! The [`Service`](crate::peers::Service) on the wire: where an exchange begins, uploads and downloads.
+//! The gRPC adapter for the [`Service`](crate::peers::Service): opens exchanges and serves uploads and downloads.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(super) struct PeerHandler {
     pub(super) state: Arc<ServerState>,
 }
 
-/// A transfer that is served: its place among its caller's, and in the metric.
+/// Held while a transfer is served: one of the caller's transfer permits, and a count in the transfers gauge.
 type TransferSlot = (TransferPermit, OneOf);
 
 impl PeerHandler {
@@ -34,7 +34,7 @@ impl PeerHandler {
         let max = shared.options.transfers_max;
         let serving = from.record.begin_transfer(max).ok_or_else(|| {
             shared.metrics.rejected.with_label_values(&["busy"]).inc();
-            resource_exhausted(format!("too many transfers of this caller at once: {max} uploads and downloads"))
+            resource_exhausted(format!("too many transfers from this caller at once: the limit is {max} uploads and downloads"))
         })?;
         Ok((serving, OneOf::new(&shared.metrics.transfers_in)))
     }
@@ -57,7 +57,7 @@ impl Peer for PeerHandler {
         let Some(UploadPart { part: Some(upload_part::Part::Opening(Opening { method, header })) }) =
             parts.message().await?
         else {
-            return Err(invalid_argument("an upload begins with its opening"));
+            return Err(invalid_argument("an upload must start with an opening message"));
         };
         let pieces = received(from.node, parts).boxed();
         let answer = self.state.service.upload(from.node, self::method(method)?, header, pieces).await;
@@ -74,7 +74,7 @@ impl Peer for PeerHandler {
     }
 }
 
-/// A request without one is not let in.
+/// Returns the authenticated caller. Requests without one never reach this handler.
 fn caller<T>(request: &Request<T>) -> AuthenticatedCaller {
     request.extensions().get::<AuthenticatedCaller>().expect("requests that are let in say from whom they are").clone()
 }
@@ -83,7 +83,7 @@ pub(super) fn method(number: u32) -> Result<Method, Status> {
     u16::try_from(number).map(Method).map_err(|_| invalid_argument("method numbers are below 65536"))
 }
 
-/// What comes of an upload; an error unless its end was said.
+/// Returns the pieces of an upload. The stream ends with an error unless the end marker arrives.
 fn received(
     from: NodeId,
     parts: Streaming<UploadPart>,
@@ -95,7 +95,7 @@ fn received(
                 upload_part::Part::Piece(piece) => return Some((Ok(piece), Some(parts))),
                 upload_part::Part::End(_) => return None,
                 upload_part::Part::Failed(reason) => CallError::Rejected { reason },
-                upload_part::Part::Opening(_) => CallError::Rejected { reason: "an upload has one opening".to_owned() },
+                upload_part::Part::Opening(_) => CallError::Rejected { reason: "an upload must have only one opening message".to_owned() },
             },
             Ok(_) => CallError::NoAnswer { node: from, reason: "the upload was cut off".to_owned() },
             Err(status) => CallError::NoAnswer { node: from, reason: status_text(&status) },
@@ -104,7 +104,7 @@ fn received(
     })
 }
 
-/// The pieces as they are sent; `slot` is held until the last one is.
+/// Converts `pieces` to download messages. `slot` is held until the last one is sent.
 fn download_parts(
     pieces: ByteStream,
     slot: TransferSlot,

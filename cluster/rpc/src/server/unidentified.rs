@@ -1,5 +1,5 @@
-//! Accepted connections on which the other node has not identified itself yet. When there are too many, the oldest goes: a node says who it is at
-//! once, so whoever floods the port with silent connections pushes out its own.
+//! Limits the incoming connections whose peer has not identified itself yet. At the limit, the oldest is evicted. A
+//! real node identifies itself immediately, so a flood of silent connections only evicts its own connections.
 
 use std::collections::BTreeMap;
 
@@ -19,11 +19,11 @@ struct Slots {
     taken: BTreeMap<u64, CancellationToken>,
 }
 
-/// An unidentified connection, until dropped.
+/// The slot of an unidentified connection. Released on drop.
 pub(super) struct ConnectionSlot<'a> {
     unidentified: &'a UnidentifiedConnections,
     id: u64,
-    /// Somebody else needs the place.
+    /// Cancelled when a newer connection needs the slot.
     pub(super) evicted: CancellationToken,
 }
 

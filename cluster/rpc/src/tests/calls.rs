@@ -1,4 +1,4 @@
-//! Calls and their answers.
+//! Tests of calls and their responses.
 
 use super::*;
 use crate::transport::memory::Memory;
@@ -26,7 +26,7 @@ async fn calls_are_begun_in_the_order_in_which_they_were_made() {
     let book = AddressBook::default();
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     one.reaches(NodeId(2)).await;
-    // One task polls them in order; answers come in any.
+    // One task polls the calls in order. The responses may arrive in any order.
     let calls = (0..3000u64).map(|n| one.call(NodeId(2), NUMBERED, n.to_le_bytes().to_vec()));
     let answers = futures::future::join_all(calls).await;
     assert!(answers.iter().all(Result::is_ok));

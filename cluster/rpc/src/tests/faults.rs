@@ -1,4 +1,4 @@
-//! Over real sockets: nodes that die, come back, or stop reading.
+//! Fault tests over real sockets: nodes that crash, restart or stop reading.
 
 use std::sync::atomic::AtomicBool;
 
@@ -37,7 +37,7 @@ async fn calls_in_flight_are_lost_when_the_other_side_dies_and_it_is_found_when_
     assert_eq!(one.metric("pharos_rpc_connects_total", &[]), 2.0);
 }
 
-/// Passes bytes on to a node, until it is told to read no more.
+/// A proxy in front of a node. It stops reading once `stalled` is set.
 struct Proxy {
     address: String,
     stalled: Arc<AtomicBool>,
@@ -88,7 +88,7 @@ async fn a_peer_that_stops_reading_fills_its_own_queue_only() {
     one.reaches(NodeId(2)).await;
     proxy.stalled.store(true, Ordering::SeqCst);
 
-    // More than sockets and windows hold, so that the queue has to.
+    // Send more than the socket buffers and flow-control windows hold, so that the queue fills up.
     let full = || one.metric("pharos_rpc_failures_total", &[("reason", "queue_full")]) > 0.0;
     let unanswered = || one.metric("pharos_rpc_unanswered_calls", &[("node", "0000000000000002")]) as usize;
     let mut calls = Vec::new();
@@ -102,7 +102,7 @@ async fn a_peer_that_stops_reading_fills_its_own_queue_only() {
     assert!(reason(refused).contains("waiting to be sent"));
     assert!(one.metric("pharos_rpc_queue_bytes", &[("node", "0000000000000002")]) <= (8 << 20) as f64);
 
-    // Half of them are given up: those that were not sent make room, those that were are cancelled.
+    // Cancel half of the calls. Unsent calls free space in the queue, and sent calls are cancelled on the peer.
     let (given_up, kept): (Vec<_>, Vec<_>) = calls.into_iter().enumerate().partition(|(n, _)| n % 2 == 0);
     given_up.iter().for_each(|(_, call)| call.abort());
     until("there is room", || {
@@ -151,7 +151,7 @@ async fn a_call_on_a_connection_that_answers_garbage_fails() {
     assert!(one.metric("pharos_rpc_connects_failed_total", &[]) >= 1.0);
 }
 
-/// Lets a fixed number of calls be made at once.
+/// Many nodes call each other, with a fixed number of concurrent calls.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_nodes_call_each_other() {
     let book = AddressBook::default();

@@ -1,4 +1,4 @@
-//! Probing and joining: before a node is in a cluster.
+//! Tests of probing and joining, which happen before a node is in a cluster.
 
 use super::super::connect::open;
 use super::super::probe::ProbeError;
@@ -20,7 +20,7 @@ fn fresh(node: NodeId) -> Introduction {
     }
 }
 
-/// A node in no cluster, and one that serves.
+/// Returns a node that is not in a cluster, and a node that is serving.
 async fn outsider(book: &AddressBook) -> (Network, TestNode) {
     (Network::new(setup(NodeId(1), book, &Registry::new())).expect("a network"), TestNode::start(NodeId(2), book).await)
 }
@@ -29,7 +29,7 @@ async fn outsider(book: &AddressBook) -> (Network, TestNode) {
 async fn a_fresh_node_learns_who_is_there_and_is_taken_in() {
     let (outsider, two) = outsider(&AddressBook::default()).await;
     let outsider = Arc::new(outsider);
-    // From a task, as nodes do.
+    // Probe from a spawned task, as real nodes do.
     let probe = tokio::spawn({
         let (outsider, address) = (Arc::clone(&outsider), two.address.clone());
         async move { outsider.probe(&address, &fresh(NodeId(1))).await }

@@ -1,4 +1,4 @@
-//! Connections that come, break and go: time stands still while anything can be done.
+//! Tests of connecting, reconnecting and closing. Time is paused and advances only when all tasks are idle.
 
 use tokio::time::{Instant, sleep};
 
@@ -59,7 +59,7 @@ async fn transfers_end_with_the_connection_that_is_given_up() {
     let (one, two) = (memory.node(NodeId(1), &book, |_| ()).await, memory.node(NodeId(2), &book, |_| ()).await);
     one.reaches(NodeId(2)).await;
     let network = Arc::clone(&one.network);
-    // The service waits before it reads, so that no answer comes.
+    // The service blocks before it reads, so no response arrives.
     let upload =
         tokio::spawn(async move { network.upload(NodeId(2), STUCK, Bytes::new(), stream::empty().boxed()).await });
     until("the upload began", || two.script.held() == 1).await;
@@ -99,7 +99,7 @@ async fn a_node_that_is_down_is_tried_less_and_less_often() {
     let tries = one.metric("pharos_rpc_connects_failed_total", &[]);
     assert!((100.0..=210.0).contains(&tries), "{tries} tries in 100 s, at most a second apart with jitter");
     let two = memory.node(NodeId(2), &book, |_| ()).await;
-    // It calls, so it is there.
+    // A call from node 2 shows node 1 that it is up, which skips the backoff.
     two.reaches(NodeId(1)).await;
     let began = Instant::now();
     one.reaches(NodeId(2)).await;
@@ -164,8 +164,8 @@ async fn closing_ends_calls_and_waits_for_all_tasks() {
     until("the call waits", || two.script.held() == 1).await;
     one.network.close().await;
     let lost = waits.await.expect("no panic").expect_err("closed");
-    assert!(matches!(&lost, CallError::NoAnswer { reason, .. } if reason.contains("this node stops")), "{lost:?}");
-    assert!(reason(one.call(NodeId(2), ECHO, "").await.expect_err("closed")).contains("this node stops"));
+    assert!(matches!(&lost, CallError::NoAnswer { reason, .. } if reason.contains("this node is shutting down")), "{lost:?}");
+    assert!(reason(one.call(NodeId(2), ECHO, "").await.expect_err("closed")).contains("this node is shutting down"));
     two.network.close().await;
     assert_eq!(two.script.held(), 0);
     assert_eq!(one.metric("pharos_rpc_connections", &[]) + two.metric("pharos_rpc_connections", &[]), 0.0);

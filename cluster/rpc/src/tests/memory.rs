@@ -1,4 +1,5 @@
-//! Nodes on a network in memory, with a clock that follows tokio's: time passes only while all wait.
+//! Test nodes on an in-memory network. Their clock follows tokio's paused time, which advances only when all tasks are
+//! idle.
 
 use pharos_model::time::TimestampMs;
 use tokio::time::Instant;

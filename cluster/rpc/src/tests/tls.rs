@@ -1,4 +1,4 @@
-//! Certificates: right ones, wrong ones, and none.
+//! Tests with valid, invalid and missing certificates.
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
@@ -56,7 +56,7 @@ async fn a_certificate_of_another_authority_is_refused_by_both_sides() {
     let two = node(NodeId(2), &book, other.certify("127.0.0.1")).await;
     let failed = reason(one.call(NodeId(2), ECHO, "").await.expect_err("not one authority"));
     assert!(failed.contains("TLS with"), "{failed}");
-    // One that trusts the other's authority has still no certificate of it.
+    // Trusting the peer's CA is not enough without a certificate signed by that CA.
     let half = TlsOptions { ca: other.certify("x").ca, ..authority.certify("127.0.0.1") };
     let three = node(NodeId(3), &book, half).await;
     reason(three.call(NodeId(2), ECHO, "").await.expect_err("its certificate is of another authority"));
@@ -83,7 +83,7 @@ async fn a_certificate_has_to_name_the_host_of_its_node() {
 async fn a_member_cannot_speak_as_another() {
     let (book, authority) = (AddressBook::default(), Authority::new());
     let one = node(NodeId(1), &book, authority.certify("127.0.0.1")).await;
-    // Node 3 has a good certificate of its own, and says that it is node 2.
+    // Node 3 has a valid certificate of its own, but claims to be node 2.
     let others = AddressBook::default();
     others.member(NodeId(1), &one.address);
     let mut setup = setup(NodeId(2), &others, &Registry::new());
@@ -122,7 +122,7 @@ async fn renewed_files_are_used_and_bad_ones_leave_the_old_ones_in_use() {
         node(NodeId(3), &book, new.certify("127.0.0.1")).await,
     );
     let successful = || one.metric("pharos_rpc_certificates_last_reload_successful", &[]);
-    // Half written: the new certificate is there, its key is not.
+    // A partial update: the new certificate is written, but its key is not.
     let renewed = new.certify("127.0.0.1");
     files.lock().cert.clone_from(&renewed.cert);
     one.network.shared.renew_certificates();
@@ -178,6 +178,6 @@ fn unusable_certificates_are_named() {
     check(TlsOptions { cert: b"".to_vec(), ..good.clone() }, "cannot read the certificate");
     check(TlsOptions { key: b"x".to_vec(), ..good.clone() }, "cannot read the key");
     check(TlsOptions { ca: b"-".to_vec(), ..good.clone() }, "cannot read the authority");
-    check(TlsOptions { key: other.key, ..good.clone() }, "do not go together");
+    check(TlsOptions { key: other.key, ..good.clone() }, "CA certificates do not match");
     assert_eq!(format!("{good:?}"), "TlsOptions { .. }");
 }

@@ -1,4 +1,4 @@
-//! Uploads and downloads.
+//! Tests of uploads and downloads.
 
 use std::num::NonZeroU64;
 
@@ -44,7 +44,7 @@ async fn an_upload_given_up_by_its_sender_is_dropped_by_its_service() {
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     for method in [SINK, STUCK] {
         let network = Arc::clone(&one.network);
-        // More than fits anywhere on the way, and never an end.
+        // An endless stream, which fills all buffers on the way.
         let endless = stream::iter(0..).map(|n| Ok(piece(n))).boxed();
         let upload = tokio::spawn(async move { network.upload(NodeId(2), method, Bytes::new(), endless).await });
         until("the upload began", || two.script.held() == 1).await;
@@ -109,7 +109,7 @@ async fn any_number_of_transfers_may_be_given_up_on_one_connection() {
             open.push(download);
         }
         let uploads = (0..20).map(|_| one.network.upload(NodeId(2), STUCK, Bytes::new(), pieces(64)));
-        // Polled once each, then dropped.
+        // Poll each upload once, then drop it.
         let begun = futures::future::join_all(uploads).now_or_never();
         assert!(begun.is_none());
         drop(open);

@@ -1,4 +1,4 @@
-//! Whoever reaches the port: wrong nodes, garbage, floods.
+//! Tests with unauthenticated peers: mismatched nodes, garbage and connection floods.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -10,7 +10,7 @@ use super::super::wire::{Caller, DownloadQuestion, put_caller};
 use super::*;
 use crate::transport::memory::Memory;
 
-/// What a node hears that calls node 2 as `change` makes it.
+/// Calls node 2 from a node whose options `change` has modified, and returns the error text.
 async fn rejection(change: impl FnOnce(&mut NetworkOptions), cluster_id: &str) -> String {
     let book = AddressBook::default();
     let two = TestNode::start(NodeId(2), &book).await;
@@ -56,7 +56,7 @@ async fn a_node_that_has_the_address_of_another_is_not_taken_for_it() {
     let (one, two) = (TestNode::start(NodeId(1), &book).await, TestNode::start(NodeId(2), &book).await);
     book.member(NodeId(3), &two.address);
     let refused = reason(one.call(NodeId(3), ECHO, "").await.expect_err("refused"));
-    assert!(refused.contains("means node 0000000000000003, but this is node 0000000000000002"), "{refused}");
+    assert!(refused.contains("is for node 0000000000000003, but this is node 0000000000000002"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -78,7 +78,7 @@ async fn a_node_outside_any_cluster_neither_calls_nor_serves() {
     }
 }
 
-/// A download asked for by who is not set up as a node.
+/// Requests a download with the given caller metadata, bypassing the regular client, and returns the error status.
 async fn ask(from: &TestNode, to: &str, caller: Option<Caller>) -> Status {
     let opened = open(&from.network.shared, to).await.expect("a connection");
     let mut request = Request::new(DownloadQuestion { method: SOURCE.0.into(), header: Bytes::from(vec![9; 8]) });
@@ -103,7 +103,7 @@ async fn who_speaks_another_version_or_does_not_say_who_it_is_is_refused_unread(
     assert!(refused.message().contains("versions 8 to 9"), "{refused}");
     assert!(refused.message().contains("upgrade the older one"), "{refused}");
     let refused = ask(&one, &two.address, None).await;
-    assert!(refused.message().contains("does not say which node"), "{refused}");
+    assert!(refused.message().contains("does not identify the sending node"), "{refused}");
     assert_eq!(two.script.begun.load(Ordering::SeqCst), 0);
 }
 
@@ -122,14 +122,14 @@ async fn garbage_of_every_kind_disturbs_nobody() {
             1 => preface,
             _ => b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n",
         };
-        // It may be cut off before all is written.
+        // The server may close the connection before everything is written.
         let _ = stream.write_all(&[begin, &garbage].concat()).await;
         if n % 2 == 0 {
             let _ = stream.shutdown().await;
         }
         one.call(NodeId(2), ECHO, "well?").await.expect("garbage on other connections is not ours");
     }
-    // The last ones may not be accepted yet.
+    // The last connections may not have been accepted yet.
     until("all are dropped", || two.metric("pharos_rpc_connections_dropped_total", &[]) >= 300.0).await;
     until("nobody is left", || two.metric("pharos_rpc_strangers", &[]) == 0.0).await;
 }
@@ -154,10 +154,10 @@ async fn a_flood_of_silent_connections_pushes_out_its_own() {
     })
     .await;
     assert_eq!(two.metric("pharos_rpc_strangers", &[]), 8.0);
-    // Nodes that are authorized are identified, and new ones come in.
+    // Identified connections are not evicted, and new nodes can still connect.
     one.call(NodeId(2), ECHO, "still here").await.expect("not pushed out");
     three.reaches(NodeId(2)).await;
-    // The oldest was closed: what it was sent before comes to an end.
+    // The oldest connection was closed, so reading from it reaches the end of the stream.
     let _ = flood[0].read_to_end(&mut Vec::new()).await;
 }
 

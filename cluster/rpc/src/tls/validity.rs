@@ -1,4 +1,4 @@
-//! From when to when a certificate is valid.
+//! Extracts the validity period from a certificate.
 
 use pharos_model::TimestampMs;
 use pharos_model::der::{Elements, SEQUENCE};
@@ -8,23 +8,23 @@ const VERSION: u8 = 0xa0;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
 
-/// Both ends in.
+/// A validity period, inclusive at both ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Validity {
     pub from_ms: TimestampMs,
     pub until_ms: TimestampMs,
 }
 
-/// `None` for what is no certificate. Reads as much of X.509 as lies before the field.
+/// Returns the validity period, or `None` if the certificate is malformed. Parses X.509 only up to that field.
 pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<Validity> {
     let signed = Elements(Elements(certificate).find(SEQUENCE)?).find(SEQUENCE)?;
-    // Behind serial number, signature algorithm and issuer.
+    // The validity follows the serial number, the signature algorithm and the issuer.
     let (_, validity) = Elements(signed).filter(|(tag, _)| *tag != VERSION).nth(3)?;
     let mut times = Elements(validity);
     Some(Validity { from_ms: time(times.next()?)?, until_ms: time(times.next()?)? })
 }
 
-/// `YYMMDDhhmmssZ`, or with all four digits of the year.
+/// Parses `YYMMDDhhmmssZ`, or the same with a four-digit year.
 fn time((tag, text): (u8, &[u8])) -> Option<TimestampMs> {
     let text = std::str::from_utf8(text).ok()?.strip_suffix('Z')?;
     let (year, text) = match tag {
@@ -44,7 +44,8 @@ fn time((tag, text): (u8, &[u8])) -> Option<TimestampMs> {
     Some(seconds * 1000)
 }
 
-/// Days since 1970-01-01 in the Gregorian calendar. Years begin in March, so that the leap day is a year's last.
+/// Returns the days since 1970-01-01 in the Gregorian calendar. Years are counted from March, so that the leap day
+/// comes last.
 fn days(year: i64, month: i64, day: i64) -> i64 {
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     year * 365 + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400) + (month * 153 + 2) / 5 + day
@@ -60,7 +61,7 @@ mod tests {
     #[test]
     fn the_validity_of_a_certificate_is_read() {
         let key = KeyPair::generate().expect("a key");
-        // Years from 2050 on are written in another form.
+        // Years from 2050 on are encoded as GeneralizedTime.
         for (until, seconds) in
             [((2031, 2, 28), 1_930_003_200), ((2050, 1, 1), 2_524_608_000), ((2096, 2, 29), 3_981_312_000)]
         {

@@ -1,4 +1,4 @@
-//! A network in memory, whose links can be made to stall.
+//! An in-memory network whose links can be stalled.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -19,13 +19,13 @@ pub struct Memory(Arc<Mutex<Wires>>);
 #[derive(Debug, Default)]
 struct Wires {
     listeners: HashMap<String, mpsc::UnboundedSender<DuplexStream>>,
-    /// Addresses to and from which nothing moves.
+    /// Addresses whose traffic is stalled in both directions.
     stalled: HashSet<String>,
     waiting: Vec<Waker>,
 }
 
 impl Memory {
-    /// What was sent to the address stays on the way, and so does what comes from it.
+    /// Stalls all traffic to and from `address`.
     pub fn stall(&self, address: &str) {
         self.0.lock().stalled.insert(address.to_owned());
     }
@@ -72,7 +72,7 @@ impl Listener for Incoming {
     }
 }
 
-/// The calling side of a connection: where it can stall.
+/// The client side of a connection, where stalls take effect.
 struct Wire {
     stream: DuplexStream,
     memory: Memory,

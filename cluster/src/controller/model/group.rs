@@ -1,4 +1,5 @@
-//! A Raft group as far as the controller can tell: who leads, configurations with their indexes, and who has which entries.
+//! A model of a Raft group, reduced to what the controller can observe: the leader, the configurations with their
+//! indexes, and each replica's last entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,13 +8,13 @@ use pharos_model::NodeId;
 
 use crate::controller::{GroupReport, Guard};
 
-/// Set of voters, and the one they replace while both have to agree.
+/// A group configuration. During joint consensus, `old` holds the outgoing voters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Config {
     pub index: u64,
     pub voters: BTreeSet<NodeId>,
     pub old: Option<BTreeSet<NodeId>>,
-    /// Who leads in another term does not know how the change was to go on.
+    /// The term in which the change started. The leader of a later term does not know how it was meant to continue.
     term: u64,
     pub learners: BTreeSet<NodeId>,
 }
@@ -24,17 +25,18 @@ pub(super) struct Group {
     pub leader: Option<NodeId>,
     pub last: u64,
     pub committed: u64,
-    /// Those in the leader's log, the newest in force.
+    /// The configurations in the leader's Raft log. The newest is in effect.
     configs: Vec<Config>,
-    /// Replicas on disk, with their last entry; nodes that left have theirs until they drop it.
+    /// The replicas on disk, each with its last index. A node that has left the group keeps its replica until it drops
+    /// it.
     pub replicas: BTreeMap<NodeId, u64>,
-    /// Nodes that the leader sent something in the last round.
+    /// The nodes that the leader contacted in the last round.
     contacted: BTreeSet<NodeId>,
-    /// The configuration at which a node dropped its replica.
+    /// For each node that dropped its replica, the configuration index at which it did so.
     dropped: BTreeMap<NodeId, u64>,
-    /// Nodes whose replicas lost something, and take no part.
+    /// The nodes whose replicas have lost data and do not participate.
     pub damaged: BTreeSet<NodeId>,
-    /// Blank replicas that began to be filled.
+    /// Number of empty replicas that have started to receive data.
     pub copies: usize,
 }
 
@@ -47,7 +49,7 @@ impl Config {
         self.all_voters().contains(&node) || self.learners.contains(&node)
     }
 
-    /// Whether a majority of each set of voters fulfils something.
+    /// Returns whether a quorum of each voter set satisfies `fulfils`.
     fn has_majority(&self, fulfils: impl Fn(NodeId) -> bool) -> bool {
         let majority = |set: &BTreeSet<NodeId>| set.iter().filter(|node| fulfils(**node)).count() > set.len() / 2;
         majority(&self.voters) && self.old.as_ref().is_none_or(majority)
@@ -80,14 +82,14 @@ impl Group {
         self.config().index <= self.committed
     }
 
-    /// The index of the newest configuration in a replica's log.
+    /// Returns the index of the newest configuration in a replica's Raft log.
     fn known_config(&self, node: NodeId) -> u64 {
         let last = self.replicas.get(&node).copied().unwrap_or(0);
         self.configs.iter().map(|config| config.index).filter(|index| *index <= last).max().unwrap_or(0)
     }
 
-    /// Whether a node did, that was not in the group as of a configuration. It refuses when it knows a newer one, or hears from
-    /// a leader.
+    /// Drops the replica of a node that was not a member as of `config`, and returns whether it did. The node refuses
+    /// if it knows a newer configuration or is in contact with a leader.
     pub(super) fn drop_replica(&mut self, node: NodeId, config: u64) -> bool {
         if self.known_config(node) > config || self.contacted.contains(&node) || !self.replicas.contains_key(&node) {
             return false;
@@ -98,9 +100,10 @@ impl Group {
         true
     }
 
-    /// The replica of a node loses some of its log, and its vote, if everything is there without it; tells whether it did.
+    /// Makes a node's replica lose its vote and part of its Raft log, provided that the group loses no data. Returns
+    /// whether it did.
     pub(super) fn damage(&mut self, node: NodeId, alive: &BTreeSet<NodeId>, random: &mut Random) -> bool {
-        // While the members change, some go by the old ones, who may be too few without this one.
+        // During a membership change, some nodes use the old voters, which may lack a quorum without this node.
         let settled = self.is_committed() && self.config().old.is_none();
         let survives = settled && self.survives_without(node, alive);
         let Some(last) = self.replicas.get_mut(&node).filter(|_| survives && self.damaged.is_empty()) else {
@@ -114,7 +117,7 @@ impl Group {
         true
     }
 
-    /// Whether a majority that lives has all that was committed, without this node.
+    /// Returns whether a live quorum without `node` has all committed entries.
     pub(super) fn survives_without(&self, node: NodeId, alive: &BTreeSet<NodeId>) -> bool {
         let sets = [Some(&self.config().voters), self.config().old.as_ref()];
         sets.into_iter().flatten().all(|set| {
@@ -128,13 +131,13 @@ impl Group {
         })
     }
 
-    /// Whether a replica votes: not in configurations that it left before it was dropped.
+    /// Returns whether a replica votes. It does not vote in configurations from before it was dropped.
     fn takes_part(&self, node: NodeId) -> bool {
         let knows = Some(&self.known_config(node)) > self.dropped.get(&node);
         self.replicas.contains_key(&node) && knows && !self.damaged.contains(&node)
     }
 
-    /// Some writes, some replication, some commits; elections where the leader is gone.
+    /// Advances the group by some writes, replication and commits, and holds an election if there is no leader.
     pub(super) fn tick(&mut self, alive: &BTreeSet<NodeId>, random: &mut Random) {
         let has = |group: &Self, node: NodeId| {
             alive.contains(&node) && group.replicas.contains_key(&node) && !group.damaged.contains(&node)
@@ -151,7 +154,7 @@ impl Group {
         for node in self.config().all_voters().union(&self.config().learners.clone()).copied() {
             if node != leader && has(self, node) {
                 self.contacted.insert(node);
-                // By log, and once in a while by snapshot.
+                // Replicate from the Raft log, and occasionally by snapshot.
                 let speed = 1 + random.below(12);
                 let snapshot = if random.below(10) == 0 { self.committed } else { 0 };
                 let last = self.last;
@@ -168,13 +171,13 @@ impl Group {
         if let Some(index) = (self.committed + 1..=self.last).rev().find(|index| reached(*index)) {
             self.committed = index;
         }
-        // The leader goes on from both sets to the new one by itself.
+        // The leader leaves joint consensus on its own.
         let begun_here = self.config().old.is_some() && self.config().term == self.term;
         if self.is_committed() && begun_here && random.below(3) == 0 {
             let config = self.config().clone();
             self.configure(config.voters, None, config.learners);
         }
-        // Who is no voter any more steps down.
+        // A leader that is no longer a voter steps down.
         if self.is_committed() && !self.config().all_voters().contains(&leader) {
             self.leader = None;
         }
@@ -184,7 +187,7 @@ impl Group {
         let up = |node: NodeId| alive.contains(&node) && self.takes_part(node);
         let votes_for = |candidate: NodeId| {
             let last = self.replicas[&candidate];
-            // Each goes by the newest configuration in its own log.
+            // Each candidate uses the newest configuration in its own Raft log.
             let config = self.configs.iter().rev().find(|config| config.index <= last);
             config.is_some_and(|config| {
                 config.all_voters().contains(&candidate)
@@ -200,7 +203,7 @@ impl Group {
         let last = self.replicas[&leader];
         assert!(last >= self.committed, "entry {} is lost, {leader} leads with {last}", self.committed);
         self.configs.retain(|config| config.index <= last);
-        // Replicas that nobody sends to keep what they have.
+        // Replicas outside the configuration receive nothing, so they keep their entries.
         let config = self.config().clone();
         for (_, matched) in self.replicas.iter_mut().filter(|(node, _)| config.has_member(**node)) {
             *matched = last.min(*matched);
@@ -222,7 +225,7 @@ impl Group {
         self.configs.push(Config { index: self.last, term: self.term, voters, old, learners });
     }
 
-    /// Whether the leader would still do what was asked for under this guard.
+    /// Returns whether the leader would still accept a step with this guard.
     pub(super) fn allows(&self, guard: &Guard) -> bool {
         self.leader == Some(guard.leader) && self.term == guard.term && self.config().index == guard.config
     }
@@ -250,7 +253,8 @@ impl Group {
             return;
         }
         let learners: BTreeSet<NodeId> = config.learners.difference(voters).copied().collect();
-        // As the library does: to what is asked for if it is one of the sets that have to agree, else to the newest and that.
+        // As in openraft: go directly to the requested voters if they are one of the joint sets, and otherwise to a
+        // joint configuration of the newest set and the requested one.
         let uniform = config.old.as_ref().is_some_and(|old| voters == old || *voters == config.voters);
         self.configure(voters.clone(), (!uniform).then_some(config.voters), learners);
     }
@@ -266,7 +270,7 @@ impl Group {
         }
     }
 
-    /// What the leader says.
+    /// Returns the leader's report.
     pub(super) fn report(&self) -> Option<GroupReport> {
         let config = self.config();
         Some(GroupReport {
@@ -294,12 +298,12 @@ impl Group {
         )
     }
 
-    /// A majority of those who elect the next leader has everything that was committed, or elects nobody.
+    /// Asserts that a quorum of the nodes that elect the next leader either has all committed entries or does not vote.
     pub(super) fn check(&self) {
         let config = self.config();
         let electors = config.old.as_ref().unwrap_or(&config.voters);
         let have = |node: &&NodeId| self.damaged.contains(node) || self.replicas.get(node) >= Some(&self.committed);
-        // The newest configuration may be in few logs yet; those who lack it go by the one before.
+        // The newest configuration may have reached only a few replicas. The others use the previous one.
         let have_it = electors.iter().filter(have).count();
         assert!(have_it > electors.len() / 2, "{have_it} of {electors:?} have entry {}: {self:?}", self.committed);
     }

@@ -1,4 +1,4 @@
-//! The nodes, their groups, the metadata and the network of the model.
+//! The model's nodes, groups, metadata and network.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write;
@@ -15,13 +15,13 @@ use crate::controller::{
 use crate::meta::{Cluster, MemberState, NodeSpec, Topology};
 use crate::placement::{Candidate, Replicas, replication_factor, target};
 
-/// Rounds that observations and steps may be late.
+/// Maximum number of rounds by which observations and steps are delayed.
 const LATE_MAX: u64 = 8;
 const NODES_MAX: usize = 7;
 
 struct Node {
     alive: bool,
-    /// Its disk is gone.
+    /// The node's disk is lost.
     lost: bool,
     silent_since: u64,
     topology: Arc<Topology>,
@@ -37,7 +37,7 @@ pub(super) struct World {
     nodes: BTreeMap<NodeId, Node>,
     seen: VecDeque<Observed>,
     steps: Vec<Step>,
-    /// Most replicas that changes of members so far were worth.
+    /// Number of replica copies that the membership changes so far justify.
     copies_allowed: usize,
     cancelled: usize,
 }
@@ -93,12 +93,12 @@ impl World {
         members.map(|member| member.spec.id).collect()
     }
 
-    /// Changes the metadata, if its group can commit.
+    /// Changes the metadata, if the metadata group can commit.
     fn metadata(&mut self, change: impl FnOnce(&mut Topology) -> bool) -> bool {
         self.groups[&GroupKey::Meta].leader.is_some() && change(Arc::make_mut(&mut self.topology))
     }
 
-    /// A change of members, and what it is worth.
+    /// Applies a membership change and adds the replica copies that it justifies to the allowance.
     fn members(&mut self, change: impl FnOnce(&mut Topology) -> bool) -> bool {
         let changed = self.metadata(change);
         if changed {
@@ -131,7 +131,7 @@ impl World {
         }
     }
 
-    /// Something happens to nodes, or the operator does something.
+    /// Injects a random node fault or operator action.
     pub(super) fn change(&mut self) {
         let alive: Vec<NodeId> = self.alive().into_iter().collect();
         let dead: Vec<NodeId> =
@@ -170,7 +170,7 @@ impl World {
         node.alive = !node.lost;
     }
 
-    /// A node's replica of a partition loses something. It is copied once more.
+    /// Damages one replica of a partition, which justifies one more copy.
     fn damage(&mut self) {
         let alive = self.alive();
         let partition = PartitionId(self.random.below(self.topology.placement.len() as u64) as u16);
@@ -179,19 +179,19 @@ impl World {
         let Some(node) = holders.get(self.random.below(holders.len() as u64) as usize) else { return };
         if group.damage(*node, &alive, &mut self.random) {
             self.copies_allowed += 1;
-            // The node was away for that, and longer than a round takes: nobody counts on it by what was seen before.
+            // The damage implies downtime longer than a round, so earlier observations and steps no longer apply.
             self.seen.clear();
             self.steps.retain(|step| step.group() != GroupKey::Partition(partition));
         }
     }
 
-    /// A node burns down while all that it shares with others has a majority without it, and is removed.
+    /// Destroys and removes a node, provided that all of its groups have a quorum without it.
     fn lose(&mut self) {
         let alive = self.alive();
         let present: Vec<NodeId> = self.topology.current_members().map(|member| member.spec.id).collect();
         let Some(node) = self.pick(&present) else { return };
         let survives = self.groups.values().all(|group| group.survives_without(node, &alive));
-        // Nor does a change that is on its way leave it with too few.
+        // A change that is still in flight must not depend on the node either.
         let on_its_way = self.steps.iter().any(|step| match step {
             Step::ChangeVoters { voters, .. } => voters.contains(&node),
             _ => false,
@@ -201,7 +201,7 @@ impl World {
         }
     }
 
-    /// A drained node that has nothing left is removed.
+    /// Removes a drained node that has no replicas or votes left.
     fn retire(&mut self) {
         let Some(node) = self.pick(&self.in_state(MemberState::Draining)) else { return };
         let holds = self.topology.placement.iter().any(|placed| placed.includes(node))
@@ -222,13 +222,13 @@ impl World {
         }
     }
 
-    /// All who can come back do, and what is late arrives.
+    /// Revives all nodes whose disks are intact, so that delayed steps can be delivered.
     pub(super) fn heal(&mut self) {
         let dead: Vec<NodeId> = self.nodes.keys().copied().collect();
         dead.into_iter().for_each(|node| self.revive(node));
     }
 
-    /// A second: groups and nodes live on, the controller decides, some of its steps are carried out.
+    /// Simulates one second: groups and nodes advance, the controller plans, and some of its steps are executed.
     pub(super) fn round(&mut self, faulty: bool) {
         self.now += 1;
         let alive = self.alive();
@@ -240,7 +240,7 @@ impl World {
         if self.groups[&GroupKey::Meta].leader.is_some() {
             let mut steps = plan_steps(&self.topology, &observed, &self.limits, &[]);
             if faulty && self.chance(4) {
-                // It crashes after some of them.
+                // The controller crashes after issuing some of the steps.
                 steps.truncate(self.random.below(steps.len() as u64 + 1) as usize);
             }
             self.steps.extend(steps);
@@ -261,7 +261,7 @@ impl World {
         }
     }
 
-    /// Nodes apply metadata, some sooner than others, and open what it names.
+    /// Lets nodes apply the metadata, some later than others, and open the replicas that it assigns to them.
     fn nodes_follow(&mut self, faulty: bool) {
         let known = self.groups[&GroupKey::Meta].leader.is_some();
         for (id, node) in self.nodes.iter_mut().filter(|(_, node)| node.alive) {
@@ -279,7 +279,7 @@ impl World {
         }
     }
 
-    /// What the controller sees: everything from some round of late.
+    /// Returns the controller's observations. With faults, each report comes from a random recent round.
     fn observe(&mut self, faulty: bool) -> Observed {
         let report = |group: &GroupKey| self.groups[group].report();
         let partitions = (0..self.topology.placement.len() as u16).map(PartitionId);
@@ -333,7 +333,7 @@ impl World {
         mixed
     }
 
-    /// Does what the module's documentation asks of whoever carries out steps.
+    /// Executes a step, following the requirements on the executor in the controller's module documentation.
     fn carry_out(&mut self, step: &Step) {
         let alive = self.alive();
         match *step {
@@ -384,7 +384,8 @@ impl World {
         if group.drop_replica(node, config) {
             let now = &self.topology.placement[usize::from(partition.0)];
             assert!(!now.replicas.contains(&node), "node {node} dropped partition {partition}, which it holds");
-            // It may have become a learner that heard nothing yet; that is no promise.
+            // The node may have become a learner that has received nothing yet. The group does not rely on such a
+            // learner.
             let voters = group.config().all_voters();
             assert!(!voters.contains(&node), "node {node} dropped partition {partition}, where it has a vote");
         }
@@ -394,7 +395,7 @@ impl World {
         self.groups.values().for_each(Group::check);
     }
 
-    /// Everything is where it should be, and the controller knows nothing better.
+    /// Returns whether the cluster has reached the controller's target.
     pub(super) fn is_settled(&self) -> bool {
         let target = self.target();
         let placed = self.topology.placement.iter().zip(&target).enumerate().all(|(at, (placed, wanted))| {
@@ -412,7 +413,7 @@ impl World {
         placed && self.meta_is_settled()
     }
 
-    /// What the controller says that it has left to do.
+    /// Returns the imbalance that the controller reports.
     pub(super) fn left(&mut self) -> Imbalance {
         let observed = self.observe(false);
         imbalance(&self.topology, &observed, &self.limits)
@@ -429,8 +430,8 @@ impl World {
         config.old.is_none() && config.voters.len() == voters && active_first && all == members
     }
 
-    /// Copies are what the changes of members asked for, what was given up on the way, and little more: a plan that changes half-way
-    /// is seldom as short as two.
+    /// Asserts that the number of copies is at most what membership changes and cancelled moves justify, plus a small
+    /// margin: a plan that changes halfway is rarely optimal.
     pub(super) fn check_copies(&self) {
         let partitions = self.groups.iter().filter(|(group, _)| **group != GroupKey::Meta);
         let copies: usize = partitions.map(|(_, group)| group.copies).sum();

@@ -1,4 +1,4 @@
-//! Founding, joining, coming back.
+//! Tests of bootstrapping, joining and restarting.
 
 use super::*;
 use crate::group::GroupError;
@@ -23,7 +23,7 @@ async fn a_fourth_node_gets_its_share_with_what_was_written_before() {
     village.write(1, "x").await;
     village.start(vec![coming(4, 2)]).await;
     village.rests(&[1, 2, 3, 4]).await;
-    // Each node's own metadata comes to say so.
+    // Each node's own metadata eventually shows the even placement.
     let even = async |port: u16| {
         let status = village.members[&port].status().await;
         status.nodes.iter().map(|node| node.replicas).eq([3, 3, 3, 3])
@@ -33,7 +33,7 @@ async fn a_fourth_node_gets_its_share_with_what_was_written_before() {
     }
     village.write(4, "y").await;
     village.has(&[1, 2, 3, 4], &["x", "y"]).await;
-    // Who gave a replica away has dropped it.
+    // The nodes that gave up a replica have dropped it.
     let dropped = async || village.members.values().all(|member| member.node().replicas().len() == 3);
     eventually("nobody keeps what it does not hold", dropped).await;
     village.stop().await;
@@ -62,7 +62,7 @@ async fn one_node_and_then_all_of_them_are_started_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_of_one_is_joined_by_others_when_it_listens() {
     let mut village = TestCluster::default();
-    // As a program without any network opens it.
+    // Open the node as a binary without networking would.
     let sim = Sim::new();
     let dir = crate::node::NodeDir::lock(Arc::new(sim.clone()), Path::new("/node")).unwrap();
     let opening = sim.clone();
@@ -95,7 +95,7 @@ async fn followers_hear_each_other_before_they_need_to() {
         let (network, id) = (village.members[&one].network(), village.id(other));
         network.since_last_message(id).is_some_and(|silence| silence < Duration::from_secs(1))
     };
-    // Nobody reads or writes, so these two have not called each other.
+    // There are no reads or writes, so these two nodes have not called each other.
     eventually("they hear each other", async || is_alive(2, 3) && is_alive(3, 2)).await;
     village.kill(1).await;
     village.write(2, "x").await;
@@ -113,7 +113,7 @@ async fn a_wiped_first_node_founds_nothing_while_the_others_start_again() {
         village.kill(port).await;
     }
     village.sims.insert(1, Sim::new());
-    // The first of the list is fresh, and the others answer before they are open.
+    // The first node of the list is fresh, and the others respond to its probes before they are open.
     village.start(ports.iter().map(|&port| listed(port, &ports)).collect()).await;
     assert_eq!(village.members[&1].node().cluster().id, cluster);
     village.write(1, "y").await;
@@ -121,7 +121,7 @@ async fn a_wiped_first_node_founds_nothing_while_the_others_start_again() {
     village.stop().await;
 }
 
-/// What a node found of itself when it was killed between its admission and the end of its first start.
+/// Recreates the state of a node that was killed between its admission and the end of its first start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_was_killed_in_its_first_start_goes_on() {
     let mut village = TestCluster::default();
@@ -133,7 +133,7 @@ async fn a_voter_that_was_killed_in_its_first_start_goes_on() {
     let begun = complete.replace("\"initialized\":true", "\"initialized\":false");
     assert_ne!(begun, complete);
     village.sims[&2].put(path, begun.into_bytes());
-    // The metadata group has two voters: it commits nothing before this node is back.
+    // The metadata group has two voters, so it commits nothing until this node is back.
     village.start(vec![listed(2, &[1, 2])]).await;
     village.write(2, "x").await;
     village.has(&[1, 2], &["x"]).await;
@@ -148,7 +148,7 @@ async fn a_node_remembers_who_took_it_in_before_it_takes_part() {
     let sim = Sim::new();
     let open: OpenPartition = Arc::new(|partition| panic!("partition {partition} is none of this node's"));
     let started = Member::start(Arc::new(sim.clone()), Path::new("/node"), open, options).await;
-    // Which of the two waits is the first to be over is not said.
+    // Either of the two timeouts may expire first.
     let Err(MemberError::Node(NodeError::JoinTimeout { .. } | NodeError::Group(GroupError::NoLeader { .. }))) = started
     else {
         panic!("{started:?}");

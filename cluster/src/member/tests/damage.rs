@@ -1,4 +1,4 @@
-//! Nodes whose disks were damaged while they were away.
+//! Tests of nodes whose disks were damaged while they were down.
 
 use pharos_wal::entry::GroupId;
 use pharos_wal::segment::{self, Scan, SegmentPosition};
@@ -7,7 +7,7 @@ use super::*;
 use crate::meta::Cluster;
 use crate::node::NodeDir;
 
-/// Flips a bit of a record in a segment of a node that does not run.
+/// Flips a bit of a record in a WAL segment of a stopped node.
 fn flip(village: &TestCluster, port: u16, segment: u64, which: impl FnOnce(&Scan<'_>) -> u32) {
     let path = segment::path(Path::new("/node/log"), segment);
     let mut bytes = village.sims[&port].content(&path).unwrap();
@@ -16,7 +16,7 @@ fn flip(village: &TestCluster, port: u16, segment: u64, which: impl FnOnce(&Scan
     village.sims[&port].put(&path, bytes);
 }
 
-/// So much that the first segment ends.
+/// Writes enough to fill the first WAL segment.
 async fn fill_a_segment(village: &TestCluster) -> Vec<String> {
     let large: Vec<String> = (0..6).map(|at| at.to_string().repeat(15_000)).collect();
     for command in &large {
@@ -85,7 +85,7 @@ async fn a_node_whose_metadata_may_be_damaged_comes_back_as_another() {
     village.kill(3).await;
     let newest = (1..99)
         .take_while(|number| village.sims[&3].content(&segment::path(Path::new("/node/log"), *number)).is_some());
-    // Nothing comes after it that tells whose record it was.
+    // No later record reveals which group the corrupt record belonged to.
     let newest = newest.last().unwrap();
     flip(&village, 3, newest, |scan| scan.records[0].0);
     village.start(vec![listed(3, &ports)]).await;
@@ -96,7 +96,7 @@ async fn a_node_whose_metadata_may_be_damaged_comes_back_as_another() {
     village.has(&ports, &written.iter().map(String::as_str).collect::<Vec<_>>()).await;
     let topology = Arc::clone(&village.members[&1].node().meta().topology().borrow());
     assert_eq!(topology.state(old), Some(MemberState::Removed));
-    // It stays the one that it is now.
+    // The node keeps its new id across a restart.
     let now = village.id(3);
     village.kill(3).await;
     village.start(vec![listed(3, &ports)]).await;
@@ -125,12 +125,12 @@ async fn a_node_that_gives_its_name_up_is_not_held_up_by_a_crash() {
         let is_new = found.node_id(NodeId(5)).unwrap() == NodeId(9);
         assert_eq!(found.rejoin_addresses(), if is_new { &through[..] } else { &[] });
         assert!(reset.is_err() || is_new);
-        // What it had is there until the cluster has taken it in, and then not any more.
+        // The old data is kept until the cluster has admitted the node, and is then deleted.
         let has_joined = found.cluster().is_some();
         assert!(!done || has_joined);
         assert!(is_new || sim.content(&log).is_some(), "{operations}");
         assert!(!has_joined || sim.content(&log).is_none(), "{operations}");
-        // However far it came, the next one is taken in as well.
+        // Wherever the interruption happened, the next attempt to join succeeds.
         found.join(&cluster).unwrap();
         assert!(!is_new || sim.content(&log).is_none(), "{operations}");
     }

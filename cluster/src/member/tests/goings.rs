@@ -1,4 +1,4 @@
-//! Draining, removing, replacing.
+//! Tests of draining, removing and replacing nodes.
 
 use super::*;
 
@@ -24,7 +24,7 @@ async fn a_node_is_drained_and_removed() {
         (status.nodes.len(), status.nodes_removed) == (3, 1)
     };
     eventually("it is known to be removed", known).await;
-    // It does not come back.
+    // The removed node cannot rejoin.
     let refused = village.try_start(vec![listed(1, &[1, 2, 3])]).await.remove(0).unwrap_err().to_string();
     assert!(refused.contains("was removed from the cluster"), "{refused}");
     village.stop().await;
@@ -75,7 +75,8 @@ async fn a_node_that_stops_hands_its_leads_over() {
     eventually("every node leads something", leads).await;
     let leaving = village.members.remove(&1).unwrap();
     leaving.shutdown().await;
-    // No election was waited for: others lead already. Of the two that are left each knows its own leads; of the other's it hears later.
+    // No election was needed: other nodes already lead. Each remaining node knows its own leaderships, and learns of
+    // the other's later.
     let led: BTreeSet<_> = [2, 3]
         .iter()
         .flat_map(|port| village.members[port].node().groups())

@@ -1,4 +1,4 @@
-//! A cluster is upgraded node by node.
+//! Tests of rolling upgrades.
 
 use pharos_rpc::protocol::PROTOCOL;
 
@@ -12,7 +12,7 @@ impl TestCluster {
         eventually("the protocol is in force everywhere", all).await;
     }
 
-    /// Stops a node and starts it again with another program.
+    /// Stops a node and restarts it with different protocol versions.
     async fn upgrade(&mut self, port: u16, to: Versions) -> Result<u16, MemberError> {
         self.kill(port).await;
         self.spoken = to;

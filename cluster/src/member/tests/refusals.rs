@@ -1,8 +1,8 @@
-//! What cannot be meant.
+//! Tests of configurations that are rejected at startup.
 
 use super::*;
 
-/// The reason why one of two nodes, which wait for each other, is refused.
+/// Starts two nodes that wait for each other, and returns the reason why one of them is rejected.
 async fn refusal_of_one(one: BootstrapFlags, other: BootstrapFlags) -> String {
     let mut here = TestCluster::default();
     let mut there = TestCluster { memory: here.memory.clone(), started: 50, ..TestCluster::default() };
@@ -28,6 +28,6 @@ async fn a_node_does_not_come_to_a_cluster_of_another_name() {
     village.start(vec![listed(1, &[1])]).await;
     let other = BootstrapFlags { name: "test".to_owned(), ..coming(2, 1) };
     let refused = village.try_start(vec![other]).await.remove(0).unwrap_err().to_string();
-    assert!(refused.contains("is in cluster `main`, this one is to be in `test`"), "{refused}");
+    assert!(refused.contains("is in cluster `main`, this one is configured for `test`"), "{refused}");
     village.stop().await;
 }

@@ -1,4 +1,4 @@
-//! Silences are written by a majority, and every node has them (A3).
+//! Tests that silences are committed by a quorum and replicated to every node.
 
 use super::*;
 use crate::meta::{MetaError, SilenceError, SilenceWrite};
@@ -10,7 +10,7 @@ impl TestCluster {
         meta.write_silences(BTreeMap::from([(id.to_owned(), write)]), i64::MIN).await
     }
 
-    /// Waits until each of these nodes has exactly these silences, without asking others.
+    /// Waits until each of these nodes has exactly these silences in its local state.
     async fn has_silences(&self, ports: &[u16], expected: &[&str]) {
         for port in ports {
             let silences = self.members[port].node().meta().silences();

@@ -57,14 +57,14 @@ fn a_silence_is_forgotten_with_the_first_change_after_its_time() {
 fn silences_are_bounded_in_number_and_size() {
     let mut state = State::default();
     let big = "x".repeat(SILENCE_BYTES_MAX);
-    refused(&mut state, command([("a", write(0, 1, &(big.clone() + "x")))], 0), "allowed are 32768");
+    refused(&mut state, command([("a", write(0, 1, &(big.clone() + "x")))], 0), "the limit is 32768");
     refused(&mut state, command([("", write(0, 1, ""))], 0), "1 to 64 bytes");
     let many = (0..=SILENCE_WRITES_MAX).map(|at| (at.to_string(), write(0, 1, ""))).collect();
     refused(&mut state, Command::WriteSilences { writes: many, forget_before_ms: 0 }, "written at once");
     for at in 0..SILENCES_BYTES_MAX / SILENCE_BYTES_MAX - 1 {
         assert_eq!(state.apply_command(command([(&format!("big{at}"), write(0, 1, &big))], 0)), Answer::Done);
     }
-    refused(&mut state, command([("a", write(0, 2, &big)), ("b", write(0, 2, &big))], 0), "allowed are 16777216");
+    refused(&mut state, command([("a", write(0, 2, &big)), ("b", write(0, 2, &big))], 0), "the limit is 16777216");
     assert_eq!(state.apply_command(command([("a", write(0, 2, &big)), ("b", write(0, 2, &big))], 2)), Answer::Done);
 
     let small = |at: usize| (at.to_string(), write(0, 2, "").written());
@@ -77,7 +77,7 @@ fn silences_are_bounded_in_number_and_size() {
     );
 }
 
-/// What a node has written of silences since protocol version 4.
+/// A fixture of metadata with silences, as written since protocol version 4.
 const KEPT: &str = include_str!("../../../testdata/metadata-protocol-4.json");
 
 #[test]
@@ -95,7 +95,7 @@ fn metadata_without_silences_is_as_older_nodes_have_it() {
 }
 
 proptest! {
-    /// Whatever is written, asking twice changes nothing, and what is kept can be read back.
+    /// Repeating any write changes nothing, and the resulting state can be read back.
     #[test]
     fn a_repeated_change_succeeds_once(
         commands in proptest::collection::vec(

@@ -1,10 +1,11 @@
-//! A node alone whose disk has lost something: it comes back with all that is left.
+//! Tests of a standalone node whose disk has lost data. It restarts with everything that is left.
 
 use super::*;
 
 const META: &str = "/node/meta/checkpoint";
 
-/// A node with a checkpoint of 10 commands, one of 20, and 10 commands after it. Returns its disk, and the first checkpoint of partition 0.
+/// Builds a node with one checkpoint after 10 commands, another after 20, and 10 more commands. Returns its disk and
+/// the first checkpoint of partition 0.
 async fn checkpointed_twice() -> (Sim, Vec<u8>) {
     let sim = Sim::new();
     let running = start(&sim).await;
@@ -16,7 +17,7 @@ async fn checkpointed_twice() -> (Sim, Vec<u8>) {
         if round[0] != numbered(30)[20] {
             running.node.partition(PartitionId(0)).checkpoint().await.unwrap();
             running.node.meta_group().checkpoint().await.unwrap();
-            // Something of its own for the next checkpoint of the metadata.
+            // Give the next metadata checkpoint something new to save.
             running.node.meta().mark_store("mark".to_owned()).await.unwrap();
             first = first.or_else(|| sim.content(&Journal::path(PartitionId(0))));
         }
@@ -29,7 +30,7 @@ async fn checkpointed_twice() -> (Sim, Vec<u8>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_checkpoint_before_a_damaged_one_and_the_log_have_everything() {
     let (sim, before) = checkpointed_twice().await;
-    // The store passes the damaged one over.
+    // Simulate a store that skips the damaged checkpoint.
     sim.put(&Journal::path(PartitionId(0)), before);
     let again = start(&sim).await;
     assert_eq!(again.commands(0), numbered(30));
@@ -48,7 +49,7 @@ async fn metadata_whose_newest_checkpoint_is_damaged_or_unreadable_is_whole() {
             sim.put(Path::new(META), bytes);
         },
         |sim| sim.lose_sector(Path::new(META), 0),
-        // Power loss between two changes of names.
+        // A power loss between the two renames.
         |sim| sim.delete(Path::new(META)),
     ];
     for damage in damages {
@@ -85,7 +86,7 @@ async fn a_node_keeps_its_name_when_the_file_with_it_is_damaged() {
     let running = start(&sim).await;
     running.propose(0, "x").await.unwrap();
     stop(running).await;
-    // As after a start of a program that keeps no copy.
+    // Simulate a stale backup, as left by a binary that does not write one.
     let copy = Path::new("/node/node.copy.json");
     sim.put(copy, String::from_utf8(sim.content(name).unwrap()).unwrap().replace("42", "41").into_bytes());
     stop(start(&sim).await).await;

@@ -1,4 +1,4 @@
-//! A partition for tests that keeps all commands, with checkpoints in one file.
+//! A test state machine that keeps all commands and checkpoints them to one file.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,15 +14,15 @@ pub(crate) struct Journal {
     sim: Sim,
     path: PathBuf,
     commands: Mutex<Vec<Bytes>>,
-    /// Commands in one apply call, the most seen.
+    /// The largest number of commands seen in one call to `apply`.
     most_at_once: Mutex<usize>,
-    /// A sync has failed.
+    /// Whether a sync has failed.
     pub lost: AtomicBool,
     /// Applying [`SLOW`] waits for this.
     pub slow: Mutex<Option<mpsc::Receiver<()>>>,
 }
 
-/// A command that takes long.
+/// A command that takes a long time to apply.
 pub(crate) const SLOW: &str = "slow";
 
 impl Journal {
@@ -58,7 +58,7 @@ impl Journal {
     }
 }
 
-/// Fields with their lengths before them.
+/// Splits length-prefixed fields.
 fn split(mut bytes: Bytes) -> Vec<Bytes> {
     let mut fields = Vec::new();
     while !bytes.is_empty() {
@@ -78,7 +78,7 @@ fn join<'a>(fields: impl IntoIterator<Item = &'a Bytes>) -> Vec<u8> {
 }
 
 impl StateMachine for Journal {
-    /// Answers with the position.
+    /// Applies the commands and returns the position of each.
     fn apply(&self, commands: &[Bytes]) -> Vec<Bytes> {
         if commands.contains(&Bytes::from(SLOW))
             && let Some(end) = self.slow.lock().take()

@@ -1,4 +1,4 @@
-//! Commands whose senders can wait for a batch.
+//! Tests of commands that may linger to be batched.
 
 use futures::future::join_all;
 
@@ -28,7 +28,7 @@ async fn commands_that_may_linger_share_an_entry_with_the_first_that_may_not() {
     }
     assert_eq!(running.metrics.raft.entries.get() - entries_before, 1);
 
-    // Alone, a command leaves when its time is up, and when the node stops.
+    // A lone command is proposed when its linger time expires, or when the node stops.
     proposer.propose_lingering(Bytes::from("alone"), Duration::from_millis(1)).await.unwrap();
     let last = {
         let proposer = proposer.clone();

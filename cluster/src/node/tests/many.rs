@@ -16,7 +16,7 @@ use crate::group::RemovedVoters;
 use crate::leader_router::OnUnknownOutcome;
 use crate::memory_network::MemoryNetwork;
 
-/// Longest wait for anything that has to come; a machine that is busy with other things takes its time.
+/// Timeout for any expected event. It is generous because the machine may be busy.
 const SOON: Duration = Duration::from_secs(60);
 
 const TIMES: RaftTimes = RaftTimes {
@@ -40,7 +40,7 @@ struct TestCluster {
 }
 
 impl TestCluster {
-    /// A cluster of these nodes, which are voters of all groups; the first leads.
+    /// Starts a cluster in which these nodes are voters of all groups. The first node is the leader.
     async fn of(nodes: &[NodeId], partitions: u16) -> Self {
         let mut town = Self { partitions, ..Self::default() };
         town.start(nodes[0], StartMode::Bootstrap).await;
@@ -55,14 +55,14 @@ impl TestCluster {
         for partition in 0..partitions {
             town.group(nodes[0], partition).change_voters(voters.clone(), RemovedVoters::Entirely).await.unwrap();
         }
-        // A majority knows by now; a node that is cut off next has to know too.
+        // A quorum knows the new voters by now. Wait for all nodes, because any of them may be cut off next.
         for group in nodes.iter().flat_map(|&node| town.node(node).groups()) {
             eventually(async || group.status().voters == [voters.clone()]).await;
         }
         town
     }
 
-    /// Starts a node that the first one takes in.
+    /// Starts a node, and adds it as a learner through the first node.
     async fn join(&mut self, node: NodeId) {
         let meta = self.hosts.values().next().unwrap().running.node.meta_group();
         let taken_in = async { eventually(async || meta.add_learner(node).await.is_ok()).await };
@@ -83,7 +83,7 @@ impl TestCluster {
         self.hosts.insert(node, running);
     }
 
-    /// Starts nodes again at the same time: none waits for the others to be open.
+    /// Restarts nodes concurrently, without waiting for one to open before starting the next.
     async fn start_all(&mut self, nodes: &[NodeId]) {
         let start = async |node: NodeId| {
             let started = start_in(&self.web, &self.sims[&node], node, StartMode::Join, self.partitions).await;
@@ -94,7 +94,7 @@ impl TestCluster {
         self.hosts.extend(hosts);
     }
 
-    /// Ends a node without its help. Its disk is as the process left it, or the power.
+    /// Kills a node without a graceful shutdown. With `power_seed`, its disk also suffers a power loss.
     async fn kill(&mut self, node: NodeId, power_seed: Option<u64>) {
         let host = self.hosts.remove(&node).unwrap();
         self.web.leave(node);
@@ -126,12 +126,12 @@ impl TestCluster {
         self.running(node).commands(partition)
     }
 
-    /// The node that leads a partition, as soon as a majority of its voters says so.
+    /// Waits until a quorum of a partition's voters agrees on the leader, and returns it.
     async fn leader(&self, partition: u16) -> NodeId {
         self.leader_among(&self.hosts.keys().copied().collect::<Vec<_>>(), partition).await
     }
 
-    /// As [`SimCluster::leader`], in a part of the cluster.
+    /// Like `leader`, but considers only `nodes`.
     async fn leader_among(&self, nodes: &[NodeId], partition: u16) -> NodeId {
         let mut leader = None;
         eventually(async || {
@@ -187,7 +187,7 @@ async fn start_in(
     Ok(TestNode { running: try_start(sim, options).await?, _service: reachable })
 }
 
-/// Waits until something is so.
+/// Waits until `is_so` returns true.
 async fn eventually(mut is_so: impl AsyncFnMut() -> bool) {
     let polled = async {
         while !is_so().await {
@@ -197,12 +197,12 @@ async fn eventually(mut is_so: impl AsyncFnMut() -> bool) {
     tokio::time::timeout(SOON, polled).await.expect("it never came to be so");
 }
 
-/// Lets so many heartbeats pass at a group's leader.
+/// Sleeps long enough for a leader to send `count` heartbeats.
 async fn heartbeats(count: u32) {
     tokio::time::sleep(TIMES.heartbeat * 3 / 2 * count).await;
 }
 
-/// Checkpoints all of it twice, and leaves nothing for others.
+/// Checkpoints the group twice and purges its Raft log, retaining nothing for other members.
 async fn drop_log_of(group: &Group) {
     let last = group.applied().borrow().unwrap();
     group.checkpoint().await.unwrap();
@@ -224,10 +224,10 @@ async fn a_command_is_answered_when_a_majority_has_it_and_reaches_all() {
         town.wait_for_commands(NodeId(node), 1, &numbered(20)).await;
         assert!(town.commands(NodeId(node), 0).is_empty());
     }
-    // One may be away.
+    // Writes succeed with one node down.
     town.web.isolate(NodeId(3));
     town.propose(NodeId(1), 1, "with two").await.unwrap();
-    // Two may not.
+    // Writes fail with two nodes down.
     town.web.isolate(NodeId(2));
     let alone =
         town.node(NodeId(1)).propose(PartitionId(1), Bytes::from("alone"), patient(Duration::from_secs(1))).await;

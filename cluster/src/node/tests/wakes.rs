@@ -1,4 +1,4 @@
-//! Who is not woken by what does not concern him.
+//! Tests that waiting tasks are not woken by unrelated events.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Wake, Waker};
@@ -26,7 +26,7 @@ async fn whoever_waits_for_a_failure_is_not_woken_by_entries() {
         assert!(failed.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
         running.propose(0, number.to_string()).await.unwrap();
     }
-    // A group that has just got its leader may still have had something to tell.
+    // A group that has just elected its leader may still publish a few status changes.
     let wakes = wakes.0.load(Ordering::SeqCst);
     assert!(wakes < entries / 5, "{wakes} wakes by {entries} entries");
     drop(failed);

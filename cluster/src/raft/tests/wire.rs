@@ -1,4 +1,4 @@
-//! What goes between nodes: round trips, a kept example, and decoding of anything.
+//! Tests of the wire format: round trips, a fixture, and decoding of arbitrary bytes.
 
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use openraft::{EntryPayload, Vote};
@@ -30,7 +30,7 @@ fn any_payload() -> impl Strategy<Value = EntryPayload<TypeConfig>> {
     ]
 }
 
-/// Entries that follow `prev`.
+/// Generates append requests whose entries follow `prev_log_id`.
 fn any_append() -> impl Strategy<Value = AppendEntriesRequest<TypeConfig>> {
     let entries = prop::collection::vec((any::<(u64, u64)>(), any_payload()), 0..6);
     let ids = (prop::option::of(any_position()), prop::option::of(any_position()));

@@ -1,5 +1,5 @@
-//! A clock that is wrong for a while, of one node or of all, closes and deletes no data before its time, and has no sample of now refused for
-//! good.
+//! Checks that a temporarily wrong clock, on one node or on all, neither seals or deletes data early nor causes current
+//! samples to be rejected permanently.
 
 use std::time::Duration;
 
@@ -8,12 +8,12 @@ use pharos_model::clock::Certainty;
 
 use crate::agreed_clock::SETTLED_AHEAD_MAX_MS;
 
-/// Samples that are so far ahead of a node's clock are refused: for good, if the clock is certain.
+/// Samples that are this far ahead of a node's clock are rejected, permanently if the clock is certain.
 const SAMPLE_AHEAD_MAX_MS: i64 = 600_000;
-/// Answers of other nodes are on their way for so long.
+/// Maximum latency of other nodes' responses.
 const LATENCY_MAX_MS: i64 = 1_000;
 
-/// `now` is the right time.
+/// Checks one node's clock against the true time `now`.
 pub(in super::super) fn check(node: usize, clock: &dyn Clock, now: Duration) -> Option<String> {
     let now_ms = i64::try_from(now.as_millis()).expect("a run is short");
     let ahead_ms = clock.settled_ms().saturating_sub(now_ms);

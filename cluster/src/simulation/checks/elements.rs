@@ -1,4 +1,5 @@
-//! What was answered is on every replica (W1, W2), nothing else than what was proposed, all in the same order, each once (W4).
+//! Checks that every acknowledged element is on every replica (W1, W2), and that replicas hold only proposed elements,
+//! each once and in the same order (W4).
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,7 @@ use pharos_model::NodeId;
 use super::super::history::Elements;
 use super::super::store::Element;
 
-/// `replicas` have come to rest: what each has, in its order.
+/// Checks one partition. `replicas` lists the elements of each replica in order, after the cluster has converged.
 pub(in super::super) fn check(partition: u16, elements: &Elements, replicas: &[(NodeId, Vec<Element>)]) -> Vec<String> {
     let mut wrong = Vec::new();
     let proposed: BTreeSet<Element> = elements.proposed.iter().copied().collect();

@@ -1,8 +1,9 @@
-//! What replicas of a group apply is one log: of an entry all of them say the same leader, and leaders follow each other in it by term and,
-//! within a term, by id, which is the order that the library elects in (M2). And no group is left to one voter that had more.
+//! Checks that the replicas of a group apply a single log (M2). All replicas agree on the leader of each entry, and
+//! leaders succeed each other by term and, within a term, by id, which is openraft's election order. Also checks that a
+//! group that had more voters is never reduced to one.
 //!
-//! In which order nodes take themselves for leaders says nothing: one that is elected late, by votes that were on their way while a greater
-//! id was elected in the same term, finds no majority for its entries.
+//! The order in which nodes consider themselves leader is not checked. A node may be elected late, by votes that were
+//! in transit while a higher id was elected in the same term, but it then finds no quorum for its entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,19 +12,19 @@ use pharos_wal::entry::{GroupId, LogId};
 
 use crate::group::GroupStatus;
 
-/// What was seen of all groups so far.
+/// The observations of all groups so far.
 #[derive(Debug, Default)]
 pub(in super::super) struct Seen {
-    /// Who led when the entry was written, by term and id.
+    /// The term and id of the leader that wrote each entry.
     applied: BTreeMap<(GroupId, u64), (u64, NodeId)>,
     /// All leaders, with their terms.
     leaders: BTreeSet<(GroupId, u64, NodeId)>,
-    /// The most voters that a group had.
+    /// The largest number of voters that each group has had.
     voters: BTreeMap<GroupId, usize>,
 }
 
 impl Seen {
-    /// Takes note of where a node says a group stands, and of the newest entry that it has applied; tells what cannot be.
+    /// Records a node's status of a group and its newest applied entry. Returns a violation, if there is one.
     pub(in super::super) fn note(
         &mut self,
         node: NodeId,
@@ -59,7 +60,7 @@ impl Seen {
         wrong.map(|((_, at), other)| format!("entry {index} of {group} is {own:?}'s, entry {at} {other:?}'s"))
     }
 
-    /// Leaders that there were.
+    /// Returns the number of leaderships seen.
     pub(in super::super) fn terms(&self) -> usize {
         self.leaders.len()
     }

@@ -1,14 +1,15 @@
-//! Documents are registers with compare-and-set, linearizable (M1).
+//! Checks that documents are linearizable compare-and-swap registers (M1).
 //!
-//! A document's versions count from 1 without a gap and contents are unique, so the order of all writes is known. What is left to check:
-//! a version has one content; each is seen or made after whatever made it began; and versions do not go back from what ended to what
-//! began after it. A write that was refused took no effect.
+//! A document's versions are numbered from 1 without gaps and contents are unique, so the order of all writes is known.
+//! It remains to check that each version has one content, that it is seen only after its write started, and that an
+//! operation never sees an older version than one that completed before it started. A rejected write must have no
+//! effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::history::{Access, Moment, OperationResult};
 
-/// All accesses of one document.
+/// Checks all accesses to one document.
 pub(in super::super) fn check(document: &str, accesses: &[Access]) -> Vec<String> {
     let mut wrong = Vec::new();
     let mut contents: BTreeMap<u64, &str> = BTreeMap::from([(0, "")]);
@@ -29,7 +30,7 @@ pub(in super::super) fn check(document: &str, accesses: &[Access]) -> Vec<String
     wrong
 }
 
-/// The version that the access proves to have been there.
+/// Returns the version and content whose existence the access proves.
 fn seen(access: &Access) -> Option<(u64, &str)> {
     match &access.what {
         OperationResult::Read { version, content } | OperationResult::Wrote { version, content } => {
@@ -39,7 +40,7 @@ fn seen(access: &Access) -> Option<(u64, &str)> {
     }
 }
 
-/// Contents that were seen, although nobody wrote them, or not before they were seen.
+/// Finds contents that were seen but never written, or were seen before their write started.
 fn unwritten(document: &str, accesses: &[Access], contents: &BTreeMap<u64, &str>) -> Vec<String> {
     let mut began: BTreeMap<&str, Moment> = BTreeMap::from([("", 0)]);
     let mut refused = BTreeSet::new();
@@ -69,11 +70,11 @@ fn unwritten(document: &str, accesses: &[Access], contents: &BTreeMap<u64, &str>
     wrong
 }
 
-/// Accesses that saw less than one that had ended before they began.
+/// Finds accesses that saw an older version than an access that completed before they started.
 fn going_back(document: &str, accesses: &[Access]) -> Vec<String> {
     let version = |access: &Access| match &access.what {
         OperationResult::Read { version, .. } | OperationResult::Wrote { version, .. } => Some(*version),
-        // It was there when this was refused.
+        // A conflict proves that `current` existed when the write was rejected.
         OperationResult::Conflict { current, .. } => Some(*current),
         OperationResult::Unknown { .. } => None,
     };
@@ -131,7 +132,7 @@ mod tests {
         let accesses = [
             access(1, 2, read(0, "")),
             access(3, 6, wrote(1, "a")),
-            // Overlaps the write, and sees it or not.
+            // This read overlaps the write, so it may or may not see it.
             access(4, 5, read(1, "a")),
             unknown(7, "b"),
             unknown(8, "c"),

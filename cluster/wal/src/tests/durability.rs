@@ -1,4 +1,4 @@
-//! Appends, truncations and purges across reopening; group commit; segments.
+//! Tests of group commit, segment rotation, and appends, truncations and purges across restarts.
 
 use pharos_model::NodeId;
 
@@ -34,12 +34,12 @@ fn waiting_appends_of_all_groups_share_one_sync() {
     let sim = Sim::new();
     let (log, _) = open(&sim);
     let groups: Vec<_> = (0..50).map(|id| group(&log, id)).collect();
-    // Else spare segments are synced meanwhile.
+    // Wait for the spare segments first, so that their syncs do not interfere.
     while log.shared.metrics.spare_segments.get() < small().spare_segments as i64 {
         std::thread::yield_now();
     }
     sim.hold_syncs(true);
-    // The writer takes this one and waits in its sync, so all others meet in the queue.
+    // The writer takes this request and blocks in its sync, so all others accumulate in the queue.
     let held = append(&groups[0], vec![command_entry(0, b"first")]);
     while log.shared.metrics.queued_requests.get() > 0 {
         std::thread::yield_now();
@@ -78,7 +78,7 @@ fn purged_segments_are_recycled_and_their_stale_records_never_come_back() {
     append_commands(&quiet, 0..1, 10);
     Pending::of(|done| quiet.save_vote(Vote { term: 9, node: NodeId(7), committed: false }, done)).wait().unwrap();
     quiet.purge(LogId { term: 1, node: NodeId(7), index: 0 });
-    // Identical entries in every segment: a stale record differs from a fresh one in nothing but where it is.
+    // Every segment gets identical entries, so a stale record differs from a new one only in its location.
     for round in 0..40 {
         append_commands(&one, round * 10..round * 10 + 10, 2000);
         one.purge(LogId { term: 1, node: NodeId(7), index: round * 10 + 9 });
@@ -107,7 +107,7 @@ fn a_segment_that_cannot_be_given_back_leaves_no_gap() {
     sim.fail_next_change_of(&segment::path(&dir(), 1));
     let purge = |index| {
         one.purge(LogId { term: 1, node: NodeId(7), index });
-        // What comes after a purge is written after it.
+        // A request that follows a purge is written after it.
         append_commands(&one, index + 2..index + 3, 10);
     };
     purge(98);
@@ -168,7 +168,7 @@ fn truncations_and_appends_queued_together_end_in_the_newest_entry() {
     for pending in pending {
         pending.wait().unwrap();
     }
-    // Taking entries drops them from memory, so the second reading is of the file.
+    // Taking entries evicts them from memory, so the second read is from the file.
     for _ in 0..2 {
         assert_eq!(one.take_applied(0, 10).unwrap(), [command_entry(0, b"a"), command_entry(1, b"newer")]);
     }
@@ -199,7 +199,7 @@ fn an_unwritten_tail_of_another_run_is_zeroed_before_the_log_goes_on() {
     let batch: Vec<_> = scan.records.iter().map(|(at, record)| *at as usize..*at as usize + record.len).collect();
     drop(log);
 
-    // The last batch lost its second record; its third is whole.
+    // The last batch has lost its second record, but its third is intact.
     let mut torn = whole.clone();
     torn[batch[1].clone()].fill(0);
     let sim = Sim::new();
@@ -207,7 +207,7 @@ fn an_unwritten_tail_of_another_run_is_zeroed_before_the_log_goes_on() {
     let (log, report) = open(&sim);
     assert_eq!((report.quarantined.len(), report.torn_bytes as usize), (0, batch[2].end - batch[1].start));
     assert_eq!(indexes(&group(&log, 1)), [0]);
-    // An entry of the same length goes where the lost one was, so the third would follow it.
+    // An entry of the same length replaces the lost one, so the old third record would follow it unless it was zeroed.
     append_commands(&group(&log, 1), 1..2, 100);
     let (log, report) = open(&sim.kill());
     assert_eq!(report.quarantined, []);
@@ -219,14 +219,14 @@ fn what_the_last_run_did_not_sync_is_synced_before_it_counts() {
     let sim = Sim::new();
     let (log, _) = open(&sim);
     append_commands(&group(&log, 1), 0..1, 100);
-    // Else it may be the sync of the spare segment that fails.
+    // Wait for the spare segment first, so that the failure does not hit its sync.
     while log.shared.metrics.spare_segments.get() == 0 {
         std::thread::yield_now();
     }
     sim.fail_next_sync();
     append(&group(&log, 1), vec![command_entry(1, b"in the page cache alone")]).wait().unwrap_err();
     drop(log);
-    // The next process finds the record in the page cache, which holds it for clean.
+    // The next process finds the record in the page cache, which considers it clean.
     let sim = sim.kill();
     let (log, _) = open(&sim);
     let kept = indexes(&group(&log, 1));

@@ -1,4 +1,4 @@
-//! Full disks, failing writes and syncs, damage.
+//! Tests of full disks, failing writes and syncs, and corruption.
 
 use pharos_model::NodeId;
 
@@ -17,7 +17,7 @@ fn a_full_disk_refuses_reservations_and_takes_them_again_when_there_is_room() {
     let (log, _) = open(&sim);
     let one = group(&log, 1);
     let mut index = 0;
-    // No file may grow any more: the segments that are there are all there is.
+    // No file can grow any more, so the existing segments are all the space that is left.
     sim.set_space_left(Some(0));
     let refused = loop {
         match block_on(log.space().reserve(4200)) {
@@ -32,7 +32,7 @@ fn a_full_disk_refuses_reservations_and_takes_them_again_when_there_is_room() {
     };
     assert!(matches!(refused, SpaceError::DiskFull { .. }), "{refused}");
     assert!(index > 5);
-    // Votes and the like still have room.
+    // There is still space for votes and similar records.
     Pending::of(|done| one.save_vote(Default::default(), done)).wait().unwrap();
 
     sim.set_space_left(None);
@@ -51,7 +51,7 @@ fn a_checkpoint_makes_room_on_a_full_disk() {
     let sim = Sim::new();
     let (log, _) = open(&sim);
     let one = group(&log, 1);
-    // Without it all entries would be in the current segment, which no purge frees.
+    // Without a spare segment, all entries would be in the current segment, which no purge frees.
     while log.shared.metrics.spare_segments.get() == 0 {
         std::thread::yield_now();
     }
@@ -62,7 +62,7 @@ fn a_checkpoint_makes_room_on_a_full_disk() {
         index += 1;
     }
     one.purge(LogId { term: 1, node: NodeId(7), index: index - 1 });
-    // Nothing but the purged segment can become a spare one.
+    // Only the purged segment can become a spare segment.
     while block_on(log.space().reserve(4200)).is_err() {
         std::thread::yield_now();
     }
@@ -83,7 +83,7 @@ fn a_full_disk_that_copies_on_write_takes_what_it_promised_in_the_room_of_a_spar
     sim.set_space_left(Some(0));
     append_commands(&one, 1..2, 4000);
     drop(reservation);
-    // What frees room again needs some as well.
+    // The records that free space need some space themselves.
     Pending::of(|done| one.save_vote(Default::default(), done)).wait().unwrap();
     one.purge(LogId { term: 1, node: NodeId(7), index: 0 });
     let mut index = 2;
@@ -160,7 +160,7 @@ fn a_failed_sync_ends_the_log_for_good() {
     sim.fail_next_sync();
     let lost = append(&group(&log, 1), vec![command_entry(0, b"x")]).wait();
     assert!(matches!(lost, Err(LogError::Failed { .. })), "{lost:?}");
-    // The next sync would succeed; nothing may rely on it.
+    // The next sync would succeed, but the WAL must not trust it.
     let next = append(&group(&log, 2), vec![command_entry(0, b"x")]).wait();
     assert!(matches!(next, Err(LogError::Failed { .. })), "{next:?}");
     assert!(failed.borrow().as_ref().is_some_and(|reason| reason.contains("sync of /node/log/")));
@@ -170,7 +170,7 @@ fn a_failed_sync_ends_the_log_for_good() {
 
 #[test]
 fn a_thread_that_panics_ends_the_log_and_leaves_nobody_waiting() {
-    // One prepares segments under this name, the other takes them from there.
+    // The preparing thread writes the first of these files, and the writer uses the second.
     for name in ["spare-0.tmp", "spare-0.seg"] {
         let sim = Sim::new();
         sim.panic_at_next_change_of(&dir().join(name));
@@ -204,7 +204,7 @@ fn a_record_larger_than_a_segment_fails_without_harm_to_what_is_there() {
     assert_eq!(indexes(&group(&log, 1)), [0]);
 }
 
-/// Three segments: group 1 all over, group 2 in the first and the last.
+/// Builds three segments, with group 1 in all of them and group 2 in the first and the last.
 fn three_segments() -> Sim {
     let sim = Sim::new();
     let (log, _) = open(&sim);
@@ -240,7 +240,7 @@ fn damage_in_an_inner_segment_is_quarantined_and_other_groups_keep_everything() 
     assert_eq!(log.shared.metrics.corruptions.get(), 1);
     assert_eq!(report.damage, Damage::of([GroupId(1)], false));
 
-    // The group goes on from where it is, and the next start finds nothing wrong.
+    // The group continues from its last intact entry, and the next start finds no damage.
     let next = kept.len() as u64;
     append_commands(&group(&log, 1), next..next + 5, 2000);
     drop(log);
@@ -346,7 +346,7 @@ fn an_end_that_cannot_be_read_is_no_torn_tail() {
     let bytes = sim.content(&path).unwrap();
     let scan = segment::scan(&bytes, 1, segment::SegmentPosition::Last);
     let (last, end) = (scan.records.last().unwrap().0 as usize, scan.end);
-    // Its frame and with it the end of the one before, its payload, and what nothing was written to yet.
+    // Lose in turn: the last record's frame (and the end of the record before), its payload, and unwritten space.
     for (lost, left) in [(last, 1), (end - 100, 2), (end + 8192, 3)] {
         let sim = sim.kill();
         sim.lose_sector(&path, lost);
@@ -383,7 +383,7 @@ fn a_first_segment_that_was_not_given_back_is_missed() {
     let all = LogId { term: 1, node: NodeId(7), index: 2 };
     group(&log, 3).purge(all);
     append_commands(&group(&log, 1), 0..70, 2000);
-    // These need nothing of the first segment any more.
+    // These groups no longer need anything in the first segment.
     group(&log, 4).purge(all);
     Pending::of(|done| group(&log, 5).truncate(0, done)).wait().unwrap();
     append_commands(&group(&log, 5), 0..2, 100);
@@ -394,7 +394,7 @@ fn a_first_segment_that_was_not_given_back_is_missed() {
     assert_eq!((lost, report.damage), (vec![GroupId(1), GroupId(2)], Damage::of([GroupId(1), GroupId(2)], false)));
     assert_eq!((indexes(&group(&log, 2)), indexes(&group(&log, 5))), (vec![], vec![0, 1]));
 
-    // Groups that were alone go on with what they have, and nothing is missed any more.
+    // Single-member groups continue with what they have, after which nothing counts as missing.
     for id in [1, 2] {
         append_commands(&group(&log, id), 0..3, 100);
     }
@@ -466,5 +466,5 @@ fn an_unknown_version_is_refused_and_nothing_is_changed() {
 fn options_out_of_range_are_named() {
     let options = LogOptions { segment_bytes: 100, ..small() };
     let refused = try_open(&Sim::new(), options).unwrap_err().to_string();
-    assert_eq!(refused, "log option segment_bytes is 100, allowed are 32768 to 4294967295");
+    assert_eq!(refused, "log option segment_bytes is 100, the valid range is 32768 to 4294967295");
 }

@@ -1,4 +1,4 @@
-//! Bytes of records and payloads: round trips, a kept example, and decoding of anything.
+//! Tests of the record and payload formats: round trips, a fixture, and decoding of arbitrary bytes.
 
 use pharos_model::NodeId;
 use proptest::prelude::*;
@@ -91,7 +91,7 @@ proptest! {
     }
 }
 
-/// Version 1 as it is in files: change the version when this has to change.
+/// Pins the on-disk bytes of version 1. If this has to change, change the version.
 #[test]
 fn version_1_is_pinned() {
     let frame = Frame { segment: 5, offset: 64, batch_start: 64, group: GroupId(2), kind: Kind::Entry };

@@ -1,7 +1,7 @@
-//! Random work, power lost in the middle of any file operation, and a model of what may be left.
+//! Property test with random operations and a power loss in the middle of any file operation, checked against a model.
 //!
-//! A group's records are written in order, so after a crash its log is that of some prefix of them: all that were
-//! acknowledged, and perhaps some more that were not.
+//! A group's records are written in order. After a crash, its log must therefore correspond to a prefix of them: all
+//! that were acknowledged, and possibly some that were not.
 
 use pharos_model::NodeId;
 use proptest::prelude::*;
@@ -19,12 +19,12 @@ enum Work {
     Vote {
         group: u32,
     },
-    /// Drops so many of the newest entries.
+    /// Drops the newest `count` entries.
     Truncate {
         group: u32,
         count: u64,
     },
-    /// Drops so many of the oldest.
+    /// Drops the oldest `count` entries.
     Purge {
         group: u32,
         count: u64,
@@ -59,13 +59,13 @@ fn any_work() -> impl Strategy<Value = Work> {
     ]
 }
 
-/// A life of the process: work, then an end.
+/// One run of the process: some operations, followed by a crash.
 #[derive(Clone, Debug)]
 struct Incarnation {
     work: Vec<Work>,
-    /// The power goes in this operation.
+    /// The file operation during which the power fails.
     power_after: u64,
-    /// If it did not go by then: the process is killed, else the power goes at the end.
+    /// If the power has not failed by the end: whether the process is killed, rather than losing power then.
     killed: bool,
     seed: u64,
 }
@@ -75,7 +75,7 @@ fn any_life() -> impl Strategy<Value = Incarnation> {
         .prop_map(|(work, power_after, killed, seed)| Incarnation { work, power_after, killed, seed })
 }
 
-/// What one group's log should hold.
+/// The expected content of one group's log.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Model {
     vote: Option<Vote>,
@@ -95,7 +95,7 @@ impl Model {
     }
 }
 
-/// Asks the log for one piece of work; tells what the group's log is then, and how to learn the outcome.
+/// Submits one operation to the WAL and updates the model. Returns a handle to the outcome, if the operation has one.
 fn ask(log: &Log, model: &mut Model, work: &Work, serial: u64) -> Option<Pending> {
     let handle = group(log, work.group());
     match work {
@@ -135,10 +135,10 @@ fn ask(log: &Log, model: &mut Model, work: &Work, serial: u64) -> Option<Pending
     }
 }
 
-/// Lives one life. `models` are what the logs hold at its start, and at its end what they hold after the crash.
+/// Runs one incarnation. `models` holds the logs at its start, and is updated to the logs after the crash.
 fn live(sim: &Sim, life: &Incarnation, models: &mut [Model], serial: &mut u64) -> Result<Sim, TestCaseError> {
     sim.lose_power_after(life.power_after, life.seed);
-    // For each group, what its log is after each of its records, and how many of them are certain.
+    // For each group, the state of its log after each record, and how many of those records are certainly durable.
     let mut histories: Vec<Vec<Model>> = models.iter().map(|model| vec![model.clone()]).collect();
     let mut certain = vec![0; models.len()];
     if let Ok((log, report)) = try_open(sim, small()) {
@@ -157,7 +157,7 @@ fn live(sim: &Sim, life: &Incarnation, models: &mut [Model], serial: &mut u64) -
             histories[at].push(model);
             asked.push((at, histories[at].len() - 1, outcome));
         }
-        // A log without power tries for ever, so it is told to stop.
+        // Without power the WAL retries forever, so it has to be stopped.
         while !sim.is_dark() && asked.iter().any(|(_, _, outcome)| outcome.as_ref().is_some_and(Pending::is_open)) {
             std::thread::yield_now();
         }

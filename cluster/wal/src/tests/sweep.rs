@@ -1,4 +1,4 @@
-//! A log of 64 KiB cut at every byte, and with a bit flipped at every byte.
+//! Exhaustive tests of a 64 KiB WAL, truncated at every byte and with a bit flipped at every byte.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::record::{self, Kind};
 use crate::recovery::{Recovered, read, recover};
 use crate::segment::{self, HEADER_BYTES, SegmentPosition};
 
-/// One record of the whole log.
+/// One record of the intact WAL.
 #[derive(Clone, Copy)]
 struct Step {
     start: usize,
@@ -30,7 +30,7 @@ enum Event {
     Purge(LogId),
 }
 
-/// A log of four groups and all kinds of records that ends close to its segment's end.
+/// Builds a WAL with four groups and all kinds of records, which nearly fills its segment.
 fn whole_log() -> Vec<u8> {
     let sim = Sim::new();
     let (log, _) = open(&sim);
@@ -59,7 +59,7 @@ fn whole_log() -> Vec<u8> {
     }
     drop(log);
     let sealed = sim.content(&segment::path(&dir(), 1)).unwrap();
-    // Without its seal it is a last segment, as a crash just before the rotation leaves it.
+    // Without its seal this is a last segment, as a crash just before the rotation would leave it.
     let scan = segment::scan(&sealed, 1, SegmentPosition::NotLast);
     let end = scan.records.last().map(|(at, record)| *at as usize + record.len).unwrap();
     let mut bytes = sealed.clone();
@@ -88,7 +88,7 @@ fn steps(bytes: &[u8]) -> Vec<Step> {
 
 type State = BTreeMap<GroupId, (HardState, Vec<LogId>)>;
 
-/// What the groups have after these steps, told without the code under test.
+/// Computes the state of the groups after these steps, independently of the code under test.
 fn fold<'a>(steps: impl Iterator<Item = &'a Step>) -> State {
     let mut groups: BTreeMap<GroupId, (HardState, BTreeMap<u64, LogId>)> = BTreeMap::new();
     for step in steps {
@@ -131,7 +131,7 @@ fn disk_with(bytes: Vec<u8>) -> Sim {
     sim
 }
 
-/// Checks all positions below `len`, each core a run of them.
+/// Checks all positions below `len`, with one contiguous range per CPU core.
 fn sweep(len: usize, check: impl Fn(std::ops::Range<usize>) + Sync) {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let run = len.div_ceil(cores);
@@ -163,7 +163,7 @@ fn a_log_cut_at_any_byte_keeps_the_exact_valid_prefix() {
     });
 }
 
-/// What is expected of a log with one damaged record, or none.
+/// The expected result for a WAL with at most one damaged record.
 struct Expected {
     state: State,
     /// The unreadable range, when it must be reported.
@@ -182,7 +182,7 @@ impl Expected {
     }
 }
 
-/// Repairing takes longer than reading, and ends in reading again: without optimization it is tried at some bytes only.
+/// A repair is slower than a read and includes another read, so unoptimized builds test it only at some positions.
 const REPAIR_EVERY: usize = if cfg!(debug_assertions) { 61 } else { 1 };
 
 #[test]

@@ -1,11 +1,11 @@
-//! Nodes that lose power under load: what was answered is there.
+//! Tests of power loss under load: every acknowledged write survives.
 
 use pharos_fs::sim::Random;
 use pharos_wal::entry::GroupId;
 
 use super::*;
 
-/// Writes from all nodes until stopped; returns what was answered.
+/// Writes `count` commands through the given nodes and returns those that were acknowledged.
 async fn write(town: &TestCluster, nodes: &[NodeId], count: usize, serial: &mut u64) -> Vec<Bytes> {
     let mut acked = Vec::new();
     for _ in 0..count {
@@ -30,7 +30,7 @@ async fn one_node_after_another_loses_power_and_nothing_answered_is_lost() {
     let (mut acked, mut serial) = (Vec::new(), 0);
     for round in 0..6u64 {
         acked.extend(write(&town, &[1, 2, 3].map(NodeId), 20, &mut serial).await);
-        // The leader as often as others.
+        // Kill the leader as often as each follower.
         let leader = town.leader(0).await;
         let victim = NodeId(1 + (leader.0 - 1 + round) % 3);
         if round % 2 == 0 {
@@ -53,7 +53,7 @@ async fn all_nodes_lose_power_at_once_in_the_middle_of_writes_and_nothing_answer
     for round in 0..5u64 {
         let mut random = Random(round);
         acked.extend(write(&town, &[1, 2, 3].map(NodeId), 10, &mut serial).await);
-        // In the middle of an operation of each, perhaps of a segment that is begun.
+        // Each node loses power in the middle of a disk operation, possibly while it starts a new segment.
         for sim in town.sims.values() {
             sim.lose_power_after(random.below(60), random.below(u64::MAX));
         }
@@ -68,7 +68,7 @@ async fn all_nodes_lose_power_at_once_in_the_middle_of_writes_and_nothing_answer
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        // With two gone the third has nothing more to do; its power goes too.
+        // With two nodes down, the third does no more I/O, so its power is cut directly.
         let dark = eventually(async || town.sims.values().filter(|sim| sim.is_dark()).count() >= 2);
         tokio::select! { () = writing => {}, () = dark => {} }
         for node in 1..=3 {
@@ -93,11 +93,12 @@ async fn a_leader_whose_disk_takes_no_writes_is_replaced() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     town.propose(NodeId(1), 0, "before").await.unwrap();
     town.sims[&NodeId(1)].set_write_error(Some(std::io::ErrorKind::Other));
-    // Its metadata group is what holds the log up; the partition's has nothing in flight.
+    // The metadata group's write blocks the WAL. The partition's group has nothing in flight.
     let held = town.node(NodeId(1)).meta_group();
     let held = tokio::spawn(async move { held.proposer().propose(Bytes::from("held")).await });
     let next = town.leader_among(&[2, 3].map(NodeId), 0).await;
-    // Until it hears of the other, the old one says that its disk is full: certainly not written.
+    // Until it hears of the new leader, the old one reports a full disk, which means that the command was certainly not
+    // written.
     eventually(async || match town.propose(NodeId(2), 0, "after").await {
         Ok(_) => true,
         Err(error) => {
@@ -120,7 +121,7 @@ async fn a_replica_that_lost_entries_others_count_on_does_not_take_part() {
         town.propose(NodeId(1), 0, command).await.unwrap();
     }
     town.wait_for_commands(NodeId(3), 0, &numbered(3)).await;
-    // So much that the first segment ends, and the next one tells how many records each group had in it.
+    // Fill the first segment, so that the next one records how many records each group had in it.
     let large: Vec<Bytes> = (0..20).map(|at| Bytes::from(vec![at; 15_000])).collect();
     for command in &large {
         town.propose(NodeId(1), 1, command.clone()).await.unwrap();
@@ -132,7 +133,7 @@ async fn a_replica_that_lost_entries_others_count_on_does_not_take_part() {
     let victim = {
         let scan = segment::scan(&bytes, 1, segment::SegmentPosition::NotLast);
         let entries = scan.records.iter().filter(|(_, r)| r.group == GroupId(1) && r.kind == Kind::Entry);
-        // The last of it: no gap shows that it is gone.
+        // Corrupt the group's last entry in the segment, so that no gap reveals the loss.
         entries.map(|(at, _)| *at as usize).next_back().unwrap()
     };
     bytes[victim + 30] ^= 1;
@@ -140,7 +141,7 @@ async fn a_replica_that_lost_entries_others_count_on_does_not_take_part() {
     town.start(NodeId(3), StartMode::Join).await;
     let damaged = |town: &TestCluster| town.node(NodeId(3)).damaged_replicas().into_iter().collect::<Vec<_>>();
     assert_eq!(damaged(&town), [PartitionId(0)]);
-    // The log is repaired by now, and does not show it any more.
+    // The WAL has been repaired by now and no longer shows the damage itself.
     town.kill(NodeId(3), Some(1)).await;
     town.start(NodeId(3), StartMode::Join).await;
     assert_eq!(damaged(&town), [PartitionId(0)]);
@@ -150,7 +151,7 @@ async fn a_replica_that_lost_entries_others_count_on_does_not_take_part() {
     );
     town.propose(NodeId(3), 0, "on").await.unwrap();
 
-    // Out of the group, made anew, in again.
+    // Remove the replica from the group, drop it and add it again.
     town.group(town.leader(0).await, 0).remove(NodeId(3)).await.unwrap();
     town.node(NodeId(3)).drop_replica(PartitionId(0), 0).await.unwrap();
     assert!(damaged(&town).is_empty());

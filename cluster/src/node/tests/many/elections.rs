@@ -1,4 +1,4 @@
-//! Who leads, when nodes are cut off and come back.
+//! Tests of elections when nodes are partitioned and reconnect.
 
 use super::*;
 use crate::method;
@@ -12,7 +12,8 @@ async fn a_leader_that_is_cut_off_answers_nothing_and_another_takes_over() {
     let lone = tokio::spawn(async move { lone.propose_within(Bytes::from("lone"), Duration::ZERO, SOON).await });
     let started = tokio::time::Instant::now();
     let next = town.leader_among(&[2, 3].map(NodeId), 0).await;
-    // Its followers are true to it for the longest election time, then each waits for up to as long; all in ticks.
+    // Followers honor the leader's lease for the maximum election timeout, and then wait up to as long again. All of
+    // this is rounded to ticks.
     assert!(started.elapsed() < Duration::from_secs(20), "{:?} without a leader", started.elapsed());
     assert_ne!(next, NodeId(1));
     town.propose(NodeId(2), 0, "after").await.unwrap();
@@ -32,13 +33,14 @@ async fn a_leader_that_is_cut_off_answers_nothing_and_another_takes_over() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_was_cut_off_comes_back_and_deposes_nobody() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 2).await;
-    // It has to be the gate that keeps it quiet, not that it stood and lost.
+    // Wait for the gate to open first, so that the test shows that the gate keeps the node quiet, rather than a lost
+    // election.
     eventually(async || town.running(NodeId(3)).metrics.raft.elections_blocked.get() == 0).await;
     let before: Vec<_> = (0..2).map(|partition| town.group(NodeId(1), partition).status()).collect();
     town.web.isolate(NodeId(3));
     eventually(async || town.running(NodeId(3)).metrics.raft.elections_blocked.get() == 3).await;
     let votes = town.web.sent(method::VOTE);
-    // Long enough to have stood several times.
+    // Wait long enough for several election attempts.
     tokio::time::sleep(TIMES.election_max * 6).await;
     assert_eq!(town.web.sent(method::VOTE), votes, "nobody stands");
     assert_eq!(town.group(NodeId(3), 0).status().term, before[0].term);
@@ -97,14 +99,15 @@ async fn whoever_embeds_the_node_is_told_who_leads() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn votes_and_entries_are_on_disk_before_they_are_answered_for() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
-    // Entries: nobody but the leader can write, so nothing is answered.
+    // Entries: only the leader can sync, so nothing is acknowledged.
     eventually(async || (2..=3).all(|node| town.group(NodeId(1), 0).caught_up(NodeId(node), 0).unwrap())).await;
     for node in [2, 3] {
         town.sims[&NodeId(node)].hold_syncs(true);
     }
     let refused = town.node(NodeId(1)).propose(PartitionId(0), Bytes::from("held"), patient(TIMES.heartbeat * 4)).await;
     assert!(matches!(refused, Err(ProposeError::OutcomeUnknown { .. })), "{refused:?}");
-    // Votes: with the leader gone, two could elect, but not without their disks.
+    // Votes: with the leader isolated, the other two have a quorum, but cannot elect a leader until their votes are
+    // synced.
     town.web.isolate(NodeId(1));
     tokio::time::sleep(TIMES.election_max * 4).await;
     for node in [2, 3] {

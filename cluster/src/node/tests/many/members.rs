@@ -1,4 +1,4 @@
-//! Members that come and go.
+//! Tests of membership changes.
 
 use super::*;
 use crate::group::MembershipError;
@@ -25,7 +25,7 @@ async fn a_node_becomes_a_learner_then_a_voter_then_nothing() {
     let follower = town.group(NodeId(2), 0).add_learner(NodeId(3)).await;
     assert_eq!(follower, Err(MembershipError::NotLeader { leader: Some(NodeId(1)) }));
 
-    // Named before it has a replica: it is told so, and catches up when it has one.
+    // A learner can be added before it has a replica. It rejects appends, and catches up once the replica is open.
     leader.add_learner(NodeId(3)).await.unwrap();
     leader.add_learner(NodeId(3)).await.unwrap();
     assert_eq!(leader.caught_up(NodeId(3), 100), Ok(false));
@@ -35,7 +35,7 @@ async fn a_node_becomes_a_learner_then_a_voter_then_nothing() {
     let log_index = leader.status();
     assert_eq!((log_index.voters, log_index.learners), (vec![set([1, 2].map(NodeId))], set([NodeId(3)])));
 
-    // A move: the new one for an old one.
+    // A move: the new voter replaces an old one.
     for _ in 0..2 {
         leader.change_voters(set([1, 3].map(NodeId)), RemovedVoters::Entirely).await.unwrap();
     }
@@ -46,7 +46,7 @@ async fn a_node_becomes_a_learner_then_a_voter_then_nothing() {
     assert!(town.sims[&NodeId(2)].content(&Journal::path(PartitionId(0))).is_none());
     town.propose(NodeId(2), 0, "through one without a replica").await.unwrap();
 
-    // It does not come back when its node does, until it is wanted.
+    // The dropped replica does not return when its node restarts, but only when it is added again.
     town.kill(NodeId(2), Some(1)).await;
     town.start(NodeId(2), StartMode::Join).await;
     assert!(town.node(NodeId(2)).replica(PartitionId(0)).is_none());
@@ -63,7 +63,7 @@ async fn a_replica_made_anew_has_no_vote_before_it_has_a_newer_configuration() {
     let mut town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let leader = town.group(NodeId(1), 0);
     leader.change_voters(set([1, 2].map(NodeId)), RemovedVoters::Entirely).await.unwrap();
-    // As if it had been there for longer than those who take it in now know.
+    // Simulate a drop at a configuration index beyond the one at which the replica is added again.
     town.node(NodeId(3)).drop_replica(PartitionId(0), leader.config() + 50).await.unwrap();
     town.take_in(NodeId(3), 0).await;
     assert!(town.group(NodeId(3), 0).is_vote_suspended());
@@ -106,7 +106,7 @@ async fn one_change_at_a_time_and_one_that_nobody_takes_is_told() {
     let first = first.await.unwrap();
     assert!(matches!(first, Err(MembershipError::Unconfirmed { .. })), "{first:?}");
     town.web.heal();
-    // Repeated at whoever leads, it is done.
+    // The change succeeds when it is retried on the current leader.
     eventually(async || {
         let leader = town.group(town.leader(0).await, 0);
         leader.change_voters(set([1, 2].map(NodeId)), RemovedVoters::AsLearner).await.is_ok()
@@ -133,7 +133,7 @@ async fn a_dropped_replica_gives_its_log_back() {
         drop_log_of(&group).await;
     }
     eventually(async || node.log_bytes() < before).await;
-    // And what is left opens.
+    // The remaining data can still be opened.
     town.kill(NodeId(2), Some(3)).await;
     town.start(NodeId(2), StartMode::Join).await;
     town.propose(NodeId(2), 0, "x").await.unwrap();
@@ -147,7 +147,7 @@ async fn a_dropped_replica_writes_nothing_where_its_store_was() {
         town.propose(NodeId(1), 0, command).await.unwrap();
     }
     town.wait_for_commands(NodeId(2), 0, &numbered(10)).await;
-    // As a round of checkpoints has it that began before.
+    // Keep a handle to the group, as a checkpoint round that started before the drop would.
     let dropped = town.group(NodeId(2), 0);
     town.group(NodeId(1), 0).remove(NodeId(2)).await.unwrap();
     town.node(NodeId(2)).drop_replica(PartitionId(0), 0).await.unwrap();
@@ -168,7 +168,7 @@ async fn a_node_that_nobody_takes_in_says_so() {
     options.cluster = ClusterOptions { peers, service, start: StartMode::Join, ..ClusterOptions::alone() };
     let refused = try_start(&sim, options).await.unwrap_err().to_string();
     assert!(refused.starts_with("no metadata from the cluster within 50ms"), "{refused}");
-    // Its directory is free, and can still be taken in.
+    // The directory is unlocked, and the node can still be added to a cluster.
     let mut town = TestCluster::of(&[NodeId(1)], 1).await;
     town.sims.insert(NodeId(2), sim);
     town.join(NodeId(2)).await;

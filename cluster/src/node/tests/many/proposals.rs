@@ -1,4 +1,4 @@
-//! Commands that find their leader.
+//! Tests of routing proposals to the leader.
 
 use super::*;
 use crate::method;
@@ -58,7 +58,7 @@ async fn refusals_of_the_leader_are_told_as_they_are() {
     let town = TestCluster::of(&[1, 2].map(NodeId), 1).await;
     let large = town.propose(NodeId(2), 0, vec![0; 20_000]).await.unwrap_err();
     assert_eq!(large, ProposeError::TooLarge { bytes: 20_000, max: 16 << 10 });
-    // It goes out, and nobody knows whether it comes in.
+    // The command is sent, but it is unknown whether it arrives.
     town.web.isolate(NodeId(1));
     let cut = town.node(NodeId(2)).propose(PartitionId(0), Bytes::from("x"), patient(Duration::from_millis(200))).await;
     assert_eq!(cut.unwrap_err().retry(), RetryAdvice::IfIdempotent);

@@ -1,4 +1,4 @@
-//! Read indexes: what they cost, and that they are never stale.
+//! Tests of read indexes: their cost, and that they are never stale.
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
@@ -33,7 +33,7 @@ async fn read_points_of_many_partitions_cost_one_call_for_each_pair_of_nodes() {
     let (points, confirms) = (sent().0 - points, sent().1 - confirms);
     assert_eq!(points, 1);
     assert!((1..=2).contains(&confirms), "{confirms} calls to confirm");
-    // At a leader, none but those to its voters, however many ask.
+    // On the leader, only confirmation calls to the voters are needed, however many reads there are.
     let before = sent();
     let asked: Vec<_> = (0..50).map(|_| town.node(NodeId(1)).read_indexes(all(), SOON)).collect();
     futures::future::join_all(asked).await;
@@ -72,8 +72,8 @@ async fn a_leader_that_is_started_again_in_its_term_reads_all_that_it_answered()
     town.stop().await;
 }
 
-/// Writers, readers, links that are cut, leads that change. A reader notes how many commands were answered before it asked; what it then
-/// finds has to be at least as long.
+/// Runs writers and readers while links are cut and leaders change. Each reader notes how many commands were
+/// acknowledged before its read, and must then find at least that many.
 async fn reads_are_never_stale(seed: u64) {
     let town = Arc::new(TestCluster::of(&[1, 2, 3].map(NodeId), 1).await);
     let acked = Arc::new(AtomicU64::new(0));

@@ -1,8 +1,8 @@
-//! Followers that lag: they get the log, or a copy of the store where the log is gone.
+//! Tests of lagging followers, which catch up from the Raft log, or from a snapshot if the log has been purged.
 
 use super::*;
 
-/// Writes while a node is away, and drops the log that it lacks if told so.
+/// Writes while a node is isolated. If `drop_log` is set, also purges the entries that the node lacks.
 async fn leave_behind(town: &TestCluster, away: NodeId, drop_log: bool) -> Vec<Bytes> {
     town.web.isolate(away);
     for command in numbered(100) {
@@ -35,11 +35,11 @@ async fn a_follower_that_was_away_for_a_while_gets_the_log_though_checkpoints_co
     for _ in 0..3 {
         for node in [1, 2] {
             town.group(NodeId(node), 0).checkpoint().await.unwrap();
-            // Everything is in the segment that is written to.
+            // All entries are in the active segment.
             town.group(NodeId(node), 0).trim_log(1, false).await;
         }
     }
-    // Restarts, one after the other, do not cost it either.
+    // A rolling restart does not purge the retained entries either.
     for node in [1, 2] {
         town.kill(NodeId(node), None).await;
         town.start(NodeId(node), StartMode::Join).await;
@@ -131,7 +131,7 @@ async fn what_a_copy_covers_is_not_in_flight_any_more() {
     let others: Vec<NodeId> = [1, 2, 3].map(NodeId).into_iter().filter(|&node| node != old).collect();
     town.web.isolate(old);
     for command in ["a", "b"] {
-        // As many as may be in flight, and nobody hears of them.
+        // Propose as many entries as may be in flight. None of them reaches another node.
         let sending = patient(Duration::from_millis(100));
         town.node(old).propose(PartitionId(0), Bytes::from(command), sending).await.unwrap_err();
     }
@@ -154,7 +154,8 @@ async fn what_a_copy_covers_is_not_in_flight_any_more() {
     town.stop().await;
 }
 
-/// Writes more than older members take in a copy, while a node is away, and drops the log that it lacks.
+/// While a node is isolated, writes more than older releases accept in a snapshot, and purges the entries that the node
+/// lacks.
 async fn leave_behind_much(town: &TestCluster, away: NodeId) -> Vec<Bytes> {
     town.web.isolate(away);
     let commands: Vec<Bytes> = (0..20).map(|at| Bytes::from(vec![at; 8 << 10])).collect();
@@ -189,7 +190,7 @@ async fn the_log_after_a_copy_is_there_when_the_copy_is() {
     let town = TestCluster::of(&[1, 2, 3].map(NodeId), 1).await;
     let leader = town.group(NodeId(1), 0);
     eventually(async || leader.caught_up(NodeId(3), 0) == Ok(true)).await;
-    // As while a copy of what there is goes to node 3.
+    // Simulate a snapshot of the current state that is being sent to node 3.
     leader.copies.note(NodeId(3), leader.applied().borrow().unwrap().index);
     town.web.isolate(NodeId(3));
     for command in numbered(100) {

@@ -1,4 +1,4 @@
-//! Leads that are handed over.
+//! Tests of leadership transfers.
 
 use super::*;
 use crate::group::LeaderTransferError;

@@ -30,7 +30,7 @@ use tracing::{error, info, warn};
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{
-    AppliedState, Arrival, Checkpoints, RaftTimes, SnapshotReceivers, StateMachineDriver, TypeConfig, to_log_id,
+    AppliedState, IncomingSnapshot, Checkpoints, RaftTimes, SnapshotReceivers, StateMachineDriver, TypeConfig, to_log_id,
 };
 use crate::state_machine::{CheckpointError, StateMachine};
 
@@ -46,7 +46,7 @@ type RaftLogId = openraft::LogId<NodeId>;
 const CORE_ROUND_MAX: Duration = Duration::from_secs(10);
 
 /// Raft log entries are not retained for a snapshot receiver that has been silent for this long.
-const COPY_SILENCE_MAX: Duration = Duration::from_secs(60);
+const SNAPSHOT_RECEIVER_SILENCE_MAX: Duration = Duration::from_secs(60);
 
 /// A state machine restored from disk.
 pub struct RestoredStateMachine {
@@ -181,9 +181,9 @@ impl Group {
     }
 
     /// Starts to receive a Raft snapshot alongside the current state.
-    pub(crate) async fn begin_arrival(&self, state: AppliedState) -> Result<Arrival, CheckpointError> {
+    pub(crate) async fn begin_snapshot_import(&self, state: AppliedState) -> Result<IncomingSnapshot, CheckpointError> {
         let machine = Arc::clone(&self.machine);
-        let begun = crate::blocking::spawn(move || machine.begin_arrival(state)).await;
+        let begun = crate::blocking::spawn(move || machine.begin_snapshot_import(state)).await;
         begun.map_err(|panicked| CheckpointError::Store(panicked.into()))?
     }
 
@@ -333,12 +333,12 @@ impl Group {
     /// Returns the match index of a snapshot receiver, or `None` if it is unreachable or this node is no longer the
     /// leader.
     fn reached(&self, member: NodeId) -> Option<u64> {
-        let waits = self.status().is_leader && self.peers.is_reachable(member, COPY_SILENCE_MAX);
+        let waits = self.status().is_leader && self.peers.is_reachable(member, SNAPSHOT_RECEIVER_SILENCE_MAX);
         waits.then(|| self.matched(member).map_or(0, |matched| matched.index))
     }
 
     /// Returns whether Raft log entries are being retained for snapshot receivers.
-    pub(crate) fn has_copies(&self) -> bool {
+    pub(crate) fn has_snapshot_receivers(&self) -> bool {
         !self.copies.is_empty()
     }
 

@@ -51,7 +51,7 @@ use crate::meta::{MemberChange, MemberState, MetaError, Topology};
 use crate::node::{DirError, NodeError, OpenPartition, RaftNode};
 use crate::status::ClusterStatus;
 use address_book::{AddressBook, addresses};
-use clocks::Comparison;
+use clocks::ClockPoller;
 use pharos_wal::entry::partition_of;
 use report_collector::ReportCollector;
 
@@ -127,7 +127,7 @@ impl Member {
         let peers: Arc<dyn Peers> = Arc::clone(&network) as _;
         let clock = Arc::clone(&options.clock);
         // Compare the clock with the other nodes' before anything uses it.
-        Comparison { node: Arc::clone(&node), peers: Arc::clone(&peers), clock: Arc::clone(&clock) }.round().await;
+        ClockPoller { node: Arc::clone(&node), peers: Arc::clone(&peers), clock: Arc::clone(&clock) }.round().await;
         let gatherer = Arc::new(ReportCollector {
             node: Arc::clone(&node),
             peers,
@@ -164,7 +164,7 @@ impl Member {
             announce::announce(Arc::clone(&announcing), addresses.clone(), Arc::clone(&clock), times.retry)
         }));
         let peers = Arc::clone(network) as _;
-        let comparison = Comparison { node: Arc::clone(node), peers, clock: Arc::clone(&self.clock) };
+        let comparison = ClockPoller { node: Arc::clone(node), peers, clock: Arc::clone(&self.clock) };
         self.spawn(supervisor.run("clocks", Need::Optional, move || comparison.clone().run()));
         let refresher = Arc::new(announce::AddressRefresher {
             node: Arc::clone(node),

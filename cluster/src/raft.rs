@@ -30,7 +30,7 @@ use crate::simulation::random::Runtime;
 use snapshot::SnapshotData;
 
 pub(crate) use adapter::{RaftStateMachineAdapter, received_snapshot};
-pub(crate) use arrival::Arrival;
+pub(crate) use arrival::IncomingSnapshot;
 pub(crate) use codec::{AppliedState, to_log_id};
 pub use config::RaftTimes;
 pub(crate) use config::{Commands, Responses, library_config};

@@ -20,7 +20,7 @@ use crate::leader_router::LeaderRouter;
 use crate::method;
 use crate::metrics::RaftMetrics;
 use crate::raft::{
-    Arrival, SnapshotHeader, decode_append, decode_vote, encode_append_answer, encode_snapshot_response,
+    IncomingSnapshot, SnapshotHeader, decode_append, decode_vote, encode_append_answer, encode_snapshot_response,
     encode_vote_answer, received_snapshot,
 };
 use crate::read_index::ReadIndexer;
@@ -175,13 +175,13 @@ fn check_sender(from: NodeId, local_node: NodeId) -> Result<(), CallError> {
 }
 
 /// Writes a snapshot to disk alongside the store, piece by piece. An aborted transfer leaves nothing behind.
-async fn receive(group: &Group, header: SnapshotHeader, mut pieces: ByteStream) -> Result<Arrival, CallError> {
+async fn receive(group: &Group, header: SnapshotHeader, mut pieces: ByteStream) -> Result<IncomingSnapshot, CallError> {
     let failed = |error: CheckpointError| {
         let error = &error as &dyn std::error::Error;
         warn!(group = %group.id(), error, "cannot store a Raft snapshot from another node, it will be sent again");
         rejected(format!("cannot store the Raft snapshot: {error}"))
     };
-    let mut arrival = group.begin_arrival(header.state).await.map_err(failed)?;
+    let mut arrival = group.begin_snapshot_import(header.state).await.map_err(failed)?;
     let (mut left, mut crc) = (header.bytes, crc32fast::Hasher::new());
     loop {
         let piece = tokio::time::timeout(PIECE_WAIT_MAX, pieces.next()).await;

@@ -184,7 +184,7 @@ impl ClusterStatus {
         let view = View { topology, observed, limits };
         let present: Vec<&Member> = topology.current_members().collect();
         let metadata = observed.meta.as_ref().map_or_else(MetadataStatus::default, |report| MetadataStatus {
-            leader: view.leads_on(report).then(|| report.leader.into()),
+            leader: view.has_live_quorum(report).then(|| report.leader.into()),
             voters: report.voters.iter().map(|node| NodeName::from(*node)).collect(),
         });
         let draining = present.iter().filter(|member| member.state == MemberState::Draining);
@@ -266,7 +266,7 @@ impl View<'_> {
     fn partitions(self) -> Vec<PartitionStatus> {
         let lost: BTreeSet<usize> = self.topology.partitions_without_quorum().into_iter().collect();
         let partition = |(at, placed): (u16, &PartitionPlacement)| {
-            let report = self.observed.partitions.get(&PartitionId(at)).filter(|report| self.leads_on(report));
+            let report = self.observed.partitions.get(&PartitionId(at)).filter(|report| self.has_live_quorum(report));
             let state = match report {
                 None if lost.contains(&usize::from(at)) => PartitionState::Lost,
                 None => PartitionState::NoLeader,
@@ -292,7 +292,7 @@ impl View<'_> {
     }
 
     /// Returns whether a quorum of the report's voters is alive. A leader that has been cut off does not know it.
-    fn leads_on(self, report: &GroupReport) -> bool {
+    fn has_live_quorum(self, report: &GroupReport) -> bool {
         let alive_voters = report.voters.iter().filter(|node| self.observed.is_alive(**node, self.limits)).count();
         alive_voters > report.voters.len() / 2
     }

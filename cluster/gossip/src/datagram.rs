@@ -23,7 +23,7 @@ const COMPRESSED_BYTES_MIN: usize = 1024;
 /// Maximum size of a decompressed message. A digest of all members of the largest cluster is about 64 KiB.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 const COMPRESSION_LEVEL: i32 = 1;
-const AS_IT_IS: u8 = 0;
+const UNCOMPRESSED: u8 = 0;
 const ZSTD: u8 = 1;
 
 /// The cleartext header, which identifies the key, the sender and the datagram's sequence number.
@@ -108,13 +108,13 @@ fn pack(message: &[u8]) -> (u8, Cow<'_, [u8]>) {
     {
         return (ZSTD, Cow::Owned(compressed));
     }
-    (AS_IT_IS, Cow::Borrowed(message))
+    (UNCOMPRESSED, Cow::Borrowed(message))
 }
 
 /// Extracts the message from a decrypted payload, decompressing it if necessary.
 pub(super) fn unpack(opened: &[u8]) -> Option<Cow<'_, [u8]>> {
     match opened.split_first()? {
-        (&AS_IT_IS, message) => Some(Cow::Borrowed(message)),
+        (&UNCOMPRESSED, message) => Some(Cow::Borrowed(message)),
         (&ZSTD, compressed) => zstd::bulk::decompress(compressed, MESSAGE_BYTES_MAX).ok().map(Cow::Owned),
         _ => None,
     }

@@ -67,7 +67,7 @@ const RETRY: Duration = Duration::from_secs(5);
 /// Timeout of one DNS lookup.
 const LOOKUP_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of silent members that are contacted at a time.
-const CALLED_MAX: usize = 3;
+const CONTACTS_MAX: usize = 3;
 /// How long the reason for a dropped datagram is reported.
 const DROP_REASON_SHOWN: Duration = Duration::from_secs(60);
 
@@ -367,7 +367,7 @@ impl Gossip {
             .iter()
             .filter(|(node, address)| **node != self.local_node.node && !address.is_empty() && !self.is_alive(**node))
             .map(|(_, address)| address.as_str());
-        let called = random.choose_multiple(silent, CALLED_MAX);
+        let called = random.choose_multiple(silent, CONTACTS_MAX);
         let found = join_all(called.iter().map(|address| self.look_up(address))).await;
         for (address, found) in called.into_iter().zip(found) {
             match found {

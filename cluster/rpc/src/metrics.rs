@@ -85,16 +85,16 @@ pub(super) struct PeerMetrics {
 
 /// A guard that increments a gauge and decrements it on drop.
 #[derive(Debug)]
-pub(super) struct OneOf(IntGauge);
+pub(super) struct GaugeGuard(IntGauge);
 
-impl OneOf {
+impl GaugeGuard {
     pub(super) fn new(gauge: &IntGauge) -> Self {
         gauge.inc();
         Self(gauge.clone())
     }
 }
 
-impl Drop for OneOf {
+impl Drop for GaugeGuard {
     fn drop(&mut self) {
         self.0.dec();
     }

@@ -21,7 +21,7 @@ use super::Shared;
 use super::backoff::Backoff;
 use super::connect::{Channel, OpenConnection, open};
 use super::identity::PeerMembership;
-use super::metrics::OneOf;
+use super::metrics::GaugeGuard;
 use super::peer_record::{ConnectionMeter, PeerRecord};
 use super::status::status_text;
 use super::wire::peer_client::PeerClient;
@@ -84,7 +84,7 @@ impl PeerConnection {
         let options = &self.shared.options;
         let mut backoff = Backoff::new(options.retry_min, options.retry_max, self.shared.seed ^ self.node.0);
         let stop = self.shared.stop.clone();
-        self.begin_anew();
+        self.reset_after_panic();
         let reason = loop {
             let address = match (self.shared.members)(self.node) {
                 PeerMembership::Member { address } => address,
@@ -128,7 +128,7 @@ impl PeerConnection {
             }
         };
         metrics.connects.inc();
-        let _open = OneOf::new(&metrics.connections_out);
+        let _open = GaugeGuard::new(&metrics.connections_out);
         info!(node = %self.node, address, "connected to node");
         let began = self.shared.clock.monotonic();
         let reason = self.read_frames(opened, frames, address).await;
@@ -299,7 +299,7 @@ impl PeerConnection {
 
     /// Resets the state if the task is restarting after a panic, so that waiting callers learn that the connection is
     /// down.
-    fn begin_anew(&self) {
+    fn reset_after_panic(&self) {
         if !matches!(self.state.lock().phase, ConnectionState::Connecting) {
             self.disconnect(ConnectionState::Down("the connection task failed".to_owned()));
         }

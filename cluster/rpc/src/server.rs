@@ -26,10 +26,10 @@ use crate::peers::Service;
 use unidentified::UnidentifiedConnections;
 
 /// Maximum number of concurrent requests to the join handler, across all connections.
-const QUESTIONS_MAX: usize = 64;
+const JOIN_REQUESTS_MAX: usize = 64;
 
 /// Maximum size of a request to the join handler.
-const QUESTION_BYTES_MAX: usize = 256 << 10;
+const JOIN_REQUEST_BYTES_MAX: usize = 256 << 10;
 
 /// Delay after a failed accept, for example when file descriptors have run out.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -55,7 +55,7 @@ pub(super) async fn serve(
     let state = Arc::new(ServerState {
         unidentified: UnidentifiedConnections::new(options.unidentified_max, shared.metrics.unidentified.clone()),
         connections: Arc::new(Semaphore::new(options.connections_max)),
-        questions: Semaphore::new(QUESTIONS_MAX),
+        questions: Semaphore::new(JOIN_REQUESTS_MAX),
         shared: Arc::clone(&shared),
         service,
         join_handler,

@@ -17,9 +17,9 @@ use crate::blocking;
 const FILE: &str = "clock.json";
 const VERSION: u32 = 1;
 /// Interval at which the clock is sampled.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval at which the file is written. It is less than [`super::SETTLED_AHEAD_MAX_MS`], so a crash delays nothing.
-const KEEP_EVERY: Duration = Duration::from_secs(300);
+const SAVE_INTERVAL: Duration = Duration::from_secs(300);
 
 #[derive(Serialize, Deserialize)]
 struct File {
@@ -75,7 +75,7 @@ impl ClockFile {
         loop {
             self.clock.look();
             let now = self.clock.monotonic();
-            if kept_at.is_none_or(|kept_at| now.saturating_sub(kept_at) >= KEEP_EVERY) {
+            if kept_at.is_none_or(|kept_at| now.saturating_sub(kept_at) >= SAVE_INTERVAL) {
                 let clock_file = self.clone();
                 match blocking::spawn(move || clock_file.save()).await {
                     Ok(Ok(())) => kept_at = Some(now),
@@ -85,7 +85,7 @@ impl ClockFile {
                     Err(error) => warn!(%error, "the task that saves the clock state failed"),
                 }
             }
-            sleep(LOOK_EVERY).await;
+            sleep(SAMPLE_INTERVAL).await;
         }
     }
 }

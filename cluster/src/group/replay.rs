@@ -36,7 +36,7 @@ pub(super) async fn replay(
             log_after = purged,
             "samples that are in neither a checkpoint nor the WAL are lost, the partition continues without them. Check the disk"
         );
-        return do_without(context, log, restored).await;
+        return skip_lost_entries(context, log, restored).await;
     }
     let machine = StateMachineDriver::new(restored.machine, state, context.metrics.clone(), Arc::clone(&context.clock));
     let Some(committed) = log.hard_state().committed.map(|id| id.index) else { return Ok(machine) };
@@ -54,7 +54,7 @@ pub(super) async fn replay(
 
 /// Skips to the end of the Raft log and continues with the state machine as it is. Entries after a gap are not applied,
 /// because they would mean something different without the missing ones.
-async fn do_without(
+async fn skip_lost_entries(
     context: &GroupContext,
     log: &GroupLog,
     restored: RestoredStateMachine,

@@ -41,13 +41,13 @@ impl Time {
 }
 
 #[derive(Clone)]
-pub(super) struct Comparison {
+pub(super) struct ClockPoller {
     pub(super) node: Arc<RaftNode>,
     pub(super) peers: Arc<dyn Peers>,
     pub(super) clock: Arc<AgreedClock>,
 }
 
-impl Comparison {
+impl ClockPoller {
     pub(super) async fn run(self) {
         loop {
             sleep(ROUND_PAUSE_MIN).await;

@@ -24,7 +24,7 @@ use crate::metrics::ControllerMetrics;
 /// Maximum number of steps in flight. Further steps are deferred to later rounds.
 const STEPS_AT_ONCE: usize = 64;
 /// Maximum number of steps in flight on one node, so that a slow node cannot occupy all slots.
-const STEPS_OF_A_NODE: usize = 16;
+const STEPS_PER_NODE_MAX: usize = 16;
 /// After a successful step, the pause between rounds is divided by this.
 const STEPPED_PAUSE_PART: u32 = 10;
 /// Timeout of a step. It is longer than any membership change or leadership transfer takes.
@@ -108,7 +108,7 @@ fn admitted(steps: Vec<Step>, in_flight: impl Iterator<Item = Step>) -> Vec<Step
     }
     let mut is_within_limits = |step: &Step| {
         let of_node = node(step).map(|node| by_node.entry(node).or_default());
-        if all >= STEPS_AT_ONCE || of_node.as_ref().is_some_and(|count| **count >= STEPS_OF_A_NODE) {
+        if all >= STEPS_AT_ONCE || of_node.as_ref().is_some_and(|count| **count >= STEPS_PER_NODE_MAX) {
             return false;
         }
         all += 1;
@@ -225,7 +225,7 @@ mod tests {
     fn a_node_that_is_slow_leaves_room_for_steps_of_others() {
         let slow: Vec<Step> = (0..100).map(|partition| drop_at(NodeId(1), partition)).collect();
         let begun = admitted(slow.clone(), std::iter::empty());
-        assert_eq!(begun.len(), STEPS_OF_A_NODE);
+        assert_eq!(begun.len(), STEPS_PER_NODE_MAX);
         let both: Vec<Step> = slow.into_iter().chain([drop_at(NodeId(2), 0)]).collect();
         assert_eq!(admitted(both, begun.into_iter()), [drop_at(NodeId(2), 0)]);
     }

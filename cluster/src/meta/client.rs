@@ -241,7 +241,8 @@ impl MetaClient {
         self.write(Command::PutDocument { name: name.clone(), expected, content, at_ms }, name).await
     }
 
-    /// Makes the content of version `to` current again, as a new version, if the document is still at version `expected`.
+    /// Makes the content of version `to` current again, as a new version, if the document is still at version
+    /// `expected`.
     pub async fn roll_back_document(
         &self,
         name: &str,

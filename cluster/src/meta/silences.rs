@@ -47,7 +47,7 @@ pub struct Silences {
 
 /// The reason why a write was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Unwritten {
+pub(super) enum SilenceRejection {
     /// The id of a conflicting silence and its current version (0 if it does not exist).
     Conflict(String, u64),
     Refused(String),
@@ -80,14 +80,14 @@ impl Silences {
         &self,
         writes: &BTreeMap<String, SilenceWrite>,
         forget_before_ms: i64,
-    ) -> Result<(), Unwritten> {
-        check_each(writes, forget_before_ms).map_err(Unwritten::Refused)?;
+    ) -> Result<(), SilenceRejection> {
+        check_each(writes, forget_before_ms).map_err(SilenceRejection::Refused)?;
         if self.has(writes) {
             return Ok(());
         }
         let version = |id: &str| self.get(id).map_or(0, |silence| silence.version);
         if let Some((id, _)) = writes.iter().find(|(id, write)| version(id) != write.expected) {
-            return Err(Unwritten::Conflict(id.clone(), version(id)));
+            return Err(SilenceRejection::Conflict(id.clone(), version(id)));
         }
         let stays =
             |id: &str, silence: &SilenceText| silence.keep_until_ms >= forget_before_ms && !writes.contains_key(id);
@@ -105,7 +105,7 @@ impl Silences {
         } else {
             return Ok(());
         };
-        Err(Unwritten::Refused(format!("{reason}; one that has ended counts until its retention is over")))
+        Err(SilenceRejection::Refused(format!("{reason}; one that has ended counts until its retention is over")))
     }
 
     /// Writes a batch that has passed `check`, and deletes the silences whose retention has expired.

@@ -18,7 +18,7 @@ use super::command::{
 use super::documents::{DocumentRejection, DocumentVersion, Documents};
 use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
 use super::moves::PlacementRejection;
-use super::silences::{SilenceWrite, Silences, Unwritten};
+use super::silences::{SilenceWrite, Silences, SilenceRejection};
 use super::topology::{Cluster, PartitionPlacement, Topology};
 use crate::metrics::MetaMetrics;
 use crate::state_machine::{CheckpointError, Collected, Export, FinishCheckpoint, Import, StateMachine};
@@ -327,8 +327,8 @@ impl State {
                 Arc::make_mut(&mut self.silences).write(writes, forget_before_ms);
                 Answer::Done
             }
-            Err(Unwritten::Conflict(id, current)) => Answer::SilenceWrittenMeanwhile { id, current },
-            Err(Unwritten::Refused(reason)) => Answer::Refused(reason),
+            Err(SilenceRejection::Conflict(id, current)) => Answer::SilenceWrittenMeanwhile { id, current },
+            Err(SilenceRejection::Refused(reason)) => Answer::Refused(reason),
         }
     }
 

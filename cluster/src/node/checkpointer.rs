@@ -99,7 +99,7 @@ impl Checkpointer {
                 log_bytes: group.log_bytes(),
                 has_log: group.has_log_to_cover(),
                 // No checkpoint frees the segments that are retained for a snapshot receiver, unless the disk is full.
-                oldest_segment: group.oldest_segment().filter(|_| is_short || !group.has_copies()),
+                oldest_segment: group.oldest_segment().filter(|_| is_short || !group.has_snapshot_receivers()),
                 age: now.saturating_sub(last.at) + last.head_start,
                 failed_ago: last.failed_at.map(|at| now.saturating_sub(at)),
             }

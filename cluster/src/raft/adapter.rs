@@ -8,7 +8,7 @@ use openraft::{BasicNode, OptionalSend, StorageError, StorageIOError, StoredMemb
 use pharos_model::NodeId;
 
 use super::TypeConfig;
-use super::arrival::Arrival;
+use super::arrival::IncomingSnapshot;
 use super::codec::AppliedState;
 use super::config::Responses;
 use super::snapshot::SnapshotData;
@@ -89,6 +89,6 @@ impl RaftSnapshotBuilder<TypeConfig> for RaftStateMachineAdapter {
 }
 
 /// Wraps a snapshot received from the leader for openraft to install.
-pub(crate) fn received_snapshot(arrival: Arrival) -> Snapshot<TypeConfig> {
+pub(crate) fn received_snapshot(arrival: IncomingSnapshot) -> Snapshot<TypeConfig> {
     Snapshot { meta: meta(&arrival.state), snapshot: Box::new(SnapshotData::received(arrival)) }
 }

@@ -8,13 +8,13 @@ use super::codec::AppliedState;
 use crate::state_machine::{CheckpointError, Import};
 
 /// The part of a snapshot that has been received so far, and the position of the complete snapshot.
-pub(crate) struct Arrival {
+pub(crate) struct IncomingSnapshot {
     pub(super) state: AppliedState,
     /// Present until the snapshot is installed or dropped.
     import: Option<Box<dyn Import>>,
 }
 
-impl Arrival {
+impl IncomingSnapshot {
     pub(super) fn new(state: AppliedState, import: Box<dyn Import>) -> Self {
         Self { state, import: Some(import) }
     }
@@ -43,7 +43,7 @@ impl Arrival {
     }
 }
 
-impl Drop for Arrival {
+impl Drop for IncomingSnapshot {
     fn drop(&mut self) {
         // Discarding the import may delete many files.
         if let Some(import) = self.import.take()
@@ -54,7 +54,7 @@ impl Drop for Arrival {
     }
 }
 
-impl fmt::Debug for Arrival {
+impl fmt::Debug for IncomingSnapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Arrival").field("state", &self.state).finish_non_exhaustive()
     }

@@ -24,7 +24,7 @@ use tracing::info;
 use super::TypeConfig;
 use super::snapshot::SnapshotData;
 use super::snapshot_retention::SnapshotReceivers;
-use super::snapshot_send::{Measure, SnapshotDelay, measure, pieces, while_it_moves};
+use super::snapshot_send::{Measure, SnapshotDelay, measure, pieces, with_progress_timeout};
 use super::state_machine::SnapshotCopy;
 use super::wire;
 use crate::method;
@@ -144,7 +144,7 @@ impl GroupNetwork {
         let (moved, moves) = watch::channel(());
         let sent = self.network.peers.upload(node, method::SNAPSHOT, header.encode(), pieces(export, moved));
         let waited = SNAPSHOT_PAUSE_MAX;
-        let sent = while_it_moves(sent, moves, waited).await.ok_or(LinkError::TimedOut { node, waited })?;
+        let sent = with_progress_timeout(sent, moves, waited).await.ok_or(LinkError::TimedOut { node, waited })?;
         self.read(&sent?, wire::decode_vote_alone)
     }
 }

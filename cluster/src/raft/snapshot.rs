@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::arrival::Arrival;
+use super::arrival::IncomingSnapshot;
 use super::state_machine::{SnapshotCopy, StateMachineDriver};
 use crate::state_machine::CheckpointError;
 
@@ -14,7 +14,7 @@ pub(crate) struct SnapshotData(Source);
 
 enum Source {
     Live(Arc<StateMachineDriver>),
-    Received(Arrival),
+    Received(IncomingSnapshot),
     /// The placeholder that openraft hands out to be filled by the receiver of a snapshot.
     Blank,
 }
@@ -24,7 +24,7 @@ impl SnapshotData {
         Self(Source::Live(machine))
     }
 
-    pub(super) fn received(arrival: Arrival) -> Self {
+    pub(super) fn received(arrival: IncomingSnapshot) -> Self {
         Self(Source::Received(arrival))
     }
 
@@ -41,14 +41,14 @@ impl SnapshotData {
     }
 
     /// Returns the import that will replace the content of `machine`.
-    pub(super) fn into_arrival(self, machine: &StateMachineDriver) -> Result<Arrival, CheckpointError> {
+    pub(super) fn into_arrival(self, machine: &StateMachineDriver) -> Result<IncomingSnapshot, CheckpointError> {
         let other = match self.0 {
             Source::Received(arrival) => return Ok(arrival),
             Source::Live(other) => other,
             Source::Blank => return Err(nothing("nothing was received")),
         };
         let SnapshotCopy { state, export } = other.export()?;
-        let mut arrival = machine.begin_arrival(state)?;
+        let mut arrival = machine.begin_snapshot_import(state)?;
         for number in 0.. {
             let Some(piece) = export.piece(number)? else { break };
             arrival.work(|import| import.write(&piece))?;

@@ -96,7 +96,7 @@ fn panicked(error: tokio::task::JoinError) -> CheckpointError {
 }
 
 /// Returns the result of `work`, or `None` if `moves` reports no progress for `pause_max`.
-pub(super) async fn while_it_moves<T>(
+pub(super) async fn with_progress_timeout<T>(
     work: impl Future<Output = T>,
     mut moves: watch::Receiver<()>,
     pause_max: Duration,
@@ -134,7 +134,7 @@ mod tests {
         let measured = measure(&export, u64::MAX).await.unwrap();
         let (moved, moves) = watch::channel(());
         let sent = pieces(Arc::clone(&export), moved).collect::<Vec<_>>();
-        let sent = while_it_moves(sent, moves, Duration::from_secs(9)).await.unwrap();
+        let sent = with_progress_timeout(sent, moves, Duration::from_secs(9)).await.unwrap();
         let sent: Vec<Bytes> = sent.into_iter().map(Result::unwrap).collect();
         assert!(sent.iter().all(|piece| piece.len() <= PIECE_BYTES));
         assert_eq!(measured, Measure { bytes: 1500 << 10, crc: crc32fast::hash(&sent.concat()) });
@@ -151,7 +151,7 @@ mod tests {
                     moved.send_replace(());
                 }
             };
-            while_it_moves(work, moves, Duration::from_secs(10))
+            with_progress_timeout(work, moves, Duration::from_secs(10))
         };
         assert_eq!(slow(1_000, 9).await, Some(()));
         assert_eq!(slow(1, 11).await, None);

@@ -14,7 +14,7 @@ use pharos_wal::entry;
 use tokio::sync::watch;
 
 use super::TypeConfig;
-use super::arrival::Arrival;
+use super::arrival::IncomingSnapshot;
 use super::codec::{AppliedState, from_log_id, to_log_id};
 use super::config::{Commands, Responses};
 use crate::metrics::RaftMetrics;
@@ -205,11 +205,11 @@ impl StateMachineDriver {
     }
 
     /// Starts to receive a snapshot whose position is `state`. Blocks.
-    pub(crate) fn begin_arrival(&self, state: AppliedState) -> Result<Arrival, CheckpointError> {
-        Ok(Arrival::new(state, Arc::clone(&self.port).import()?))
+    pub(crate) fn begin_snapshot_import(&self, state: AppliedState) -> Result<IncomingSnapshot, CheckpointError> {
+        Ok(IncomingSnapshot::new(state, Arc::clone(&self.port).import()?))
     }
 
-    pub(super) fn install(&self, meta: &Meta, arrival: Arrival) -> Result<(), CheckpointError> {
+    pub(super) fn install(&self, meta: &Meta, arrival: IncomingSnapshot) -> Result<(), CheckpointError> {
         let open = self.open.lock();
         if !*open {
             return Err(CheckpointError::Closed);

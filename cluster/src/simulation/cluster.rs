@@ -170,7 +170,7 @@ impl SimCluster {
             !over
         });
         for fault in ended {
-            self.mend(&fault);
+            self.heal(&fault);
         }
         if self.ticks.is_multiple_of(LOOK_EVERY) {
             self.look();
@@ -373,7 +373,7 @@ impl SimCluster {
         (0..hosts).flat_map(move |from| (0..hosts).filter(move |to| *to != from).map(move |to| (from, to)))
     }
 
-    fn mend(&mut self, fault: &Fault) {
+    fn heal(&mut self, fault: &Fault) {
         match fault {
             Fault::Split(_) | Fault::LeaderAlone | Fault::Mute(_) | Fault::Deaf(_) | Fault::Ring => self.reconnect(),
             Fault::HeldLink(a, b) => self.sim.borrow().release(name(*a), name(*b)),
@@ -402,10 +402,10 @@ impl SimCluster {
     }
 
     /// Heals all faults.
-    pub(super) fn mend_all(&mut self) {
+    pub(super) fn heal_all(&mut self) {
         self.log_event("all is mended".to_owned());
         for (_, fault) in std::mem::take(&mut self.mends) {
-            self.mend(&fault);
+            self.heal(&fault);
         }
         self.reconnect();
         for (host, sim_host) in self.houses.iter().enumerate() {

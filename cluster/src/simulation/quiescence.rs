@@ -15,7 +15,7 @@ use pharos_wal::entry::group_of;
 
 /// Returns the reason why the cluster has not converged, or `None` if it has. `hosts` are the hosts that should be in
 /// the cluster.
-pub(super) fn unrest(hosts: &[SimHost]) -> Option<String> {
+pub(super) fn convergence_blocker(hosts: &[SimHost]) -> Option<String> {
     let members: Option<Vec<Arc<Member>>> = hosts.iter().map(SimHost::member).collect();
     let Some(members) = members else { return Some("not all members are open".to_owned()) };
     let topologies: Vec<Arc<Topology>> =

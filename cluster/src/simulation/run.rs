@@ -10,7 +10,7 @@ use super::checks;
 use super::cluster::SimCluster;
 use super::faults::{Change, Host, Plan, PlanPhase};
 use super::host::{Ended, SimHost};
-use super::quiescence::unrest;
+use super::quiescence::convergence_blocker;
 use super::random::Running;
 use crate::member::Member;
 use crate::meta::{MemberChange, MemberState, Topology};
@@ -75,7 +75,7 @@ impl Run {
                 return;
             }
         }
-        self.cluster.mend_all();
+        self.cluster.heal_all();
         self.rest();
         self.cluster.works.send_replace(false);
         self.cluster.log_event("clients have ended".to_owned());
@@ -110,8 +110,8 @@ impl Run {
     }
 
     fn rest(&mut self) {
-        if !self.run_until(REST_MAX, |run| unrest(&run.cluster.present()).is_none()) && !self.failed() {
-            let reason = unrest(&self.cluster.present()).unwrap_or_default();
+        if !self.run_until(REST_MAX, |run| convergence_blocker(&run.cluster.present()).is_none()) && !self.failed() {
+            let reason = convergence_blocker(&self.cluster.present()).unwrap_or_default();
             self.cluster.history().violated(format!("it does not come to rest within {REST_MAX:?}: {reason}"));
         }
         self.cluster.is_hurt = false;
@@ -146,7 +146,7 @@ impl Run {
             }
             Change::Undrain(host) => self.order_of(host, MemberChange::Undrain),
             Change::Replace(host) => {
-                self.cluster.mend_all();
+                self.cluster.heal_all();
                 self.rest();
                 // The cluster may have taken longer than planned to restore three replicas of every group.
                 if !self.failed() && self.cluster.has_three_of_all() {
@@ -158,7 +158,7 @@ impl Run {
 
     fn finish_change(&mut self, change: Change) {
         let Change::Remove(host) = change else { return };
-        self.cluster.mend_all();
+        self.cluster.heal_all();
         self.rest();
         let Some(id) = self.cluster.houses[host].id().filter(|_| self.spares(host)) else { return };
         let removed = self.run_until(CHANGE_MAX, |run| match run.state(id) {

@@ -148,7 +148,7 @@ impl Spares {
     /// Runs the preparing thread, which keeps the configured number of spare files ready until it is stopped.
     pub(super) fn prepare_until_stopped(&self) {
         let mut failing = false;
-        while let Some(number) = self.wait_for_want() {
+        while let Some(number) = self.wait_until_needed() {
             match self.prepare(number) {
                 Ok(spare) => {
                     if std::mem::take(&mut failing) {
@@ -172,7 +172,7 @@ impl Spares {
     }
 
     /// Waits until another spare file is needed and returns its number. Returns `None` when stopped.
-    fn wait_for_want(&self) -> Option<u64> {
+    fn wait_until_needed(&self) -> Option<u64> {
         let mut state = self.state.lock();
         loop {
             if state.stopping {

@@ -12,13 +12,13 @@ use tonic::{Request, Status, Streaming};
 use super::{Client, ConnectionState, PeerConnection};
 use crate::Shared;
 use crate::byte_stream::{StreamPart, stream_parts, throttle};
-use crate::metrics::OneOf;
+use crate::metrics::GaugeGuard;
 use crate::peers::{ByteStream, CallError, Method};
 use crate::status::call_error;
 use crate::wire::{DownloadPart, DownloadQuestion, Opening, UploadPart, download_part, put_caller, upload_part};
 
 /// Held during a transfer: one of the peer's transfer permits, and a count in the transfers gauge.
-type TransferSlot = (OwnedSemaphorePermit, OneOf);
+type TransferSlot = (OwnedSemaphorePermit, GaugeGuard);
 
 impl PeerConnection {
     /// Sends all pieces, then waits for the response. Dropping the future aborts the upload on the peer.
@@ -87,7 +87,7 @@ impl PeerConnection {
             let max = self.shared.options.transfers_max;
             self.unreachable(format!("too many transfers with it at once: {max} uploads and downloads"))
         })?;
-        Ok((permit, OneOf::new(&self.shared.metrics.transfers_out)))
+        Ok((permit, GaugeGuard::new(&self.shared.metrics.transfers_out)))
     }
 
     fn request<T>(&self, message: T) -> Result<Request<T>, CallError> {

@@ -17,11 +17,11 @@ use tracing::{debug, info, warn};
 use super::caller::ConnectionPeer;
 use super::join_server::JoinServer;
 use super::transfers::PeerHandler;
-use super::{QUESTION_BYTES_MAX, ServerState};
+use super::{JOIN_REQUEST_BYTES_MAX, ServerState};
 use crate::Shared;
 use crate::connect::{FRAME_BYTES_MAX, HEADERS_BYTES_MAX, Tasks};
 use crate::identity::AuthError;
-use crate::metrics::OneOf;
+use crate::metrics::GaugeGuard;
 use crate::peer_record::{ConnectionMeter, MeteredIo};
 use crate::status::{permission_denied, resource_exhausted};
 use crate::transport::Io;
@@ -62,7 +62,7 @@ pub(super) async fn serve_connection(state: Arc<ServerState>, io: Box<dyn Io>) {
         () = &mut talk => return dropped("left"),
     }
     drop(slot);
-    let _open = OneOf::new(&shared.metrics.connections_in);
+    let _open = GaugeGuard::new(&shared.metrics.connections_in);
     let mut tick = interval(shared.options.ping_every);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -92,7 +92,7 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
         .max_encoding_message_size(bytes_max);
     let join_handler =
         DoorServer::new(JoinServer { state: Arc::clone(state), connection_peer: Arc::clone(&connection_peer) })
-            .max_decoding_message_size(QUESTION_BYTES_MAX);
+            .max_decoding_message_size(JOIN_REQUEST_BYTES_MAX);
     let service = service_fn(|request: Request<Incoming>| {
         let (state, connection_peer) = (Arc::clone(state), Arc::clone(&connection_peer));
         let (mut peer, mut join_handler) = (peer.clone(), join_handler.clone());

@@ -12,7 +12,7 @@ use super::ServerState;
 use super::caller::AuthenticatedCaller;
 use super::exchange::Exchange;
 use crate::byte_stream::{StreamPart, stream_parts};
-use crate::metrics::OneOf;
+use crate::metrics::GaugeGuard;
 use crate::peer_record::TransferPermit;
 use crate::peers::{ByteStream, CallError, Method};
 use crate::status::{invalid_argument, rejected, resource_exhausted, status_text};
@@ -26,7 +26,7 @@ pub(super) struct PeerHandler {
 }
 
 /// Held while a transfer is served: one of the caller's transfer permits, and a count in the transfers gauge.
-type TransferSlot = (TransferPermit, OneOf);
+type TransferSlot = (TransferPermit, GaugeGuard);
 
 impl PeerHandler {
     fn slot(&self, from: &AuthenticatedCaller) -> Result<TransferSlot, Status> {
@@ -36,7 +36,7 @@ impl PeerHandler {
             shared.metrics.rejected.with_label_values(&["busy"]).inc();
             resource_exhausted(format!("too many transfers from this caller at once: the limit is {max} uploads and downloads"))
         })?;
-        Ok((serving, OneOf::new(&shared.metrics.transfers_in)))
+        Ok((serving, GaugeGuard::new(&shared.metrics.transfers_in)))
     }
 }
 

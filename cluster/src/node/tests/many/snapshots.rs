@@ -205,7 +205,7 @@ async fn the_log_after_a_copy_is_there_when_the_copy_is() {
     assert_eq!(town.running(NodeId(3)).metrics.raft.snapshots_received.get(), 0);
     eventually(async || {
         leader.trim_log(u64::MAX, false).await;
-        !leader.has_copies()
+        !leader.has_snapshot_receivers()
     })
     .await;
     town.stop().await;

@@ -1,9 +1,11 @@
-# Each alert of pharos-alerts.yml with the trouble that it is for: pharos test rules deploy/pharos-alerts.test.yml
+# Unit tests for every alert in pharos-alerts.yml. Run them with: pharos test rules deploy/pharos-alerts.test.yml
+# `$externalURL` is empty in tests that do not set `external_url`.
 rule_files: [pharos-alerts.yml]
 evaluation_interval: 15m
 
 tests:
   - name: PharosDown
+    external_url: https://pharos.example.org/prefix
     interval: 1m
     input_series:
       - {series: 'up{job="pharos", instance="a"}', values: '1x5 0x60'}
@@ -14,7 +16,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a does not answer."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdown
+              runbook_url: https://pharos.example.org/prefix/runbooks#pharosdown
   - name: PharosRestarting
     interval: 1m
     input_series:
@@ -26,7 +28,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a was started 3 times within 15 minutes."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosrestarting
+              runbook_url: /runbooks#pharosrestarting
   - name: PharosTaskFailing
     interval: 1m
     input_series:
@@ -38,7 +40,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", task: "seal", severity: "warning"}
             exp_annotations:
               summary: "Task seal of a keeps failing."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharostaskfailing
+              runbook_url: /runbooks#pharostaskfailing
   - name: PharosConfigReloadFailed
     interval: 1m
     input_series:
@@ -50,7 +52,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a cannot load its configuration and uses the one before."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosconfigreloadfailed
+              runbook_url: /runbooks#pharosconfigreloadfailed
   - name: PharosConfigDiffers
     interval: 1m
     input_series:
@@ -63,7 +65,7 @@ tests:
           - exp_labels: {job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "Nodes have different configurations."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosconfigdiffers
+              runbook_url: /runbooks#pharosconfigdiffers
   - name: PharosClockWrong
     interval: 1m
     input_series:
@@ -75,7 +77,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "The clock of a differs from those of most nodes by 30s."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosclockwrong
+              runbook_url: /runbooks#pharosclockwrong
   - name: PharosFewFileDescriptors
     interval: 1m
     input_series:
@@ -88,7 +90,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a uses 90% of its file descriptors."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosfewfiledescriptors
+              runbook_url: /runbooks#pharosfewfiledescriptors
   - name: PharosNoMajority
     interval: 1m
     input_series:
@@ -100,7 +102,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a hears no majority of 24 groups, which take no writes."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnomajority
+              runbook_url: /runbooks#pharosnomajority
   - name: PharosNodesCannotConnect
     interval: 1m
     input_series:
@@ -113,7 +115,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a cannot connect to another node."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnodescannotconnect
+              runbook_url: /runbooks#pharosnodescannotconnect
   - name: PharosReplicasStuck
     interval: 1m
     input_series:
@@ -125,7 +127,7 @@ tests:
           - exp_labels: {job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "Replicas have been on their way for six hours."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosreplicasstuck
+              runbook_url: /runbooks#pharosreplicasstuck
   - name: PharosCertificateExpires
     interval: 1m
     input_series:
@@ -137,7 +139,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "The certificate of a for other nodes ends in 1d 0h 0m 0s."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscertificateexpires
+              runbook_url: /runbooks#pharoscertificateexpires
   - name: PharosCertificateReloadFailed
     interval: 1m
     input_series:
@@ -149,7 +151,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a cannot use its new certificate for other nodes."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscertificatereloadfailed
+              runbook_url: /runbooks#pharoscertificatereloadfailed
   - name: PharosUpgradeUnfinished
     interval: 1m
     input_series:
@@ -162,7 +164,7 @@ tests:
           - exp_labels: {job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "Nodes run 2 different releases."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosupgradeunfinished
+              runbook_url: /runbooks#pharosupgradeunfinished
   - name: PharosDiskNearlyFull
     interval: 1m
     input_series:
@@ -175,7 +177,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a has 5% of its disk free."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdisknearlyfull
+              runbook_url: /runbooks#pharosdisknearlyfull
   - name: PharosLogStalled
     interval: 1m
     input_series:
@@ -187,7 +189,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a cannot write its log and takes no samples: the disk is full or fails."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogstalled
+              runbook_url: /runbooks#pharoslogstalled
   - name: a full disk stalls the log, and is no overload
     interval: 1m
     input_series:
@@ -201,7 +203,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a cannot write its log and takes no samples: the disk is full or fails."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogstalled
+              runbook_url: /runbooks#pharoslogstalled
       - eval_time: 45m
         alertname: PharosOverloaded
         exp_alerts: []
@@ -217,11 +219,11 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a found its write-ahead log damaged: look at the disk."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogdamaged
+              runbook_url: /runbooks#pharoslogdamaged
           - exp_labels: {instance: "b", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "b found its write-ahead log damaged: look at the disk."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogdamaged
+              runbook_url: /runbooks#pharoslogdamaged
   - name: PharosDataDamaged
     interval: 1m
     input_series:
@@ -233,7 +235,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a found damaged files: look at the disk."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdatadamaged
+              runbook_url: /runbooks#pharosdatadamaged
   - name: as much damage as at the start before
     interval: 1m
     input_series:
@@ -247,14 +249,14 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a found its write-ahead log damaged: look at the disk."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogdamaged
+              runbook_url: /runbooks#pharoslogdamaged
       - eval_time: 30m
         alertname: PharosDataDamaged
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a found damaged files: look at the disk."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdatadamaged
+              runbook_url: /runbooks#pharosdatadamaged
   - name: PharosCheckpointsFailing
     interval: 1m
     input_series:
@@ -266,7 +268,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a cannot write checkpoints: its log grows, and a start takes longer."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscheckpointsfailing
+              runbook_url: /runbooks#pharoscheckpointsfailing
   - name: PharosObjectStoreFailing
     interval: 1m
     input_series:
@@ -278,7 +280,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a cannot write to, list or delete from the object store."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosobjectstorefailing
+              runbook_url: /runbooks#pharosobjectstorefailing
   - name: the object store is away
     interval: 1m
     input_series:
@@ -291,7 +293,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a cannot write to, list or delete from the object store."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosobjectstorefailing
+              runbook_url: /runbooks#pharosobjectstorefailing
   - name: PharosSealingFailing
     interval: 1m
     input_series:
@@ -303,7 +305,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a cannot move samples from memory to data files."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharossealingfailing
+              runbook_url: /runbooks#pharossealingfailing
   - name: PharosOverloaded
     interval: 1m
     input_series:
@@ -315,7 +317,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a refuses writes because it cannot keep up."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosoverloaded
+              runbook_url: /runbooks#pharosoverloaded
   - name: PharosScrapesNotStored
     interval: 1m
     input_series:
@@ -327,7 +329,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a cannot store what it scrapes."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosscrapesnotstored
+              runbook_url: /runbooks#pharosscrapesnotstored
   - name: PharosWritesRefused
     interval: 1m
     input_series:
@@ -339,7 +341,7 @@ tests:
           - exp_labels: {instance: "a", reason: "too_old", severity: "warning"}
             exp_annotations:
               summary: "a refuses samples of remote write: too_old."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoswritesrefused
+              runbook_url: /runbooks#pharoswritesrefused
   - name: PharosSeriesLimitReached
     interval: 1m
     input_series:
@@ -351,7 +353,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a refuses samples: a tenant has as many series as it may."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosserieslimitreached
+              runbook_url: /runbooks#pharosserieslimitreached
   - name: PharosRemoteWriteBehind
     interval: 1m
     input_series:
@@ -364,7 +366,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", remote_name: "r", url: "u", severity: "warning"}
             exp_annotations:
               summary: "u lacks the newest samples of a."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewritebehind
+              runbook_url: /runbooks#pharosremotewritebehind
   - name: only old samples come, and the destination takes none
     interval: 1m
     input_series:
@@ -397,11 +399,11 @@ tests:
           - exp_labels: {instance: "floats", job: "pharos", remote_name: "r", url: "u", severity: "warning"}
             exp_annotations:
               summary: "u lacks the newest samples of floats."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewritebehind
+              runbook_url: /runbooks#pharosremotewritebehind
           - exp_labels: {instance: "histograms", job: "pharos", remote_name: "r", url: "u", severity: "warning"}
             exp_annotations:
               summary: "u lacks the newest samples of histograms."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewritebehind
+              runbook_url: /runbooks#pharosremotewritebehind
   - name: PharosRemoteWriteRefused
     interval: 1m
     input_series:
@@ -413,7 +415,7 @@ tests:
           - exp_labels: {instance: "a", url: "u", severity: "warning"}
             exp_annotations:
               summary: "u refuses samples that a sends."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewriterefused
+              runbook_url: /runbooks#pharosremotewriterefused
   - name: PharosDiscoveryFailing
     interval: 1m
     input_series:
@@ -425,7 +427,7 @@ tests:
           - exp_labels: {instance: "a", severity: "warning"}
             exp_annotations:
               summary: "a cannot find targets and keeps those it had."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdiscoveryfailing
+              runbook_url: /runbooks#pharosdiscoveryfailing
   - name: Consul and DNS fail, and a file each five minutes
     interval: 1m
     input_series:
@@ -439,15 +441,15 @@ tests:
           - exp_labels: {instance: "a", severity: "warning"}
             exp_annotations:
               summary: "a cannot find targets and keeps those it had."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdiscoveryfailing
+              runbook_url: /runbooks#pharosdiscoveryfailing
           - exp_labels: {instance: "b", severity: "warning"}
             exp_annotations:
               summary: "b cannot find targets and keeps those it had."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdiscoveryfailing
+              runbook_url: /runbooks#pharosdiscoveryfailing
           - exp_labels: {instance: "c", severity: "warning"}
             exp_annotations:
               summary: "c cannot find targets and keeps those it had."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdiscoveryfailing
+              runbook_url: /runbooks#pharosdiscoveryfailing
   - name: PharosQueriesWait
     interval: 1m
     input_series:
@@ -460,7 +462,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
               summary: "a has as many queries as it runs at a time; others wait."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosquerieswait
+              runbook_url: /runbooks#pharosquerieswait
   - name: PharosQueriesLackMemory
     interval: 1m
     input_series:
@@ -472,7 +474,7 @@ tests:
           - exp_labels: {instance: "a", severity: "warning"}
             exp_annotations:
               summary: "Queries on a fail or wait for memory."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosquerieslackmemory
+              runbook_url: /runbooks#pharosquerieslackmemory
   - name: PharosRulesFailing
     interval: 1m
     input_series:
@@ -484,7 +486,7 @@ tests:
           - exp_labels: {instance: "a", severity: "warning"}
             exp_annotations:
               summary: "Rules that a evaluates fail."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosrulesfailing
+              runbook_url: /runbooks#pharosrulesfailing
   - name: PharosRulesLate
     interval: 1m
     input_series:
@@ -496,7 +498,7 @@ tests:
           - exp_labels: {instance: "a", rule_group: "g", severity: "warning"}
             exp_annotations:
               summary: "Rule group g takes longer than its interval."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosruleslate
+              runbook_url: /runbooks#pharosruleslate
   - name: PharosNotificationsFailing
     interval: 1m
     input_series:
@@ -508,7 +510,7 @@ tests:
           - exp_labels: {instance: "a", integration: "email", severity: "critical"}
             exp_annotations:
               summary: "a cannot notify by email."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnotificationsfailing
+              runbook_url: /runbooks#pharosnotificationsfailing
   - name: a notification is given up each five minutes
     interval: 1m
     input_series:
@@ -520,7 +522,7 @@ tests:
           - exp_labels: {instance: "a", integration: "email", severity: "critical"}
             exp_annotations:
               summary: "a cannot notify by email."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnotificationsfailing
+              runbook_url: /runbooks#pharosnotificationsfailing
   - name: PharosAlertsDropped
     interval: 1m
     input_series:
@@ -532,7 +534,7 @@ tests:
           - exp_labels: {instance: "a", alertmanager: "b", severity: "critical"}
             exp_annotations:
               summary: "a cannot send alerts to b."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosalertsdropped
+              runbook_url: /runbooks#pharosalertsdropped
   - name: PharosAlertmanagerConfigReloadFailed
     interval: 1m
     input_series:
@@ -545,7 +547,7 @@ tests:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
               summary: "a cannot load alertmanager.yml and notifies by the one before."
-              runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosalertmanagerconfigreloadfailed
+              runbook_url: /runbooks#pharosalertmanagerconfigreloadfailed
   - name: all is well, without an alertmanager.yml
     interval: 1m
     input_series:

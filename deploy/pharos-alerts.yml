@@ -1,4 +1,8 @@
-# Alerts on Pharos itself, for `rule_files`. The manual says what to do: docs/manual/alerts.md. All of them expect a job `pharos`.
+# Alerting rules that monitor Pharos itself. Add this file to `rule_files`. The rules expect the nodes to be scraped as job `pharos`.
+#
+# Each `runbook_url` links to the web UI of the node that evaluates the rule, which shows docs/manual/alerts.md. Set --web.external-url if
+# browsers cannot reach the nodes by their host names. If a Prometheus server evaluates these rules, replace `{{ $externalURL }}` with
+# the URL of a Pharos node.
 groups:
   - name: pharos-nodes
     rules:
@@ -8,47 +12,47 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdown
+          runbook_url: "{{ $externalURL }}/runbooks#pharosdown"
       - alert: PharosRestarting
         expr: changes(process_start_time_seconds{job="pharos"}[15m]) > 2
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} was started {{ $value }} times within 15 minutes."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosrestarting
+          runbook_url: "{{ $externalURL }}/runbooks#pharosrestarting"
       - alert: PharosTaskFailing
         expr: increase(pharos_task_restarts_total{job="pharos"}[15m]) > 3
         labels: {severity: warning}
         annotations:
           summary: "Task {{ $labels.task }} of {{ $labels.instance }} keeps failing."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharostaskfailing
+          runbook_url: "{{ $externalURL }}/runbooks#pharostaskfailing"
       - alert: PharosConfigReloadFailed
         expr: prometheus_config_last_reload_successful{job="pharos"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot load its configuration and uses the one before."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosconfigreloadfailed
+          runbook_url: "{{ $externalURL }}/runbooks#pharosconfigreloadfailed"
       - alert: PharosConfigDiffers
         expr: max by (job) (pharos_config_hash{job="pharos"}) != min by (job) (pharos_config_hash{job="pharos"})
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "Nodes have different configurations."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosconfigdiffers
+          runbook_url: "{{ $externalURL }}/runbooks#pharosconfigdiffers"
       - alert: PharosClockWrong
         expr: abs(pharos_clock_ahead_seconds{job="pharos"}) > 5
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from those of most nodes by {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosclockwrong
+          runbook_url: "{{ $externalURL }}/runbooks#pharosclockwrong"
       - alert: PharosFewFileDescriptors
         expr: process_open_fds{job="pharos"} / process_max_fds{job="pharos"} > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosfewfiledescriptors
+          runbook_url: "{{ $externalURL }}/runbooks#pharosfewfiledescriptors"
 
   - name: pharos-cluster
     rules:
@@ -58,41 +62,41 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} hears no majority of {{ $value }} groups, which take no writes."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnomajority
+          runbook_url: "{{ $externalURL }}/runbooks#pharosnomajority"
       - alert: PharosNodesCannotConnect
         expr: rate(pharos_rpc_connects_failed_total{job="pharos"}[5m]) > 0 unless on (job) up{job="pharos"} == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot connect to another node."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnodescannotconnect
+          runbook_url: "{{ $externalURL }}/runbooks#pharosnodescannotconnect"
       - alert: PharosReplicasStuck
         expr: min by (job) (min_over_time(pharos_meta_moves{job="pharos"}[10m])) > 0
         for: 6h
         labels: {severity: warning}
         annotations:
           summary: "Replicas have been on their way for six hours."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosreplicasstuck
+          runbook_url: "{{ $externalURL }}/runbooks#pharosreplicasstuck"
       - alert: PharosCertificateExpires
         expr: pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos"} - time() < 7 * 86400
         labels: {severity: critical}
         annotations:
           summary: "The certificate of {{ $labels.instance }} for other nodes ends in {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscertificateexpires
+          runbook_url: "{{ $externalURL }}/runbooks#pharoscertificateexpires"
       - alert: PharosCertificateReloadFailed
         expr: pharos_rpc_certificates_last_reload_successful{job="pharos"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use its new certificate for other nodes."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscertificatereloadfailed
+          runbook_url: "{{ $externalURL }}/runbooks#pharoscertificatereloadfailed"
       - alert: PharosUpgradeUnfinished
         expr: count by (job) (count by (job, version, revision) (pharos_build_info{job="pharos"})) > 1
         for: 1d
         labels: {severity: warning}
         annotations:
           summary: "Nodes run {{ $value }} different releases."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosupgradeunfinished
+          runbook_url: "{{ $externalURL }}/runbooks#pharosupgradeunfinished"
 
   - name: pharos-storage
     rules:
@@ -102,7 +106,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk free."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdisknearlyfull
+          runbook_url: "{{ $externalURL }}/runbooks#pharosdisknearlyfull"
       - alert: PharosLogStalled
         # The second line is for nodes of older releases, whose gauge stays 0 on a full disk.
         expr: >
@@ -112,7 +116,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its log and takes no samples: the disk is full or fails."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogstalled
+          runbook_url: "{{ $externalURL }}/runbooks#pharoslogstalled"
       - alert: PharosLogDamaged
         # As much damage as at the start before is no increase.
         expr: >
@@ -122,7 +126,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found its write-ahead log damaged: look at the disk."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoslogdamaged
+          runbook_url: "{{ $externalURL }}/runbooks#pharoslogdamaged"
       - alert: PharosDataDamaged
         # As much damage as at the start before is no increase.
         expr: >
@@ -132,7 +136,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found damaged files: look at the disk."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdatadamaged
+          runbook_url: "{{ $externalURL }}/runbooks#pharosdatadamaged"
       - alert: PharosCheckpointsFailing
         expr: >
           increase(pharos_storage_checkpoints_failed_total{job="pharos"}[15m]) > 0
@@ -141,7 +145,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write checkpoints: its log grows, and a start takes longer."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoscheckpointsfailing
+          runbook_url: "{{ $externalURL }}/runbooks#pharoscheckpointsfailing"
       - alert: PharosObjectStoreFailing
         expr: >
           pharos_object_store_pending_retries{job="pharos"} > 0
@@ -150,14 +154,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot write to, list or delete from the object store."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosobjectstorefailing
+          runbook_url: "{{ $externalURL }}/runbooks#pharosobjectstorefailing"
       - alert: PharosSealingFailing
         expr: increase(prometheus_tsdb_compactions_failed_total{job="pharos"}[1h]) > 0
         for: 2h
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot move samples from memory to data files."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharossealingfailing
+          runbook_url: "{{ $externalURL }}/runbooks#pharossealingfailing"
 
   - name: pharos-samples
     rules:
@@ -168,28 +172,28 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes because it cannot keep up."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosoverloaded
+          runbook_url: "{{ $externalURL }}/runbooks#pharosoverloaded"
       - alert: PharosScrapesNotStored
         expr: rate(pharos_target_scrapes_append_failed_total{job="pharos"}[5m]) > 0
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot store what it scrapes."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosscrapesnotstored
+          runbook_url: "{{ $externalURL }}/runbooks#pharosscrapesnotstored"
       - alert: PharosWritesRefused
         expr: sum by (instance, reason) (rate(pharos_remote_write_refused_samples_total{job="pharos"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses samples of remote write: {{ $labels.reason }}."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharoswritesrefused
+          runbook_url: "{{ $externalURL }}/runbooks#pharoswritesrefused"
       - alert: PharosSeriesLimitReached
         expr: rate(pharos_storage_series_limit_refusals_total{job="pharos"}[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses samples: a tenant has as many series as it may."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosserieslimitreached
+          runbook_url: "{{ $externalURL }}/runbooks#pharosserieslimitreached"
       - alert: PharosRemoteWriteBehind
         # Samples that come late do not move the timestamps: of them it only shows that requests fail and none succeeds.
         expr: >
@@ -204,14 +208,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.url }} lacks the newest samples of {{ $labels.instance }}."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewritebehind
+          runbook_url: "{{ $externalURL }}/runbooks#pharosremotewritebehind"
       - alert: PharosRemoteWriteRefused
         expr: sum by (instance, url) (rate(prometheus_remote_storage_samples_failed_total{job="pharos"}[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.url }} refuses samples that {{ $labels.instance }} sends."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosremotewriterefused
+          runbook_url: "{{ $externalURL }}/runbooks#pharosremotewriterefused"
       - alert: PharosDiscoveryFailing
         # Some mechanisms ask every five minutes.
         expr: >
@@ -224,7 +228,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot find targets and keeps those it had."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosdiscoveryfailing
+          runbook_url: "{{ $externalURL }}/runbooks#pharosdiscoveryfailing"
 
   - name: pharos-queries-and-alerts
     rules:
@@ -234,28 +238,28 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has as many queries as it runs at a time; others wait."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosquerieswait
+          runbook_url: "{{ $externalURL }}/runbooks#pharosquerieswait"
       - alert: PharosQueriesLackMemory
         expr: sum by (instance) (rate(pharos_query_memory_refused_total{job="pharos"}[10m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Queries on {{ $labels.instance }} fail or wait for memory."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosquerieslackmemory
+          runbook_url: "{{ $externalURL }}/runbooks#pharosquerieslackmemory"
       - alert: PharosRulesFailing
         expr: sum by (instance) (increase(prometheus_rule_evaluation_failures_total{job="pharos"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "Rules that {{ $labels.instance }} evaluates fail."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosrulesfailing
+          runbook_url: "{{ $externalURL }}/runbooks#pharosrulesfailing"
       - alert: PharosRulesLate
         expr: sum by (instance, rule_group) (increase(prometheus_rule_group_iterations_missed_total{job="pharos"}[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Rule group {{ $labels.rule_group }} takes longer than its interval."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosruleslate
+          runbook_url: "{{ $externalURL }}/runbooks#pharosruleslate"
       - alert: PharosNotificationsFailing
         # A node gives a notification up once in a `group_interval`, five minutes by default, and nodes take turns.
         expr: sum by (instance, integration) (rate(alertmanager_notifications_failed_total{job="pharos"}[15m])) > 0
@@ -263,14 +267,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot notify by {{ $labels.integration }}."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosnotificationsfailing
+          runbook_url: "{{ $externalURL }}/runbooks#pharosnotificationsfailing"
       - alert: PharosAlertsDropped
         expr: sum by (instance, alertmanager) (rate(prometheus_notifications_dropped_total{job="pharos"}[5m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot send alerts to {{ $labels.alertmanager }}."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosalertsdropped
+          runbook_url: "{{ $externalURL }}/runbooks#pharosalertsdropped"
       - alert: PharosAlertmanagerConfigReloadFailed
         expr: >
           alertmanager_config_last_reload_successful{job="pharos"} == 0
@@ -279,4 +283,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot load alertmanager.yml and notifies by the one before."
-          runbook_url: https://github.com/pharos-tsdb/pharos/blob/main/docs/manual/alerts.md#pharosalertmanagerconfigreloadfailed
+          runbook_url: "{{ $externalURL }}/runbooks#pharosalertmanagerconfigreloadfailed"

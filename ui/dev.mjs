@@ -2,11 +2,11 @@
 //   npm run dev -- http://localhost:9090 [port]
 import { createServer, request } from "node:http";
 import { readdir, stat } from "node:fs/promises";
-import { files } from "./build.mjs";
+import { RUNBOOKS_FILE, files } from "./build.mjs";
 
 const node = new URL(process.argv[2] ?? "http://localhost:9090");
 const port = Number(process.argv[3] ?? 5173);
-const TYPES = { js: "text/javascript", css: "text/css", html: "text/html", svg: "image/svg+xml", txt: "text/plain" };
+const TYPES = { js: "text/javascript", json: "application/json", css: "text/css", html: "text/html", svg: "image/svg+xml", txt: "text/plain" };
 
 function toNode(incoming, answer) {
   const { method, url, headers } = incoming;
@@ -21,7 +21,7 @@ function toNode(incoming, answer) {
 /** When the newest source was written. A watcher loses files that are replaced, as editors and Git do. */
 async function written() {
   const names = await readdir("src", { recursive: true });
-  const times = await Promise.all(names.map((name) => stat(`src/${name}`)));
+  const times = await Promise.all([RUNBOOKS_FILE, ...names.map((name) => `src/${name}`)].map((path) => stat(path)));
   return Math.max(...times.map((found) => found.mtimeMs));
 }
 

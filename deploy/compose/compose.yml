@@ -34,17 +34,17 @@ x-node: &node
 services:
   node-1:
     <<: *node
-    command: [--cluster.advertise-address=node-1:9095, --cluster.zone=a]
+    command: [--cluster.advertise-address=node-1:9095, --cluster.zone=a, --web.external-url=http://localhost:9091]
     ports: ["127.0.0.1:9091:9090"]
     volumes: [&config "./prometheus.yml:/etc/pharos/prometheus.yml:ro", &alertmanager "./alertmanager.yml:/etc/pharos/alertmanager.yml:ro", "node-1:/var/lib/pharos"]
   node-2:
     <<: *node
-    command: [--cluster.advertise-address=node-2:9095, --cluster.zone=b]
+    command: [--cluster.advertise-address=node-2:9095, --cluster.zone=b, --web.external-url=http://localhost:9092]
     ports: ["127.0.0.1:9092:9090"]
     volumes: [*config, *alertmanager, "node-2:/var/lib/pharos"]
   node-3:
     <<: *node
-    command: [--cluster.advertise-address=node-3:9095, --cluster.zone=c]
+    command: [--cluster.advertise-address=node-3:9095, --cluster.zone=c, --web.external-url=http://localhost:9093]
     ports: ["127.0.0.1:9093:9090"]
     volumes: [*config, *alertmanager, "node-3:/var/lib/pharos"]
 

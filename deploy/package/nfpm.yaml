@@ -5,7 +5,6 @@ version: ${VERSION}
 release: ${RELEASE}
 section: net
 maintainer: ${MAINTAINER}
-homepage: https://github.com/pharos-tsdb/pharos
 license: Apache-2.0
 description: |
   Clustered time-series database, a drop-in for Prometheus and Alertmanager

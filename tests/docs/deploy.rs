@@ -40,7 +40,7 @@ fn every_alert_has_a_test_and_something_to_do() {
     assert_eq!(found(r"(?m)^### (\w+)$", &manual), names, "sections of docs/manual/alerts.md, and alerts");
     for rule in alerts().split("- alert: ").skip(1) {
         let name = rule.lines().next().unwrap();
-        let section = format!("/docs/manual/alerts.md#{}\n", name.to_lowercase());
+        let section = format!("runbook_url: \"{{{{ $externalURL }}}}/runbooks#{}\"\n", name.to_lowercase());
         assert!(rule.contains(&section), "runbook_url of {name} does not lead to its section");
         assert!(tests.contains(&format!("alertname: {name}\n")), "deploy/pharos-alerts.test.yml does not try {name}");
     }

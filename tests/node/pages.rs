@@ -65,6 +65,7 @@ fn every_page_shows_what_the_node_has() {
             ("graph?g0.expr=sum(drawn)&g0.tab=explain", &["Aggregate", "Series now"]),
             ("alerts", &["Name their files under rule_files in the configuration."]),
             ("rules", &["Name their files under rule_files in the configuration."]),
+            ("runbooks#pharosdown", &["PharosDown", "PharosAlertsDropped"]),
             ("targets", &["http://127.0.0.1:1/metrics", "nobody"]),
             ("cluster", &["All partitions have a leader and all of their replicas.", "Free disk"]),
             ("active-queries", &["Running queries", "Slow queries"]),
@@ -117,6 +118,7 @@ fn pages_are_served_without_a_browser_too() {
     let (status, page) = node.get("/query");
     assert!(status == 200 && page.contains("<title>&lt;My&gt; page</title>"), "{page}");
     assert_eq!(node.get("/assets/main.js").0, 200);
+    assert!(node.get("/assets/runbooks.json").1.contains(r#""id":"pharosdown""#));
     assert_eq!(node.get("/assets/nothing.js").0, 404);
     let asked =
         |headers: &[(&str, &str)]| exchange("GET /assets/main.js HTTP/1.1", &node.address, headers, b"").unwrap();

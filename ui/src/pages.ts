@@ -13,6 +13,7 @@ import { QueriesPage } from "./cluster/queries_page";
 import { CardinalityPage } from "./metrics/cardinality_page";
 import { ExplorePage } from "./metrics/explore_page";
 import { QueryPage } from "./query/query_page";
+import { RunbooksPage } from "./runbooks/runbooks_page";
 import { ConfigPage } from "./state/config_page";
 import { FlagsPage } from "./state/flags_page";
 import { StatusPage } from "./state/status_page";
@@ -36,6 +37,7 @@ export const PAGES: [Page, ...Page[]] = [
   { path: "rules", title: "Rules", section: "Alerts", component: RulesPage },
   { path: "notifications", title: "Notifications", section: "Alerts", component: NotificationsPage },
   { path: "silences", title: "Silences", section: "Alerts", component: SilencesPage },
+  { path: "runbooks", title: "Runbooks", section: "Alerts", component: RunbooksPage },
   { path: "targets", title: "Targets", section: "Targets", component: TargetsPage },
   { path: "service-discovery", title: "Discovery", section: "Targets", component: DiscoveryPage },
   { path: "cluster", title: "Cluster", section: "Cluster", component: ClusterPage },

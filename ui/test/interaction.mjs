@@ -135,6 +135,13 @@ const WIDE = {
       await shows(page, "[aria-pressed=true]", name);
     }
   },
+  async "a runbook link scrolls to its alert"(page) {
+    const isAtTop = (id) => page.waitForFunction((wanted) => Math.abs(document.getElementById(wanted)?.getBoundingClientRect().top) < 50, id);
+    await open(page, "runbooks#pharossealingfailing");
+    await isAtTop("pharossealingfailing");
+    await page.locator("li a[href$='#pharoslogstalled']").first().click();
+    await isAtTop("pharoslogstalled");
+  },
   async "a running query is ended, and who asked is told"(page) {
     const asking = await page.context().newPage();
     await open(asking, `query?g0.expr=${ENDLESS}&g0.tab=graph&g0.range_input=3h&g0.res_step=1`);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seriesName } from "../src/lib/series";
-import { isAddress } from "../src/alerts/annotations";
+import { linkTarget } from "../src/alerts/annotations";
 import { matcherText, parseMatchers } from "../src/alerts/matchers";
 import { mutedOf } from "../src/alerts/muted";
 import { allWell, problems } from "../src/cluster/problems";
@@ -22,10 +22,10 @@ test("matchers are read as people write them", () => {
   assert.throws(() => parseMatchers("alertname"), /Not a matcher: alertname/);
 });
 
-test("only addresses of pages become links", () => {
-  assert.ok(isAddress("https://runbooks.example.org/Down"));
-  assert.ok(!isAddress("javascript:alert(1)"));
-  assert.ok(!isAddress("see https://example.org"));
+test("only HTTP URLs and paths under $externalURL become links", () => {
+  assert.equal(linkTarget("https://runbooks.example.org/Down"), "https://runbooks.example.org/Down");
+  assert.equal(linkTarget("{{ $externalURL }}/runbooks#pharosdown"), "./runbooks#pharosdown");
+  for (const text of ["javascript:alert(1)", "see https://example.org", "{{ $externalURL }}/{{$labels.job}}"]) assert.equal(linkTarget(text), undefined);
 });
 
 test("an alert is found among the muted ones without the labels that it gets on its way", () => {

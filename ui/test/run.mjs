@@ -12,6 +12,6 @@ const entryPoints = (await readdir(here)).filter((name) => name.endsWith(".test.
 // The same files of packages as the pages get.
 await build({ entryPoints, outdir, bundle: true, platform: "node", mainFields: ["module", "main"], format: "esm", outExtension: { ".js": ".mjs" }, logLevel: "warning" });
 const tests = (await readdir(outdir)).map((name) => join(outdir, name));
-const { status } = spawnSync(process.execPath, ["--test", "--test-reporter=dot", ...tests], { stdio: "inherit" });
+const { status } = spawnSync(process.execPath, ["--test", "--test-reporter=dot", ...tests], { stdio: "inherit", cwd: dirname(here) });
 await rm(outdir, { recursive: true });
 process.exitCode = status ?? 1;

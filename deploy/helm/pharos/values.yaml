@@ -61,6 +61,8 @@ rules: {}
 # alertmanager.yml, if Pharos is to notify receivers.
 alertmanager: {}
 
+# Additional flags for `pharos server`. Set --web.external-url here so that links in notifications, including runbook links, use a URL
+# that browsers can reach.
 extraArgs: []
 # Such as AWS_ENDPOINT_URL_S3, or HTTPS_PROXY.
 extraEnv: []

@@ -65,6 +65,13 @@ export function post<T>(path: string, parameters: Parameters, signal?: AbortSign
   return ask(url(`api/v1/${path}`), { method: "POST", body: form(parameters), signal: signal ?? null });
 }
 
+/** Fetches a JSON file that is embedded in the binary. */
+export async function asset<T>(name: string): Promise<T> {
+  const response = await reach(url(`assets/${name}`), {});
+  if (!response.ok) throw await failure(response);
+  return response.json();
+}
+
 /** The Alertmanager's API, `/api/v2/…`. */
 export async function alertmanager<T>(path: string, method = "GET", body?: unknown): Promise<T> {
   const headers = tenantHeader();

@@ -142,6 +142,31 @@ const WIDE = {
     await page.locator("li a[href$='#pharoslogstalled']").first().click();
     await isAtTop("pharoslogstalled");
   },
+  async "the health banner follows the cluster status and is not polled in a background tab"(page) {
+    const setHidden = (value) => page.evaluate((hidden) => {
+      Object.defineProperty(document, "hidden", { value: hidden, configurable: true });
+      document.dispatchEvent(new Event("visibilitychange"));
+    }, value);
+    let requests = 0;
+    let diskError = "no space left";
+    await page.route("**/status/cluster", async (route) => {
+      requests++;
+      const json = await (await route.fetch()).json();
+      json.data.nodes[0].disk_error = diskError;
+      await route.fulfill({ json });
+    });
+    await page.clock.install();
+    await open(page, "flags");
+    await shows(page, ".note.error:has(a[href=cluster])", "1 node has a full or unwritable disk.");
+    await setHidden(true);
+    const before = requests;
+    await page.clock.fastForward(60_000);
+    await page.waitForTimeout(200);
+    assert.equal(requests, before);
+    diskError = undefined;
+    await setHidden(false);
+    await page.locator(".note.error").waitFor({ state: "detached" });
+  },
   async "a running query is ended, and who asked is told"(page) {
     const asking = await page.context().newPage();
     await open(asking, `query?g0.expr=${ENDLESS}&g0.tab=graph&g0.range_input=3h&g0.res_step=1`);

@@ -4,8 +4,6 @@ import { seriesName } from "../src/lib/series";
 import { linkTarget } from "../src/alerts/annotations";
 import { matcherText, parseMatchers } from "../src/alerts/matchers";
 import { mutedOf } from "../src/alerts/muted";
-import { allWell, problems } from "../src/cluster/problems";
-import type { Cluster } from "../src/cluster/api";
 import { formatDuration, parseDuration } from "../src/lib/duration";
 import { ago, parseShown, shownTime, until } from "../src/lib/time";
 import { labelUses } from "../src/metrics/api";
@@ -64,24 +62,6 @@ test("durations and times are read and written", () => {
   assert.equal(parseShown(shownTime(now / 1000)), now / 1000);
   assert.equal(parseShown("2026-01-31T13:00:00+01:00"), now / 1000);
   assert.equal(until("2026-01-31T14:00:00Z", now), "in 2 h");
-});
-
-test("the worst of a cluster is told first", () => {
-  const node = { id: "0f08feab2f21d1c4", alive: false, silence_ms: 42_000, http: "a:9090", zone: "", clock_ahead_ms: -6000 };
-  const status = { nodes: [node], partitions: [{ state: "degraded" }, { state: "no_leader" }], metadata: { leader: null, voters: [] } };
-  assert.deepEqual(problems(status as unknown as Cluster).map(({ kind, text }) => `${kind}: ${text}`), [
-    "error: 1 partition without a leader",
-    "error: The metadata group has no leader: members and configuration cannot be changed.",
-    "warning: 1 partition degraded, 1 node silent",
-    "warning: 0f08feab at a:9090 does not answer. Start it again. If its disk is lost, start an empty node at the same address, or remove it: pharos cluster remove 0f08feab",
-    "warning: The clock of 0f08feab is 6 s behind: it goes by the others. Put it right.",
-  ]);
-});
-
-test("a cluster that is still adding replicas is not said to have them all", () => {
-  const said = (replicas: number) => allWell({ left: { replicas, leaders: 1 } } as Cluster);
-  assert.match(said(0), /all of their replicas/);
-  assert.match(said(14), /still being added/);
 });
 
 test("a clock that differs is told, and a slow answer is not", () => {

@@ -34,16 +34,23 @@ async function reach(address: URL, init: RequestInit): Promise<Response> {
   }
 }
 
-/** What is no JSON comes from a proxy, or from a node that is starting. */
-async function failure(response: Response): Promise<Error> {
+/** A response with an HTTP error status. */
+export class RequestError extends Error {
+  constructor(message: string, readonly status: number) {
+    super(message);
+  }
+}
+
+/** A body that is not JSON comes from a proxy, or from a node that is starting. */
+async function failure(response: Response): Promise<RequestError> {
   const text = await response.text();
   const status = `${response.status} ${response.statusText}`.trim();
   try {
-    const told = JSON.parse(text);
-    return new Error(typeof told === "string" ? told : told.error || told.message || status);
+    const body = JSON.parse(text);
+    return new RequestError(typeof body === "string" ? body : body.error || body.message || status, response.status);
   } catch {
-    const isPage = text.trimStart().startsWith("<");
-    return new Error(text && !isPage ? `${status}: ${text.trim()}` : status);
+    const isHtml = text.trimStart().startsWith("<");
+    return new RequestError(text && !isHtml ? `${status}: ${text.trim()}` : status, response.status);
   }
 }
 

@@ -1,4 +1,4 @@
-/** Data that is asked for again and again while a page is open. */
+/** Polls for data while a component is mounted. */
 import { useCallback, useEffect, useState } from "preact/hooks";
 import { useLatest } from "../lib/latest";
 
@@ -6,30 +6,36 @@ const EVERY_MS = 5000;
 
 export interface Polled<T> {
   data: T | undefined;
-  /** Why the last question had no answer; the data is from before. */
+  /** Why the last request failed. `data` then holds the last successful result. */
   error: string | undefined;
   refresh: () => void;
 }
 
-export function usePolled<T>(ask: () => Promise<T>, everyMs = EVERY_MS): Polled<T> {
-  const latest = useLatest(ask);
+/** With `pauseWhileHidden`, a request that falls due in a background tab waits until the tab becomes visible. */
+export function usePolled<T>(request: () => Promise<T>, everyMs = EVERY_MS, { pauseWhileHidden = false } = {}): Polled<T> {
+  const latest = useLatest(request);
   const [state, setState] = useState<Pick<Polled<T>, "data" | "error">>({ data: undefined, error: undefined });
-  const [asked, setAsked] = useState(0);
+  const [refreshes, setRefreshes] = useState(0);
   useEffect(() => {
     let next: ReturnType<typeof setTimeout> | undefined;
-    let isGone = false;
-    const once = async () => {
+    let isStopped = false;
+    const poll = async () => {
+      if (pauseWhileHidden && document.hidden) {
+        document.addEventListener("visibilitychange", poll, { once: true });
+        return;
+      }
       const result = await latest.current().then((data) => ({ data, error: undefined }), (error: Error) => ({ error: error.message }));
-      if (isGone) return;
+      if (isStopped) return;
       setState((before) => ({ ...before, ...result }));
-      next = setTimeout(once, everyMs);
+      next = setTimeout(poll, everyMs);
     };
-    once();
+    poll();
     return () => {
-      isGone = true;
+      isStopped = true;
       clearTimeout(next);
+      document.removeEventListener("visibilitychange", poll);
     };
-  }, [latest, everyMs, asked]);
-  const refresh = useCallback(() => setAsked((before) => before + 1), []);
+  }, [latest, everyMs, pauseWhileHidden, refreshes]);
+  const refresh = useCallback(() => setRefreshes((before) => before + 1), []);
   return { ...state, refresh };
 }

@@ -22,6 +22,10 @@ export interface Node {
   replicas: number;
   coming: number;
   clock_ahead_ms: number | null;
+  /** Set while the node's disk is full or cannot be written. */
+  disk_error?: string | null;
+  /** Set while the node cannot reach the object store. */
+  object_store_error?: string | null;
   config?: Config | null;
   gossip?: { heard_ms: number | null; refused?: string | null; version?: string; config?: string; load?: { cpu: number; samples: number; series: number; free_bytes?: number } };
 }

@@ -28,6 +28,15 @@ function OwnFreeDisk() {
   return <>{data ? bytes(sumOf(data, "pharos_storage_disk_free_bytes")) : "–"}</>;
 }
 
+function State({ node }: { node: Node }) {
+  const isWell = node.state === "active" && !node.disk_error && !node.object_store_error;
+  return <div class="row">
+    {node.alive ? <Pill tone={isWell ? "good" : "warn"}>{node.state}</Pill> : <Pill tone="bad">down</Pill>}
+    {node.disk_error && <span title={node.disk_error}><Pill tone="bad">disk error</Pill></span>}
+    {node.object_store_error && <span title={node.object_store_error}><Pill tone="warn">object store error</Pill></span>}
+  </div>;
+}
+
 interface Column {
   head: string;
   isNumber?: boolean;
@@ -58,7 +67,7 @@ export function Nodes({ status: { nodes }, short }: { status: Cluster; short: (i
     <thead><tr><th>Node</th><th>State</th>{columns.map(({ head, isNumber }) => <th key={head} class={isNumber ? "value" : ""}>{head}</th>)}</tr></thead>
     <tbody>{nodes.map((node) => <tr key={node.id} class="nowrap">
       <td class="mono" title={node.id}>{short(node.id)}</td>
-      <td><Pill tone={!node.alive ? "bad" : node.state === "active" ? "good" : "warn"}>{node.alive ? node.state : "silent"}</Pill></td>
+      <td><State node={node} /></td>
       {columns.map(({ head, isNumber, cell }) => <td key={head} class={isNumber ? "value" : ""} data-head={head}>{cell(node, isAlone) || "–"}</td>)}
     </tr>)}</tbody>
   </table></Wide>;

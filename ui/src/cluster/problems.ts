@@ -1,6 +1,6 @@
-/** What is wrong with a cluster, the worst first, in the words of `pharos cluster status`. */
-import { many } from "../lib/numbers";
-import { shortNames, type Cluster, type Config, type PartitionState } from "./api";
+/** The messages at the top of the cluster page. */
+import { shortNames, type Cluster, type Config } from "./api";
+import { healthProblems } from "./health";
 
 export interface Problem {
   kind: "error" | "warning";
@@ -11,50 +11,48 @@ const CLOCK_OFF_MS = 5000;
 
 export function configText(config: Config | null | undefined): string {
   if (!config) return "–";
-  return config.source === "document" ? `document v${config.version}` : "own file";
+  return config.source === "document" ? `document v${config.version}` : "local file";
 }
 
+/** Returns everything that the health banner reports, followed by details for each node. Errors come before warnings. */
 export function problems(status: Cluster): Problem[] {
   const short = shortNames(status.nodes);
-  const partitions = (state: PartitionState) => status.partitions.filter((partition) => partition.state === state).length;
-  const silent = status.nodes.filter((node) => !node.alive).length;
-  const all = (kind: Problem["kind"], counts: [number, string, string][]): Problem[] => {
-    const found = counts.filter(([count]) => count).map(([count, what, how]) => `${many(count, what)} ${how}`);
-    return found.length ? [{ kind, text: found.join(", ") }] : [];
-  };
+  const error = (text: string): Problem => ({ kind: "error", text });
   const warning = (text: string): Problem => ({ kind: "warning", text });
-  return [
-    ...all("error", [[partitions("lost"), "partition", "lost"], [partitions("no_leader"), "partition", "without a leader"]]),
-    ...(status.metadata.leader ? [] : [{ kind: "error", text: "The metadata group has no leader: members and configuration cannot be changed." } as const]),
-    ...all("warning", [[partitions("degraded"), "partition", "degraded"], [silent, "node", "silent"]]),
-    ...silentNodes(status, short).map(warning),
+  const all = [
+    ...healthProblems(status),
+    ...(status.cluster && !status.metadata.leader ? [error("Membership and cluster-wide configuration cannot be changed until the metadata group has a leader.")] : []),
+    ...status.nodes.filter((node) => node.disk_error).map((node) => error(`Disk error on node ${short(node.id)}: ${node.disk_error}`)),
+    ...downNodes(status, short).map(warning),
+    ...status.nodes.filter((node) => node.object_store_error).map((node) => warning(`Object store error on node ${short(node.id)}: ${node.object_store_error}`)),
     ...differences(status, short).map(warning),
-    ...status.nodes.filter((node) => node.gossip?.refused).map((node) => warning(`Gossip of ${short(node.id)} is refused: ${node.gossip?.refused}`)),
+    ...status.nodes.filter((node) => node.gossip?.refused).map((node) => warning(`Gossip from node ${short(node.id)} is rejected: ${node.gossip?.refused}`)),
     ...wrongClocks(status, short).map(warning),
   ];
+  return ["error", "warning"].flatMap((kind) => all.filter((problem) => problem.kind === kind));
 }
 
-/** What is said where nothing is wrong. A partition is well by the replicas that it has so far, and a cluster that grows adds more. */
+/** The message for a cluster without problems. A partition's state only covers its current replicas, and a growing cluster adds more. */
 export function allWell({ left }: Cluster): string {
   return left.replicas ? "All partitions have a leader. Replicas are still being added or moved." : "All partitions have a leader and all of their replicas.";
 }
 
-/** One that was never heard of is still starting. */
-function silentNodes({ nodes }: Cluster, short: (id: string) => string): string[] {
+/** Skips nodes that have never been in contact, because they are still starting. */
+function downNodes({ nodes }: Cluster, short: (id: string) => string): string[] {
   return nodes.filter((node) => !node.alive && node.silence_ms).map(({ id, http, zone }) =>
-    `${short(id)}${http && ` at ${http}`}${zone && ` in ${zone}`} does not answer. Start it again. If its disk is lost, start an empty node at the same address, or remove it: pharos cluster remove ${short(id)}`);
+    `Node ${short(id)}${http && ` at ${http}`}${zone && ` in zone ${zone}`} is not responding. Restart it. If its disk is lost, start an empty node at the same address, or remove it: pharos cluster remove ${short(id)}`);
 }
 
-/** Nodes that go by another configuration than most, or could not take the newest. */
+/** Groups the nodes by configuration if they differ, and marks those that failed to load the newest one. */
 function differences({ config_differences: groups = [] }: Cluster, short: (id: string) => string): string[] {
   if (!groups.length) return [];
   const lines = groups.map((group) =>
-    `${configText(group)} ${group.hash.slice(0, 8)}${group.applied ? "" : ", could not take a newer one"}: ${group.nodes.map(short).join(" ")}`);
+    `${configText(group)} ${group.hash.slice(0, 8)}${group.applied ? "" : ", failed to load a newer version"}: ${group.nodes.map(short).join(" ")}`);
   return [["Configuration differs between nodes:", ...lines].join("\n")];
 }
 
-/** Nodes whose own clock is so far off that they go by the time of the others. */
+/** Reports nodes whose clock is so far off that they use the cluster's agreed time instead. */
 function wrongClocks(status: Cluster, short: (id: string) => string): string[] {
   return status.nodes.flatMap(({ id, clock_ahead_ms: ahead }) => (ahead === null || Math.abs(ahead) <= CLOCK_OFF_MS ? []
-    : [`The clock of ${short(id)} is ${Math.round(Math.abs(ahead) / 1000)} s ${ahead > 0 ? "ahead" : "behind"}: it goes by the others. Put it right.`]));
+    : [`The clock of node ${short(id)} is ${Math.round(Math.abs(ahead) / 1000)} s ${ahead > 0 ? "ahead" : "behind"}. The node uses the time of the other nodes until you correct it.`]));
 }

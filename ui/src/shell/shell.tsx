@@ -2,6 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { PAGES, type Page } from "../pages";
 import { isUtc, toggleUtc } from "../lib/zone";
+import { HealthBanner } from "./health_banner";
 import { Notices } from "./notices";
 import { Settings } from "./settings";
 import { THEMES, chooseTheme, chosenTheme } from "./theme";
@@ -37,7 +38,12 @@ export function Shell({ title }: { title: string }) {
     {siblings.length > 1 && <nav class="subpages" aria-label={here.section}>
       {siblings.map((page) => <a key={page.path} href={page.path} aria-current={page === here ? "page" : undefined}>{page.title}</a>)}
     </nav>}
-    <main id="page" tabindex={-1}><Notices /><here.component /></main>
+    <main id="page" tabindex={-1}>
+      {/* The cluster page lists the same problems in detail and polls more often, so a banner there could contradict it. */}
+      {here.path !== "cluster" && <HealthBanner />}
+      <Notices />
+      <here.component />
+    </main>
   </>;
 }
 

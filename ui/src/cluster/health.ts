@@ -1,0 +1,34 @@
+/** Decides what the health banner shows. `problems.ts` has the detailed messages of the cluster page. */
+import { RequestError } from "../api/client";
+import { many } from "../lib/numbers";
+import type { Cluster, Node, PartitionState } from "./api";
+import type { Problem } from "./problems";
+
+/** Returns one sentence per condition that affects availability, most severe first. The list is empty if the cluster is healthy. */
+export function healthProblems({ cluster, metadata, nodes, partitions }: Cluster): Problem[] {
+  if (!cluster) return [{ kind: "warning", text: "The cluster has not been bootstrapped yet." }];
+  const inState = (state: PartitionState) => partitions.filter((partition) => partition.state === state).length;
+  const nodesWhere = (test: (node: Node) => unknown) => nodes.filter(test).length;
+  const sentence = (kind: Problem["kind"], count: number, noun: string, singular: string, plural = singular): Problem[] =>
+    (count ? [{ kind, text: `${many(count, noun)} ${count === 1 ? singular : plural}.` }] : []);
+  return [
+    ...sentence("error", inState("lost"), "partition", "has permanently lost its quorum", "have permanently lost their quorum"),
+    ...sentence("error", inState("no_leader"), "partition", "has no quorum and cannot accept writes", "have no quorum and cannot accept writes"),
+    ...(metadata.leader ? [] : [{ kind: "error", text: "The metadata group has no quorum." } as const]),
+    ...sentence("error", nodesWhere((node) => node.disk_error), "node", "has a full or unwritable disk", "have a full or unwritable disk"),
+    ...sentence("warning", nodesWhere((node) => !node.alive), "node", "is down", "are down"),
+    ...sentence("warning", nodesWhere((node) => node.object_store_error), "node", "cannot reach the object store"),
+    ...sentence("warning", inState("degraded"), "partition", "is degraded", "are degraded"),
+  ];
+}
+
+/** Returns the banner for the result of a status request, or `undefined` if there is nothing to show. */
+export function healthBanner(result: Cluster | Error): Problem | undefined {
+  if (result instanceof Error) {
+    // A proxy may allow a user to query but not to read the cluster status.
+    const isForbidden = result instanceof RequestError && [401, 403].includes(result.status);
+    return isForbidden ? undefined : { kind: "warning", text: "The cluster status cannot be loaded." };
+  }
+  const problems = healthProblems(result);
+  return problems[0] && { kind: problems[0].kind, text: problems.map(({ text }) => text).join(" ") };
+}

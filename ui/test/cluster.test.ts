@@ -1,0 +1,81 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { RequestError } from "../src/api/client";
+import type { Cluster, Node, PartitionState } from "../src/cluster/api";
+import { healthBanner } from "../src/cluster/health";
+import { allWell, problems } from "../src/cluster/problems";
+
+const NODE: Node = {
+  id: "0f08feab2f21d1c4", state: "active", zone: "", peer: "a:9095", http: "a:9090", alive: true, silence_ms: 0,
+  leaders: 1, replicas: 1, coming: 0, clock_ahead_ms: null,
+};
+const NO_LEADER = { metadata: { leader: null, voters: [] } };
+
+function status(nodes: Partial<Node>[], states: PartitionState[] = ["ok"], overrides: Partial<Cluster> = {}): Cluster {
+  return {
+    cluster: { id: "1" }, revision: 1, metadata: { leader: NODE.id, voters: [NODE.id] }, nodes_removed: 0, drains: [], left: { replicas: 0, leaders: 0 },
+    nodes: nodes.map((node) => ({ ...NODE, ...node })),
+    partitions: states.map((state, partition) => ({ partition, state, replicas: [], leader: null, move: null })),
+    ...overrides,
+  };
+}
+
+const line = ({ kind, text }: { kind: string; text: string }) => `${kind}: ${text}`;
+
+test("a healthy cluster has no banner, even while it rebalances", () => {
+  assert.equal(healthBanner(status([{}])), undefined);
+  assert.equal(healthBanner(status([{ state: "draining", disk_error: null, object_store_error: null }], ["ok"], { left: { replicas: 3, leaders: 1 } })), undefined);
+  assert.deepEqual(problems(status([{}])), []);
+});
+
+test("the banner names each problem, and the cluster page lists it too", () => {
+  const cases: [Cluster, string][] = [
+    [status([{}], ["lost", "ok"]), "error: 1 partition has permanently lost its quorum."],
+    [status([{}], ["no_leader", "no_leader"]), "error: 2 partitions have no quorum and cannot accept writes."],
+    [status([{}], ["ok"], NO_LEADER), "error: The metadata group has no quorum."],
+    [status([{}, { disk_error: "no space left" }]), "error: 1 node has a full or unwritable disk."],
+    [status([{ alive: false }, { alive: false }, {}]), "warning: 2 nodes are down."],
+    [status([{ object_store_error: "timeout" }]), "warning: 1 node cannot reach the object store."],
+    [status([{}], ["degraded"]), "warning: 1 partition is degraded."],
+    [status([], [], { ...NO_LEADER, cluster: null }), "warning: The cluster has not been bootstrapped yet."],
+  ];
+  for (const [cluster, expected] of cases) {
+    const banner = healthBanner(cluster);
+    assert.equal(banner && line(banner), expected);
+    assert.equal(problems(cluster).map(line)[0], expected);
+  }
+});
+
+test("the most severe problem comes first and sets the banner's kind", () => {
+  assert.deepEqual(healthBanner(status([{ alive: false }, { disk_error: "no space left" }], ["degraded"])), {
+    kind: "error", text: "1 node has a full or unwritable disk. 1 node is down. 1 partition is degraded.",
+  });
+});
+
+test("a forbidden request shows no banner, but any other failure does", () => {
+  for (const code of [401, 403]) assert.equal(healthBanner(new RequestError("denied", code)), undefined);
+  for (const error of [new RequestError("unavailable", 503), new Error("unreachable")]) assert.match(healthBanner(error)?.text ?? "", /cannot be loaded/);
+});
+
+test("the cluster page shows details for each node, errors first", () => {
+  const down = { alive: false, silence_ms: 42_000, clock_ahead_ms: -6000 };
+  const failing = { id: "77aa00112233bbcc", disk_error: "no space left", object_store_error: "timeout" };
+  assert.deepEqual(problems(status([down, failing], ["degraded"], NO_LEADER)).map(line), [
+    "error: The metadata group has no quorum.",
+    "error: 1 node has a full or unwritable disk.",
+    "error: Membership and cluster-wide configuration cannot be changed until the metadata group has a leader.",
+    "error: Disk error on node 77aa0011: no space left",
+    "warning: 1 node is down.",
+    "warning: 1 node cannot reach the object store.",
+    "warning: 1 partition is degraded.",
+    "warning: Node 0f08feab at a:9090 is not responding. Restart it. If its disk is lost, start an empty node at the same address, or remove it: pharos cluster remove 0f08feab",
+    "warning: Object store error on node 77aa0011: timeout",
+    "warning: The clock of node 0f08feab is 6 s behind. The node uses the time of the other nodes until you correct it.",
+  ]);
+});
+
+test("a cluster that is still adding replicas is not reported as having all of them", () => {
+  const message = (replicas: number) => allWell(status([{}], ["ok"], { left: { replicas, leaders: 1 } }));
+  assert.match(message(0), /all of their replicas/);
+  assert.match(message(14), /still being added/);
+});

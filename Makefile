@@ -89,7 +89,7 @@ t:
 
 # Those of whole clusters, random histories, sweeps of crashes and real servers. `make t` and `make test` run them.
 LONG_cluster := controller::model simulation:: ::many:: member::tests placement::tests
-LONG_alerting := simulation::
+LONG_alertmanager := simulation::
 LONG_storage := random_histories a_crash_ seaweed tests::size tests::model two_leaders an_old_leader memory_does_not_grow
 quick:
 	$(CARGO) test -p pharos-$(CRATE) --lib -- $(or $(ONLY),$(LONG_$(CRATE):%=--skip %))
@@ -126,7 +126,7 @@ simulate:
 # In the same folder, for what both use.
 simulate-alerts:
 	RUSTFLAGS="--cfg tokio_unstable" PHAROS_SIM_SEEDS=$(SEEDS) PHAROS_SIM_FROM=$(or $(FROM),0) $(if $(SEED),PHAROS_SIM_SEED=$(SEED)) \
-		$(CARGO) test --profile simulation --target-dir $(TARGET)/simulation -p pharos-alerting --lib simulation -- --nocapture
+		$(CARGO) test --profile simulation --target-dir $(TARGET)/simulation -p pharos-alertmanager --lib simulation -- --nocapture
 
 jepsen jepsen-short:
 	$(CARGO) build $(JEPSEN_BUILD) --workspace --bin pharos --bin jepsen

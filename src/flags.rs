@@ -23,9 +23,9 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_alerting::remote_alertmanagers;
-use pharos_alerting::rules::restore::OutageOptions;
 use pharos_node::NodeConfig;
 use pharos_query::Resolution;
+use pharos_rules::restore::OutageOptions;
 use pharos_storage::record::StartTimestampMode;
 
 pub use alertmanager::{AlertmanagerFlags, grammar};

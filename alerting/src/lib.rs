@@ -1,29 +1,8 @@
-//! Rules and alerts. Nothing here knows where series are or how a node is reached.
+//! The boundary between rule evaluation and notification.
+//!
+//! Rule evaluation (`pharos-rules`) hands its alerts to a [`notifier::Notifier`]. There are two implementations:
+//! [`remote_alertmanagers`] posts the alerts to external Alertmanagers, as Prometheus does, and `pharos-alertmanager`
+//! is the built-in Alertmanager. Rule evaluation and the Alertmanager do not depend on each other.
 
-pub mod alertmanager;
-pub mod alerts;
-pub mod api;
-pub mod config;
-pub mod deliver;
-pub mod dispatch;
-pub mod import;
-pub mod matcher;
-pub mod message;
-pub mod mute;
 pub mod notifier;
 pub mod remote_alertmanagers;
-pub mod route;
-pub mod rules;
-pub mod sample;
-pub mod send;
-pub mod template;
-pub mod unit_test;
-
-mod decode;
-mod rfc3339;
-mod yaml_value;
-
-#[cfg(test)]
-mod simulation;
-#[cfg(test)]
-mod testing;

@@ -11,7 +11,7 @@ mod http;
 mod metrics;
 mod send_loop;
 
-pub(crate) mod labelled;
+pub mod labelled;
 mod postable;
 mod queue;
 mod resend;

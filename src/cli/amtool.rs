@@ -22,8 +22,8 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use pharos_alerting::config::Config;
-use pharos_alerting::matcher::Grammar;
+use pharos_alertmanager::config::Config;
+use pharos_alertmanager::matcher::Grammar;
 use pharos_fs::{Disk, read_text};
 
 use self::session::{Session, wait_for};

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use pharos_alerting::rules::check::{UnknownKeys, read_groups};
 use pharos_discovery::DiscoveryMetrics;
 use pharos_discovery::monitors::{Converted, MonitorCluster, MonitorObjects, convert};
 use pharos_fs::{Disk, read_text};
 use pharos_model::clock::SystemClock;
 use pharos_model::duration;
 use pharos_promql::ParserOptions;
+use pharos_rules::check::{UnknownKeys, read_groups};
 use prometheus::Registry;
 use tokio::signal::unix::{SignalKind, signal};
 

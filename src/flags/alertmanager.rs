@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use pharos_alerting::alerts::store;
-use pharos_alerting::matcher::Grammar;
-use pharos_alerting::mute::silence::SilenceLimits;
+use pharos_alertmanager::alerts::store;
+use pharos_alertmanager::matcher::Grammar;
+use pharos_alertmanager::mute::silence::SilenceLimits;
 
 use super::{FlagError, FlagReader};
 

@@ -10,10 +10,10 @@ use pharos_model::{LabelSet, LabelSetBuilder};
 use crate::notifier::{Alert, AlertBatch};
 
 /// Alerts by the labels that they are sent with.
-pub(crate) type LabeledAlerts<'a> = BTreeMap<LabelSet, &'a Alert>;
+pub type LabeledAlerts<'a> = BTreeMap<LabelSet, &'a Alert>;
 
 /// The alerts of a batch as all Alertmanagers get them. `relabel` says whether an alert is kept.
-pub(crate) fn for_all<'a>(
+pub fn for_all<'a>(
     batch: &'a AlertBatch,
     external: &LabelSet,
     relabel: impl Fn(&mut LabelSetBuilder) -> bool,

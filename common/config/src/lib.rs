@@ -27,6 +27,7 @@ pub mod block;
 pub mod environment;
 #[cfg(test)]
 mod prometheus_files;
+mod shared_sections;
 #[cfg(test)]
 mod tests;
 mod unused;

@@ -9,6 +9,7 @@ pub mod regex;
 pub mod histogram;
 pub mod metadata;
 pub mod sample;
+pub mod vector;
 
 pub mod binary;
 pub mod byte_size;

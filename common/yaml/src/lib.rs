@@ -4,6 +4,7 @@
 //! Does not decode: configurations and rule files each have their own way with what does not fit.
 
 mod aliases;
+pub mod decode;
 mod scalar;
 mod tree;
 pub mod unseen;

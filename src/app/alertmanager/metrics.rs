@@ -2,9 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use pharos_alerting::alertmanager::{Alertmanager, Counts};
-use pharos_model::TimestampMs;
-use pharos_model::metrics;
+use pharos_alertmanager::alertmanager::{Alertmanager, Counts};
+use pharos_model::{TimestampMs, metrics};
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{Gauge, IntGauge, IntGaugeVec, Opts, Registry};

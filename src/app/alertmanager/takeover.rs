@@ -5,8 +5,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use pharos_alerting::alertmanager::Alertmanager;
-use pharos_alerting::import::{Imported, nflog, silences};
+use pharos_alertmanager::alertmanager::Alertmanager;
+use pharos_alertmanager::import::{Imported, nflog, silences};
 use pharos_model::causes::with_causes;
 use tokio::time::timeout;
 use tracing::{info, warn};

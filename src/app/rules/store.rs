@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use pharos_alerting::rules::group::{Group, Rule};
-use pharos_alerting::rules::store::{NewSample, RejectedSample, Store, markers};
-use pharos_alerting::sample::{Element, Point};
 use pharos_append::{FreshSample, SampleBatch, SamplePosition, Sink};
 use pharos_model::histogram::packed::PackedHistogram;
+use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, Matcher, Sample, TenantId, TimeRange, TimestampMs};
 use pharos_node::{IndexRequest, Newest, NewestValue, Node};
 use pharos_promql::{Expr, parse_expr};
 use pharos_query::engine::QueryOrigin;
 use pharos_query::memory::{MemoryBudget, MemoryKind};
 use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
+use pharos_rules::group::{Group, Rule};
+use pharos_rules::store::{NewSample, RejectedSample, Store, markers};
 
 /// The series of one tenant.
 #[derive(Clone, Debug)]

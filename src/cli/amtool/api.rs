@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use clap::ArgMatches;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
-use pharos_alerting::api::GettableSilence;
+use pharos_alertmanager::api::GettableSilence;
 use pharos_node::silences::ImportedSilences;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use anyhow::bail;
 use clap::{ArgMatches, Command};
-use pharos_alerting::matcher::Grammar;
-use pharos_alerting::template::notification::Templates;
+use pharos_alertmanager::matcher::Grammar;
+use pharos_alertmanager::template::Templates;
 use pharos_fs::Disk;
 
 use super::super::{eprint_line, files, files_arg, print_line, print_text, want_files};

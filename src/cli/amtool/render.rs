@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use chrono::{DateTime, TimeDelta, Utc};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use pharos_alerting::template::notification::Templates;
+use pharos_alertmanager::template::Templates;
 use pharos_fs::{Disk, read_text};
 use serde_json::Value;
 

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use anyhow::{Context as _, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use pharos_alerting::config::Config;
-use pharos_alerting::matcher::{Grammar, display_all, parse_matcher};
-use pharos_alerting::route::{Node, Tree};
+use pharos_alertmanager::config::Config;
+use pharos_alertmanager::matcher::{Grammar, display_all, parse_matcher};
+use pharos_alertmanager::route::{Node, Tree};
 use pharos_model::matcher::{MatchOp, all_match};
 use pharos_model::{LabelSet, LabelSetBuilder};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{anyhow, bail};
 use clap::{Arg, ArgAction, ArgMatches};
-use pharos_alerting::matcher::Grammar;
+use pharos_alertmanager::matcher::Grammar;
 
 use super::super::client::config_file_arg;
 use super::super::eprint_line;

@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use pharos_alerting::matcher::{DisplayMatcher, matcher};
-use pharos_alerting::template::format_time;
+use pharos_alertmanager::matcher::{DisplayMatcher, matcher};
 use pharos_model::labels::quote;
 use pharos_model::matcher::MatchOp;
+use pharos_template::format_time;
 use serde::Serialize;
 
 use super::columns::align;

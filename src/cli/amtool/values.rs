@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, TimeDelta};
 use clap::ArgMatches;
-use pharos_alerting::matcher::{Grammar, parse_matcher};
+use pharos_alertmanager::matcher::{Grammar, parse_matcher};
 use pharos_model::labels::quote;
 use pharos_model::matcher::{MatchOp, Matcher};
 use pharos_model::{duration, go_duration};

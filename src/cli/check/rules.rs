@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Arg, ArgMatches, Command};
-use pharos_alerting::rules::check::{Checked, UnknownKeys, duplicates, read_groups};
 use pharos_fs::{Disk, read_text};
 use pharos_model::labels::quote;
 use pharos_model::text;
 use pharos_promql::ParserOptions;
+use pharos_rules::check::{Checked, UnknownKeys, duplicates, read_groups};
 
 use super::super::{eprint_line, features, files, files_arg, print_line, want_files};
 use super::{EXIT_LINT, flag};

@@ -1,10 +1,10 @@
 //! All series of a test, for `--debug`.
 
-use pharos_alerting::template::go_duration;
-use pharos_alerting::unit_test::Test;
 use pharos_model::labels::quote;
 use pharos_model::number::format_f;
 use pharos_query::{Series, Value};
+use pharos_rules::unit_test::Test;
+use pharos_template::go_duration;
 
 use super::super::eprint_line;
 use super::store::MemoryStore;

@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use chrono::DateTime;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use pharos_alerting::rules::check::{UnknownKeys, read_groups};
-use pharos_alerting::rules::group::Group;
-use pharos_alerting::unit_test::{self, Run, Test, TestFile};
 use pharos_fs::{ConfigFiles as _, Disk, read_text};
 use pharos_model::Clock as _;
 use pharos_model::clock::SystemClock;
 use pharos_model::regex::SearchRegex;
 use pharos_query::EngineOptions;
+use pharos_rules::check::{UnknownKeys, read_groups};
+use pharos_rules::group::Group;
+use pharos_rules::unit_test::{self, Run, Test, TestFile};
 
 use super::super::check::{flag, rules as check};
 use super::super::{eprint_line, features, files, files_arg, print_line, want_files};

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use pharos_alerting::rules::store::{NewSample, RejectedSample, Store};
-use pharos_alerting::sample::{Element, Point};
 use pharos_model::clock::SystemClock;
 use pharos_model::number::format_g;
+use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, TenantId, TimestampMs};
 use pharos_query::testing::{MemorySample, MemorySource};
 use pharos_query::{Engine, EngineOptions, QueryError, QueryOptions, Value};
+use pharos_rules::store::{NewSample, RejectedSample, Store};
 
 use crate::app::elements;
 

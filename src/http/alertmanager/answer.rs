@@ -6,7 +6,7 @@ use std::time::Duration;
 use axum::http::Uri;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, header};
-use pharos_alerting::mute::silence::SilenceError;
+use pharos_alertmanager::mute::silence::SilenceError;
 use pharos_model::causes::with_causes;
 use pharos_node::silences::WriteError;
 use serde::Serialize;

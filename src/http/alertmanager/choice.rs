@@ -1,7 +1,7 @@
 //! Which alerts, groups and silences a request asks for.
 
-use pharos_alerting::api::{AlertFilter, SilenceFilter};
-use pharos_alerting::matcher::{Grammar, matcher, parse_matcher};
+use pharos_alertmanager::api::{AlertFilter, SilenceFilter};
+use pharos_alertmanager::matcher::{Grammar, matcher, parse_matcher};
 use pharos_model::{MatchOp, Matcher};
 
 use super::super::params::Params;

@@ -5,8 +5,8 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use http::HeaderMap;
-use pharos_alerting::matcher::Grammar;
-use pharos_alerting::mute::silence::Silence;
+use pharos_alertmanager::matcher::Grammar;
+use pharos_alertmanager::mute::silence::Silence;
 use serde::Deserialize;
 use tracing::info;
 

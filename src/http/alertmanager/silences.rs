@@ -7,9 +7,9 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::Response;
 use http::{HeaderMap, StatusCode, Uri};
-use pharos_alerting::api;
-use pharos_alerting::matcher::{Grammar, matcher};
-use pharos_alerting::mute::silence::{PostedSilence, SilenceError};
+use pharos_alertmanager::api;
+use pharos_alertmanager::matcher::{Grammar, matcher};
+use pharos_alertmanager::mute::silence::{PostedSilence, SilenceError};
 use pharos_cluster::meta::SILENCE_BYTES_MAX;
 use pharos_model::labels::{is_legacy_label_name, quote};
 use pharos_model::{MatchOp, Matcher};
@@ -71,7 +71,7 @@ pub async fn post(
 fn log(app: &App, id: &str, what: &str) {
     if app.flags.alertmanager.silences_logged {
         app.alertmanager.silences().read(|all| {
-            let text = all.get(id).map(pharos_alerting::mute::silence::Silence::to_stored).unwrap_or_default();
+            let text = all.get(id).map(pharos_alertmanager::mute::silence::Silence::to_stored).unwrap_or_default();
             info!(id, silence = text, "{what}");
         });
     }

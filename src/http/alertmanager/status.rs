@@ -5,8 +5,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use http::Uri;
-use pharos_alerting::alertmanager::View;
-use pharos_alerting::api;
+use pharos_alertmanager::alertmanager::View;
+use pharos_alertmanager::api;
 use pharos_model::NodeId;
 use serde_json::{Value, json};
 

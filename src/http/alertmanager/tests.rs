@@ -3,8 +3,8 @@
 use axum::response::IntoResponse as _;
 use http::{HeaderMap, HeaderValue, header};
 use http_body_util::BodyExt as _;
-use pharos_alerting::matcher::Grammar;
-use pharos_alerting::mute::silence::PostedSilence;
+use pharos_alertmanager::matcher::Grammar;
+use pharos_alertmanager::mute::silence::PostedSilence;
 use serde_json::{Value, json};
 
 use super::super::params::Params;
@@ -50,7 +50,7 @@ async fn silences_to_be_taken_over_have_an_id_and_a_time() {
         known.into_iter().next().unwrap().complete(Grammar::Either)
     };
     let silence = read(&whole).unwrap();
-    let seen = serde_json::to_value(pharos_alerting::api::silence(&silence, silence.updated_at)).unwrap();
+    let seen = serde_json::to_value(pharos_alertmanager::api::silence(&silence, silence.updated_at)).unwrap();
     let mut expected = whole.clone();
     for time in ["updatedAt", "startsAt", "endsAt"] {
         expected[time] = json!(whole[time].as_str().unwrap().replace('Z', ".000Z"));

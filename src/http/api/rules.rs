@@ -5,11 +5,12 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Response;
 use http::Uri;
-use pharos_alerting::rules::status::{AlertStatus, GroupStatus, RuleStatus};
+use pharos_model::Matcher;
+use pharos_model::labels::quote;
 use pharos_model::matcher::all_match;
-use pharos_model::{Matcher, labels::quote};
 use pharos_promql::ParserOptions;
 use pharos_query::memory::Account;
+use pharos_rules::status::{AlertStatus, GroupStatus, RuleStatus};
 use serde::Serialize;
 use serde_json::json;
 
@@ -172,9 +173,9 @@ fn token_of(group: &GroupStatus) -> String {
 
 #[cfg(test)]
 mod tests {
-    use pharos_alerting::rules::check::{UnknownKeys, read_groups};
-    use pharos_alerting::rules::configured_group::ConfiguredGroup;
-    use pharos_alerting::rules::state::GroupState;
+    use pharos_rules::check::{UnknownKeys, read_groups};
+    use pharos_rules::configured_group::ConfiguredGroup;
+    use pharos_rules::state::GroupState;
 
     use super::*;
 

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use pharos_alerting::alerts::merge::PostedAlert;
-use pharos_model::TimestampMs;
-use pharos_model::metrics;
+use pharos_alertmanager::alerts::merge::PostedAlert;
+use pharos_model::{TimestampMs, metrics};
 use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
 use super::HttpMetrics;

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-use pharos_alerting::alertmanager::{Alertmanager, Peers};
+use pharos_alertmanager::alertmanager::{Alertmanager, Peers};
 use pharos_cluster::node as cluster;
 use pharos_model::NodeId;
 use pharos_rpc::peers::{ByteStream, CallError};

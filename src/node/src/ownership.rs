@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use pharos_alerting::rules::manager::Leadership;
 use pharos_cluster::node as cluster;
 use pharos_ingest::scrape::Ownership;
 use pharos_model::supervisor::Need;
 use pharos_model::{LabelSet, PartitionId, Supervisor, TenantId, partition};
+use pharos_rules::manager::Leadership;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use pharos_alerting::rules::record::{Command, GroupKey, Record, ReplicatedGroup};
-use pharos_alerting::rules::snapshot::ApplyResult;
-use pharos_alerting::rules::state_log::{StateLog, WriteError};
 use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
 use pharos_cluster::proposer::ProposeError;
 use pharos_model::{PartitionId, TenantId, partition};
 use pharos_query::source::Readers;
+use pharos_rules::record::{Command, GroupKey, Record, ReplicatedGroup};
+use pharos_rules::snapshot::ApplyResult;
+use pharos_rules::state_log::{StateLog, WriteError};
 use tokio::time::{Instant, sleep};
 
 use super::Node;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pharos_alerting::rules::configured_group::ConfiguredGroup;
-use pharos_alerting::rules::manager::{EvaluatedGroup, RuleManager};
-use pharos_alerting::rules::status::GroupStatus;
 use pharos_query::memory::Account;
+use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::manager::{EvaluatedGroup, RuleManager};
+use pharos_rules::status::GroupStatus;
 use tokio::time::{Instant, sleep};
 
 use super::Node;
@@ -100,8 +100,8 @@ fn merge(
 
 #[cfg(test)]
 mod tests {
-    use pharos_alerting::rules::group::Group;
-    use pharos_alerting::rules::state::GroupState;
+    use pharos_rules::group::Group;
+    use pharos_rules::state::GroupState;
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use pharos_alerting::mute::silence::{
+use pharos_alertmanager::mute::silence::{
     PostedSilence, Silence, SilenceChange, SilenceError, SilenceLimits, Silences, mutes_everything,
 };
 use pharos_cluster::meta::{self, MetaClient, MetaError, SILENCE_BYTES_MAX, SILENCE_WRITES_MAX, SilenceWrite};

@@ -6,11 +6,11 @@ mod auxiliary;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pharos_alerting::rules::record::RECORD_KIND as RULE_RECORD;
-use pharos_alerting::rules::snapshot::ReplicatedGroups;
 use pharos_cluster::{CheckpointError, Export, FinishCheckpoint, Import, StateMachine};
 use pharos_pushgateway::{Groups, RECORD_KIND as PUSH_RECORD};
 use pharos_remote_write::position::{Positions, RECORD_KIND as SENT_RECORD};
+use pharos_rules::record::RECORD_KIND as RULE_RECORD;
+use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::partition::{self, Partition};
 
 pub(crate) use auxiliary::Malformed;

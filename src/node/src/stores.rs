@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use pharos_alerting::rules::snapshot::ReplicatedGroups;
 use pharos_cluster::group::RestoredStateMachine;
 use pharos_cluster::node::{OpenPartition, RemovePartition};
 use pharos_fs::Disk;
 use pharos_model::{PartitionId, TimestampMs};
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
+use pharos_rules::snapshot::ReplicatedGroups;
 use pharos_storage::partition::{self, Partition, PartitionOptions};
 
 use super::state_machine::PartitionStateMachine;

@@ -7,9 +7,9 @@ use anyhow::{Context as _, anyhow, bail};
 use chrono::Utc;
 use clap::ArgMatches;
 use futures::{StreamExt as _, stream};
-use pharos_alerting::api;
-use pharos_alerting::import::{Imported, silences};
-use pharos_alerting::mute::silence::Silence;
+use pharos_alertmanager::api;
+use pharos_alertmanager::import::{Imported, silences};
+use pharos_alertmanager::mute::silence::Silence;
 use pharos_model::text;
 use serde_json::{Map, Value};
 

@@ -5,10 +5,10 @@
 //! Layout: `docs/format/alert-state.md`, `docs/format/remote-write.md` and `docs/format/pushed-metrics.md`. What is empty is not there, as nodes have it that do not know it.
 
 use bytes::Bytes;
-use pharos_alerting::rules::snapshot::ReplicatedGroups;
 use pharos_cluster::CheckpointError;
 use pharos_pushgateway::Groups;
 use pharos_remote_write::position::Positions;
+use pharos_rules::snapshot::ReplicatedGroups;
 
 const MAGIC_BYTES: usize = 8;
 /// Neither the state of a Raft group nor the copy of a store begins like one of these. In the order in which the parts come.

@@ -1,10 +1,10 @@
 use std::path::Path;
 
-use pharos_alerting::rules::record::{Change, Command, GroupKey, Part, Record, RecordId, RuleIdentity};
-use pharos_alerting::rules::snapshot::ApplyResult;
 use pharos_fs::Disk;
 use pharos_model::{LabelSet, TenantId};
 use pharos_remote_write::position::{Change as SentChange, Position, Recipient, Record as SentRecord};
+use pharos_rules::record::{Change, Command, GroupKey, Part, Record, RecordId, RuleIdentity};
+use pharos_rules::snapshot::ApplyResult;
 use pharos_storage::partition::PartitionOptions;
 use pharos_storage::record::{AppendLimits, AppendRecordBuilder, seal_floor};
 use prometheus::Registry;

@@ -1,0 +1,76 @@
+//! Alerts of the cluster's own rules: they need no way over the network to get here, and go to every node.
+
+use std::sync::Arc;
+
+use pharos_alerting::notifier::{AlertBatch, Notifier};
+use pharos_alerting::remote_alertmanagers::labelled;
+use pharos_config::relabel::{self, RelabelConfig};
+use pharos_config::{self as prometheus, NameValidation};
+use pharos_model::LabelSet;
+
+use super::Alertmanager;
+use crate::alerts::store::AsOfEvaluation;
+use crate::alerts::{Alert, End};
+use crate::dispatch::Dispatcher;
+
+/// What `prometheus.yml` does to the labels of alerts.
+#[derive(Clone, Debug)]
+pub struct AlertLabels {
+    external_labels: LabelSet,
+    relabel: Vec<RelabelConfig>,
+    validation: NameValidation,
+}
+
+impl Default for AlertLabels {
+    fn default() -> Self {
+        Self { external_labels: LabelSet::empty(), relabel: Vec::new(), validation: NameValidation::Utf8 }
+    }
+}
+
+impl AlertLabels {
+    pub fn new(config: &prometheus::Config) -> Self {
+        Self {
+            external_labels: LabelSet::from_pairs(config.global.external_labels.iter()),
+            relabel: config.alerting.alert_relabel_configs.clone(),
+            validation: config.global.metric_name_validation_scheme.unwrap_or(NameValidation::Utf8),
+        }
+    }
+
+    fn alerts(&self, batch: &AlertBatch) -> Arc<[Arc<Alert>]> {
+        let relabel = |labels: &mut _| relabel::process(labels, &self.relabel, self.validation);
+        let labelled = labelled::for_all(batch, &self.external_labels, relabel);
+        let alert = |(labels, alert): (LabelSet, &pharos_alerting::notifier::Alert)| {
+            Arc::new(Alert {
+                labels,
+                annotations: (&alert.annotations).into(),
+                starts_at: alert.starts_at,
+                // Only a word of its rule ends it.
+                end: alert.ends_at.map_or(End::Open, End::Resolved),
+                generator_url: alert.generator_url.clone(),
+                updated_at: batch.slot,
+            })
+        };
+        labelled.into_iter().map(alert).collect()
+    }
+}
+
+impl Alertmanager {
+    pub fn set_alert_labels(&self, alert_labels: AlertLabels) {
+        *self.0.alert_labels.write() = alert_labels;
+    }
+}
+
+impl Notifier for Alertmanager {
+    fn notify(&self, batch: Arc<AlertBatch>) {
+        let alerts = self.0.alert_labels.read().alerts(&batch);
+        let ctx = self.0.context();
+        let as_of = AsOfEvaluation { record: batch.record, slot: batch.slot };
+        let commands = {
+            let mut dispatcher = self.0.dispatcher.lock();
+            let apply = if batch.is_newest { Dispatcher::evaluated } else { Dispatcher::repeated };
+            apply(&mut dispatcher, &batch.group, as_of, alerts, &ctx)
+        };
+        self.0.carry_out(commands);
+        self.0.wake.notify_one();
+    }
+}

@@ -1,0 +1,222 @@
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use pharos_alerting::notifier::{Alert, AlertBatch, Notifier};
+use pharos_model::{Clock, LabelSet, TimestampMs};
+use prometheus::Registry;
+use tokio::time::{Instant, sleep};
+
+use super::{Alertmanager, Peers, Senders, Settings, Shared};
+use crate::alerts::merge::PostedAlert;
+use crate::alerts::store::Limits;
+use crate::config::Config;
+use crate::deliver::NodeId;
+use crate::dispatch::Options;
+use crate::matcher::Grammar;
+use crate::send::metrics::Metrics;
+use crate::send::{Message, SendResult, Sender};
+
+const CONFIG: &str = "
+route: {receiver: team, group_by: [alertname], group_wait: 10s, group_interval: 1m}
+receivers: [{name: team, webhook_configs: [{url: 'http://localhost'}]}]
+";
+const START: TimestampMs = 1_790_000_000_000;
+
+/// Tokio's, which a test does not wait for.
+#[derive(Debug)]
+struct TestClock(Instant);
+
+impl Clock for TestClock {
+    fn now_ms(&self) -> TimestampMs {
+        START + self.monotonic().as_millis() as i64
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.0.elapsed()
+    }
+}
+
+/// Nodes in one process.
+#[derive(Debug, Default)]
+struct Network(Mutex<BTreeMap<NodeId, Weak<Shared>>>);
+
+#[derive(Debug)]
+struct PeersOf(NodeId, usize, Arc<Network>);
+
+#[async_trait]
+impl Peers for PeersOf {
+    fn alive_peers(&self) -> BTreeSet<NodeId> {
+        let nodes = self.2.0.lock();
+        nodes.iter().filter(|(id, node)| **id != self.0 && node.strong_count() > 0).map(|(id, _)| *id).collect()
+    }
+
+    fn members(&self) -> usize {
+        self.1
+    }
+
+    fn support_leases(&self) -> bool {
+        true
+    }
+
+    fn know_digests(&self) -> bool {
+        true
+    }
+
+    async fn send(&self, to: NodeId, messages: Bytes) -> Result<(), String> {
+        let node = self.2.0.lock().get(&to).and_then(Weak::upgrade).ok_or("gone")?;
+        Alertmanager(node).receive(self.0, &messages).map_err(|error| error.to_string())
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+struct Inbox(Arc<Mutex<Vec<String>>>);
+
+#[async_trait]
+impl Sender for Inbox {
+    async fn send(&self, message: &Message) -> SendResult {
+        sleep(Duration::from_millis(100)).await;
+        let names = |alerts: &[Arc<crate::alerts::Alert>]| {
+            alerts.iter().map(|it| it.labels.get_or_empty("alertname").to_owned()).collect::<Vec<_>>().join("+")
+        };
+        self.0.lock().push(format!("{}: {}/{}", message.group_key, names(&message.firing), names(&message.resolved)));
+        SendResult::Accepted { receiver_data: BTreeMap::new() }
+    }
+}
+
+fn start(id: NodeId, members: usize, dir: &Path, network: &Arc<Network>, inbox: &Inbox) -> Alertmanager {
+    let options = Options {
+        settle_timeout: Duration::from_secs(30),
+        retention_ms: 3_600_000,
+        alerts: Limits::default(),
+        external_url: "http://localhost".into(),
+    };
+    let metrics = Metrics::register(&Registry::new()).unwrap();
+    let settings = Settings { options, metrics, gc_interval: Duration::from_secs(1800) };
+    let config = Config::parse(CONFIG, Path::new(""), Grammar::Either).unwrap();
+    let senders = Senders::from([("team".to_owned(), vec![Arc::new(inbox.clone()) as Arc<dyn Sender>])]);
+    let peers = Arc::new(PeersOf(id, members, network.clone()));
+    let clock = Arc::new(TestClock(Instant::now()));
+    let node = Alertmanager::open(id, dir, settings, (config, 1, senders), (peers, clock)).unwrap();
+    network.0.lock().insert(id, Arc::downgrade(&node.0));
+    tokio::spawn(node.clone().run());
+    node
+}
+
+fn posted(name: &str) -> PostedAlert {
+    PostedAlert { labels: [("alertname".to_owned(), name.to_owned())].into(), ..PostedAlert::default() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_several_nodes_notifies_and_any_other_sends_the_end() {
+    let (network, inbox) = (Arc::default(), Inbox::default());
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let mut nodes: Vec<_> = (1..).zip(&dirs).map(|(id, dir)| start(id, 3, dir.path(), &network, &inbox)).collect();
+    sleep(Duration::from_secs(10)).await;
+    // To one node alone.
+    let answer = nodes[0].post(vec![posted("Down"), PostedAlert::default()], false).await;
+    assert_eq!((answer.accepted.len(), answer.invalid.len()), (1, 1));
+    assert!(
+        nodes[1].inspect(|view| view.dispatcher.alerts().all_posted().count()) == 1,
+        "it was there when it was accepted"
+    );
+    sleep(Duration::from_secs(100)).await;
+    assert_eq!(*inbox.0.lock(), [r#"{}:{alertname="Down"}: Down/"#]);
+    let gone = nodes.remove(0);
+    gone.finish().await;
+    drop(gone);
+    sleep(Duration::from_secs(600)).await;
+    assert_eq!(inbox.0.lock()[1..], [r#"{}:{alertname="Down"}: /Down"#]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn alerts_of_rules_reach_every_node_and_a_restart_keeps_the_notification_log() {
+    let (network, inbox, dir) = (Arc::default(), Inbox::default(), tempfile::tempdir().unwrap());
+    let batch = |slot: i64, ends_at: Option<i64>| {
+        let alert = Alert {
+            labels: LabelSet::from_pairs([("alertname", "Rule")]),
+            annotations: BTreeMap::new(),
+            starts_at: START,
+            ends_at,
+            generator_url: "".into(),
+        };
+        Arc::new(AlertBatch {
+            group: "rules.yml;g".into(),
+            record: 0,
+            slot: START + slot,
+            interval_ms: 15_000,
+            is_newest: true,
+            alerts: vec![alert],
+        })
+    };
+    let node = start(1, 1, dir.path(), &network, &inbox);
+    node.notify(batch(0, None));
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(inbox.0.lock().len(), 1);
+    node.finish().await;
+    drop(node);
+    let node = start(1, 1, dir.path(), &network, &inbox);
+    node.notify(batch(30_000, None));
+    sleep(Duration::from_secs(200)).await;
+    assert_eq!(inbox.0.lock().len(), 1, "it was told before");
+    node.notify(batch(300_000, Some(START + 290_000)));
+    sleep(Duration::from_secs(61)).await;
+    assert_eq!(inbox.0.lock()[1..], [r#"{}:{alertname="Rule"}: /Rule"#]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_node_sent_alone_is_known_to_its_peers_after_its_restart() {
+    let (network, inbox): (Arc<Network>, _) = (Arc::default(), Inbox::default());
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let one = start(1, 2, dirs[0].path(), &network, &inbox);
+    let other = start(2, 2, dirs[1].path(), &network, &inbox);
+    sleep(Duration::from_secs(10)).await;
+    one.post(vec![posted("A")], false).await;
+    sleep(Duration::from_secs(30)).await;
+    // They do not reach each other.
+    network.0.lock().clear();
+    one.post(vec![posted("B"), posted("C")], false).await;
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(inbox.0.lock().len(), 3);
+    one.finish().await;
+    drop(one);
+    network.0.lock().insert(2, Arc::downgrade(&other.0));
+    let one = start(1, 2, dirs[0].path(), &network, &inbox);
+    sleep(Duration::from_secs(20)).await;
+    let known = |node: &Alertmanager| node.inspect(|view| view.dispatcher.log().since(0).count());
+    assert_eq!((known(&one), known(&other)), (3, 3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_alert_is_not_accepted_while_a_disk_that_fails_may_come_back() {
+    let (network, inbox) = (Arc::default(), Inbox::default());
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("alerts");
+    let node = start(1, 1, &dir, &network, &inbox);
+    std::fs::remove_dir(&dir).unwrap();
+    let post = tokio::spawn({
+        let node = node.clone();
+        async move { node.post(vec![posted("A")], false).await }
+    });
+    sleep(Duration::from_secs(3)).await;
+    assert!(!post.is_finished() && inbox.0.lock().is_empty());
+    std::fs::create_dir(&dir).unwrap();
+    assert_eq!(post.await.unwrap().accepted.len(), 1);
+    assert!(std::fs::read_dir(&dir).unwrap().count() > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disk_that_stays_away_holds_back_no_notification() {
+    let (network, inbox) = (Arc::default(), Inbox::default());
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("alerts");
+    let node = start(1, 1, &dir, &network, &inbox);
+    std::fs::remove_dir(&dir).unwrap();
+    assert_eq!(node.post(vec![posted("A")], false).await.accepted.len(), 1);
+    sleep(Duration::from_secs(40)).await;
+    assert_eq!(inbox.0.lock().len(), 1);
+}

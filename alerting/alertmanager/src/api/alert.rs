@@ -1,0 +1,88 @@
+//! Alerts, each with what is done about it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::filter::AlertFilter;
+use super::snapshot::{Firing, Snapshot};
+use super::status::{State, Status};
+use crate::alerts::{Alert, Annotations};
+use crate::rfc3339::shown;
+use crate::template::fingerprint;
+
+/// Serializes as the API has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct GettableAlert {
+    pub annotations: Annotations,
+    pub ends_at: String,
+    pub fingerprint: String,
+    pub receivers: Vec<ReceiverName>,
+    pub starts_at: String,
+    pub status: Status,
+    pub updated_at: String,
+    #[serde(rename = "generatorURL", skip_serializing_if = "str::is_empty")]
+    pub generator_url: Arc<str>,
+    pub labels: BTreeMap<String, String>,
+}
+
+/// A receiver.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct ReceiverName {
+    pub name: String,
+}
+
+impl Snapshot {
+    /// By fingerprint.
+    pub fn alerts(&self, filter: &AlertFilter) -> Vec<GettableAlert> {
+        let config = &self.active_config.config;
+        let mut gettable = Vec::new();
+        for firing in &self.firing {
+            let routes = self.active_config.routes.find(&firing.alert.labels);
+            let mut receivers = routes.iter().map(|route| &*route.receiver);
+            if !receivers.clone().any(|name| filter.has_receiver(name))
+                || !receivers.any(|name| filter.has_labels(config, name))
+            {
+                continue;
+            }
+            let status = self.status(firing, &[]);
+            if filter.has_status(&status) {
+                let receivers = routes.iter().map(|route| ReceiverName { name: route.receiver.to_string() }).collect();
+                gettable.push(self.gettable(&firing.alert, status, receivers));
+            }
+        }
+        gettable.sort_unstable_by(|one, other| one.fingerprint.cmp(&other.fingerprint));
+        gettable
+    }
+
+    pub(super) fn status(&self, firing: &Firing, muted_by: &[&str]) -> Status {
+        let (inhibited_by, silenced_by) = (firing.inhibited_by(), self.silenced_by(firing));
+        let is_told = inhibited_by.is_empty() && silenced_by.is_empty() && muted_by.is_empty();
+        Status {
+            inhibited_by,
+            muted_by: muted_by.iter().map(|&name| name.to_owned()).collect(),
+            silenced_by,
+            state: if is_told { State::Active } else { State::Suppressed },
+        }
+    }
+
+    pub(super) fn gettable(&self, alert: &Arc<Alert>, status: Status, receivers: Vec<ReceiverName>) -> GettableAlert {
+        // One that has no end, or is beyond it and fires all the same, goes on as if it had just been reported without one.
+        let resolve_timeout_ms = self.active_config.config.global.resolve_timeout.as_millis() as i64;
+        let end = alert.end.at().filter(|at| *at > self.as_of.now);
+        let end = end.unwrap_or_else(|| self.as_of.now.saturating_add(resolve_timeout_ms));
+        GettableAlert {
+            annotations: alert.annotations.clone(),
+            ends_at: shown(end),
+            fingerprint: fingerprint(&alert.labels),
+            receivers,
+            starts_at: shown(alert.starts_at),
+            status,
+            updated_at: shown(alert.updated_at),
+            generator_url: alert.generator_url.clone(),
+            labels: alert.labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect(),
+        }
+    }
+}

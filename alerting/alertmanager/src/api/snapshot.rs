@@ -1,0 +1,76 @@
+//! What is true at one moment. It is taken while everything else waits, so it only gathers; what follows from it is found out later.
+
+use std::sync::Arc;
+
+use pharos_model::matcher::{Matcher, all_match};
+
+use crate::alerts::store::Store;
+use crate::alerts::{Alert, AsOf};
+use crate::dispatch::ActiveConfig;
+use crate::mute::inhibit::Inhibitor;
+use crate::mute::silence::{Silence, SilenceState, Silences};
+use crate::template::{Templates, fingerprint};
+
+/// From where a snapshot is taken.
+#[derive(Clone, Copy, Debug)]
+pub struct Sources<'a> {
+    pub active_config: &'a Arc<ActiveConfig>,
+    pub alerts: &'a Store,
+    pub silences: &'a Silences,
+    pub inhibitor: &'a Inhibitor,
+    /// Print the labels of routes.
+    pub templates: &'a Arc<Templates>,
+    pub external_url: &'a Arc<str>,
+    pub as_of: AsOf,
+}
+
+/// The firing alerts, and what mutes some of them.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    pub(super) active_config: Arc<ActiveConfig>,
+    pub(super) templates: Arc<Templates>,
+    pub(super) external_url: Arc<str>,
+    pub(super) as_of: AsOf,
+    pub(super) firing: Vec<Firing>,
+    /// The active ones, by id.
+    silences: Vec<Silence>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Firing {
+    pub alert: Arc<Alert>,
+    inhibited_by: Option<Arc<Alert>>,
+}
+
+impl Snapshot {
+    /// Of the alerts whose labels match.
+    pub fn take(sources: Sources<'_>, matchers: &[Matcher]) -> Self {
+        let Sources { active_config, alerts, silences, inhibitor, templates, external_url, as_of } = sources;
+        let is_visible = |alert: &&Arc<Alert>| alert.fires(as_of) && all_match(matchers, &alert.labels);
+        let firing = |alert: &Arc<Alert>| Firing {
+            alert: alert.clone(),
+            inhibited_by: inhibitor.inhibited_by(&alert.labels, as_of).map(|(source, _)| source.clone()),
+        };
+        let is_active = |silence: &&Silence| silence.state(as_of.now) == SilenceState::Active;
+        Self {
+            active_config: active_config.clone(),
+            templates: templates.clone(),
+            external_url: external_url.clone(),
+            as_of,
+            firing: alerts.iter(as_of).filter(is_visible).map(firing).collect(),
+            silences: silences.iter().filter(is_active).cloned().collect(),
+        }
+    }
+
+    pub(super) fn silenced_by(&self, firing: &Firing) -> Vec<String> {
+        let silencing = |silence: &&Silence| all_match(&silence.matchers, &firing.alert.labels);
+        self.silences.iter().filter(silencing).map(|silence| silence.id.clone()).collect()
+    }
+}
+
+impl Firing {
+    /// Fingerprints of alerts.
+    pub(super) fn inhibited_by(&self) -> Vec<String> {
+        self.inhibited_by.iter().map(|source| fingerprint(&source.labels)).collect()
+    }
+}

@@ -1,0 +1,117 @@
+//! `alertmanager.yml`: who is notified of alerts, together with which, how often, and when not.
+//!
+//! [`Config::parse`] reads a text whole: what is missing in a section is taken from `global` or is the default, names that are
+//! used exist, and matchers are compiled. So what comes out needs no further checks. It opens no file;
+//! [`Config::unreadable_files`] looks whether those are there that are named.
+
+mod block;
+mod file;
+mod files;
+mod item;
+mod print;
+mod scalar;
+mod value;
+
+mod global;
+mod host_port;
+mod http;
+mod inhibit;
+mod interval;
+mod matchers;
+mod receiver;
+mod route;
+mod tracing;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use crate::matcher::Grammar;
+use file::RawConfig;
+use pharos_yaml::decode::{Dialect, UnknownKeys, decode};
+use print::{ToYamlValue, YamlValue};
+
+pub use global::Global;
+pub use host_port::HostPort;
+pub use inhibit::InhibitRule;
+pub use interval::TimeInterval;
+pub use receiver::*;
+pub use route::{GroupBy, Route};
+pub use scalar::{GoDuration, SecretUrl, TemplateUrl, Url};
+pub use tracing::Tracing;
+pub use value::Value;
+
+/// The whole file.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Config {
+    pub global: Global,
+    /// Takes every alert.
+    pub route: Route,
+    pub inhibit_rules: Vec<InhibitRule>,
+    pub receivers: Vec<Receiver>,
+    /// Patterns of files with templates.
+    pub templates: Vec<String>,
+    /// By name. One entry suffices; a name without any never holds.
+    pub time_intervals: BTreeMap<String, Vec<TimeInterval>>,
+    pub tracing: Option<Tracing>,
+    /// What a reader of the file may want to know.
+    pub warnings: Vec<String>,
+}
+
+/// What is wrong with a file, and in which line; reads as the Alertmanager puts it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ConfigError(String);
+
+impl Config {
+    /// Reads a text. Paths in it are relative to `dir`, the folder of the file.
+    pub fn parse(text: &str, dir: &Path, grammar: Grammar) -> Result<Self, ConfigError> {
+        let (written, has_more): (RawConfig, bool) =
+            decode(text, Dialect::V2, UnknownKeys::Rejected).map_err(ConfigError)?;
+        let mut config = written.complete(dir, grammar).map_err(|((line, _), message)| {
+            ConfigError(if line == 0 { message } else { format!("line {line}: {message}") })
+        })?;
+        if has_more {
+            config
+                .warnings
+                .push("the file has more than one YAML document: what follows the first is not read".to_owned());
+        }
+        Ok(config)
+    }
+
+    /// As YAML, with all defaults and without secrets.
+    pub fn to_yaml(&self) -> String {
+        self.to_yaml_value().to_yaml()
+    }
+}
+
+impl ToYamlValue for Config {
+    fn to_yaml_value(&self) -> YamlValue {
+        let intervals = self.time_intervals.iter().map(|(name, entries)| {
+            YamlValue::Map(vec![
+                ("name".to_owned(), name.to_yaml_value()),
+                ("time_intervals".to_owned(), entries.to_yaml_value()),
+            ])
+        });
+        let mut keys = vec![("global", self.global.to_yaml_value()), ("route", self.route.to_yaml_value())];
+        let mut list = |key, value: YamlValue| {
+            if !matches!(&value, YamlValue::List(items) if items.is_empty()) {
+                keys.push((key, value));
+            }
+        };
+        list("inhibit_rules", self.inhibit_rules.to_yaml_value());
+        list("receivers", self.receivers.to_yaml_value());
+        list("time_intervals", YamlValue::List(intervals.collect()));
+        keys.push(("templates", self.templates.to_yaml_value()));
+        keys.extend(self.tracing.as_ref().map(|tracing| ("tracing", tracing.to_yaml_value())));
+        YamlValue::Map(keys.into_iter().map(|(key, value)| (key.to_owned(), value)).collect())
+    }
+
+    fn is_zero(&self) -> bool {
+        false
+    }
+}
+
+#[cfg(test)]
+mod alertmanager_files;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,211 @@
+//! Values of single keys: secrets, addresses, durations.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use pharos_config::Secret;
+use pharos_config::error::MASK;
+use pharos_model::go_duration;
+use pharos_model::labels::quote;
+use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder};
+use pharos_yaml::{Content, Node, Value};
+
+use super::print::{ToYamlValue, YamlValue};
+
+/// An `http` or `https` address, as it was written.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Url(String);
+
+impl Url {
+    /// Messages never have the address: it may hold a secret.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        if text.contains(|c: char| c.is_ascii_control()) {
+            return Err("net/url: invalid control character in URL".to_owned());
+        }
+        let is_scheme = |scheme: &str| {
+            scheme.starts_with(|c: char| c.is_ascii_alphabetic())
+                && scheme.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
+        };
+        let (scheme, rest) = text.split_once(':').filter(|(scheme, _)| is_scheme(scheme)).unwrap_or(("", text));
+        if !scheme.eq_ignore_ascii_case("http") && !scheme.eq_ignore_ascii_case("https") {
+            return Err(format!("unsupported scheme {} for URL", quote(&scheme.to_ascii_lowercase())));
+        }
+        let authority = rest.strip_prefix("//").and_then(|rest| rest.split(['/', '?', '#']).next()).unwrap_or_default();
+        let host = authority.rsplit('@').next().unwrap_or_default();
+        if host.is_empty() {
+            return Err("missing host for URL".to_owned());
+        }
+        if let Some(wrong) = host.chars().find(|c| " \"<>\\^`{|}".contains(*c)) {
+            return Err(format!("invalid character {} in host name", quote(&wrong.to_string())));
+        }
+        let port = host.rsplit(']').next().and_then(|end| end.split_once(':')).map_or("", |(_, port)| port);
+        if port.contains(|c: char| !c.is_ascii_digit()) {
+            return Err(format!("invalid port {} after host", quote(&format!(":{port}"))));
+        }
+        Ok(Self(text.to_owned()))
+    }
+
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// The same with a path that ends with a slash, so that more can be put behind it.
+    #[must_use]
+    pub(super) fn as_folder(&self) -> Self {
+        let end = self.0.find(['?', '#']).unwrap_or(self.0.len());
+        let slash = if self.0[..end].ends_with('/') { "" } else { "/" };
+        Self(format!("{}{slash}{}", &self.0[..end], &self.0[end..]))
+    }
+}
+
+/// One of ours.
+pub(super) fn known_url(text: &str) -> Option<Url> {
+    Some(Url(text.to_owned()))
+}
+
+impl Default for Url {
+    /// No address, but what a list has in place of an item without a value.
+    fn default() -> Self {
+        Self(String::new())
+    }
+}
+
+impl Decode for Url {
+    fn type_name() -> Cow<'static, str> {
+        "string".into()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        let Some(text) = String::decode(decoder, node)? else { return Ok(None) };
+        Self::parse(&text).map(Some).map_err(|message| Abort::at(node, message))
+    }
+}
+
+impl ToYamlValue for Url {
+    fn to_yaml_value(&self) -> YamlValue {
+        YamlValue::Text(self.0.clone())
+    }
+
+    fn is_zero(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// An address that is a secret itself, as those of most webhooks are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SecretUrl(Secret);
+
+impl SecretUrl {
+    pub fn expose(&self) -> &str {
+        self.0.expose()
+    }
+
+    /// Whether it was read from a printed configuration.
+    pub(super) fn is_masked(&self) -> bool {
+        self.0.expose() == MASK
+    }
+}
+
+impl Decode for SecretUrl {
+    fn type_name() -> Cow<'static, str> {
+        "string".into()
+    }
+
+    /// A printed configuration has its mask there, and is to be read again.
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        let Some(text) = String::decode(decoder, node)? else { return Ok(None) };
+        if text != MASK {
+            Url::parse(&text).map_err(|message| Abort::at(node, message))?;
+        }
+        Ok(Some(Self(Secret::new(text))))
+    }
+}
+
+impl ToYamlValue for SecretUrl {
+    fn to_yaml_value(&self) -> YamlValue {
+        ToYamlValue::to_yaml_value(&self.0)
+    }
+
+    fn is_zero(&self) -> bool {
+        ToYamlValue::is_zero(&self.0)
+    }
+}
+
+/// A secret address, or a template of one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TemplateUrl(Secret);
+
+impl TemplateUrl {
+    pub fn expose(&self) -> &str {
+        self.0.expose()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Decode for TemplateUrl {
+    fn type_name() -> Cow<'static, str> {
+        "string".into()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        let Some(text) = String::decode(decoder, node)? else { return Ok(None) };
+        if text.contains("{{") {
+            check_template(&text).map_err(|message| Abort::at(node, format!("invalid template syntax: {message}")))?;
+        } else if !text.is_empty() && text != MASK {
+            Url::parse(&text).map_err(|message| Abort::at(node, format!("invalid URL: {message}")))?;
+        }
+        Ok(Some(Self(Secret::new(text))))
+    }
+}
+
+impl ToYamlValue for TemplateUrl {
+    fn to_yaml_value(&self) -> YamlValue {
+        ToYamlValue::to_yaml_value(&self.0)
+    }
+
+    fn is_zero(&self) -> bool {
+        ToYamlValue::is_zero(&self.0)
+    }
+}
+
+/// Whether a text reads as a template, if it has any action.
+pub(super) fn check_template(text: &str) -> Result<(), String> {
+    pharos_template::notification::check("", text)
+}
+
+/// A duration as Go writes them: `1.5h`, `100ms`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GoDuration(pub Duration);
+
+impl Decode for GoDuration {
+    fn type_name() -> Cow<'static, str> {
+        "time.Duration".into()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        let reject = |message: String| Abort::at(node, message);
+        let ns = match &node.content {
+            Content::Scalar(scalar) => match scalar.value().map_err(Abort)? {
+                // Upstream takes `10` for ten nanoseconds, which nobody means.
+                Value::Int(0) => 0,
+                _ => go_duration::parse_ns(&scalar.text().map_err(Abort)?).map_err(reject)?,
+            },
+            _ => return Ok(String::decode(decoder, node)?.map(|_| Self::default())),
+        };
+        let ns = u64::try_from(ns).map_err(|_| reject("duration cannot be negative".to_owned()))?;
+        Ok(Some(Self(Duration::from_nanos(ns))))
+    }
+}
+
+impl ToYamlValue for GoDuration {
+    fn to_yaml_value(&self) -> YamlValue {
+        YamlValue::Text(pharos_template::go_duration(self.0.as_nanos() as i64))
+    }
+
+    fn is_zero(&self) -> bool {
+        ToYamlValue::is_zero(&self.0)
+    }
+}

@@ -1,0 +1,89 @@
+//! All kinds of integrations.
+
+use std::sync::Arc;
+
+use super::attempt::MeteredSender;
+use super::context::SenderContext;
+use super::service::Service;
+use super::{Sender, SenderOptions, email, http, sns, wechat};
+use crate::config::{GoDuration, Integration};
+use crate::template::Templates;
+
+/// Who notifies the receiver of an integration. Fails for certificates that cannot be read and proxies that cannot be used; files with secrets
+/// are read at each attempt.
+pub fn sender(
+    integration: &Integration,
+    templates: &Arc<Templates>,
+    options: &SenderOptions,
+) -> Result<Arc<dyn Sender>, String> {
+    let context = SenderContext::new(integration.kind(), templates, options);
+    let sender: Box<dyn Sender> = match service(integration, options) {
+        Ok((service, timeout)) => {
+            let client = http::client(integration.http(), options)?;
+            Box::new(http::HttpSender::new(service, client, timeout, context.clone()))
+        }
+        Err(mail) => email::sender(mail, context.clone())?,
+    };
+    Ok(Arc::new(MeteredSender::new(sender, context)))
+}
+
+/// The service of an integration, and the timeout of an attempt where it has one. Mail is the one kind that has no service.
+pub(super) fn service<'a>(
+    integration: &'a Integration,
+    options: &SenderOptions,
+) -> Result<(Box<dyn Service>, GoDuration), &'a crate::config::Email> {
+    let untimed = GoDuration::default();
+    Ok(match integration {
+        Integration::Webhook(config) => (config.clone(), config.timeout),
+        Integration::Email(config) => return Err(config),
+        Integration::Pagerduty(config) => (config.clone(), config.timeout),
+        Integration::Opsgenie(config) => (config.clone(), untimed),
+        Integration::Wechat(config) => (Box::new(wechat::WechatClient::new(config)), untimed),
+        Integration::Slack(config) => (config.clone(), config.timeout),
+        Integration::Victorops(config) => (config.clone(), untimed),
+        Integration::Pushover(config) => (config.clone(), untimed),
+        Integration::Sns(config) => (Box::new(sns::Publisher::new(config, &options.environment)), untimed),
+        Integration::Telegram(config) => (config.clone(), untimed),
+        Integration::Discord(config) => (config.clone(), untimed),
+        Integration::Webex(config) => (config.clone(), untimed),
+        Integration::Msteams(config) => (config.clone(), untimed),
+        Integration::MsteamsV2(config) => (config.clone(), untimed),
+        Integration::Jira(config) => (config.clone(), untimed),
+        Integration::Rocketchat(config) => (config.clone(), untimed),
+        Integration::Mattermost(config) => (config.clone(), untimed),
+        Integration::Incidentio(config) => (config.clone(), config.timeout),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::KINDS;
+    use crate::send::testing::{integration, test_context};
+
+    #[test]
+    fn every_kind_has_a_sender() {
+        let url = "'http://a/'";
+        let keys = |kind: &str| match kind {
+            "webhook" => format!("url: {url}"),
+            "email" => "to: a@b, from: c@d, smarthost: 'e:25'".to_owned(),
+            "pagerduty" => "routing_key: k".to_owned(),
+            "opsgenie" => "api_key: k".to_owned(),
+            "wechat" => "api_secret: s, corp_id: c".to_owned(),
+            "slack" => format!("api_url: {url}"),
+            "victorops" => "api_key: k, routing_key: r".to_owned(),
+            "pushover" => "user_key: u, token: t".to_owned(),
+            "sns" => "topic_arn: 'arn:aws:sns:us-east-2:1:t', sigv4: {region: us-east-2}".to_owned(),
+            "telegram" => "bot_token: t, chat_id: 1".to_owned(),
+            "webex" => "room_id: r, http_config: {authorization: {credentials: c}}".to_owned(),
+            "jira" => format!("api_url: {url}, project: p, issue_type: t"),
+            "rocketchat" => "token: t, token_id: i".to_owned(),
+            "incidentio" => format!("url: {url}, alert_source_token: t"),
+            _ => format!("webhook_url: {url}"),
+        };
+        for kind in KINDS {
+            let receiver = format!("{kind}_configs: [{{{}}}]", keys(kind));
+            assert_eq!(integration(&receiver).kind(), *kind);
+            assert!(test_context().sender(&receiver).is_ok(), "{kind}");
+        }
+    }
+}

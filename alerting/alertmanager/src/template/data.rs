@@ -1,0 +1,177 @@
+//! What templates and webhooks see of a message.
+
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+use pharos_model::{LabelSet, TimestampMs};
+use pharos_template::time::Time;
+use pharos_template::value::Value;
+use pharos_template::value::collection::{List, ListKind, Set, Shape, Struct};
+
+use crate::alerts::Alert;
+use crate::message::{Message, Reason};
+
+static DATA: Shape = Shape { type_name: "*template.Data", fields: DATA_FIELDS, hidden: " true" };
+/// As it is read from JSON: labels of the route are still templates.
+pub(super) static READ_DATA: Shape = Shape { type_name: "template.Data", fields: DATA_FIELDS, hidden: " false" };
+const DATA_FIELDS: &[(&str, &str)] = &[
+    ("Receiver", "receiver"),
+    ("Status", "status"),
+    ("Alerts", "alerts"),
+    ("NotificationReason", "notification_reason"),
+    ("GroupLabels", "groupLabels"),
+    ("CommonLabels", "commonLabels"),
+    ("CommonAnnotations", "commonAnnotations"),
+    ("RouteLabels", "routeLabels"),
+    ("ExternalURL", "externalURL"),
+];
+
+pub(super) static ALERT: Shape = Shape {
+    type_name: "template.Alert",
+    fields: &[
+        ("Status", "status"),
+        ("Labels", "labels"),
+        ("Annotations", "annotations"),
+        ("StartsAt", "startsAt"),
+        ("EndsAt", "endsAt"),
+        ("GeneratorURL", "generatorURL"),
+        ("Fingerprint", "fingerprint"),
+    ],
+    hidden: "",
+};
+
+/// An alert of the message, and when it ended.
+pub(super) type TemplateAlert<'a> = (&'a Alert, Option<TimestampMs>);
+
+/// The alerts in the order in which people read them.
+pub(super) fn alerts(message: &Message) -> Vec<TemplateAlert<'_>> {
+    let firing = message.firing.iter().map(|alert| (&**alert, None));
+    let resolved = message.resolved.iter().map(|alert| (&**alert, Some(alert.end.at().unwrap_or(message.now))));
+    let mut alerts: Vec<_> = firing.chain(resolved).collect();
+    in_order(&mut alerts, |(alert, _)| &alert.labels);
+    alerts
+}
+
+/// Sorts by job, then by instance, those without last; then by all labels.
+pub(crate) fn in_order<T: Copy>(all: &mut [T], labels: impl Fn(&T) -> &LabelSet) {
+    // Looked for once in each set, however often it is compared.
+    let value =
+        |labels: &LabelSet, name| labels.get(name).map_or((true, String::new()), |value| (false, value.to_owned()));
+    let mut keyed: Vec<_> =
+        all.iter().map(|it| ((value(labels(it), "job"), value(labels(it), "instance")), *it)).collect();
+    keyed.sort_by(|(one_key, one), (other_key, other)| {
+        one_key.cmp(other_key).then_with(|| before(labels(one), labels(other)))
+    });
+    all.iter_mut().zip(keyed).for_each(|(slot, (_, it))| *slot = it);
+}
+
+/// The fewer labels the earlier. Of as many, the one with the first name that the other lacks comes later.
+pub(crate) fn before(one: &LabelSet, other: &LabelSet) -> Ordering {
+    one.len().cmp(&other.len()).then_with(|| {
+        let differing = one.iter().zip(other).find(|(one, other)| one != other);
+        differing.map_or(Ordering::Equal, |(one, other)| {
+            // Who lacks the smaller name comes first.
+            other.name.cmp(one.name).then_with(|| one.value.cmp(other.value))
+        })
+    })
+}
+
+/// `route_labels` are what they print.
+pub(super) fn of(message: &Message, alerts: &[TemplateAlert<'_>], route_labels: Set) -> Value {
+    with_reason(message, alerts, route_labels, reason(message.reason))
+}
+
+/// What the labels of the route see: themselves as they are written, and no reason.
+pub(super) fn before_reason(message: &Message) -> Value {
+    with_reason(message, &alerts(message), (*message.route_labels).clone(), "unknown")
+}
+
+fn with_reason(message: &Message, alerts: &[TemplateAlert<'_>], route_labels: Set, reason: &str) -> Value {
+    let is_firing = alerts.iter().any(|(_, ended)| ended.is_none());
+    let common = |pairs: Vec<(&str, &str)>| {
+        Value::Set(Arc::new(pairs.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned())).collect()))
+    };
+    Value::Struct(Arc::new(Struct {
+        shape: &DATA,
+        values: vec![
+            Value::text(without_meaning(&message.receiver)),
+            Value::text(status(is_firing)),
+            Value::List(List::new(ListKind::Alerts, alerts.iter().map(alert))),
+            Value::text(reason),
+            Value::Set(Arc::new(set(&message.group_labels))),
+            common(common_labels(alerts)),
+            common(common_annotations(alerts)),
+            Value::Set(Arc::new(route_labels)),
+            Value::Text(Arc::clone(&message.external_url)),
+        ],
+    }))
+}
+
+fn alert((alert, ended): &TemplateAlert<'_>) -> Value {
+    Value::Struct(Arc::new(Struct {
+        shape: &ALERT,
+        values: vec![
+            Value::text(status(ended.is_none())),
+            Value::Set(Arc::new(set(&alert.labels))),
+            Value::Set(Arc::new(alert.annotations.to_map())),
+            Value::Time(Time::from_milliseconds(alert.starts_at)),
+            Value::Time(ended.map_or_else(Time::zero, Time::from_milliseconds)),
+            Value::Text(alert.generator_url.clone()),
+            Value::text(fingerprint(&alert.labels)),
+        ],
+    }))
+}
+
+/// A text as a regular expression that matches just it: links to the Alertmanager's pages have it so.
+pub(super) fn without_meaning(text: &str) -> String {
+    let escaped = |c: char| if r"\.+*?()|[]{}^$".contains(c) { vec!['\\', c] } else { vec![c] };
+    text.chars().flat_map(escaped).collect()
+}
+
+pub(super) fn status(is_firing: bool) -> &'static str {
+    if is_firing { "firing" } else { "resolved" }
+}
+
+pub(super) fn reason(reason: Reason) -> &'static str {
+    match reason {
+        Reason::First => "first notification",
+        Reason::NewAlerts => "new alerts added",
+        Reason::SomeResolved => "some alerts resolved",
+        Reason::AllResolved => "all alerts resolved",
+        Reason::Repeat => "repeat interval elapsed",
+    }
+}
+
+fn set(labels: &LabelSet) -> Set {
+    labels.iter().map(|label| (label.name.to_owned(), label.value.to_owned())).collect()
+}
+
+/// What all have alike.
+pub(super) fn common_labels<'a>(alerts: &[TemplateAlert<'a>]) -> Vec<(&'a str, &'a str)> {
+    let Some(((first, _), others)) = alerts.split_first() else { return Vec::new() };
+    let labels = first.labels.iter().map(|label| (label.name, label.value));
+    common(labels, others, |alert, name| alert.labels.get(name))
+}
+
+pub(super) fn common_annotations<'a>(alerts: &[TemplateAlert<'a>]) -> Vec<(&'a str, &'a str)> {
+    let Some(((first, _), others)) = alerts.split_first() else { return Vec::new() };
+    common(first.annotations.iter(), others, |alert, name| alert.annotations.get(name))
+}
+
+/// A name that one lacks counts as empty there.
+fn common<'a>(
+    first: impl Iterator<Item = (&'a str, &'a str)>,
+    others: &[TemplateAlert<'a>],
+    text: impl Fn(&'a Alert, &str) -> Option<&'a str>,
+) -> Vec<(&'a str, &'a str)> {
+    first.filter(|(name, value)| others.iter().all(|&(alert, _)| text(alert, name).unwrap_or("") == *value)).collect()
+}
+
+/// FNV-1a over names and values in order, a byte 255 behind each: what the Alertmanager's API and links know an alert by.
+pub fn fingerprint(labels: &LabelSet) -> String {
+    let texts = labels.iter().flat_map(|label| [label.name, label.value]);
+    let bytes = texts.flat_map(|text| text.bytes().chain([0xff]));
+    let hash = bytes
+        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
+    format!("{hash:016x}")
+}

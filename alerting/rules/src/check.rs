@@ -1,0 +1,200 @@
+//! Whether a rule file holds, with Prometheus' words for what does not.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+use pharos_model::labels::{METRIC_NAME, quote};
+use pharos_promql::{ParserOptions, parse_expr};
+use pharos_yaml::Position;
+
+use super::file::{self, File};
+use super::group::{AlertingRule, Group, RecordingRule, Rule};
+use pharos_template::Template;
+pub use pharos_yaml::decode::UnknownKeys;
+use pharos_yaml::decode::{Dialect, Located, decode};
+
+/// A file that holds.
+#[derive(Clone, Debug, Default)]
+pub struct Checked {
+    pub groups: Vec<Group>,
+    /// Only the first document of a file is read.
+    pub has_more_documents: bool,
+}
+
+/// Reads the text of a file. Errors are all that there are, one text each, without the file's name.
+pub fn read_groups(text: &str, unknown: UnknownKeys, parser: &ParserOptions) -> Result<Checked, Vec<String>> {
+    let (File { groups }, has_more_documents) = decode(text, Dialect::V3, unknown).map_err(|error| vec![error])?;
+    let mut checker = Checker { parser, errors: Vec::new() };
+    let groups = checker.groups(groups);
+    if checker.errors.is_empty() { Ok(Checked { groups, has_more_documents }) } else { Err(checker.errors) }
+}
+
+/// Rules of one name and the same labels, which overwrite each other's series: each pair of the two once.
+pub fn duplicates(groups: &[Group]) -> BTreeSet<(&str, BTreeMap<&str, &str>)> {
+    let mut seen = BTreeSet::new();
+    let rules = groups.iter().flat_map(|group| &group.rules).map(|rule| (rule.name(), rule.labels()));
+    rules.filter(|rule| !seen.insert(rule.clone())).collect()
+}
+
+fn is_label_name(name: &str) -> bool {
+    !name.is_empty() && name != METRIC_NAME
+}
+
+struct Checker<'a> {
+    parser: &'a ParserOptions,
+    errors: Vec<String>,
+}
+
+impl Checker<'_> {
+    fn groups(&mut self, groups: Vec<Located<file::Group>>) -> Vec<Group> {
+        let mut names = BTreeSet::new();
+        let mut checked = Vec::with_capacity(groups.len());
+        for Located { value: group, position: (line, column) } in groups {
+            if group.name.is_empty() {
+                self.errors.push(format!("{line}:{column}: Groupname must not be empty"));
+            }
+            if !names.insert(group.name.clone()) {
+                let name = &group.name;
+                self.errors.push(format!("{line}:{column}: groupname: \"{name}\" is repeated in the same file"));
+            }
+            for name in group.labels.keys().filter(|name| !is_label_name(name)) {
+                self.errors.push(format!("invalid label name: {name}"));
+            }
+            let rules =
+                group.rules.iter().enumerate().filter_map(|(at, rule)| self.rule(&group, at + 1, rule)).collect();
+            checked.push(Group {
+                interval_ms: Some(group.interval.0).filter(|interval| *interval > 0),
+                query_offset_ms: group.query_offset.map(|offset| offset.0),
+                limit: usize::try_from(group.limit).unwrap_or(0),
+                rules,
+                name: group.name,
+            });
+        }
+        checked
+    }
+
+    /// `None` where it does not hold.
+    fn rule(&mut self, group: &file::Group, number: usize, rule: &file::Rule) -> Option<Rule> {
+        let name = if rule.alert.value.is_empty() { &rule.record.value } else { &rule.alert.value };
+        let prefix = format!("group {}, rule {number}, {}", quote(&group.name), quote(name));
+        let mut rule_errors = RuleErrors { prefix, errors: Vec::new() };
+        rule_errors.check_kind(rule);
+        let query = rule_errors.query(&rule.expr, self.parser);
+        if !rule.record.value.is_empty() {
+            rule_errors.check_recording(rule);
+        }
+        for name in rule.labels.keys().filter(|name| !is_label_name(name)) {
+            rule_errors.report(format_args!("invalid label name: {name}"));
+        }
+        for name in rule.annotations.keys().filter(|name| name.is_empty()) {
+            rule_errors.report(format_args!("invalid annotation name: {name}"));
+        }
+        let rule = match rule.alert.value.is_empty() {
+            true => query.map(|query| Rule::Recording(recording(group, rule, query))),
+            false => {
+                let (labels, annotations) =
+                    (rule_errors.labels(group, rule), rule_errors.templates("annotation", rule, &rule.annotations));
+                query.map(|query| Rule::Alerting(alerting(rule, query, labels, annotations)))
+            }
+        };
+        let holds = rule_errors.errors.is_empty();
+        self.errors.append(&mut rule_errors.errors);
+        rule.filter(|_| holds)
+    }
+}
+
+fn recording(group: &file::Group, rule: &file::Rule, query: String) -> RecordingRule {
+    let mut labels = group.labels.clone();
+    labels.extend(rule.labels.clone());
+    RecordingRule { name: rule.record.value.clone(), query, labels }
+}
+
+type Templates = BTreeMap<String, Template>;
+
+fn alerting(rule: &file::Rule, query: String, labels: Templates, annotations: Templates) -> AlertingRule {
+    AlertingRule {
+        name: rule.alert.value.clone(),
+        query,
+        hold_ms: rule.hold.0,
+        keep_firing_ms: rule.keep_firing_for.0,
+        labels,
+        annotations,
+    }
+}
+
+/// What is wrong with one rule.
+struct RuleErrors {
+    /// Which rule it is.
+    prefix: String,
+    errors: Vec<String>,
+}
+
+impl RuleErrors {
+    fn report(&mut self, error: impl Display) {
+        self.errors.push(format!("{}: {error}", self.prefix));
+    }
+
+    fn report_at(&mut self, (line, column): Position, error: impl Display) {
+        self.errors.push(format!("{line}:{column}: {}: {error}", self.prefix));
+    }
+
+    fn check_kind(&mut self, rule: &file::Rule) {
+        let error = match (rule.record.value.is_empty(), rule.alert.value.is_empty()) {
+            (false, false) => "only one of 'record' and 'alert' must be set",
+            (true, true) => "one of 'record' or 'alert' must be set",
+            _ => return,
+        };
+        let ((line, column), (other_line, other_column)) = (rule.record.position, rule.alert.position);
+        self.errors.push(format!("{line}:{column}: {other_line}:{other_column}: {}: {error}", self.prefix));
+    }
+
+    /// The expression as the parser prints it, which is how everybody shows it.
+    fn query(&mut self, expr: &Located<String>, parser: &ParserOptions) -> Option<String> {
+        if expr.value.is_empty() {
+            self.report_at(expr.position, "field 'expr' must be set in rule");
+            return None;
+        }
+        let parsed = parse_expr(&expr.value, parser);
+        parsed
+            .map(|parsed| parsed.to_string())
+            .map_err(|error| self.report_at(expr.position, format_args!("could not parse expression: {error}")))
+            .ok()
+    }
+
+    fn check_recording(&mut self, rule: &file::Rule) {
+        let (position, name) = (rule.record.position, &rule.record.value);
+        for (field, is_given) in [
+            ("annotations", !rule.annotations.is_empty()),
+            ("for", rule.hold.0 != 0),
+            ("keep_firing_for", rule.keep_firing_for.0 != 0),
+        ] {
+            if is_given {
+                self.report_at(position, format_args!("invalid field '{field}' in recording rule"));
+            }
+        }
+        if name.contains(['{', '}']) {
+            let why = "braces present in the recording rule name; should it be in expr?";
+            self.report_at(position, format_args!("{why}: {name}"));
+        }
+    }
+
+    /// The rule's own labels, over those of its group. Prometheus reads the latter's templates only when the rule runs.
+    fn labels(&mut self, group: &file::Group, rule: &file::Rule) -> Templates {
+        let of_group = group.labels.iter().map(|(name, text)| (name.clone(), Template::new(&rule.alert.value, text)));
+        let mut labels: Templates = of_group.collect();
+        labels.extend(self.templates("label", rule, &rule.labels));
+        labels
+    }
+
+    fn templates(&mut self, what: &str, rule: &file::Rule, texts: &BTreeMap<String, String>) -> Templates {
+        let mut templates = Templates::new();
+        for (name, text) in texts {
+            let template = Template::new(&rule.alert.value, text);
+            if let Some(syntax_error) = template.syntax_error() {
+                self.report(format_args!("{what} {}: {syntax_error}", quote(name)));
+            }
+            templates.insert(name.clone(), template);
+        }
+        templates
+    }
+}

@@ -1,0 +1,93 @@
+//! The texts of a rule's alerts: labels and annotations, expanded for each element of its result.
+
+use std::collections::BTreeMap;
+
+use pharos_model::vector::Element;
+use pharos_model::{LabelSet, TimestampMs};
+use pharos_template::{Environment, QueryResults, Stop, Template, TemplateData};
+
+use super::super::RuleError;
+use super::super::alert::{self, ActiveAlert};
+use super::super::group::AlertingRule;
+use super::EvaluationContext;
+
+/// Most queries that the templates of one evaluation of a rule may ask.
+const QUERIES_MAX: usize = 1000;
+/// Most bytes of one alert's labels and annotations: nodes write them to their log together.
+const ALERT_BYTES_MAX: usize = 256 << 10;
+
+/// The templates of one evaluation of a rule. They share the answers to their queries.
+pub(super) struct TemplateExpander<'a> {
+    context: &'a EvaluationContext<'a>,
+    at: TimestampMs,
+    query_results: QueryResults,
+    /// What went wrong first.
+    pub(super) template_error: Option<String>,
+}
+
+impl<'a> TemplateExpander<'a> {
+    pub(super) fn new(context: &'a EvaluationContext<'a>, at: TimestampMs) -> Self {
+        Self { context, at, query_results: QueryResults::default(), template_error: None }
+    }
+
+    /// The alerts of a rule's result.
+    pub(super) async fn active_alerts(
+        &mut self,
+        rule: &AlertingRule,
+        result: Vec<Element>,
+    ) -> Result<BTreeMap<LabelSet, ActiveAlert>, RuleError> {
+        let EvaluationContext { external_labels, external_url, .. } = self.context;
+        let mut active_alerts = BTreeMap::new();
+        for element in result {
+            let template_data = TemplateData::new(&element, external_labels, external_url);
+            let labels = self.expand_all(&rule.labels, &template_data).await;
+            let labels = labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            let identity = alert::identity(rule, &element.labels, labels);
+            let annotations = self.expand_all(&rule.annotations, &template_data).await;
+            let texts = annotations.iter().map(|(name, text)| name.len() + text.len());
+            let bytes = identity.as_bytes().len() + texts.sum::<usize>();
+            if bytes > ALERT_BYTES_MAX {
+                return Err(RuleError::AlertTooLarge { bytes, limit: ALERT_BYTES_MAX });
+            }
+            if active_alerts.insert(identity, ActiveAlert { annotations, value: element.point.float() }).is_some() {
+                return Err(RuleError::SameAlert);
+            }
+        }
+        Ok(active_alerts)
+    }
+
+    async fn expand_all(
+        &mut self,
+        templates: &BTreeMap<String, Template>,
+        template_data: &TemplateData,
+    ) -> BTreeMap<String, String> {
+        let mut texts = BTreeMap::new();
+        for (name, template) in templates {
+            texts.insert(name.clone(), self.expand(template, template_data).await);
+        }
+        texts
+    }
+
+    async fn expand(&mut self, template: &Template, template_data: &TemplateData) -> String {
+        let EvaluationContext { store, external_url, .. } = self.context;
+        loop {
+            let environment = Environment { now_ms: self.at, external_url, query_results: &self.query_results };
+            match template.expand(template_data, &environment) {
+                Ok(text) => return text,
+                Err(Stop::Failed(message)) => {
+                    let template_error = format!("error expanding template: {message}");
+                    let text = format!("<{template_error}>");
+                    self.template_error.get_or_insert(template_error);
+                    return text;
+                }
+                Err(Stop::Unanswered(query)) => {
+                    let result = match self.query_results.count() {
+                        QUERIES_MAX.. => Err(format!("templates of one evaluation may ask {QUERIES_MAX} queries")),
+                        _ => store.query(&query, self.at).await,
+                    };
+                    self.query_results.put(query, result);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! What rules say at a slot, and what becomes of their memory by it. Nothing is written here.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use pharos_model::supervisor::catch_panic;
+use pharos_model::vector::Element;
+use pharos_model::{LabelSet, TimestampMs};
+use tokio::sync::Semaphore;
+use tracing::warn;
+
+use super::super::RuleError;
+use super::super::alert::{self, ActiveAlert, Alert, AlertState, Alerts, RestoredAlert};
+use super::super::group::{Group, Rule};
+use super::super::recording::recorded;
+use super::super::state::{GroupState, RuleState};
+use super::super::store::Store;
+use super::expand::TemplateExpander;
+use super::{EvaluationContext, EvaluationSlot, Iteration};
+
+/// What a rule says at a slot, before anybody knows of it.
+pub(super) struct RuleResult {
+    pub(super) at: usize,
+    begun_at: TimestampMs,
+    took: Duration,
+    pub(super) outcome: Result<Outcome, RuleError>,
+}
+
+pub(super) struct Outcome {
+    pub(super) series: Series,
+    /// The rule's memory once this is in the log.
+    pub(super) state: RuleState,
+}
+
+/// What a rule has to write.
+pub(super) struct Series {
+    pub(super) elements: Vec<Element>,
+    pub(super) names: BTreeSet<LabelSet>,
+}
+
+impl EvaluationContext<'_> {
+    /// What some of the rules say at a slot, or why all of them say nothing.
+    pub(super) async fn results(
+        &self,
+        now: EvaluationSlot<'_>,
+        state: &GroupState,
+        rules: &[usize],
+        failure: Option<&RuleError>,
+    ) -> Vec<RuleResult> {
+        let together = if rules.len() > 1 { self.store.together() } else { None };
+        let store = together.as_deref().unwrap_or(self.store);
+        let own_permit = &Semaphore::new(1);
+        let results = rules.iter().map(|&at| async move {
+            let _permit = self.permit(own_permit).await;
+            let (begun_at, begun) = (self.clock.now_ms(), self.clock.monotonic());
+            let outcome = match failure {
+                Some(failure) => Err(failure.clone()),
+                None => {
+                    // The other rules go on after a panic too.
+                    let outcome = catch_panic(self.outcome(now, &now.group.rules[at], &state.rules[at], store)).await;
+                    outcome.unwrap_or_else(|panic| Err(RuleError::Panicked(panic)))
+                }
+            };
+            RuleResult { at, begun_at, took: self.clock.monotonic().saturating_sub(begun), outcome }
+        });
+        join_all(results).await
+    }
+
+    async fn outcome(
+        &self,
+        now: EvaluationSlot<'_>,
+        rule: &Rule,
+        state: &RuleState,
+        store: &dyn Store,
+    ) -> Result<Outcome, RuleError> {
+        let EvaluationSlot { group, slot } = now;
+        let result = store.query(rule.query(), now.samples()).await.map_err(RuleError::Store)?;
+        let mut next = state.clone();
+        let elements = match rule {
+            Rule::Recording(rule) => recorded(rule, result, group.limit)?,
+            Rule::Alerting(rule) => {
+                let mut texts = TemplateExpander::new(self, slot);
+                let mut active_alerts = texts.active_alerts(rule, result).await?;
+                let mut alerts = (*state.alerts).clone();
+                next.restored_alerts.retain(|labels, alert| alert.until > slot && !active_alerts.contains_key(labels));
+                apply_restored(&state.restored_alerts, &mut alerts, &mut active_alerts, slot);
+                next.alerts = Arc::new(alert::step(rule, group.limit, alerts, active_alerts, slot)?);
+                next.template_error = texts.template_error;
+                alert::series(&next.alerts)
+            }
+        };
+        let names = elements.iter().map(|element| element.labels.clone()).collect();
+        Ok(Outcome { series: Series { elements, names }, state: next })
+    }
+}
+
+/// Rules go on with what they said, or with what they were like before. Returns the series to write.
+pub(super) fn accept(
+    group: &Group,
+    state: &mut GroupState,
+    results: Vec<RuleResult>,
+    iteration: &mut Iteration,
+) -> BTreeMap<usize, Series> {
+    let mut series = BTreeMap::new();
+    for RuleResult { at, begun_at, took, outcome } in results {
+        let state = &mut state.rules[at];
+        match outcome {
+            Ok(outcome) => {
+                *state = outcome.state;
+                series.insert(at, outcome.series);
+            }
+            Err(error) => {
+                state.fail(group, &group.rules[at], &error);
+                iteration.failures += 1;
+            }
+        }
+        (state.evaluated_at, state.took) = (Some(begun_at), took);
+    }
+    series
+}
+
+/// After an outage targets have to be scraped first: until then alerts that fired fire on, and those that were pending go on if they are found.
+fn apply_restored(
+    restored_alerts: &BTreeMap<LabelSet, RestoredAlert>,
+    alerts: &mut Alerts,
+    active_alerts: &mut BTreeMap<LabelSet, ActiveAlert>,
+    slot: TimestampMs,
+) {
+    for (labels, RestoredAlert { active_at, until }) in restored_alerts {
+        match alerts.get(labels) {
+            None if active_alerts.contains_key(labels) => {
+                drop(alerts.insert(labels.clone(), Alert::pending_since(*active_at)))
+            }
+            Some(alert) if *until > slot && alert.state == AlertState::Firing && alert.keep_firing_since.is_none() => {
+                let as_before = || ActiveAlert { annotations: alert.annotations.clone(), value: alert.value };
+                active_alerts.entry(labels.clone()).or_insert_with(as_before);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl RuleState {
+    pub(super) fn fail(&mut self, group: &Group, rule: &Rule, error: &RuleError) {
+        warn!(group = group.name, name = rule.name(), err = %error, "Evaluating rule failed");
+        self.error = Some(error.to_string());
+    }
+}

@@ -1,0 +1,35 @@
+//! The keys of a rule file.
+
+use std::collections::BTreeMap;
+
+use pharos_yaml::decode::{Located, Milliseconds, section};
+
+section! {
+    /// A whole file.
+    struct File as "rulefmt.RuleGroups" {
+        "groups" groups: Vec<Located<Group>>,
+    }
+}
+
+section! {
+    struct Group as "rulefmt.RuleGroup" {
+        "name" name: String,
+        "interval" interval: Milliseconds,
+        "query_offset" query_offset: Option<Milliseconds>,
+        "limit" limit: i64,
+        "rules" rules: Vec<Rule>,
+        "labels" labels: BTreeMap<String, String>,
+    }
+}
+
+section! {
+    struct Rule as "rulefmt.Rule" {
+        "record" record: Located<String>,
+        "alert" alert: Located<String>,
+        "expr" expr: Located<String>,
+        "for" hold: Milliseconds,
+        "keep_firing_for" keep_firing_for: Milliseconds,
+        "labels" labels: BTreeMap<String, String>,
+        "annotations" annotations: BTreeMap<String, String>,
+    }
+}

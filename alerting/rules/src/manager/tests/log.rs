@@ -1,0 +1,258 @@
+//! What the log of a partition keeps of a group through faults, reloads and changes of leaders.
+
+use pharos_model::sample::stale_nan;
+
+use super::*;
+use crate::status::RuleStatus;
+
+/// Another node leads the group for a moment.
+async fn change_leader(bench: &Bench) {
+    bench.set_leader(false);
+    bench.pass(1).await;
+    bench.set_leader(true);
+    pass_slot(bench).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn alerts_of_before_an_outage_outlive_a_change_of_leader_after_it() {
+    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    bench.apply("{alert: A, expr: up}, {alert: B, expr: up, for: 15m}").await;
+    bench.pass(14 * 60).await;
+    bench.set_leader(false);
+    bench.store.put("up", "1", bench.clock.now_ms(), stale_nan());
+    bench.pass(20 * 60).await;
+    bench.set_leader(true);
+    pass_slot(&bench).await;
+    change_leader(&bench).await;
+    let fires = r#"{a="1", alertname="A"}"#.to_owned();
+    assert_eq!(bench.notified(), [(fires.clone(), true)], "its target was not scraped yet");
+    // The other one is pending for a grace period of 10 minutes, not for 15 minutes again.
+    bench.store.put("up", "1", bench.clock.now_ms(), 1.0);
+    bench.pass(9 * 60).await;
+    assert_eq!(bench.notified().len(), 1);
+    bench.pass(80).await;
+    assert_eq!(bench.notified(), [(fires, true), (r#"{a="1", alertname="B"}"#.to_owned(), true)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_whose_first_state_was_cut_off_goes_on_with_its_series() {
+    let log = Arc::new(Agreed::default());
+    let bench = Bench::with(Some(log.clone()));
+    log.enable(false);
+    let text = "x".repeat(60_000);
+    let rule = |at| format!("{{alert: A{at}, expr: up, for: 55s, annotations: {{a: {text}}}}}");
+    bench.apply(&(0..20).map(rule).collect::<Vec<_>>().join(", ")).await;
+    bench.pass(30).await;
+    log.fail_after(1, WriteError::Unanswered("no majority".to_owned()));
+    log.enable(true);
+    pass_slot(&bench).await;
+    assert!(log.known("f.yml", "g").is_some(), "one record of two is there");
+    log.work();
+    bench.pass(35).await;
+    assert_eq!(bench.notified().len(), 20, "all of them have lasted for a minute");
+    assert_eq!(log.known("f.yml", "g").unwrap().rules.iter().filter(|rule| rule.alerts.len() == 1).count(), 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_may_have_more_rules_than_a_record_can_carry() {
+    let log = Arc::new(Agreed::default());
+    let bench = Bench::with(Some(log.clone()));
+    let text = "x".repeat(60_000);
+    let mut rules: Vec<String> =
+        (0..20).map(|at| format!("{{record: r{at}, expr: up, labels: {{l: {text}}}}}")).collect();
+    rules.push("{alert: A, expr: up, for: 35s}".to_owned());
+    bench.apply(&rules.join(", ")).await;
+    bench.pass(20).await;
+    assert!(bench.samples("r0") > 0 && bench.samples("r19") > 0);
+    rules.reverse();
+    bench.apply(&rules.join(", ")).await;
+    pass_slot(&bench).await;
+    change_leader(&bench).await;
+    bench.pass(10).await;
+    assert_eq!(bench.notified().len(), 1, "`for` goes on");
+    assert_eq!(log.known("f.yml", "g").unwrap().rules.len(), 21);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reload_while_a_group_is_restored_leaves_no_hole_in_its_series() {
+    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    bench.apply("{record: r, expr: up}").await;
+    bench.pass(20).await;
+    bench.set_leader(false);
+    bench.pass(40).await;
+    bench.store.answer(Duration::from_secs(30), None);
+    bench.set_leader(true);
+    bench.pass(1).await;
+    bench.apply("{record: r, expr: up}, {record: s, expr: up}").await;
+    bench.store.answer(Duration::ZERO, None);
+    bench.pass(50).await;
+    let written = bench.store.written("r").remove(0);
+    let times: Vec<i64> = written[written.find('}').unwrap() + 2..]
+        .split(", ")
+        .map(|sample| sample.split_once(' ').unwrap().0.parse().unwrap())
+        .collect();
+    assert!(times.len() > 9 && times.windows(2).all(|pair| pair[1] - pair[0] == 10_000), "{times:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_is_added_again_at_once_is_not_forgotten() {
+    let log = Arc::new(Agreed::default());
+    let bench = Bench::with(Some(log.clone()));
+    bench.apply("{alert: A, expr: up}").await;
+    pass_slot(&bench).await;
+    let before = log.known("f.yml", "g").unwrap().record_id;
+    bench.apply("").await;
+    bench.pass(2).await;
+    bench.apply("{alert: A, expr: up}").await;
+    bench.pass(20).await;
+    assert_eq!(log.known("f.yml", "g").map(|group| group.record_id), Some(before));
+}
+
+#[tokio::test(start_paused = true)]
+async fn alerts_fire_while_the_disk_is_full() {
+    let log = Arc::new(Agreed::default());
+    let bench = Bench::with(Some(log.clone()));
+    bench.apply("{alert: A, expr: up, for: 15s}").await;
+    pass_slot(&bench).await;
+    log.fail_after(0, WriteError::DiskFull("no room on disk".to_owned()));
+    bench.pass(20).await;
+    assert_eq!(bench.notified(), [(r#"{a="1", alertname="A"}"#.to_owned(), true)]);
+    log.work();
+    pass_slot(&bench).await;
+    change_leader(&bench).await;
+    let alerts = log.known("f.yml", "g").unwrap().rules[0].alerts.clone();
+    let fired_at = alerts.values().next().unwrap().fired_at.unwrap();
+    assert!(bench.clock.now_ms() - fired_at > 20_000, "the log has heard since when it fires");
+}
+
+#[tokio::test(start_paused = true)]
+async fn samples_of_a_slot_that_came_no_further_than_the_log_are_written_by_the_next_leader() {
+    let log = Arc::new(Agreed::default());
+    let bench = Bench::with(Some(log.clone()));
+    bench.apply("{record: r, expr: up}").await;
+    pass_slot(&bench).await;
+    bench.set_leader(false);
+    pass_slot(&bench).await;
+    // The node that has evaluated it died before it wrote samples.
+    let before = log.known("f.yml", "g").unwrap().record_id;
+    let record = Record { before: Some(before), slot: before.slot + 10_000, part: Part::Whole, changes: Vec::new() };
+    log.write("f.yml", "g", record).await.unwrap();
+    bench.set_leader(true);
+    bench.pass(1).await;
+    assert_eq!(bench.samples("r"), 2, "{:?}", bench.store.written("r"));
+    pass_slot(&bench).await;
+    assert_eq!(bench.samples("r"), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_second_restart_soon_after_an_outage_ends_no_alert() {
+    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    bench.apply("{alert: A, expr: up}").await;
+    pass_slot(&bench).await;
+    bench.store.put("up", "1", bench.clock.now_ms(), stale_nan());
+    for minutes in [20, 1] {
+        bench.set_leader(false);
+        bench.pass(minutes * 60).await;
+        bench.set_leader(true);
+        pass_slot(&bench).await;
+        assert!(bench.notified()[0].1, "after {minutes} minutes: its target was not scraped yet");
+    }
+    bench.pass(40).await;
+    assert!(!bench.notified()[0].1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_sample_makes_no_rule_fail_when_the_leader_changes() {
+    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    bench.apply("{record: r, expr: up}").await;
+    pass_slot(&bench).await;
+    bench.set_leader(false);
+    bench.pass(1).await;
+    // It belongs to the time before the slot.
+    bench.store.put("up", "1", bench.clock.now_ms() - 1500, 2.0);
+    bench.set_leader(true);
+    bench.pass(1).await;
+    let evaluated_group = bench.manager.evaluated_here().remove(0).status;
+    let RuleStatus::Recording(rule) = &evaluated_group.rules[0] else { panic!("{evaluated_group:?}") };
+    assert_eq!((&*rule.evaluated.health, &*rule.evaluated.last_error), ("ok", ""));
+    bench.store.put("up", "1", bench.clock.now_ms(), stale_nan());
+    pass_slot(&bench).await;
+    assert!(bench.has_ended("r"), "{:?}", bench.store.written("r"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_alert_that_fires_as_its_group_changes_leader_is_sent_at_once() {
+    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    bench.apply("{alert: A, expr: down}").await;
+    pass_slot(&bench).await;
+    bench.set_leader(false);
+    bench.store.put("down", "1", bench.clock.now_ms(), 1.0);
+    // The slot has begun when the next leader is there, and it says first what the last one said.
+    bench.pass(10).await;
+    bench.set_leader(true);
+    bench.pass(1).await;
+    assert_eq!(bench.notified(), [(r#"{a="1", alertname="A"}"#.to_owned(), true)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_alert_is_resolved_before_the_first_evaluation_after_a_long_outage() {
+    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    bench.apply("{alert: A, expr: up}").await;
+    pass_slot(&bench).await;
+    bench.set_leader(false);
+    bench.pass(2 * 3600).await;
+    bench.store.put("up", "1", bench.clock.now_ms(), 1.0);
+    let before = bench.notified.0.lock().len();
+    bench.store.answer(Duration::from_secs(25), None);
+    bench.set_leader(true);
+    bench.pass(60).await;
+    let notified = bench.notified.0.lock()[before..].to_vec();
+    assert!(!notified.is_empty() && notified.iter().all(|batch| batch.alerts.len() == 1), "{notified:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn notifiers_get_alerts_while_series_cannot_be_read() {
+    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    bench.apply("{alert: A, expr: up}, {record: r, expr: up}").await;
+    pass_slot(&bench).await;
+    bench.set_leader(false);
+    pass_slot(&bench).await;
+    bench.store.answer(Duration::from_secs(3600), None);
+    let before = bench.notified.0.lock().len();
+    bench.set_leader(true);
+    bench.pass(100).await;
+    let notified = bench.notified.0.lock()[before..].to_vec();
+    assert!(notified.len() >= 10 && notified.iter().all(|batch| batch.alerts.len() == 1), "{notified:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slot_of_a_clock_that_was_ahead_does_not_stay_in_the_log() {
+    let log = Arc::new(Agreed::default());
+    let bench = Bench::with(Some(log.clone()));
+    bench.apply("{record: r, expr: up}").await;
+    pass_slot(&bench).await;
+    bench.set_leader(false);
+    bench.pass(1).await;
+    let before = log.known("f.yml", "g").unwrap().record_id;
+    let record = Record { before: Some(before), slot: before.slot + 7_200_000, part: Part::Whole, changes: Vec::new() };
+    log.write("f.yml", "g", record).await.unwrap();
+    bench.set_leader(true);
+    bench.pass(20).await;
+    let slot = log.known("f.yml", "g").unwrap().record_id.slot;
+    assert!(slot <= bench.clock.now_ms(), "{slot}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_is_evaluated_after_the_clock_was_set_back() {
+    let bench = Bench::with(Some(Arc::new(Agreed::default())));
+    bench.apply("{alert: A, expr: up}, {alert: B, expr: down, for: 15s}").await;
+    bench.clock.ahead_ms.store(7_200_000, Ordering::SeqCst);
+    bench.store.put("up", "1", bench.clock.now_ms(), 1.0);
+    bench.pass(30).await;
+    assert_eq!(bench.notified().len(), 1);
+    bench.clock.ahead_ms.store(0, Ordering::SeqCst);
+    bench.store.put("down", "1", bench.clock.now_ms(), 1.0);
+    bench.pass(50).await;
+    let fires = |name: &str| (format!(r#"{{a="1", alertname="{name}"}}"#), true);
+    assert_eq!(bench.notified(), [fires("A"), fires("B")]);
+}

@@ -1,0 +1,55 @@
+//! The alerts of a group's evaluation, as notifiers get them.
+
+use std::sync::Arc;
+
+use pharos_alerting::notifier;
+use pharos_model::{LabelSet, TimestampMs};
+use pharos_template::table_link;
+
+use super::alert::{Alert, AlertState};
+use super::configured_group::ConfiguredGroup;
+use super::state::GroupState;
+
+/// Which slot alerts are sent under, and [`notifier::AlertBatch::is_newest`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BatchTime {
+    pub slot: TimestampMs,
+    pub is_newest: bool,
+}
+
+/// All alerts of the group that fire or are lately over, as known at a slot. The evaluation at the slot may have failed: they are what they were.
+pub fn batch(
+    configured: &ConfiguredGroup,
+    state: &GroupState,
+    at: BatchTime,
+    external_url: &str,
+) -> notifier::AlertBatch {
+    let url = |expression: &str| Arc::from(format!("{external_url}{}", table_link(expression)));
+    let mut alerts = Vec::new();
+    for (rule, state) in configured.group.rules.iter().zip(&state.rules) {
+        let url = url(rule.query());
+        alerts.extend(state.alerts.iter().filter_map(|(labels, alert)| notified(labels, alert, &url)));
+    }
+    // Another rule may have the same alert now.
+    let is_taken = |labels: &LabelSet| state.rules.iter().any(|rule| rule.alerts.contains_key(labels));
+    let orphans = state.orphans.iter().filter(|((_, labels), _)| !is_taken(labels));
+    alerts.extend(orphans.filter_map(|((expression, labels), alert)| notified(labels, alert, &url(expression))));
+    notifier::AlertBatch {
+        group: configured.key(),
+        record: state.record_id.map_or(0, |record_id| record_id.number),
+        slot: at.slot,
+        interval_ms: configured.interval_ms,
+        is_newest: at.is_newest,
+        alerts,
+    }
+}
+
+fn notified(labels: &LabelSet, alert: &Alert, url: &Arc<str>) -> Option<notifier::Alert> {
+    (alert.state != AlertState::Pending).then(|| notifier::Alert {
+        labels: labels.clone(),
+        annotations: alert.annotations.clone(),
+        starts_at: alert.fired_at.unwrap_or(alert.active_at),
+        ends_at: alert.resolved_at,
+        generator_url: Arc::clone(url),
+    })
+}

@@ -1,0 +1,213 @@
+//! A group's memory from the series that it wrote, for whoever evaluates it next: after the death of a node, after a restart, and after the
+//! move from a Prometheus whose samples are here.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::matcher::{MatchOp, Matcher};
+use pharos_model::{LabelSet, TimeRange, TimestampMs};
+
+use super::alert::{
+    ALERT_NAME, ALERTS, ALERTS_FOR_STATE, Alert, AlertState, Alerts, RestoredAlert, identity_of_series,
+};
+use super::configured_group::ConfiguredGroup;
+use super::group::{AlertingRule, Group, Rule};
+use super::slot::Slots;
+use super::state::GroupState;
+use super::store::{NewSample, Store};
+use pharos_model::vector::Point;
+
+/// How long a group may have been without evaluations and go on as if nothing had been: queries still see what there was before.
+const PAUSE_MAX_MS: i64 = 5 * 60 * 1000;
+/// Intervals after an outage in which an alert has to be found again to go on: targets have to be scraped first.
+pub(crate) const FIND_AGAIN_INTERVALS: i64 = 3;
+/// Names of rules that are looked for together: a pattern has a limit.
+const NAMES_MAX: usize = 256;
+
+/// What of an alert counts after an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutageOptions {
+    /// `--rules.alert.for-outage-tolerance`: after a longer outage alerts begin anew.
+    pub tolerance_ms: i64,
+    /// `--rules.alert.for-grace-period`: an alert that was pending is for at least as long again, and begins anew if its `for` is shorter.
+    pub grace_ms: i64,
+}
+
+/// The longest pause of a group after which it is as if nothing had been.
+pub(crate) fn pause_max(interval_ms: i64) -> i64 {
+    PAUSE_MAX_MS.max(2 * interval_ms)
+}
+
+/// What a group was like when it was evaluated last, wherever that was, as far as its own series tell.
+pub async fn restore(
+    configured: &ConfiguredGroup,
+    store: &dyn Store,
+    now: TimestampMs,
+    outage: OutageOptions,
+) -> Result<GroupState, String> {
+    let restorer = Restorer { configured, slots: configured.slots(), now, outage };
+    let recorded = restorer.newest(store, false, restorer.pause_max()).await?;
+    let of_alerts = restorer.newest(store, true, outage.tolerance_ms.max(restorer.pause_max())).await?;
+    Ok(restorer.state(recorded, of_alerts))
+}
+
+struct Restorer<'a> {
+    configured: &'a ConfiguredGroup,
+    slots: Slots,
+    now: TimestampMs,
+    outage: OutageOptions,
+}
+
+impl Restorer<'_> {
+    fn pause_max(&self) -> i64 {
+        pause_max(self.configured.interval_ms)
+    }
+
+    /// The newest samples of the series that the group's rules of a kind may have written, not older than `back`.
+    async fn newest(&self, store: &dyn Store, of_alerts: bool, back: i64) -> Result<Vec<NewSample>, String> {
+        let rules = self.configured.group.rules.iter().filter(|rule| matches!(rule, Rule::Alerting(_)) == of_alerts);
+        let names: BTreeSet<&str> = rules.map(Rule::name).collect();
+        let names: Vec<String> = names.into_iter().map(escaped).collect();
+        let any = |label: &str, pattern: &str| Matcher::new(MatchOp::Regex, label, pattern).map_err(|e| e.to_string());
+        let range = TimeRange::new(self.configured.group.samples_at(self.now - back), self.now);
+        let mut newest = Vec::new();
+        for names in names.chunks(NAMES_MAX) {
+            let names = names.join("|");
+            let matchers = match of_alerts {
+                true => vec![any(METRIC_NAME, &format!("{ALERTS}|{ALERTS_FOR_STATE}"))?, any(ALERT_NAME, &names)?],
+                false => vec![any(METRIC_NAME, &names)?],
+            };
+            newest.extend(store.newest(matchers, range).await?);
+        }
+        Ok(newest)
+    }
+
+    fn state(&self, recorded: Vec<NewSample>, of_alerts: Vec<NewSample>) -> GroupState {
+        let group = &self.configured.group;
+        let mut state = GroupState::new(group);
+        let mut written = vec![BTreeSet::new(); group.rules.len()];
+        for sample in recorded.iter().chain(&of_alerts).filter(|sample| self.goes_on(sample)) {
+            let writers: Vec<usize> = writers(group, &sample.labels).collect();
+            // Which of several rules wrote it does not matter: it ends unless one of them does again.
+            match writers[..] {
+                [] => continue,
+                [only] => drop(written[only].insert(sample.labels.clone())),
+                _ => drop(state.stale_series.insert(sample.labels.clone())),
+            }
+            state.slot = state.slot.max(Some(self.slot_of(sample)));
+        }
+        let alerts = self.alerts(&mut state, &of_alerts);
+        for ((rule, written), alerts) in state.rules.iter_mut().zip(written).zip(alerts) {
+            (rule.written, rule.alerts) = (Arc::new(written), Arc::new(alerts));
+        }
+        state.lacks_alerts = state.slot.is_none();
+        state
+    }
+
+    /// Whether a series goes on as if nothing had been. Others may write series of the same names, but not at this group's slots.
+    fn goes_on(&self, sample: &NewSample) -> bool {
+        let slot = self.slot_of(sample);
+        self.slots.newest(slot) == slot && self.now - slot <= self.pause_max()
+    }
+
+    fn slot_of(&self, sample: &NewSample) -> TimestampMs {
+        sample.ts + self.configured.group.query_offset_ms.unwrap_or(0)
+    }
+
+    /// By rule, the alerts that go on. Those of before an outage are remembered, and so are those that may be of several rules.
+    fn alerts(&self, state: &mut GroupState, samples: &[NewSample]) -> Vec<Alerts> {
+        let group = &self.configured.group;
+        let of_series = |sample: &NewSample| identity_of_series(&sample.labels);
+        let firing: BTreeSet<LabelSet> = samples
+            .iter()
+            .filter(|sample| self.goes_on(sample))
+            .filter_map(|sample| of_series(sample).and_then(|(labels, fires)| fires.then_some(labels)))
+            .collect();
+        let mut alerts = vec![Alerts::new(); group.rules.len()];
+        for sample in samples.iter().filter(|sample| sample.labels.metric_name() == Some(ALERTS_FOR_STATE)) {
+            let (Some((labels, _)), Point::Float(since)) = (of_series(sample), &sample.point) else { continue };
+            let (active_at, goes_on) = (self.active_at(*since), self.goes_on(sample));
+            let writers: Vec<usize> = writers(group, &sample.labels).collect();
+            for &at in &writers {
+                let Rule::Alerting(rule) = &group.rules[at] else { continue };
+                if goes_on && writers.len() == 1 {
+                    alerts[at].insert(labels.clone(), self.alert(rule, active_at, firing.contains(&labels)));
+                    continue;
+                }
+                let down_at = self.slot_of(sample);
+                let active_at = if goes_on {
+                    Some(active_at)
+                } else {
+                    after_outage(rule, active_at, down_at, self.now, self.outage)
+                };
+                if let Some(active_at) = active_at {
+                    let until = self.now + FIND_AGAIN_INTERVALS * self.configured.interval_ms;
+                    state.rules[at].restored_alerts.insert(labels.clone(), RestoredAlert { active_at, until });
+                }
+            }
+        }
+        alerts
+    }
+
+    /// The series has whole seconds: the slot in that second, if there is one.
+    fn active_at(&self, seconds: f64) -> TimestampMs {
+        let second = seconds as i64 * 1000;
+        self.slots.newest(second + 999).max(second)
+    }
+
+    fn alert(&self, rule: &AlertingRule, active_at: TimestampMs, fires: bool) -> Alert {
+        // The first slot at which it had lasted long enough.
+        let fired_at = || self.slots.next(active_at + rule.hold_ms - 1);
+        let state = if fires { AlertState::Firing } else { AlertState::Pending };
+        Alert { state, fired_at: fires.then(fired_at), ..Alert::pending_since(active_at) }
+    }
+}
+
+/// A text as the pattern that it alone matches.
+fn escaped(text: &str) -> String {
+    let escaped = |c: char| if c.is_ascii_punctuation() && c != '_' { vec!['\\', c] } else { vec![c] };
+    text.chars().flat_map(escaped).collect()
+}
+
+/// The rules that may have written a series, by their places.
+pub(crate) fn writers<'a>(group: &'a Group, series: &'a LabelSet) -> impl Iterator<Item = usize> + 'a {
+    let is_of_alert = matches!(series.metric_name(), Some(ALERTS | ALERTS_FOR_STATE));
+    let writes = move |rule: &Rule| match rule {
+        Rule::Recording(rule) => {
+            let has = |(name, value): (&String, &String)| series.get_or_empty(name) == value;
+            series.metric_name() == Some(&rule.name) && rule.labels.iter().all(has)
+        }
+        Rule::Alerting(rule) => {
+            let mut plain = rule.labels.iter().filter(|(_, template)| template.is_plain());
+            is_of_alert
+                && series.get(ALERT_NAME) == Some(&rule.name)
+                && plain.all(|(name, template)| series.get_or_empty(name) == template.text())
+        }
+    };
+    group.rules.iter().enumerate().filter(move |(_, rule)| writes(rule)).map(|(at, _)| at)
+}
+
+/// Since when an alert counts that is found again after an outage; `None` where it begins anew.
+pub(crate) fn after_outage(
+    rule: &AlertingRule,
+    active_at: TimestampMs,
+    down_at: TimestampMs,
+    now: TimestampMs,
+    outage: OutageOptions,
+) -> Option<TimestampMs> {
+    if now - down_at > outage.tolerance_ms {
+        return None;
+    }
+    match rule.hold_ms - (down_at - active_at) {
+        // It fired.
+        ..=0 => Some(active_at),
+        _ if rule.hold_ms < outage.grace_ms => None,
+        left if left < outage.grace_ms => Some(now + outage.grace_ms - rule.hold_ms),
+        // The outage does not count.
+        _ => Some(active_at + now - down_at),
+    }
+}
+
+#[cfg(test)]
+mod tests;

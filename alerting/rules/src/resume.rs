@@ -1,0 +1,96 @@
+//! A group as its next leader finds it in the log.
+//!
+//! After an outage of all nodes the rules for outages hold, as where only series tell of alerts ([`super::restore`]).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pharos_model::{LabelSet, TimestampMs};
+
+use super::alert::{Alert, AlertState, Alerts, RestoredAlert, series};
+use super::changes::alerts;
+use super::configured_group::ConfiguredGroup;
+use super::group::Rule;
+use super::record::{ReplicatedGroup, ReplicatedRule, RuleIdentity};
+use super::restore::{FIND_AGAIN_INTERVALS, OutageOptions, after_outage, pause_max};
+use super::state::{GroupState, RuleState};
+
+/// A slot so far ahead is from before the clock was set: nobody waits until it is reached.
+pub(crate) const AHEAD_MAX_MS: i64 = 60_000;
+
+/// The group at a time, after the last evaluation that the log has; `None` where it has none as a whole. Its rules may be others by now.
+pub(crate) fn resume(
+    replicated: &ReplicatedGroup,
+    configured: &ConfiguredGroup,
+    now: TimestampMs,
+    outage: OutageOptions,
+) -> Option<GroupState> {
+    let old: Vec<RuleIdentity> = replicated.rules.iter().map(|rule| rule.identity.clone()).collect();
+    let slot = replicated.slot?;
+    let until = now + FIND_AGAIN_INTERVALS * configured.interval_ms;
+    let state = GroupState {
+        rules: replicated.rules.iter().map(|rule| rule_state(rule, now, until)).collect(),
+        slot: (slot - now <= AHEAD_MAX_MS.max(configured.interval_ms)).then_some(slot),
+        record_id: Some(replicated.record_id),
+        stale_series: replicated.stale_series.clone(),
+        orphans: replicated.orphans.iter().map(|(key, alert)| (key.clone(), not_after(alert, now))).collect(),
+        ..GroupState::default()
+    };
+    let mut state = state.carried_over(&old, &configured.group, now);
+    if now - slot > pause_max(configured.interval_ms) {
+        let is_tolerable = now - slot <= outage.tolerance_ms;
+        for (rule, state) in configured.group.rules.iter().zip(&mut state.rules) {
+            let Rule::Alerting(rule) = rule else { continue };
+            let was_pending = |active_at| after_outage(rule, active_at, slot, now, outage);
+            // Those of an outage before, which nobody has found since.
+            let before = state.restored_alerts.iter().map(|(labels, alert)| (labels, was_pending(alert.active_at)));
+            let of_alerts = state.alerts.iter().map(|(labels, alert)| {
+                let active_at = match alert.state {
+                    AlertState::Inactive => None,
+                    AlertState::Pending => was_pending(alert.active_at),
+                    AlertState::Firing => is_tolerable.then_some(alert.active_at),
+                };
+                (labels, active_at)
+            });
+            let remember = |(labels, active_at): (&LabelSet, Option<TimestampMs>)| {
+                Some((labels.clone(), RestoredAlert { active_at: active_at?, until }))
+            };
+            state.restored_alerts = before.chain(of_alerts).filter_map(remember).collect();
+            Arc::make_mut(&mut state.alerts).retain(|_, alert| match alert.state {
+                AlertState::Inactive => true,
+                AlertState::Pending => false,
+                AlertState::Firing => is_tolerable,
+            });
+        }
+        // What was missed is too long ago to be evaluated now.
+        (state.slot, state.lacks_alerts) = (None, !is_tolerable);
+    }
+    Some(state)
+}
+
+/// What is remembered is so until `until`, as after the outage: its targets have to be scraped again.
+fn rule_state(replicated: &ReplicatedRule, now: TimestampMs, until: TimestampMs) -> RuleState {
+    let alerts: Alerts =
+        alerts(replicated).into_iter().map(|(labels, alert)| (labels, not_after(&alert, now))).collect();
+    let of_alerts = series(&alerts).into_iter().map(|element| element.labels);
+    let written: BTreeSet<LabelSet> = replicated.written.iter().cloned().chain(of_alerts).collect();
+    let again = |alert: &RestoredAlert| RestoredAlert { active_at: alert.active_at.min(now), until };
+    let restored_alerts =
+        replicated.restored_alerts.iter().map(|(labels, alert)| (labels.clone(), again(alert))).collect();
+    RuleState { alerts: Arc::new(alerts), restored_alerts, written: Arc::new(written), ..RuleState::default() }
+}
+
+/// An alert of a time when the clock was ahead would neither fire nor be forgotten.
+fn not_after(alert: &Alert, now: TimestampMs) -> Alert {
+    let time = |at: Option<TimestampMs>| at.map(|at| at.min(now));
+    Alert {
+        active_at: alert.active_at.min(now),
+        fired_at: time(alert.fired_at),
+        keep_firing_since: time(alert.keep_firing_since),
+        resolved_at: time(alert.resolved_at),
+        ..alert.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,135 @@
+//! What a group remembers between two evaluations, and what of it outlives a change of its rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_model::{LabelSet, TimestampMs};
+
+use super::alert::{Alert, Alerts, RestoredAlert};
+use super::group::Group;
+use super::record::{RecordId, RuleIdentity};
+
+/// The memory of one group. Clones share what is large.
+#[derive(Clone, Debug, Default)]
+pub struct GroupState {
+    /// One for each rule, in their order.
+    pub rules: Vec<RuleState>,
+    /// The newest slot that was evaluated.
+    pub slot: Option<TimestampMs>,
+    /// When its evaluation began.
+    pub evaluated_at: Option<TimestampMs>,
+    pub took: Duration,
+    /// After a long outage: only the next evaluation tells which alerts fire still.
+    pub(crate) lacks_alerts: bool,
+    /// The newest record of the log that this follows from; `None` while the log says nothing of the group.
+    pub(crate) record_id: Option<RecordId>,
+    /// Series that no rule writes any more, and that have not ended.
+    pub(crate) stale_series: BTreeSet<LabelSet>,
+    /// Alerts of rules that are gone, by expression and labels: all of them are over.
+    pub(crate) orphans: BTreeMap<(String, LabelSet), Alert>,
+}
+
+/// The memory of one rule.
+#[derive(Clone, Debug, Default)]
+pub struct RuleState {
+    pub alerts: Arc<Alerts>,
+    /// Why the last evaluation failed, or samples of it were refused.
+    pub error: Option<String>,
+    /// Why a template of it printed an error instead of its text.
+    pub template_error: Option<String>,
+    /// When its last evaluation began.
+    pub evaluated_at: Option<TimestampMs>,
+    pub took: Duration,
+    /// Alerts of before an outage.
+    pub(crate) restored_alerts: BTreeMap<LabelSet, RestoredAlert>,
+    /// Series that it has written and not ended.
+    pub(crate) written: Arc<BTreeSet<LabelSet>>,
+}
+
+impl GroupState {
+    pub fn new(group: &Group) -> Self {
+        Self { rules: vec![RuleState::default(); group.rules.len()], ..Self::default() }
+    }
+
+    /// The memory of the group that takes the place of one with `old` rules at a time. Rules go on by kind, name and labels, equal ones in
+    /// their order. Of the others series are left over, and alerts are over.
+    pub fn carried_over(mut self, old: &[RuleIdentity], new: &Group, at: TimestampMs) -> Self {
+        let mut of_old: Vec<Option<RuleState>> = std::mem::take(&mut self.rules).into_iter().map(Some).collect();
+        let from = RuleIdentity::pair_up(old, &RuleIdentity::of(new));
+        let carried = from.into_iter().map(|from| of_old.get_mut(from?)?.take());
+        self.rules = carried.map(Option::unwrap_or_default).collect();
+        for (rule, state) in old.iter().zip(of_old) {
+            let Some(state) = state else { continue };
+            self.stale_series.extend(state.written.iter().cloned());
+            let alerts = state.alerts.iter().filter_map(|(labels, alert)| Some((labels.clone(), alert.ended(at)?)));
+            self.orphans.extend(alerts.map(|(labels, alert)| ((rule.expression.clone(), labels), alert)));
+        }
+        self
+    }
+
+    /// Adds what the series of the same rules say: which there are, and up to when.
+    pub(crate) fn add_series(&mut self, other: Self) {
+        self.slot = self.slot.max(other.slot);
+        for (rule, other) in self.rules.iter_mut().zip(other.rules) {
+            Arc::make_mut(&mut rule.written).extend(other.written.iter().cloned());
+        }
+        self.stale_series.extend(other.stale_series);
+    }
+
+    /// Series that have not ended.
+    pub fn open_series(&self) -> BTreeSet<LabelSet> {
+        self.rules.iter().flat_map(|rule| rule.written.iter()).chain(&self.stale_series).cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_promql::ParserOptions;
+
+    use super::super::alert::{self, ActiveAlert, AlertState};
+    use super::super::check::{UnknownKeys, read_groups};
+    use super::super::group::Rule;
+    use super::*;
+
+    fn group(rules: &str) -> Group {
+        let text = format!("groups:\n- name: g\n  rules: [{rules}]\n");
+        read_groups(&text, UnknownKeys::Rejected, &ParserOptions::default()).unwrap().groups.remove(0)
+    }
+
+    #[test]
+    fn rules_keep_their_memory_by_name_and_labels() {
+        let old = group(
+            "{record: a, expr: x}, {record: a, expr: y}, {record: b, expr: x, labels: {l: '1'}}, {record: c, expr: x}",
+        );
+        let new = group(
+            "{record: c, expr: y}, {record: b, expr: x, labels: {l: '2'}}, {record: a, expr: z}, {alert: c, expr: x}",
+        );
+        let series = |rule: usize| LabelSet::from_pairs([("of", rule.to_string())]);
+        let mut state = GroupState::new(&old);
+        for (at, rule) in state.rules.iter_mut().enumerate() {
+            rule.written = Arc::new(BTreeSet::from([series(at)]));
+        }
+        let carried = state.carried_over(&RuleIdentity::of(&old), &new, 0);
+        let written: Vec<Vec<LabelSet>> =
+            carried.rules.iter().map(|rule| rule.written.iter().cloned().collect()).collect();
+        assert_eq!(written, [vec![series(3)], vec![], vec![series(0)], vec![]]);
+        assert_eq!(carried.stale_series, BTreeSet::from([series(1), series(2)]));
+        assert_eq!(carried.open_series().len(), 4);
+    }
+
+    #[test]
+    fn alerts_of_rules_that_are_gone_are_over() {
+        let (old, new) = (group("{alert: A, expr: x}, {alert: B, expr: x, for: 1m}"), group("{alert: C, expr: x}"));
+        let mut state = GroupState::new(&old);
+        for (rule, state) in old.rules.iter().zip(&mut state.rules) {
+            let Rule::Alerting(rule) = rule else { panic!("{rule:?}") };
+            let active_alerts =
+                BTreeMap::from([(LabelSet::empty(), ActiveAlert { annotations: BTreeMap::new(), value: 1.0 })]);
+            state.alerts = Arc::new(alert::step(rule, 0, Alerts::new(), active_alerts, 10).unwrap());
+        }
+        let carried = state.carried_over(&RuleIdentity::of(&old), &new, 20);
+        let [orphan] = &carried.orphans.values().collect::<Vec<_>>()[..] else { panic!("B never fired: {carried:?}") };
+        assert_eq!((orphan.state, orphan.resolved_at), (AlertState::Inactive, Some(20)));
+    }
+}

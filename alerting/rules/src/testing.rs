@@ -1,0 +1,174 @@
+//! A store for tests of rules, whose only expressions are names of metrics, and a log.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use pharos_model::matcher::all_match;
+use pharos_model::sample::is_stale;
+use pharos_model::vector::{Element, Point};
+use pharos_model::{LabelSet, Matcher, TimeRange, TimestampMs};
+
+use crate::record::{Command, GroupKey, Record, ReplicatedGroup};
+use crate::snapshot::{ApplyResult, ReplicatedGroups};
+use crate::state_log::{StateLog, WriteError};
+use crate::store::{NewSample, RejectedSample, Store};
+
+type Series = BTreeMap<LabelSet, BTreeMap<TimestampMs, Point>>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Metrics {
+    series: Mutex<Series>,
+    /// How long queries take, and why they fail then.
+    answers: Mutex<(Duration, Option<&'static str>)>,
+    writes: AtomicUsize,
+}
+
+impl Metrics {
+    /// All samples of series, each as `TIME VALUE`, staleness markers as `stale`.
+    pub(crate) fn written(&self, name: &str) -> Vec<String> {
+        let all = self.series.lock().unwrap();
+        let of_name = all.iter().filter(|(labels, _)| labels.metric_name() == Some(name));
+        let shown =
+            |point: &Point| if is_stale(point.float()) { "stale".to_owned() } else { point.float().to_string() };
+        of_name
+            .map(|(labels, samples)| {
+                let samples: Vec<String> = samples.iter().map(|(ts, point)| format!("{ts} {}", shown(point))).collect();
+                format!("{} {}", labels.without("__name__"), samples.join(", "))
+            })
+            .collect()
+    }
+
+    /// How often something was written.
+    pub(crate) fn writes(&self) -> usize {
+        self.writes.load(Ordering::SeqCst)
+    }
+
+    /// From now on queries take so long, and fail if there is a reason.
+    pub(crate) fn answer(&self, after: Duration, failure: Option<&'static str>) {
+        *self.answers.lock().unwrap() = (after, failure);
+    }
+
+    pub(crate) fn put(&self, name: &str, label: &str, ts: TimestampMs, value: f64) {
+        let labels = LabelSet::from_pairs([("__name__", name), ("a", label)]);
+        self.series.lock().unwrap().entry(labels).or_default().insert(ts, Point::Float(value));
+    }
+}
+
+#[async_trait]
+impl Store for Metrics {
+    /// The newest sample of each series that has not ended.
+    async fn query(&self, expression: &str, at: TimestampMs) -> Result<Vec<Element>, String> {
+        match expression {
+            "broken" => return Err("no such thing".to_owned()),
+            "fatal" => panic!("a mistake"),
+            _ => {}
+        }
+        let (after, failure) = *self.answers.lock().unwrap();
+        if !after.is_zero() {
+            tokio::time::sleep(after).await;
+        }
+        if let Some(reason) = failure {
+            return Err(reason.to_owned());
+        }
+        let all = self.series.lock().unwrap();
+        let of_name = all.iter().filter(|(labels, _)| labels.metric_name() == Some(expression));
+        let newest = of_name.filter_map(|(labels, samples)| Some((labels, samples.range(..=at).next_back()?.1)));
+        let there = newest.filter(|(_, point)| !is_stale(point.float()));
+        Ok(there.map(|(labels, point)| Element { labels: labels.clone(), point: point.clone() }).collect())
+    }
+
+    /// The series as they are now.
+    fn together(&self) -> Option<Box<dyn Store>> {
+        let series = Mutex::new(self.series.lock().unwrap().clone());
+        let answers = Mutex::new(*self.answers.lock().unwrap());
+        Some(Box::new(Self { series, answers, writes: AtomicUsize::new(0) }))
+    }
+
+    async fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> Result<Vec<NewSample>, String> {
+        let all = self.series.lock().unwrap();
+        let selected = all.iter().filter(|(labels, _)| all_match(&matchers, labels));
+        let newest = selected
+            .filter_map(|(labels, samples)| Some((labels, samples.range(range.start_ms..=range.end_ms).next_back()?)));
+        let there = newest.filter(|(_, (_, point))| !is_stale(point.float()));
+        Ok(there
+            .map(|(labels, (ts, point))| NewSample { labels: labels.clone(), ts: *ts, point: point.clone() })
+            .collect())
+    }
+
+    /// Refuses what is older than its series, and another value at the same time. Nothing can be written of a metric named `unwritable`.
+    async fn write(&self, samples: Vec<NewSample>) -> Result<Vec<RejectedSample>, String> {
+        self.writes.fetch_add(1, Ordering::SeqCst);
+        if samples.iter().any(|sample| sample.labels.metric_name() == Some("unwritable")) {
+            return Err("there is no leader".to_owned());
+        }
+        let mut all = self.series.lock().unwrap();
+        let mut rejected = Vec::new();
+        for (position, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
+            let series = all.entry(labels).or_default();
+            let is_other = |there: &Point| !is_stale(there.float()) && there.float() != point.float();
+            if series.last_key_value().is_some_and(|(newest, _)| *newest > ts) {
+                rejected.push(RejectedSample { position, reason: "out of order sample".to_owned() });
+            } else if !is_stale(point.float()) && series.get(&ts).is_some_and(is_other) {
+                rejected.push(RejectedSample { position, reason: "duplicate sample for timestamp".to_owned() });
+            } else {
+                series.insert(ts, point);
+            }
+        }
+        Ok(rejected)
+    }
+}
+
+/// What all nodes have agreed on, in memory.
+#[derive(Debug, Default)]
+pub(crate) struct Agreed {
+    groups: ReplicatedGroups,
+    /// How many more records can be written, and why others cannot.
+    failure: Mutex<Option<(usize, WriteError)>>,
+    /// Not every node knows records yet.
+    is_disabled: AtomicBool,
+}
+
+impl Agreed {
+    pub(crate) fn fail_after(&self, records: usize, error: WriteError) {
+        *self.failure.lock().unwrap() = Some((records, error));
+    }
+
+    pub(crate) fn work(&self) {
+        *self.failure.lock().unwrap() = None;
+    }
+
+    pub(crate) fn enable(&self, is_enabled: bool) {
+        self.is_disabled.store(!is_enabled, Ordering::SeqCst);
+    }
+}
+
+fn key(file: &str, name: &str) -> GroupKey {
+    GroupKey { tenant: "anonymous".to_owned(), file: file.to_owned(), name: name.to_owned() }
+}
+
+#[async_trait]
+impl StateLog for Agreed {
+    fn is_enabled(&self) -> bool {
+        !self.is_disabled.load(Ordering::SeqCst)
+    }
+
+    async fn read(&self, file: &str, group: &str) -> Result<Option<Arc<ReplicatedGroup>>, String> {
+        Ok(self.known(file, group))
+    }
+
+    fn known(&self, file: &str, group: &str) -> Option<Arc<ReplicatedGroup>> {
+        self.groups.get(&key(file, group))
+    }
+
+    async fn write(&self, file: &str, group: &str, record: Record) -> Result<ApplyResult, WriteError> {
+        match &mut *self.failure.lock().unwrap() {
+            Some((0, error)) => return Err(error.clone()),
+            Some((records, _)) => *records -= 1,
+            None => {}
+        }
+        Ok(self.groups.apply(&Command { group: key(file, group), record }.encode()))
+    }
+}

@@ -1,0 +1,148 @@
+//! Templates of HTML: what is printed is escaped for the place where it stands.
+//!
+//! Go's `html/template` infers places before a template runs; here the page is followed while it is printed. Where Go accepts a
+//! template, both escape alike. In scripts only values and quoted texts are known, no regular expressions and no text in back quotes.
+
+mod attribute;
+mod context;
+mod css;
+mod entities;
+mod escape;
+mod script;
+mod state;
+mod tag;
+
+use super::value::Value;
+use context::HtmlContext;
+use escape::Escaper;
+pub(crate) use escape::Predefined;
+use state::State;
+
+/// A page that is being printed.
+#[derive(Debug, Default)]
+pub(crate) struct Page {
+    context: HtmlContext,
+}
+
+impl Page {
+    /// How the template's own text goes out: without comments, and a `<` that begins no tag is escaped.
+    pub(crate) fn literal(&mut self, text: &str) -> String {
+        let (mut out, mut rest) = (String::with_capacity(text.len()), text);
+        while !rest.is_empty() {
+            let (next, read) = self.context.after(rest);
+            let (piece, behind) = rest.split_at(read);
+            if self.context.is_removed() {
+                out.push_str(self.context.state.instead_of_comment(piece));
+            } else {
+                let opening = if next.is_removed() && !self.context.is_removed() { next.state.opening() } else { "" };
+                let recorded = &piece[..piece.len() - opening.len()];
+                if matches!(self.context.state, State::Text | State::Rcdata) {
+                    let tag =
+                        if next.state != self.context.state && opening.is_empty() { recorded.rfind('<') } else { None };
+                    let (plain, tag) = recorded.split_at(tag.unwrap_or(recorded.len()));
+                    push_without_tags(&mut out, plain);
+                    out.push_str(tag);
+                } else {
+                    out.push_str(recorded);
+                }
+            }
+            (self.context, rest) = (next, behind);
+        }
+        out
+    }
+
+    /// How a value goes out. `predefined` is an escaper that the template calls itself, last.
+    pub(crate) fn value(&mut self, value: &Value, predefined: Option<Predefined>) -> String {
+        self.context = self.context.nudged();
+        let mut escapers = Escaper::at(&self.context);
+        if let Some(predefined) = predefined {
+            predefined.put_among(&mut escapers);
+        }
+        if self.context.state == State::Tag {
+            self.context.state = State::Name;
+        }
+        let (first, others) = escapers.split_first().expect("every place has one");
+        others.iter().fold(first.escape(value), |text, escaper| escaper.escape(&Value::text(text)))
+    }
+}
+
+fn push_without_tags(out: &mut String, text: &str) {
+    const DOCTYPE: &str = "<!DOCTYPE";
+    let mut written = 0;
+    for (at, _) in text.match_indices('<') {
+        if !text.get(at..at + DOCTYPE.len()).is_some_and(|start| start.eq_ignore_ascii_case(DOCTYPE)) {
+            out.push_str(&text[written..at]);
+            out.push_str("&lt;");
+            written = at + 1;
+        }
+    }
+    out.push_str(&text[written..]);
+}
+
+/// The text of a piece of HTML, its tags left out.
+fn without_tags(html: &str) -> String {
+    let (mut context, mut out, mut rest) = (HtmlContext::default(), String::new(), html);
+    while !rest.is_empty() {
+        let (next, read) = context.after(rest);
+        let (piece, behind) = rest.split_at(read);
+        if matches!(context.state, State::Text | State::Rcdata) {
+            let end = if next.state == context.state { piece.len() } else { piece.rfind('<').unwrap_or(piece.len()) };
+            out.push_str(&piece[..end]);
+        }
+        (context, rest) = (next, behind);
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_text_is_read_to_its_end() {
+        const PIECES: [&str; 32] = [
+            "<",
+            ">",
+            "/",
+            "a",
+            "é",
+            " ",
+            "=",
+            "\"",
+            "'",
+            "&#34;",
+            "&",
+            ";",
+            "<!--",
+            "-->",
+            "<a href",
+            "<p style",
+            "<script",
+            "</script>",
+            "<style>",
+            "</style>",
+            "<title>",
+            "</title>",
+            "/*",
+            "*/",
+            "//",
+            "\n",
+            "url(",
+            ")",
+            "\\",
+            "?",
+            "onclick=",
+            "<!DOCTYPE",
+        ];
+        let mut random = fastrand::Rng::with_seed(7);
+        for _ in 0..20_000 {
+            let mut page = Page::default();
+            for _ in 0..random.usize(1..5) {
+                let text: String = (0..random.usize(..8)).map(|_| *random.choice(&PIECES).unwrap()).collect();
+                page.literal(&text);
+                page.value(&Value::text(&text), None);
+                without_tags(&text);
+            }
+        }
+    }
+}

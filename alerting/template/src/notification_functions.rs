@@ -1,0 +1,151 @@
+//! The functions that the Alertmanager gives to templates besides Go's own.
+
+use std::collections::BTreeMap;
+
+use base64::engine::general_purpose::URL_SAFE;
+use base64::{DecodeError, Engine as _};
+
+use super::time::{Time, Zone};
+use super::value::collection::{List, ListKind, Map, check_bytes};
+use super::value::{Safe, Value};
+use super::{Environment, Stop, json, rule_functions as rules, time_parse};
+
+type Outcome = Result<Value, Stop>;
+
+fn text(value: &Value) -> &str {
+    let Value::Text(text) = value else { unreachable!("types are checked before the call") };
+    text
+}
+
+fn list_of(value: &Value) -> &List {
+    let Value::List(list) = value else { unreachable!("types are checked before the call") };
+    list
+}
+
+fn time(value: &Value) -> &Time {
+    let Value::Time(time) = value else { unreachable!("types are checked before the call") };
+    time
+}
+
+/// Makes the first letter of each word large and all others small.
+pub(crate) fn title(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    Ok(Value::text(rules::with_titles(text(&arguments[0]), |c, out| out.extend(c.to_lowercase()))))
+}
+
+pub(crate) fn trim_space(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    Ok(Value::text(text(&arguments[0]).trim()))
+}
+
+pub(crate) fn join(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    let (separator, list) = (text(&arguments[0]), list_of(&arguments[1]));
+    check_bytes(separator.len().saturating_mul(list.items.len()))?;
+    Ok(Value::text(list.join(separator)))
+}
+
+pub(crate) fn safe_html(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    Ok(Value::Safe(Safe::Html, text(&arguments[0]).into()))
+}
+
+pub(crate) fn safe_url(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    Ok(Value::Safe(Safe::Url, text(&arguments[0]).into()))
+}
+
+/// As Go's `url.QueryUnescape`.
+pub(crate) fn url_unescape(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    let (escaped, mut bytes) = (text(&arguments[0]), Vec::new());
+    let mut rest = escaped.as_bytes();
+    while let Some((first, behind)) = rest.split_first() {
+        let (byte, length) = match first {
+            b'+' => (b' ', 0),
+            b'%' => {
+                let digits = behind.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
+                let byte = digits.filter(|digits| digits.bytes().all(|c| c.is_ascii_hexdigit()));
+                let Some(byte) = byte.and_then(|digits| u8::from_str_radix(digits, 16).ok()) else {
+                    let shown = String::from_utf8_lossy(&rest[..rest.len().min(3)]);
+                    return Err(Stop::failed(format!("invalid URL escape {}", pharos_model::labels::quote(&shown))));
+                };
+                (byte, 2)
+            }
+            other => (*other, 0),
+        };
+        bytes.push(byte);
+        rest = &behind[length..];
+    }
+    Ok(Value::text(String::from_utf8_lossy(&bytes)))
+}
+
+pub(crate) fn string_slice(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    List::checked(ListKind::Texts, arguments.iter().cloned())
+}
+
+pub(crate) fn date(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    Ok(Value::text(time(&arguments[1]).format(text(&arguments[0]))))
+}
+
+pub(crate) fn tz(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    let zone = match text(&arguments[0]) {
+        // A node has no zone of its own.
+        "" | "Local" => "UTC",
+        name => name,
+    };
+    let zone = zone.parse().map_err(|_| Stop::failed(format!("unknown time zone {zone}")))?;
+    Ok(Value::Time(Time { at: time(&arguments[1]).at, zone: Zone::Named(zone) }))
+}
+
+pub(crate) fn now(environment: &Environment<'_>, _: &[Value]) -> Outcome {
+    Ok(Value::Time(Time::from_milliseconds(environment.now_ms)))
+}
+
+pub(crate) fn since(environment: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    Ok(Value::Duration(Time::from_milliseconds(environment.now_ms).since(time(&arguments[0]))))
+}
+
+/// The zero time where the text does not fit.
+pub(crate) fn to_date(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    Ok(Value::Time(time_parse::parse(text(&arguments[0]), text(&arguments[1])).unwrap_or_else(|_| Time::zero())))
+}
+
+pub(crate) fn must_to_date(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    time_parse::parse(text(&arguments[0]), text(&arguments[1])).map(Value::Time).map_err(Stop::Failed)
+}
+
+pub(crate) fn to_json(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    json::of(&arguments[0]).map(|value| Value::text(json::written(&value))).map_err(Stop::Failed)
+}
+
+pub(crate) fn base64_encode(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    Ok(Value::text(URL_SAFE.encode(text(&arguments[0]))))
+}
+
+pub(crate) fn base64_decode(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    let encoded: String = text(&arguments[0]).split(['\r', '\n']).collect();
+    let bytes = URL_SAFE.decode(&encoded).map_err(|error| {
+        let at = match error {
+            DecodeError::InvalidByte(at, _) | DecodeError::InvalidLastSymbol(at, _) => at,
+            DecodeError::InvalidLength(_) | DecodeError::InvalidPadding => encoded.len(),
+        };
+        Stop::failed(format!("illegal base64 data at input byte {at}"))
+    })?;
+    Ok(Value::text(String::from_utf8_lossy(&bytes)))
+}
+
+pub(crate) fn list(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    List::checked(ListKind::Any, arguments.iter().cloned())
+}
+
+pub(crate) fn append(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    let before = list_of(&arguments[0]).items.iter();
+    List::checked(ListKind::Any, before.chain(&arguments[1..]).cloned())
+}
+
+pub(crate) fn dict(_: &Environment<'_>, arguments: &[Value]) -> Outcome {
+    if !arguments.len().is_multiple_of(2) {
+        return Err(Stop::failed("dict requires an even number of arguments"));
+    }
+    let mut entries = BTreeMap::new();
+    for pair in arguments.chunks_exact(2) {
+        let Value::Text(key) = &pair[0] else { return Err(Stop::failed("dict keys must be strings")) };
+        entries.insert(key.to_string(), pair[1].clone());
+    }
+    Map::checked(entries)
+}

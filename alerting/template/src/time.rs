@@ -1,0 +1,108 @@
+//! Instants with the zone that they are shown in.
+
+use std::sync::Arc;
+
+use chrono::{DateTime, Datelike, FixedOffset, Offset, SecondsFormat, TimeDelta, Utc};
+use chrono_tz::{OffsetName, Tz};
+
+use super::time_layout::{self, WallTime};
+
+#[derive(Clone, Debug)]
+pub struct Time {
+    pub at: DateTime<Utc>,
+    pub zone: Zone,
+}
+
+#[derive(Clone, Debug)]
+pub enum Zone {
+    Named(Tz),
+    /// As a text gave it, with its name if that is all it gave.
+    Offset {
+        seconds: i32,
+        name: Option<Arc<str>>,
+    },
+}
+
+impl Time {
+    /// Go's zero: the first second of year 1.
+    pub fn zero() -> Self {
+        Self::utc(DateTime::from_timestamp(-62_135_596_800, 0).expect("the calendar has a year 1"))
+    }
+
+    pub fn utc(at: DateTime<Utc>) -> Self {
+        Self { at, zone: Zone::Named(Tz::UTC) }
+    }
+
+    pub fn from_nanoseconds(nanoseconds: i64) -> Self {
+        Self::utc(DateTime::from_timestamp_nanos(nanoseconds))
+    }
+
+    /// Times that no text has are Go's zero.
+    pub fn from_milliseconds(ms: i64) -> Self {
+        DateTime::from_timestamp_millis(ms).filter(has_text).map_or_else(Self::zero, Self::utc)
+    }
+
+    pub(crate) fn wall_time(&self) -> WallTime {
+        match &self.zone {
+            Zone::Named(zone) => {
+                let there = self.at.with_timezone(zone);
+                let ahead_seconds = there.offset().fix().local_minus_utc();
+                let zone_name = match there.offset().abbreviation() {
+                    Some(name) => name.to_owned(),
+                    None => number_name(ahead_seconds),
+                };
+                WallTime { clock: there.naive_local(), ahead_seconds, zone_name: Some(zone_name) }
+            }
+            Zone::Offset { seconds, name } => WallTime {
+                clock: self.at.naive_utc() + TimeDelta::seconds(i64::from(*seconds)),
+                ahead_seconds: *seconds,
+                zone_name: name.as_deref().map(str::to_owned),
+            },
+        }
+    }
+
+    pub fn format(&self, layout: &str) -> String {
+        time_layout::format(&self.wall_time(), layout)
+    }
+
+    /// As JSON has it.
+    pub fn rfc3339(&self) -> String {
+        if !matches!(self.zone, Zone::Named(Tz::UTC)) {
+            return self.format("2006-01-02T15:04:05.999999999Z07:00");
+        }
+        let text = self.at.to_rfc3339_opts(SecondsFormat::AutoSi, true);
+        match text.split_once('.') {
+            Some((seconds, fraction)) => format!("{seconds}.{}Z", fraction.trim_end_matches(['0', 'Z'])),
+            None => text,
+        }
+    }
+
+    /// Nanoseconds from `earlier`, as far as a duration goes.
+    pub fn since(&self, earlier: &Self) -> i64 {
+        let between = self.at - earlier.at;
+        between.num_nanoseconds().unwrap_or(if between < TimeDelta::zero() { i64::MIN } else { i64::MAX })
+    }
+}
+
+/// What a layout of Go shows of a time, in the zone in which it came.
+pub fn format_time(time: DateTime<FixedOffset>, layout: &str) -> String {
+    let zone = match time.offset().local_minus_utc() {
+        0 => Zone::Named(Tz::UTC),
+        seconds => Zone::Offset { seconds, name: None },
+    };
+    Time { at: time.to_utc(), zone }.format(layout)
+}
+
+/// Whether JSON and layouts have a form for it. So no zone leads out of the calendar.
+pub fn has_text(at: &DateTime<Utc>) -> bool {
+    (0..=9999).contains(&at.year())
+}
+
+/// Zones without a name are called by their hours.
+fn number_name(ahead_seconds: i32) -> String {
+    let (sign, minutes) = (if ahead_seconds < 0 { '-' } else { '+' }, ahead_seconds.unsigned_abs() / 60);
+    match minutes % 60 {
+        0 => format!("{sign}{:02}", minutes / 60),
+        rest => format!("{sign}{:02}{rest:02}", minutes / 60),
+    }
+}

@@ -1,0 +1,232 @@
+//! What templates work with: Go's values as far as rules and notifications meet them, and the fields and methods that these have.
+
+pub mod collection;
+mod time_methods;
+
+use std::sync::Arc;
+
+use pharos_model::{FloatHistogram, LabelSet};
+
+use super::time::Time;
+use collection::{Extent, List, ListKind, Map, Set, Struct};
+
+/// Copied in the time of one step.
+const BYTES_A_STEP: usize = 256;
+const ITEMS_A_STEP: usize = 16;
+
+/// A value. The names in [`Value::type_name`] are Go's, errors show them.
+#[derive(Clone, Debug)]
+pub enum Value {
+    /// Nothing; prints as `<no value>`.
+    Missing,
+    Bool(bool),
+    Int(i64),
+    Float(f64),
+    Text(Arc<str>),
+    Histogram(Arc<FloatHistogram>),
+    Labels(LabelSet),
+    /// An element of a query's result.
+    Sample(Arc<Sample>),
+    Samples(Arc<[Arc<Sample>]>),
+    Map(Map),
+    /// Labels or annotations of a message.
+    Set(Arc<Set>),
+    List(List),
+    Struct(Arc<Struct>),
+    /// A text that HTML takes as it is.
+    Safe(Safe, Arc<str>),
+    Time(Time),
+    /// From 1.
+    Month(u32),
+    /// From Sunday, which is 0.
+    Weekday(u32),
+    /// Nanoseconds.
+    Duration(i64),
+    /// The dot that a rule's template begins with.
+    Alert(Arc<AlertData>),
+}
+
+/// What a text was said to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Safe {
+    Html,
+    Url,
+}
+
+#[derive(Debug)]
+pub struct Sample {
+    pub labels: LabelSet,
+    pub value: Value,
+}
+
+#[derive(Debug)]
+pub struct AlertData {
+    pub labels: LabelSet,
+    pub external_labels: LabelSet,
+    pub external_url: Arc<str>,
+    pub value: Value,
+}
+
+impl Value {
+    pub fn text(text: impl AsRef<str>) -> Self {
+        Self::Text(Arc::from(text.as_ref()))
+    }
+
+    pub fn type_name(&self) -> &'static str {
+        match self {
+            Self::Missing => "nil",
+            Self::Bool(_) => "bool",
+            Self::Int(_) => "int",
+            Self::Float(_) => "float64",
+            Self::Text(_) => "string",
+            Self::Histogram(_) => "*histogram.FloatHistogram",
+            Self::Labels(_) => "map[string]string",
+            Self::Sample(_) => "*template.sample",
+            Self::Samples(_) => "template.queryResult",
+            Self::Map(_) => "map[string]interface {}",
+            Self::Set(_) => "template.KV",
+            Self::List(list) => list.kind.type_name(),
+            Self::Struct(value) => value.shape.type_name,
+            Self::Safe(Safe::Html, _) => "template.HTML",
+            Self::Safe(Safe::Url, _) => "template.URL",
+            Self::Time(_) => "time.Time",
+            Self::Month(_) => "time.Month",
+            Self::Weekday(_) => "time.Weekday",
+            Self::Duration(_) => "time.Duration",
+            Self::Alert(_) => {
+                "struct { Labels map[string]string; ExternalLabels map[string]string; ExternalURL string; Value interface {} }"
+            }
+        }
+    }
+
+    /// Whether `if` takes it for true.
+    pub fn is_true(&self) -> bool {
+        match self {
+            Self::Missing => false,
+            Self::Bool(value) => *value,
+            Self::Int(value) | Self::Duration(value) => *value != 0,
+            Self::Float(value) => *value != 0.0,
+            Self::Text(text) | Self::Safe(_, text) => !text.is_empty(),
+            Self::Month(number) | Self::Weekday(number) => *number != 0,
+            Self::Labels(labels) => !labels.is_empty(),
+            Self::Samples(samples) => !samples.is_empty(),
+            Self::Map(map) => !map.entries.is_empty(),
+            Self::Set(set) => !set.is_empty(),
+            Self::List(list) => !list.items.is_empty(),
+            Self::Histogram(_) | Self::Sample(_) | Self::Struct(_) | Self::Time(_) | Self::Alert(_) => true,
+        }
+    }
+
+    pub fn extent(&self) -> Extent {
+        match self {
+            Self::Text(text) | Self::Safe(_, text) => Extent::of_text(text.len()),
+            Self::List(list) => list.extent(),
+            Self::Map(map) => map.extent(),
+            Self::Set(set) => Extent::of_text(set.iter().map(|(name, value)| name.len() + value.len()).sum()),
+            Self::Struct(value) => Extent::of(&value.values),
+            _ => Extent::of_text(0),
+        }
+    }
+
+    /// What a function that takes or makes it costs, besides being called: else a value that grows in a loop would take for ever.
+    pub fn copying_steps(&self) -> usize {
+        match self {
+            Self::Text(text) => text.len() / BYTES_A_STEP,
+            Self::List(list) if list.kind == ListKind::Any => list.items.len() / ITEMS_A_STEP,
+            Self::Map(map) => map.entries.len() / ITEMS_A_STEP,
+            _ => 0,
+        }
+    }
+
+    /// In nanoseconds. Constants are durations too, where one is wanted: `.StartsAt.Add 28800e9`.
+    pub fn as_duration(&self) -> Option<i64> {
+        match self {
+            Self::Duration(nanoseconds) | Self::Int(nanoseconds) => Some(*nanoseconds),
+            Self::Float(nanoseconds) if nanoseconds.fract() == 0.0 => Some(*nanoseconds as i64),
+            _ => None,
+        }
+    }
+
+    /// A field, the entry of a map, or what a method returns. An entry that a map lacks is the zero of its type.
+    pub fn field(&self, name: &str, arguments: &[Value]) -> Result<Value, String> {
+        if let Some(result) = self.method(name, arguments) {
+            return result;
+        }
+        let value = match (self, name) {
+            (Self::Missing, _) => Self::Missing,
+            (Self::Labels(_) | Self::Map(_) | Self::Set(_), _) => self.entry(name),
+            (Self::Struct(value), _) if value.field(name).is_some() => {
+                if !arguments.is_empty() {
+                    return Err(format!("{name} has arguments but cannot be invoked as function"));
+                }
+                value.field(name).cloned().unwrap_or(Self::Missing)
+            }
+            (Self::Sample(sample), "Labels") => Self::Labels(sample.labels.clone()),
+            (Self::Sample(sample), "Value") => sample.value.clone(),
+            (Self::Histogram(histogram), "Count") => Self::Float(histogram.count),
+            (Self::Histogram(histogram), "Sum") => Self::Float(histogram.sum),
+            (Self::Alert(data), "Labels") => Self::Labels(data.labels.clone()),
+            (Self::Alert(data), "ExternalLabels") => Self::Labels(data.external_labels.clone()),
+            (Self::Alert(data), "ExternalURL") => Self::Text(Arc::clone(&data.external_url)),
+            (Self::Alert(data), "Value") => data.value.clone(),
+            _ => return Err(format!("can't evaluate field {name} in type {}", self.type_name())),
+        };
+        match arguments {
+            [] => Ok(value),
+            _ => Err(format!("{name} is not a method but has arguments")),
+        }
+    }
+
+    /// What a map has under a name. Nothing there is the zero of its type.
+    pub fn entry(&self, name: &str) -> Value {
+        match self {
+            Self::Labels(labels) => Self::text(labels.get_or_empty(name)),
+            Self::Map(map) => map.entries.get(name).cloned().unwrap_or(Self::Missing),
+            Self::Set(set) => Self::text(set.get(name).map_or("", String::as_str)),
+            _ => Self::Missing,
+        }
+    }
+
+    /// `None` where the type has no such method.
+    fn method(&self, name: &str, arguments: &[Value]) -> Option<Result<Value, String>> {
+        let result = match (self, name, arguments) {
+            (Self::Time(time), _, _) => return time.method(name, arguments),
+            (Self::List(_) | Self::Set(_), _, _) => return collection::method(self, name, arguments),
+            (Self::Duration(nanoseconds), "Seconds", []) => Self::Float(*nanoseconds as f64 / 1e9),
+            (Self::Duration(nanoseconds), "Minutes", []) => Self::Float(*nanoseconds as f64 / 60e9),
+            (Self::Duration(nanoseconds), "Hours", []) => Self::Float(*nanoseconds as f64 / 3600e9),
+            (Self::Duration(nanoseconds), "Milliseconds", []) => Self::Int(*nanoseconds / 1_000_000),
+            (Self::Duration(nanoseconds), "Microseconds", []) => Self::Int(*nanoseconds / 1_000),
+            (Self::Duration(nanoseconds), "Nanoseconds", []) => Self::Int(*nanoseconds),
+            (Self::Duration(nanoseconds), "Abs", []) => Self::Duration(nanoseconds.saturating_abs()),
+            (Self::Duration(nanoseconds), "Truncate", [to]) if to.as_duration().is_some() => {
+                Self::Duration(nanoseconds - nanoseconds % to.as_duration()?.max(1))
+            }
+            (Self::Duration(nanoseconds), "Round", [to]) if to.as_duration().is_some() => {
+                Self::Duration(rounded(*nanoseconds, to.as_duration()?))
+            }
+            (Self::Duration(_) | Self::Histogram(_) | Self::Month(_) | Self::Weekday(_), "String", []) => {
+                Self::text(self.to_string())
+            }
+            (Self::Duration(_), "Seconds" | "Minutes" | "Hours" | "String" | "Truncate" | "Round", _) => {
+                return Some(Err(format!("wrong arguments for {name}")));
+            }
+            _ => return None,
+        };
+        Some(Ok(result))
+    }
+}
+
+/// To the nearest multiple, halves away from zero.
+fn rounded(nanoseconds: i64, to: i64) -> i64 {
+    if to <= 0 {
+        return nanoseconds;
+    }
+    let rest = nanoseconds % to;
+    let down = nanoseconds - rest;
+    if rest.unsigned_abs() >= to.unsigned_abs() - rest.unsigned_abs() {
+        down.saturating_add(to * rest.signum())
+    } else {
+        down
+    }
+}

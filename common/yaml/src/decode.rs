@@ -1,0 +1,423 @@
+//! Decodes a YAML document as Go's libraries do: what does not fit is noted and passed over, so that one look at the messages tells
+//! all that is wrong with a file.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::fmt::Display;
+
+use crate::{Content, Edge, Node, Position, Value, Work, first_document, unseen};
+use pharos_model::duration;
+use pharos_model::labels::quote;
+
+/// Characters of a value from which on a message has only its beginning, and how much of it.
+const SHOWN_WHOLE: usize = 10;
+const SHOWN_OF_LONGER: usize = 7;
+
+/// What becomes of keys that a section does not have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnknownKeys {
+    Rejected,
+    Ignored,
+}
+
+/// Which of Go's libraries reads a kind of file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// `yaml.v2`: an item of a list without a value is there, with nothing in it.
+    V2,
+    /// `yaml.v3`: such an item is none.
+    V3,
+}
+
+/// The first document of a text, and whether there are more. The error is the one message for all that does not fit.
+pub fn decode<T: Decode>(text: &str, dialect: Dialect, unknown: UnknownKeys) -> Result<(T, bool), String> {
+    let (root, has_more) = first_document(text).map_err(|problem| {
+        // The parser says what it was at, too: `while parsing a block mapping, did not find expected key`.
+        let behind = problem.message.strip_prefix("while ").and_then(|message| message.split_once(", "));
+        let message = behind.map_or(&*problem.message, |(_, message)| message);
+        format!("yaml: {}", at_line(text, problem.position.0, message))
+    })?;
+    let mut decoder = Decoder { dialect, unknown, work: Work::default(), aliases: 0, errors: Vec::new() };
+    let decoded = root.map_or(Ok(None), |root| decoder.value(&root)).map_err(|Abort(message)| message)?;
+    if !decoder.errors.is_empty() {
+        let errors: Vec<_> = decoder.errors.iter().map(|(line, message)| at_line(text, *line, message)).collect();
+        return Err(format!("yaml: unmarshal errors:\n  {}", errors.join("\n  ")));
+    }
+    Ok((decoded.unwrap_or_default(), has_more))
+}
+
+/// A message with its line, and with what may be overlooked there.
+fn at_line(text: &str, line: usize, message: &str) -> String {
+    let overlooked = unseen::hint(text, line).map(|hint| format!(" ({hint})"));
+    format!("line {line}: {message}{}", overlooked.unwrap_or_default())
+}
+
+#[derive(Debug)]
+pub struct Decoder {
+    dialect: Dialect,
+    unknown: UnknownKeys,
+    work: Work,
+    /// Around the value that is decoded.
+    aliases: usize,
+    /// Each with its line.
+    errors: Vec<(usize, String)>,
+}
+
+/// Ends the decoding. Its message is all that is told then.
+#[derive(Debug)]
+pub struct Abort(pub String);
+
+impl Abort {
+    /// With the line, for files in which Go's library tells none.
+    pub fn at(node: &Node<'_>, message: impl Display) -> Self {
+        Self(format!("line {}: {message}", node.position.0))
+    }
+}
+
+/// `None` for a value that does not fit, and that was noted.
+pub type Decoded<T> = Result<Option<T>, Abort>;
+
+pub trait Decode: Default {
+    /// The type's name in Go, which messages have.
+    fn type_name() -> Cow<'static, str>;
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self>;
+
+    /// What a key without a value means; `None` leaves what was there.
+    fn null(_: &Node<'_>) -> Option<Self> {
+        None
+    }
+}
+
+/// A key of a mapping, its own or merged into it.
+#[derive(Debug)]
+pub struct Pair<'n, 't> {
+    pub key: Cow<'n, str>,
+    line: usize,
+    value: &'n Edge<'t>,
+    is_aliased: bool,
+}
+
+/// Those of a mapping so far.
+struct Pairs<'n, 't, 'w> {
+    list: Vec<Pair<'n, 't>>,
+    known: HashSet<Cow<'n, str>>,
+    /// The type that it is to become.
+    of: &'w str,
+}
+
+impl Decoder {
+    fn value<T: Decode>(&mut self, edge: &Edge<'_>) -> Decoded<T> {
+        self.aliases += usize::from(edge.is_alias);
+        self.work.count(self.aliases > 0).map_err(|message| Abort(format!("yaml: {message}")))?;
+        let decoded = match is_null(&edge.node) {
+            true => Ok(T::null(&edge.node).or_else(|| (self.dialect == Dialect::V2).then(T::default))),
+            false => T::decode(self, &edge.node),
+        };
+        self.aliases -= usize::from(edge.is_alias);
+        decoded
+    }
+
+    pub fn value_of<T: Decode>(&mut self, pair: &Pair<'_, '_>) -> Decoded<T> {
+        self.aliases += usize::from(pair.is_aliased);
+        let decoded = self.value(pair.value);
+        self.aliases -= usize::from(pair.is_aliased);
+        decoded
+    }
+
+    /// How much did not fit so far.
+    pub fn mistakes(&self) -> usize {
+        self.errors.len()
+    }
+
+    pub fn report_unknown(&mut self, pair: &Pair<'_, '_>, section: &str) {
+        if self.unknown == UnknownKeys::Rejected {
+            self.errors.push((pair.line, format!("field {} not found in type {section}", pair.key)));
+        }
+    }
+
+    fn report_mismatch<T: Decode>(&mut self, node: &Node<'_>) -> Decoded<T> {
+        self.report_unexpected(node, &T::type_name()).map(|()| None)
+    }
+
+    fn report_unexpected(&mut self, node: &Node<'_>, wanted: &str) -> Result<(), Abort> {
+        let found = match &node.content {
+            Content::Sequence(_) => "!!seq".to_owned(),
+            Content::Mapping(_) => "!!map".to_owned(),
+            Content::Scalar(scalar) => {
+                let (tag, text) = (scalar.value().map_err(Abort)?.tag(), scalar.text().map_err(Abort)?);
+                match text.char_indices().nth(SHOWN_OF_LONGER) {
+                    Some((end, _)) if text.len() > SHOWN_WHOLE => format!("{tag} `{}...`", &text[..end]),
+                    _ => format!("{tag} `{text}`"),
+                }
+            }
+        };
+        self.errors.push((node.position.0, format!("cannot unmarshal {found} into {wanted}")));
+        Ok(())
+    }
+
+    /// The pairs of a mapping, then those that `<<` merges into it, whose keys count only where it lacks them.
+    pub fn pairs<'n, 't>(&mut self, node: &'n Node<'t>, wanted: &str) -> Decoded<Vec<Pair<'n, 't>>> {
+        if !matches!(node.content, Content::Mapping(_)) {
+            return self.report_unexpected(node, wanted).map(|()| None);
+        }
+        let mut pairs = Pairs { list: Vec::new(), known: HashSet::new(), of: wanted };
+        let fits = self.add_pairs(node, false, &mut pairs)?;
+        Ok(fits.then_some(pairs.list))
+    }
+
+    /// Whether each key is there once.
+    fn add_pairs<'n, 't>(
+        &mut self,
+        node: &'n Node<'t>,
+        is_aliased: bool,
+        pairs: &mut Pairs<'n, 't, '_>,
+    ) -> Result<bool, Abort> {
+        let Content::Mapping(entries) = &node.content else {
+            return Err(Abort("yaml: map merge requires map or sequence of maps as the value".to_owned()));
+        };
+        let (mut merged, mut fits) = (None, true);
+        let mut own: HashMap<Cow<'n, str>, usize> = HashMap::with_capacity(entries.len());
+        for (key, value) in entries {
+            self.work.count(is_aliased).map_err(|message| Abort(format!("yaml: {message}")))?;
+            let line = key.node.position.0;
+            let Content::Scalar(scalar) = &key.node.content else {
+                self.report_unexpected(&key.node, "string")?;
+                continue;
+            };
+            let name = scalar.text().map_err(Abort)?;
+            if let Some(first) = own.insert(name.clone(), line) {
+                let message = match self.dialect {
+                    Dialect::V2 => format!("field {name} already set in type {}", pairs.of),
+                    Dialect::V3 => format!("mapping key {} already defined at line {first}", quote(&name)),
+                };
+                self.errors.push((line, message));
+                fits = false;
+            } else if scalar.is_merge() {
+                merged = Some(value);
+            } else if !pairs.known.contains(&name) {
+                pairs.list.push(Pair { key: name, line, value, is_aliased });
+            }
+        }
+        pairs.known.extend(own.into_keys());
+        if let Some(merged) = merged {
+            let is_aliased = is_aliased || merged.is_alias;
+            match &merged.node.content {
+                Content::Sequence(items) if !merged.is_alias => {
+                    for item in items {
+                        fits &= self.add_pairs(&item.node, is_aliased || item.is_alias, pairs)?;
+                    }
+                }
+                _ => fits &= self.add_pairs(&merged.node, is_aliased, pairs)?,
+            }
+        }
+        Ok(fits)
+    }
+}
+
+fn is_null(node: &Node<'_>) -> bool {
+    matches!(&node.content, Content::Scalar(scalar) if scalar.is_null())
+}
+
+/// A section with fixed keys, under the name that its type has in Go.
+#[macro_export]
+macro_rules! section {
+    ($(#[$doc:meta])* struct $name:ident as $go:literal { $($(#[$key_doc:meta])* $key:literal $field:ident: $type:ty,)* }) => {
+        $(#[$doc])*
+        #[derive(Debug, Default)]
+        pub(crate) struct $name {
+            $($(#[$key_doc])* pub(crate) $field: $type,)*
+        }
+
+        impl $crate::decode::Decode for $name {
+            fn type_name() -> std::borrow::Cow<'static, str> {
+                $go.into()
+            }
+
+            fn decode(
+                decoder: &mut $crate::decode::Decoder,
+                node: &$crate::Node<'_>,
+            ) -> $crate::decode::Decoded<Self> {
+                let Some(pairs) = decoder.pairs(node, $go)? else { return Ok(None) };
+                let mut section = Self::default();
+                for pair in pairs {
+                    match &*pair.key {
+                        $($key => {
+                            if let Some(value) = decoder.value_of(&pair)? {
+                                section.$field = value;
+                            }
+                        })*
+                        _ => decoder.report_unknown(&pair, $go),
+                    }
+                }
+                Ok(Some(section))
+            }
+        }
+    };
+}
+pub use crate::section;
+
+/// A value with its place.
+#[derive(Clone, Debug, Default)]
+pub struct Located<T> {
+    pub value: T,
+    pub position: Position,
+}
+
+impl<T: Decode> Decode for Located<T> {
+    fn type_name() -> Cow<'static, str> {
+        T::type_name()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        Ok(T::decode(decoder, node)?.map(|value| Self { value, position: node.position }))
+    }
+
+    fn null(node: &Node<'_>) -> Option<Self> {
+        T::null(node).map(|value| Self { value, position: node.position })
+    }
+}
+
+impl Decode for String {
+    fn type_name() -> Cow<'static, str> {
+        "string".into()
+    }
+
+    /// Any scalar, as it is written.
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        match &node.content {
+            Content::Scalar(scalar) => Ok(Some(scalar.text().map_err(Abort)?.into_owned())),
+            _ => decoder.report_mismatch::<Self>(node),
+        }
+    }
+
+    fn null(_: &Node<'_>) -> Option<Self> {
+        Some(Self::new())
+    }
+}
+
+impl Decode for i64 {
+    fn type_name() -> Cow<'static, str> {
+        "int".into()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        if let Content::Scalar(scalar) = &node.content {
+            match scalar.value().map_err(Abort)? {
+                Value::Int(int) => return Ok(Some(int)),
+                Value::Float(float) if float.abs() < Self::MAX as f64 => return Ok(Some(float as Self)),
+                _ => {}
+            }
+        }
+        decoder.report_mismatch::<Self>(node)
+    }
+}
+
+impl Decode for u64 {
+    fn type_name() -> Cow<'static, str> {
+        "uint64".into()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        if let Content::Scalar(scalar) = &node.content {
+            match scalar.value().map_err(Abort)? {
+                Value::Int(int @ 0..) => return Ok(Some(int.unsigned_abs())),
+                Value::Uint(int) => return Ok(Some(int)),
+                _ => {}
+            }
+        }
+        decoder.report_mismatch::<Self>(node)
+    }
+}
+
+impl Decode for f64 {
+    fn type_name() -> Cow<'static, str> {
+        "float64".into()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        if let Content::Scalar(scalar) = &node.content {
+            match scalar.value().map_err(Abort)? {
+                Value::Int(int) => return Ok(Some(int as Self)),
+                Value::Uint(int) => return Ok(Some(int as Self)),
+                Value::Float(float) => return Ok(Some(float)),
+                _ => {}
+            }
+        }
+        decoder.report_mismatch::<Self>(node)
+    }
+}
+
+impl Decode for bool {
+    fn type_name() -> Cow<'static, str> {
+        "bool".into()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        if let Content::Scalar(scalar) = &node.content
+            && let Value::Bool(value) = scalar.value().map_err(Abort)?
+        {
+            return Ok(Some(value));
+        }
+        decoder.report_mismatch::<Self>(node)
+    }
+}
+
+impl<T: Decode> Decode for Option<T> {
+    fn type_name() -> Cow<'static, str> {
+        T::type_name()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        Ok(T::decode(decoder, node)?.map(Some))
+    }
+}
+
+impl<T: Decode> Decode for Vec<T> {
+    fn type_name() -> Cow<'static, str> {
+        format!("[]{}", T::type_name()).into()
+    }
+
+    /// Items without a value are none.
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        let Content::Sequence(items) = &node.content else { return decoder.report_mismatch::<Self>(node) };
+        let mut list = Self::with_capacity(items.len());
+        for item in items {
+            list.extend(decoder.value::<T>(item)?);
+        }
+        Ok(Some(list))
+    }
+}
+
+/// Labels, annotations.
+impl<T: Decode> Decode for BTreeMap<String, T> {
+    fn type_name() -> Cow<'static, str> {
+        format!("map[string]{}", T::type_name()).into()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        let Some(pairs) = decoder.pairs(node, &Self::type_name())? else { return Ok(None) };
+        let mut map = Self::new();
+        for pair in pairs {
+            if let Some(value) = decoder.value_of(&pair)? {
+                map.insert(pair.key.into_owned(), value);
+            }
+        }
+        Ok(Some(map))
+    }
+}
+
+/// A duration such as `1m30s`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Milliseconds(pub i64);
+
+impl Decode for Milliseconds {
+    fn type_name() -> Cow<'static, str> {
+        "model.Duration".into()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        let Some(text) = String::decode(decoder, node)? else { return Ok(None) };
+        duration::parse_ms(&text).map(|ms| Some(Self(ms))).map_err(|error| Abort(error.to_string()))
+    }
+}

@@ -11,6 +11,7 @@ mod compatibility;
 mod features;
 mod limits;
 mod node;
+pub mod node_config;
 mod peers;
 mod reader;
 #[cfg(test)]
@@ -21,9 +22,9 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::flags::node_config::NodeConfig;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pharos_alerting::remote_alertmanagers;
-use pharos_node::NodeConfig;
 use pharos_query::Resolution;
 use pharos_rules::restore::OutageOptions;
 use pharos_storage::record::StartTimestampMode;

@@ -39,7 +39,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use tower_http::catch_panic::CatchPanicLayer;
 use tower_http::compression::CompressionLayer;
 
-use crate::app::App;
+use crate::node::App;
 pub use state::HttpState;
 
 /// Every route, below the route prefix and, for the API, below Mimir's `/prometheus` too.

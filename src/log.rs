@@ -45,10 +45,13 @@ pub fn set_level(level: &str) {
 }
 
 /// Modules that are crates of their own now, so that filters with their old names go on working.
-const MOVED_MODULES: [(&str, &str); 3] = [
+const MOVED_MODULES: [(&str, &str); 6] = [
     ("pharos_ingest::discovery", "pharos_discovery"),
     ("pharos_ingest::http_client", "pharos_http_client"),
-    ("pharos::node", "pharos_node"),
+    ("pharos_alerting", "pharos_alertmanager"),
+    ("pharos_alerting::rules", "pharos_rules"),
+    ("pharos_node", "pharos::node"),
+    ("pharos::app", "pharos::node"),
 ];
 
 fn filter(level: &str) -> EnvFilter {
@@ -279,7 +282,8 @@ mod tests {
             ("", ""),
             ("debug", "debug"),
             ("pharos=debug", "pharos=debug"),
-            ("pharos::node::rules=off", "pharos_node::rules=off,pharos::node::rules=off"),
+            ("pharos_node=off", "pharos::node=off,pharos_node=off"),
+            ("pharos_alerting=debug", "pharos_alertmanager=debug,pharos_rules=debug,pharos_alerting=debug"),
             ("pharos_ingest::scrape=debug", "pharos_ingest::scrape=debug"),
             ("warn,pharos_ingest=off", "pharos_discovery=off,pharos_http_client=off,warn,pharos_ingest=off"),
             (

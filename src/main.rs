@@ -2,13 +2,13 @@
 
 #![allow(unreachable_pub, reason = "nothing outside a binary reaches it anyway; `pub` says what a module offers")]
 
-mod app;
 mod build_info;
 mod cli;
 mod flags;
 mod http;
 mod json;
 mod log;
+mod node;
 mod server;
 
 use std::process::ExitCode;

@@ -13,13 +13,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::app::{self, ConfigFiles, ProcessContext, Signals, StartError};
 use crate::flags::ServerFlags;
 use crate::http::startup_service::StartupService;
 use crate::http::unread::SendTimeout;
 use crate::http::web_config::WebConfigError;
 use crate::http::web_config::access::{Access, AccessOptions, ProtectedService};
 use crate::http::{self, HttpState, listen, server};
+use crate::node::{self, ConfigFiles, ProcessContext, Signals, StartError};
 
 /// Why a server did not start, or ended early.
 #[derive(Debug, thiserror::Error)]
@@ -67,16 +67,16 @@ pub async fn run(flags: ServerFlags) -> Result<(), ServerError> {
         let process = ProcessContext { started_ms, registry, web, uses_tls, phase, stop };
         let app = tokio::select! {
             // Boxed: large, and gone once the node is open.
-            opened = Box::pin(app::open(flags, clock, files, process)) => opened?,
+            opened = Box::pin(node::open(flags, clock, files, process)) => opened?,
             // What was half open is left as a crash leaves it: the next start goes on from there.
             () = signals.end() => return Ok(()),
         };
         node = Some(app.node.clone());
         gate.open(http::router(HttpState::new(app.clone())?));
         info!("Server is ready to receive web requests.");
-        let ended = app::run_until_stopped(&app, &mut signals).await;
+        let ended = node::run_until_stopped(&app, &mut signals).await;
         let signalled = Instant::now();
-        app::stop_accepting(&app).await;
+        node::stop_accepting(&app).await;
         // A node that was told to end is waited for; one that has to end is not.
         if let (Ok(()), Some(delay)) = (&ended, app.flags.web_shutdown_delay) {
             serve_until(signalled + delay, &mut signals).await;
@@ -102,7 +102,7 @@ fn access(flags: &ServerFlags, clock: &Arc<dyn Clock>) -> Result<Option<Arc<Acce
     let open_health_checks = flags.web_open_health_checks.then(|| flags.web_route_prefix.clone());
     let options = AccessOptions {
         file: file.clone(),
-        secret: pharos_node::random_bytes().map_err(StartError::from)?,
+        secret: node::random_bytes().map_err(StartError::from)?,
         open_health_checks,
     };
     let access = Access::open(options, Arc::new(Disk), clock.clone());

@@ -127,7 +127,7 @@ fn check(file: &Path, alone: bool) -> anyhow::Result<Loaded> {
     }
     let mut loaded = load(file, &Disk, &environment)?;
     loaded.warnings.extend(check_files(&loaded, &Disk)?);
-    let context = crate::app::client_context(Arc::new(SystemClock::default()));
+    let context = crate::node::client_context(Arc::new(SystemClock::default()));
     check_clients_and_credentials(&loaded, &context)?;
     Ok(loaded)
 }

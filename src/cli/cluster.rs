@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use super::client::{Client, config_file_arg};
 use super::print_line;
-use crate::app::config::Difference;
+use crate::node::config::Difference;
 use progress::Wait;
 
 /// Longest wait for one answer: longer than the metadata group takes to give up.

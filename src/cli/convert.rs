@@ -19,8 +19,8 @@ use prometheus::Registry;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{eprint_line, features, files, files_arg, print_line};
-use crate::app::{client_context, discovery_options};
 use crate::log;
+use crate::node::{client_context, discovery_options};
 use folder::Folder;
 
 pub fn command() -> Command {

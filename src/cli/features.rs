@@ -30,7 +30,7 @@ pub fn parser_options(matches: &ArgMatches) -> io::Result<ParserOptions> {
     for unknown in given(matches).filter(|name| !name.is_empty() && !FEATURES.contains(name)) {
         print_line(format_args!("  WARNING: Unknown feature passed to --enable-feature: {unknown}"))?;
     }
-    Ok(crate::app::parser_options(|feature| has(matches, feature)))
+    Ok(crate::node::parser_options(|feature| has(matches, feature)))
 }
 
 pub fn has(matches: &ArgMatches, feature: &str) -> bool {

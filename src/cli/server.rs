@@ -6,9 +6,9 @@ use clap::ArgMatches;
 use tracing::{error, warn};
 
 use super::{EXIT_USAGE, EXIT_WRONG_MODE};
-use crate::app::StartError;
 use crate::flags::{FlagError, ServerFlags};
 use crate::log;
+use crate::node::StartError;
 use crate::server::{self, ServerError};
 
 pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use clap::{ArgMatches, Command};
 use pharos_model::{duration, go_duration};
-use pharos_node::NodeConfig;
 
 use super::alertmanager::{
     ALERTS_GC_INTERVAL, ALERTS_PER_NAME, CONFIG_FILE, RETENTION, SETTLE_TIMEOUT, SILENCE_BYTES_MAX, SILENCES_LOGGED,
@@ -16,6 +15,7 @@ use super::alertmanager::{
 use super::peers::{self, OwnAddress};
 use super::table::{Effect, FLAGS, Flag, GO_ONLY, Kind, ignored, ignored_switch, switch, text};
 use super::{FlagError, ServerFlags, args_of, text_in_force, warning};
+use crate::flags::node_config::NodeConfig;
 
 /// A configuration of Prometheus that says nothing.
 const NOTHING: &str = "/dev/null";

@@ -5,9 +5,9 @@ use std::num::NonZeroU64;
 use std::path::PathBuf;
 
 use pharos_model::byte_size;
-use pharos_node::{ClusterConfig, TlsFiles};
 
 use super::FlagError;
+use crate::flags::node_config::{ClusterConfig, TlsFiles};
 
 const LISTEN: &str = "cluster.listen-address";
 const SNAPSHOT_RATE: &str = "cluster.snapshot-rate";

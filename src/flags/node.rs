@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use pharos_node::{Downsampling, NodeConfig};
 use pharos_storage::record::StartTimestampMode;
 
 use super::FlagError;
 use super::cluster::read_cluster;
 use super::reader::FlagReader;
 use super::table::{DELETE_DELAY, DOWNSAMPLING, RETENTION_TIME};
+use crate::flags::node_config::{Downsampling, NodeConfig};
 
 /// What a query may take besides its timeout: its way to other nodes, and clocks that differ.
 const QUERY_MARGIN: Duration = Duration::from_secs(5 * 60);

@@ -18,8 +18,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get, post};
 use http::{HeaderValue, Method, header};
 
-use crate::app::App;
 use crate::http::{HttpState, metrics};
+use crate::node::App;
 use answer::Rejection;
 
 /// Routes below `/api/v2`.

@@ -10,18 +10,18 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use crate::node::{IndexRequest, Newest, NewestValue};
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, header};
 use pharos_model::labels::{METRIC_NAME, is_legacy_label_name, is_legacy_metric_name};
 use pharos_model::{FloatHistogram, LabelSet, TimeRange, number};
-use pharos_node::{IndexRequest, Newest, NewestValue};
 
 use super::api::tenant_of;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
 use super::params::Params;
-use crate::app::{App, look_up};
+use crate::node::{App, look_up};
 
 /// Errors are plain texts here, for people who look at a scraper's log.
 pub async fn federate(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Response {

@@ -8,7 +8,7 @@ use http::StatusCode;
 use pharos_model::supervisor::{Failing, Need};
 
 use super::startup_service::STOPPING;
-use crate::app::App;
+use crate::node::App;
 
 const LIFECYCLE_OFF: &str = "Lifecycle API is not enabled.";
 

@@ -12,7 +12,7 @@ use pharos_model::metrics;
 use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounterVec, Registry, TextEncoder, exponential_buckets};
 
 use super::guarded_body::observed_until_sent;
-use crate::app::App;
+use crate::node::App;
 
 /// Request counters with the names that Prometheus has for its own.
 #[derive(Clone, Debug)]

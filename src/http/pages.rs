@@ -9,8 +9,8 @@ use axum::routing::get;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use twox_hash::XxHash3_64;
 
-use crate::app::App;
 use crate::http::HttpState;
+use crate::node::App;
 
 /// Paths of the pages, one a line, from the table in `ui/src/pages.ts`.
 const PAGES: &str = include_str!("../../ui/dist/pages.txt");

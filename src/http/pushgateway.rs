@@ -11,7 +11,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, put};
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use pharos_ingest::compression::{BodyCollector, BodyLimits, Encoding};
-use pharos_node::PushError;
 use pharos_pushgateway::{
     Answer, Change, Command, Groups, MetricFamily, RequestError, as_json, as_protobuf, as_text, check_readable,
     group_labels, parse_protobuf, parse_text,
@@ -21,8 +20,8 @@ use serde_json::json;
 use super::body::BodyError;
 use super::error::{ApiError, ErrorType};
 use super::federate::prefers_protobuf;
-use crate::app::App;
 use crate::http::HttpState;
+use crate::node::{App, PushError};
 
 /// Before every path.
 pub const PREFIX: &str = "/pushgateway";

@@ -8,12 +8,12 @@ mod samples;
 
 use std::convert::Infallible;
 
+use crate::node::IndexRequest;
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use pharos_model::{LabelSet, TenantId};
-use pharos_node::IndexRequest;
 use pharos_query::value::Series;
 use pharos_query::{QueryOptions, QueryOutcome, Value};
 use pharos_remote_read::{PATH_HEADER, message};
@@ -23,8 +23,8 @@ use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::ApiError;
 use super::guarded_body::until_sent;
-use crate::app::{App, look_up};
 use crate::http::HttpState;
+use crate::node::{App, look_up};
 use request::{AnswerType, BODY_BYTES_MAX, Request, RequestError, Selection};
 
 /// Why nothing is read.

@@ -7,7 +7,7 @@ use axum::extract::FromRef;
 use super::body::BodyReader;
 use super::metrics::HttpMetrics;
 use super::read_gate::ReadGate;
-use crate::app::App;
+use crate::node::App;
 
 #[derive(Clone, Debug)]
 pub struct HttpState {

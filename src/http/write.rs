@@ -12,8 +12,8 @@ use pharos_remote_write::manager::CLUSTER_HEADER;
 use super::api::tenant_of;
 use super::body::BodyError;
 use super::error::{ApiError, with_retry_after};
-use crate::app::App;
 use crate::http::HttpState;
+use crate::node::App;
 
 pub async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, body: Body) -> Response {
     if !state.app.flags.web_remote_write {

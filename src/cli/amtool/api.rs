@@ -4,13 +4,13 @@ use bytes::Bytes;
 use clap::ArgMatches;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use pharos_alertmanager::api::GettableSilence;
-use pharos_node::silences::ImportedSilences;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::super::client::{self, CONFIG_FILE, NoAnswer, Transport};
 use super::model::{Alert, KnownSilence, PostableAlert, Status};
+use crate::node::silences::ImportedSilences;
 
 #[derive(Debug)]
 pub struct Api {

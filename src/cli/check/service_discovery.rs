@@ -17,8 +17,8 @@ use prometheus::Registry;
 use serde_json::{Map, Value, json};
 
 use super::super::{eprint_line, print_text};
-use crate::app::{client_context, discovery_options};
 use crate::log;
+use crate::node::{client_context, discovery_options};
 
 pub fn command() -> Command {
     Command::new("service-discovery")

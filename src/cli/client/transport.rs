@@ -78,5 +78,5 @@ fn configured(file: &Path) -> anyhow::Result<HttpClient> {
     let text = read_text(&Disk, file)?;
     let mut config: HttpClientConfig = parse(&text).map_err(anyhow::Error::msg)?.unwrap_or_default();
     config.set_directory(file.parent().unwrap_or(Path::new("")));
-    Ok(HttpClient::new(config, crate::app::client_context(Arc::new(SystemClock::default())))?)
+    Ok(HttpClient::new(config, crate::node::client_context(Arc::new(SystemClock::default())))?)
 }

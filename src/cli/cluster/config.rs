@@ -17,7 +17,7 @@ use super::super::{print_line, print_text};
 use super::duration;
 use super::progress::Wait;
 use super::uptake::{ExpectedConfig, uptake};
-use crate::app::config::CONFIG_DOCUMENT;
+use crate::node::config::CONFIG_DOCUMENT;
 
 pub fn command() -> Command {
     let name = || Arg::new("name").value_name("NAME").required(true).help("The document, such as prometheus.yml.");

@@ -9,7 +9,7 @@ use pharos_cluster::status::{
 use pharos_model::duration;
 
 use super::wait_state::count;
-use crate::app::config::{Difference, Origin};
+use crate::node::config::{Difference, Origin};
 
 const NODE_COLUMNS: [&str; 9] = ["node", "state", "zone", "address", "heard", "leads", "holds", "coming", "alive"];
 const GOSSIP_COLUMNS: [&str; 7] = ["node", "gossip", "alive", "cpu", "samples/s", "series", "version"];
@@ -270,7 +270,7 @@ mod tests {
 
     use super::super::wait_state::tests::status;
     use super::*;
-    use crate::app::config::ConfigReport;
+    use crate::node::config::ConfigReport;
 
     #[test]
     fn a_cluster_that_is_well_is_said_to_be() {

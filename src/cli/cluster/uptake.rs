@@ -4,7 +4,7 @@ use pharos_cluster::status::ClusterStatus;
 use serde_json::Value;
 
 use super::wait_state::WaitState;
-use crate::app::config::{ConfigReport, Origin};
+use crate::node::config::{ConfigReport, Origin};
 
 /// What nodes are to go by.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs, partition};
-use pharos_node::import_part::{PartBuilder, PartHeader};
 use pharos_storage::manifest::ImportPosition;
 use pharos_tsdb_block::{BlockError, BlockFiles, Segments, SeriesRef};
+
+use crate::node::import_part::{PartBuilder, PartHeader};
 
 /// Time of a data file, as of those that the cluster joins first.
 const WINDOW_MS: i64 = 24 * 3600 * 1000;

@@ -8,8 +8,6 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use pharos_model::causes::with_causes;
 use pharos_model::{BlockSpan, LabelSet, TenantId, TimestampMs};
-use pharos_node::ImportState;
-use pharos_node::import_part::block_name;
 use pharos_storage::manifest::ImportPosition;
 use pharos_tsdb_block::{Block, BlockError};
 use serde_json::Value;
@@ -19,6 +17,8 @@ use super::parts::{PartSource, Parts, SeriesByPartition};
 use super::progress::Progress;
 use super::source::{BlockSource, DownloadError};
 use super::{eprint_line, time};
+use crate::node::ImportState;
+use crate::node::import_part::block_name;
 
 /// Partitions that are sent to at once: a part waits mostly for disks. Together less than what a node sets aside for bodies of requests.
 const PARTITIONS_AT_ONCE: usize = 12;

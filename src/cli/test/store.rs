@@ -13,7 +13,7 @@ use pharos_query::testing::{MemorySample, MemorySource};
 use pharos_query::{Engine, EngineOptions, QueryError, QueryOptions, Value};
 use pharos_rules::store::{NewSample, RejectedSample, Store};
 
-use crate::app::elements;
+use crate::node::elements;
 
 #[derive(Debug)]
 pub struct MemoryStore {

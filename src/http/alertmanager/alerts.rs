@@ -22,9 +22,9 @@ use super::super::params::Params;
 use super::answer::{Rejection, WRONG_TYPE};
 use super::time::Time;
 use super::{body, choice};
-use crate::app::{App, look_up};
 use crate::http::HttpState;
 use crate::http::error::ApiError;
+use crate::node::{App, look_up};
 
 /// Longest list of alerts in one request. Prometheus sends 256 at a time.
 const ALERTS_BYTES_MAX: usize = 32 << 20;

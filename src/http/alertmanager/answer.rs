@@ -8,13 +8,13 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, header};
 use pharos_alertmanager::mute::silence::SilenceError;
 use pharos_model::causes::with_causes;
-use pharos_node::silences::WriteError;
 use serde::Serialize;
 use serde_json::json;
 
 use super::super::api::json_response;
 use super::super::body::BodyError;
 use super::super::error::{ApiError, with_retry_after};
+use crate::node::silences::WriteError;
 
 /// Codes of the schema's own, which are no HTTP status.
 pub const WRONG_TYPE: u16 = 601;

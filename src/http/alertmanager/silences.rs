@@ -13,7 +13,6 @@ use pharos_alertmanager::mute::silence::{PostedSilence, SilenceError};
 use pharos_cluster::meta::SILENCE_BYTES_MAX;
 use pharos_model::labels::{is_legacy_label_name, quote};
 use pharos_model::{MatchOp, Matcher};
-use pharos_node::silences::{WriteError, is_uuid};
 use serde::Deserialize;
 use serde_json::json;
 use tracing::info;
@@ -23,8 +22,9 @@ use super::alerts::texts;
 use super::answer::{Rejection, TOO_FEW_ITEMS, WRONG_TYPE};
 use super::time::Time;
 use super::{answer, body, choice};
-use crate::app::App;
 use crate::http::HttpState;
+use crate::node::App;
+use crate::node::silences::{WriteError, is_uuid};
 
 /// Of a body: what is written of it is as long as the text without JSON's escapes.
 const BODY_BYTES_MAX: usize = 8 * SILENCE_BYTES_MAX;

@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use super::super::params::Params;
 use super::answer::{self, Rejection};
 use super::choice;
-use crate::app::App;
 use crate::build_info;
+use crate::node::App;
 
 pub async fn status(State(app): State<Arc<App>>) -> Result<Response, Rejection> {
     let alertmanager = app.alertmanager.get().ok_or_else(Rejection::not_configured)?;

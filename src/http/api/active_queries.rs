@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::{success, warned};
-use crate::app::App;
+use crate::node::App;
 
 /// Times are in milliseconds.
 #[derive(Serialize)]

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::{success, tenant_of, warned};
-use crate::app::App;
+use crate::node::App;
 
 /// Worded as in Prometheus.
 fn enabled(app: &App) -> Result<(), ApiError> {

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::super::error::ApiError;
 use super::{success, tenant_of};
-use crate::app::App;
+use crate::node::App;
 
 pub async fn blocks(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
     let manifests = app.node.manifests(&tenant_of(&headers)?).await?;

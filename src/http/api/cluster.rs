@@ -15,8 +15,8 @@ use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::admin::allowed;
 use super::success;
-use crate::app::App;
-use crate::app::config::{ConfigReport, differences};
+use crate::node::App;
+use crate::node::config::{ConfigReport, differences};
 
 pub async fn status(State(app): State<Arc<App>>) -> Response {
     let (status, configs) = tokio::join!(app.node.cluster_status(), app.config_reports());

@@ -22,8 +22,8 @@ use super::super::json::data_body;
 use super::super::params::Params;
 use super::admin::allowed;
 use super::{json_response, success};
-use crate::app::App;
 use crate::http::HttpState;
+use crate::node::App;
 use diff::diff;
 
 /// A version without its content.

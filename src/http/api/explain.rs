@@ -18,7 +18,7 @@ use super::super::json::data_body;
 use super::super::params::Params;
 use super::query::{options, resolution, steps};
 use super::{json_response, tenant_of};
-use crate::app::App;
+use crate::node::App;
 
 pub async fn explain(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
     let is_range = ["start", "end", "step"].iter().any(|name| params.get(name).is_some());

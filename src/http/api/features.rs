@@ -8,8 +8,8 @@ use axum::response::Response;
 use pharos_promql::{Function, ParserOptions};
 
 use super::success;
-use crate::app::App;
 use crate::flags::ServerFlags;
+use crate::node::App;
 
 type Area = BTreeMap<&'static str, bool>;
 

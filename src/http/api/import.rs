@@ -7,15 +7,14 @@ use axum::extract::State;
 use axum::response::Response;
 use http::HeaderMap;
 use pharos_model::TimestampMs;
-use pharos_node::ImportRefused;
-use pharos_node::import_part::{PART_BYTES_MAX, is_block_name};
 use serde_json::json;
 
 use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::{success, tenant_of};
-use crate::app::App;
 use crate::http::HttpState;
+use crate::node::import_part::{PART_BYTES_MAX, is_block_name};
+use crate::node::{App, ImportRefused};
 
 /// Samples come in, as by remote write.
 fn enabled(app: &App) -> Result<(), ApiError> {

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::super::error::ApiError;
 use super::super::params::Params;
 use super::{tenant_of, warned};
-use crate::app::App;
+use crate::node::App;
 
 pub async fn list(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
     let metric = params.get("metric").filter(|metric| !metric.is_empty());

@@ -7,7 +7,7 @@ use axum::response::Response;
 use serde_json::json;
 
 use super::success;
-use crate::app::App;
+use crate::node::App;
 
 /// `configured` is false while the cluster notifies nobody itself.
 pub async fn notifications(State(app): State<Arc<App>>) -> Response {

@@ -7,7 +7,6 @@ use axum::extract::State;
 use axum::response::Response;
 use http::{HeaderMap, header};
 use pharos_model::LabelSet;
-use pharos_node::IndexRequest;
 use pharos_promql::ast::{Expr, ExprKind};
 use pharos_query::engine::QueryRange;
 use pharos_query::resolution::{Resolution, UnknownResolution};
@@ -20,8 +19,8 @@ use super::super::params::Params;
 use super::super::request_origin::RequestOrigin;
 use super::tenants::{annotated, empty_tenant_annotation};
 use super::{json_response, success, tenant_of};
-use crate::app::{App, look_up};
 use crate::json::StatsDetail;
+use crate::node::{App, IndexRequest, look_up};
 
 /// Most points of one series that a range query may ask for.
 const POINTS_MAX: i64 = 11_000;

@@ -15,7 +15,7 @@ use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::query::label_map;
 use super::success;
-use crate::app::App;
+use crate::node::App;
 
 pub async fn relabel_steps(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     let pool = required(&params, "scrapePool")?;

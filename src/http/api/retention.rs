@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use axum::response::Response;
-use pharos_node::RetentionRules;
 use serde_json::json;
 
 use super::super::error::ApiError;
 use super::super::params::Params;
 use super::admin::allowed;
 use super::success;
-use crate::app::App;
+use crate::node::{App, RetentionRules};
 
 /// `rules` is the text of a `retention.yml` that is not in force yet. Reads the indexes of all tenants' files, hence for administrators.
 pub async fn preview(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {

@@ -18,7 +18,7 @@ use super::super::error::ApiError;
 use super::super::guarded_body::until_sent;
 use super::super::params::Params;
 use super::success;
-use crate::app::{App, look_up};
+use crate::node::{App, look_up};
 
 pub async fn rules(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, ApiError> {
     let choice = Choice::read(&Params::of(uri.query().unwrap_or_default()), &app.parser_options)?;

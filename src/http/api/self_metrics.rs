@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::super::error::ApiError;
 use super::super::params::Params;
 use super::success;
-use crate::app::App;
+use crate::node::App;
 
 pub async fn self_metrics(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     let pattern = params.get("metric_name_pattern").map(|pattern| regex::Regex::new(&format!("^(?:{pattern})$")));

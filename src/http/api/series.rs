@@ -7,7 +7,6 @@ use axum::response::Response;
 use http::HeaderMap;
 use pharos_model::labels::quote;
 use pharos_model::{LabelSet, Matcher, TenantId, TimeRange};
-use pharos_node::IndexRequest;
 use pharos_query::QueryError;
 use pharos_query::memory::Account;
 use pharos_query::source::RemoteSelector;
@@ -18,7 +17,7 @@ use super::super::json::{self, List};
 use super::super::params::Params;
 use super::tenants::empty_tenant_annotation;
 use super::{json_response, tenant_of, truncate};
-use crate::app::{App, look_up};
+use crate::node::{App, IndexRequest, look_up};
 
 /// Prefix of a label name that was escaped to fit into a URL path (Prometheus' "values" escaping).
 const ESCAPED_PREFIX: &str = "U__";
@@ -78,7 +77,7 @@ impl SeriesRequest {
     async fn series(&self, app: &App, memory: Arc<Account>) -> Result<(Vec<LabelSet>, Vec<String>), QueryError> {
         let selector = |matchers: &Vec<Matcher>| RemoteSelector { matchers: matchers.clone(), range: self.range };
         let selectors: Vec<_> = self.matcher_sets.iter().map(selector).collect();
-        let (more, warnings) = app.other_stores.series(&self.tenant, &selectors, &memory).await?;
+        let (more, warnings) = app.remote_read_clients.series(&self.tenant, &selectors, &memory).await?;
         let mut found = app.node.series(self.paid_by(memory)).await?;
         if !more.is_empty() {
             found.extend(more);
@@ -90,7 +89,7 @@ impl SeriesRequest {
 
     /// A warning where other stores may have labels, for which remote read cannot ask.
     async fn labels_elsewhere(&self, app: &App) -> Result<Option<String>, ApiError> {
-        let may_be = app.other_stores.may_have(&self.tenant, self.range).await?;
+        let may_be = app.remote_read_clients.may_have(&self.tenant, self.range).await?;
         Ok(may_be.then(|| "labels of other stores (remote_read) are not among these".to_owned()))
     }
 

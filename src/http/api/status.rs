@@ -7,15 +7,14 @@ use axum::response::Response;
 use chrono::{DateTime, SecondsFormat};
 use http::{HeaderMap, StatusCode};
 use pharos_model::{TimeRange, TimestampMs};
-use pharos_node::IndexRequest;
 use pharos_storage::index::stats::NamedCount;
 use serde_json::{Value, json};
 
 use super::super::error::ApiError;
 use super::super::params::Params;
 use super::{success, tenant_of};
-use crate::app::{App, look_up};
 use crate::build_info;
+use crate::node::{App, IndexRequest, look_up};
 
 /// Entries of each list of `status/tsdb` when no limit is given, and the most that may be asked for.
 const TSDB_LIMIT_DEFAULT: usize = 10;

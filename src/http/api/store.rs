@@ -12,7 +12,7 @@ use super::super::error::{ApiError, ErrorType};
 use super::super::params::Params;
 use super::admin::allowed;
 use super::success;
-use crate::app::App;
+use crate::node::App;
 
 /// `deep` reads all data.
 pub async fn check(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {

@@ -15,7 +15,7 @@ use super::super::error::ApiError;
 use super::super::params::Params;
 use super::query::label_map;
 use super::{success, tenant_of, warned};
-use crate::app::{App, look_up};
+use crate::node::{App, look_up};
 
 /// How Go prints the time of something that has not happened.
 const NEVER: &str = "0001-01-01T00:00:00Z";

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use pharos_model::TenantId;
 use pharos_query::{QueryOutcome, Value};
 
-use crate::app::App;
+use crate::node::App;
 
 /// The outcome, with a remark if it is empty and the tenant has no series while others have.
 pub fn annotated(app: &App, tenant: &TenantId, mut outcome: QueryOutcome) -> QueryOutcome {

@@ -10,8 +10,8 @@ use pharos_model::{TimestampMs, metrics};
 use prometheus::{HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
 use super::HttpMetrics;
-use crate::app::App;
 use crate::build_info;
+use crate::node::App;
 
 const VERSION: &str = "v2";
 

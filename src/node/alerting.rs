@@ -1,0 +1,8 @@
+//! Connects rule evaluation and the Alertmanager to the replicated store and to their peers on other nodes.
+
+pub mod alertmanager;
+pub mod rule_log;
+pub mod rule_status;
+pub mod rules;
+pub mod silences;
+pub mod transport;

@@ -1,0 +1,339 @@
+//! The Alertmanager of this cluster: its configuration, from document `alertmanager.yml` or this node's file, and its life beside the
+//! node's. Without a configuration there is none.
+
+mod metrics;
+mod takeover;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use crate::node::Node;
+use crate::node::silences::{ClusterSilences, Follower};
+use parking_lot::Mutex;
+use pharos_alerting::notifier::{AlertBatch, Notifier};
+use pharos_alertmanager::alertmanager::{AlertLabels, Alertmanager, Senders, Settings};
+use pharos_alertmanager::api::{Snapshot, Sources};
+use pharos_alertmanager::config::Config;
+use pharos_alertmanager::dispatch::Options;
+use pharos_alertmanager::send;
+use pharos_alertmanager::template::Templates;
+use pharos_cluster::meta::Documents;
+use pharos_fs::{Disk, read_text};
+use pharos_model::Matcher;
+use pharos_model::supervisor::Need;
+use pharos_rules::configured_group::ConfiguredGroup;
+use prometheus::Registry;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::{error, info, warn};
+
+use crate::flags::{AlertmanagerFlags, ServerFlags};
+use crate::node::write::scraping::client_context;
+use metrics::Metrics;
+
+/// The document that holds the configuration, for all nodes.
+pub const ALERTMANAGER_DOCUMENT: &str = "alertmanager.yml";
+/// Its folder below the storage path.
+const DIR: &str = "alertmanager";
+/// Tells nobody: the document was taken back, and there is no file.
+const NOBODY: &str = "route: {receiver: nobody}\nreceivers: [{name: nobody}]\n";
+
+/// What is to be in force.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Source {
+    /// As errors and the log call it.
+    name: String,
+    /// That of the document; 0 for a file.
+    version: u64,
+    text: String,
+    /// Where templates and files with secrets are.
+    dir: PathBuf,
+}
+
+/// A configuration that was read and checked, with those who tell its receivers.
+pub struct Checked {
+    source: Source,
+    config: Config,
+    senders: Senders,
+    templates: Arc<Templates>,
+}
+
+/// Why there is no such configuration.
+#[derive(Debug, thiserror::Error)]
+#[error("{name}: {reason}")]
+pub struct AlertmanagerConfigError {
+    name: String,
+    reason: String,
+}
+
+#[derive(Debug)]
+pub struct OwnAlertmanager {
+    node: Arc<Node>,
+    flags: AlertmanagerFlags,
+    storage_path: PathBuf,
+    config_dir: PathBuf,
+    external_url: Arc<str>,
+    sending: send::SenderOptions,
+    metrics: Metrics,
+    active_config: Mutex<Option<Source>>,
+    templates: Mutex<Arc<Templates>>,
+    /// The version of the document that was looked at last, 0 for none.
+    seen: Mutex<u64>,
+    alert_labels: Mutex<AlertLabels>,
+    silences: ClusterSilences,
+    rule_groups: Mutex<BTreeMap<Arc<str>, Duration>>,
+    running: OnceLock<Running>,
+}
+
+#[derive(Debug)]
+struct Running {
+    alertmanager: Alertmanager,
+    _tasks: [AbortOnDropHandle<()>; 2],
+}
+
+impl OwnAlertmanager {
+    /// Starts without one. `external_url` is where users reach this node, without a slash at its end.
+    pub(crate) fn new(
+        node: Arc<Node>,
+        flags: &ServerFlags,
+        external_url: Arc<str>,
+        registry: &Registry,
+    ) -> Result<Self, prometheus::Error> {
+        let sending = send::SenderOptions {
+            http: client_context(node.clock().clone()),
+            metrics: send::metrics::Metrics::register(registry)?,
+            environment: std::env::vars().collect(),
+        };
+        let silences = ClusterSilences::new(node.meta().clone(), node.clock().clone(), flags.alertmanager.silences);
+        Ok(Self {
+            node,
+            flags: flags.alertmanager.clone(),
+            storage_path: flags.node.storage_path.clone(),
+            config_dir: flags.config_file.parent().unwrap_or(Path::new("")).to_owned(),
+            external_url,
+            sending,
+            metrics: Metrics::register(registry)?,
+            active_config: Mutex::default(),
+            templates: Mutex::default(),
+            seen: Mutex::default(),
+            alert_labels: Mutex::default(),
+            silences,
+            rule_groups: Mutex::default(),
+            running: OnceLock::new(),
+        })
+    }
+
+    /// Those of the cluster, to be read and changed.
+    pub fn silences(&self) -> &ClusterSilences {
+        &self.silences
+    }
+
+    /// What is to be seen of alerts now; nothing while there is no configuration. Silences are those that requests to this node see: one
+    /// that was just made mutes at once.
+    pub fn snapshot(&self, matchers: &[Matcher]) -> Option<Snapshot> {
+        let (alertmanager, templates) = (self.get()?, self.templates.lock().clone());
+        Some(self.silences.read(|silences| {
+            alertmanager.inspect(|view| {
+                let sources = Sources {
+                    active_config: view.dispatcher.active_config(),
+                    alerts: view.dispatcher.alerts(),
+                    silences,
+                    inhibitor: view.dispatcher.inhibitor(),
+                    templates: &templates,
+                    external_url: &self.external_url,
+                    as_of: view.ctx.as_of(),
+                };
+                Snapshot::take(sources, matchers)
+            })
+        }))
+    }
+
+    /// `None` while there is no configuration.
+    pub fn get(&self) -> Option<&Alertmanager> {
+        self.running.get().map(|running| &running.alertmanager)
+    }
+
+    /// Reads the configuration that is to be in force, if there is one.
+    pub(crate) fn read(&self, documents: &Documents) -> Result<Option<Checked>, AlertmanagerConfigError> {
+        self.source(documents)?.map(|source| self.check(source)).transpose()
+    }
+
+    fn source(&self, documents: &Documents) -> Result<Option<Source>, AlertmanagerConfigError> {
+        let current = documents.get(ALERTMANAGER_DOCUMENT).map(|document| document.current());
+        if let Some(current) = current.filter(|current| !current.content.trim().is_empty()) {
+            let name = format!("document {ALERTMANAGER_DOCUMENT} version {}", current.version);
+            let (version, text) = (current.version, current.content.clone());
+            return Ok(Some(Source { name, version, text, dir: self.dir() }));
+        }
+        let Some(file) = &self.flags.config_file else {
+            // It was taken back.
+            let (name, dir) = ("no configuration".to_owned(), PathBuf::new());
+            return Ok(self.running.get().map(|_| Source { name, version: u64::MAX, text: NOBODY.to_owned(), dir }));
+        };
+        let name = file.display().to_string();
+        let dir = file.parent().unwrap_or(Path::new("")).to_owned();
+        match read_text(&Disk, file) {
+            Ok(text) => Ok(Some(Source { name, version: 0, text, dir })),
+            Err(error) => Err(AlertmanagerConfigError { name, reason: error.to_string() }),
+        }
+    }
+
+    fn check(&self, source: Source) -> Result<Checked, AlertmanagerConfigError> {
+        let failed = |reason| AlertmanagerConfigError { name: source.name.clone(), reason };
+        let config = Config::parse(&source.text, &source.dir, self.flags.grammar);
+        let mut config = config.map_err(|error| failed(error.to_string()))?;
+        config.warnings.extend(config.unreadable_files(&Disk));
+        config.warnings.iter().for_each(|warning| warn!(file = source.name, "{warning}"));
+        let templates = Arc::new(Templates::read(&Disk, &config.templates).map_err(&failed)?);
+        let mut senders = Senders::new();
+        for receiver in &config.receivers {
+            let sender = |integration| send::sender(integration, &templates, &self.sending);
+            let of_receiver = receiver.integrations.iter().map(sender).collect::<Result<_, _>>();
+            let of_receiver = of_receiver.map_err(|reason| failed(format!("receiver {}: {reason}", receiver.name)))?;
+            senders.insert(receiver.name.clone(), of_receiver);
+        }
+        Ok(Checked { source, config, senders, templates })
+    }
+
+    /// What is wrong with the text of a document; else what should be said about it.
+    pub(crate) fn check_text(&self, text: &str) -> Result<Vec<String>, String> {
+        if text.trim().is_empty() {
+            return Ok(Vec::new());
+        }
+        let source =
+            Source { name: ALERTMANAGER_DOCUMENT.to_owned(), version: 0, text: text.to_owned(), dir: self.dir() };
+        let checked = self.check(source).map_err(|error| error.reason)?;
+        let of_what_fires = self.get().map(|alertmanager| alertmanager.warnings_for(&checked.config));
+        Ok(checked.config.warnings.into_iter().chain(of_what_fires.into_iter().flatten()).collect())
+    }
+
+    /// Where files are that a document names.
+    fn dir(&self) -> PathBuf {
+        self.flags.config_file.as_deref().and_then(Path::parent).unwrap_or(&self.config_dir).to_owned()
+    }
+
+    /// The configuration that a node starts with. A wrong document is none: this node's own file is used.
+    pub(crate) fn read_first(&self, documents: &Documents) -> Result<Option<Checked>, AlertmanagerConfigError> {
+        *self.seen.lock() = version_of(documents);
+        match self.read(documents) {
+            Err(error) if version_of(documents) > 0 => {
+                self.failed(&error);
+                self.read(&Documents::default())
+            }
+            read => read,
+        }
+    }
+
+    /// Puts a configuration into force. `None` leaves all as it is: there never was one.
+    pub(crate) fn apply(&self, checked: Option<Checked>) -> std::io::Result<()> {
+        let Some(Checked { source, config, senders, templates }) = checked else { return Ok(()) };
+        let version = source.version;
+        match self.running.get() {
+            Some(running) => running.alertmanager.apply(config, version, senders),
+            None => self.start((config, version, senders))?,
+        }
+        self.metrics.loaded(&source.text, self.node.clock().now_ms());
+        info!(file = source.name, "Completed loading of configuration file of the Alertmanager");
+        (*self.active_config.lock(), *self.templates.lock()) = (Some(source), templates);
+        Ok(())
+    }
+
+    /// Puts another version of the document into force, if there is one that was not tried yet.
+    pub(crate) fn follow(&self, documents: &Documents) {
+        let version = version_of(documents);
+        if std::mem::replace(&mut *self.seen.lock(), version) != version {
+            self.reload(documents);
+        }
+    }
+
+    /// Keeps the old configuration, and says why, if the new one cannot be used.
+    fn reload(&self, documents: &Documents) {
+        let outcome = self.read(documents).map_err(|error| error.to_string());
+        let outcome = outcome.and_then(|checked| self.apply(checked).map_err(|error| error.to_string()));
+        if let Err(error) = outcome {
+            self.failed(&error);
+        }
+    }
+
+    pub(crate) fn failed(&self, error: &dyn std::fmt::Display) {
+        self.metrics.successful.set(0.0);
+        error!(err = %error, "Loading configuration file of the Alertmanager failed");
+    }
+
+    fn start(&self, active_config: (Config, u64, Senders)) -> std::io::Result<()> {
+        let (clock, peers) = (self.node.clock().clone(), self.node.alertmanager_peers());
+        let options = Options {
+            settle_timeout: self.flags.settle_timeout,
+            retention_ms: self.flags.silences.retention_ms,
+            alerts: self.flags.alerts,
+            external_url: self.external_url.clone(),
+        };
+        let metrics = self.sending.metrics.clone();
+        let settings = Settings { options, metrics, gc_interval: self.flags.alerts_gc_interval };
+        let dir = self.storage_path.join(DIR);
+        let alertmanager = Alertmanager::open(self.node.id().0, &dir, settings, active_config, (peers, clock))?;
+        alertmanager.set_alert_labels(self.alert_labels.lock().clone());
+        alertmanager.set_rule_groups(&self.rule_groups.lock());
+        self.take_over_log(&alertmanager);
+        let supervisor = self.node.supervisor();
+        let (running, following, node) = (alertmanager.clone(), alertmanager.clone(), self.node.clone());
+        // Before the first flush, which would tell of what is silenced.
+        let (follower, texts) = (Arc::new(Mutex::new(Follower::default())), node.meta().silences().borrow().clone());
+        alertmanager.change_silences(|silences| follower.lock().update(silences, &texts));
+        let tasks = [
+            tokio::spawn(supervisor.run("alertmanager-dispatch", Need::Optional, move || running.clone().run())),
+            tokio::spawn(supervisor.run("alertmanager-silences", Need::Optional, move || {
+                follow_silences(node.clone(), following.clone(), follower.clone())
+            })),
+        ];
+        self.node.receive_alert_messages(alertmanager.clone());
+        self.metrics.watch(&alertmanager);
+        let running = Running { alertmanager, _tasks: tasks.map(AbortOnDropHandle::new) };
+        assert!(self.running.set(running).is_ok(), "configurations are applied one after the other");
+        Ok(())
+    }
+
+    /// What `prometheus.yml` says of the cluster's own alerts.
+    pub(crate) fn set_rules(&self, config: &pharos_config::Config, groups: &[ConfiguredGroup]) {
+        let interval = |group: &ConfiguredGroup| Duration::from_millis(group.interval_ms as u64);
+        let groups: BTreeMap<_, _> = groups.iter().map(|group| (group.key(), interval(group))).collect();
+        let alert_labels = AlertLabels::new(config);
+        if let Some(alertmanager) = self.get() {
+            alertmanager.set_alert_labels(alert_labels.clone());
+            alertmanager.set_rule_groups(&groups);
+        }
+        (*self.alert_labels.lock(), *self.rule_groups.lock()) = (alert_labels, groups);
+    }
+
+    /// Rules have stopped; what is being sent is finished.
+    pub(crate) async fn finish(&self) {
+        if let Some(alertmanager) = self.get() {
+            alertmanager.finish().await;
+        }
+    }
+}
+
+/// 0 if there is none.
+fn version_of(documents: &Documents) -> u64 {
+    documents.get(ALERTMANAGER_DOCUMENT).map_or(0, |document| document.current().version)
+}
+
+impl Notifier for OwnAlertmanager {
+    fn notify(&self, batch: Arc<AlertBatch>) {
+        if let Some(alertmanager) = self.get() {
+            alertmanager.notify(batch);
+        }
+    }
+}
+
+async fn follow_silences(node: Arc<Node>, alertmanager: Alertmanager, follower: Arc<Mutex<Follower>>) {
+    let mut texts = node.meta().silences();
+    loop {
+        let now = texts.borrow_and_update().clone();
+        alertmanager.change_silences(|silences| follower.lock().update(silences, &now));
+        if texts.changed().await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! What all nodes tell of the rule groups that they evaluate.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_query::memory::Account;
+use pharos_rules::configured_group::ConfiguredGroup;
+use pharos_rules::manager::{EvaluatedGroup, RuleManager};
+use pharos_rules::status::GroupStatus;
+use tokio::time::{Instant, sleep};
+
+use crate::node::Node;
+use crate::node::peers::client::method;
+use crate::node::peers::partition_locator::worker_of;
+
+/// Longest wait for a node to evaluate a group that nobody does: an election takes 1 to 3 s.
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// Pause before all nodes are asked again.
+const ASK_AGAIN: Duration = Duration::from_millis(200);
+
+/// A group of which no node tells, and the nodes that did not answer.
+#[derive(Debug, thiserror::Error)]
+#[error("no node evaluates rule group {group} of {file} at the moment{silent}")]
+pub struct UnreportedGroup {
+    group: String,
+    file: String,
+    silent: String,
+}
+
+impl Node {
+    /// Lets this node tell others of the rules that it evaluates, from now on.
+    ///
+    /// # Panics
+    /// When it does already.
+    pub fn serve_rules(&self, rules: Arc<RuleManager>) {
+        self.peer_api.serve_rules(rules);
+    }
+
+    /// The groups of `rules` as the nodes see them that evaluate them, by file and name. All of them, or an error: alerts that are missing would
+    /// be taken for over.
+    pub async fn rule_groups(
+        &self,
+        rules: &RuleManager,
+        memory: &Account,
+    ) -> Result<Vec<GroupStatus>, UnreportedGroup> {
+        let until = Instant::now() + LEADER_WAIT_MAX;
+        loop {
+            let (evaluated, silent) = self.ask_for_rules(memory).await;
+            match merge(&rules.configured(), evaluated) {
+                Ok(groups) => return Ok(groups),
+                Err(untold) if Instant::now() > until => {
+                    let silent = silent.into_iter().map(|reason| format!("; {reason}")).collect();
+                    return Err(UnreportedGroup {
+                        group: untold.group.name.clone(),
+                        file: untold.file.clone(),
+                        silent,
+                    });
+                }
+                Err(_) => sleep(ASK_AGAIN).await,
+            }
+        }
+    }
+
+    /// What all nodes tell, and who does not.
+    async fn ask_for_rules(&self, memory: &Account) -> (Vec<EvaluatedGroup>, Vec<String>) {
+        let (mut evaluated, mut silent) = (self.peer_api.rules(), Vec::new());
+        for (node, answer) in self.ask_others::<Vec<EvaluatedGroup>>(method::RULES, &(), memory).await {
+            match answer {
+                Ok(groups) => evaluated.extend(groups),
+                Err(reason) => silent.push(format!("node {} does not: {reason}", worker_of(node))),
+            }
+        }
+        (evaluated, silent)
+    }
+}
+
+/// Each group as it was evaluated last, or one that nobody evaluates.
+fn merge(
+    configured: &[Arc<ConfiguredGroup>],
+    evaluated: Vec<EvaluatedGroup>,
+) -> Result<Vec<GroupStatus>, Arc<ConfiguredGroup>> {
+    let mut newest: BTreeMap<(String, String), GroupStatus> = BTreeMap::new();
+    for EvaluatedGroup { file_key, status } in evaluated {
+        let known = newest.entry((file_key, status.name.clone())).or_insert_with(|| status.clone());
+        // Times of one form: their texts are in their order.
+        if known.last_evaluation < status.last_evaluation {
+            *known = status;
+        }
+    }
+    let status_of = |group: &Arc<ConfiguredGroup>| {
+        let status = newest.remove(&(group.file_key.clone(), group.group.name.clone()));
+        // Nodes may have the same file in different folders.
+        status.map(|status| GroupStatus { file: group.file.clone(), ..status }).ok_or_else(|| Arc::clone(group))
+    };
+    let mut merged: Vec<GroupStatus> = configured.iter().map(status_of).collect::<Result<_, _>>()?;
+    merged.sort_by(|one, other| (&one.file, &one.name).cmp(&(&other.file, &other.name)));
+    Ok(merged)
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_rules::group::Group;
+    use pharos_rules::state::GroupState;
+
+    use super::*;
+
+    fn group(file: &str, name: &str) -> Arc<ConfiguredGroup> {
+        let group =
+            Group { name: name.to_owned(), interval_ms: None, query_offset_ms: None, limit: 0, rules: Vec::new() };
+        Arc::new(ConfiguredGroup { file: format!("/here/{file}"), file_key: file.to_owned(), group, interval_ms: 1000 })
+    }
+
+    fn seen(file: &str, name: &str, evaluated_at: Option<i64>) -> EvaluatedGroup {
+        let configured = ConfiguredGroup { file: format!("/there/{file}"), ..(*group(file, name)).clone() };
+        let mut state = GroupState::new(&configured.group);
+        state.evaluated_at = evaluated_at;
+        EvaluatedGroup { file_key: file.to_owned(), status: GroupStatus::new(&configured, &state) }
+    }
+
+    #[test]
+    fn groups_are_shown_as_they_were_evaluated_last() {
+        let configured = [group("b", "x"), group("a", "y")];
+        let evaluated =
+            vec![seen("b", "x", None), seen("b", "x", Some(2000)), seen("b", "x", Some(1000)), seen("a", "y", None)];
+        let merged = merge(&configured, evaluated).unwrap();
+        let shown: Vec<_> = merged.iter().map(|group| (group.file.as_str(), group.last_evaluation.as_str())).collect();
+        assert_eq!(shown, [("/here/a", "0001-01-01T00:00:00Z"), ("/here/b", "1970-01-01T00:00:02.000Z")]);
+        assert_eq!(merge(&configured, vec![seen("b", "x", None)]).unwrap_err().file, "/here/a");
+    }
+}

@@ -1,0 +1,145 @@
+//! The cluster's data as rules read and write it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use pharos_append::{FreshSample, SampleBatch, SamplePosition, Sink};
+use pharos_model::histogram::packed::PackedHistogram;
+use pharos_model::vector::{Element, Point};
+use pharos_model::{LabelSet, Matcher, Sample, TenantId, TimeRange, TimestampMs};
+use pharos_promql::{Expr, parse_expr};
+use pharos_query::engine::QueryOrigin;
+use pharos_query::memory::{MemoryBudget, MemoryKind};
+use pharos_query::{Engine, QueryOptions, SharedScans, Value, VectorElement};
+use pharos_rules::group::{Group, Rule};
+use pharos_rules::store::{NewSample, RejectedSample, Store, markers};
+
+use crate::node::{IndexRequest, Newest, NewestValue, Node};
+
+/// The series of one tenant.
+#[derive(Clone, Debug)]
+pub struct ClusterStore {
+    pub engine: Arc<Engine>,
+    pub node: Arc<Node>,
+    pub tenant: TenantId,
+    /// Pays for what is read of the time before.
+    pub memory: MemoryBudget,
+    /// What rules that are asked together have read.
+    pub shared_scans: Option<Arc<SharedScans>>,
+    /// The group whose rules ask.
+    pub origin: Option<Arc<QueryOrigin>>,
+    /// Its rules' expressions: each is evaluated again and again, and compiling patterns takes a while.
+    pub parsed: Arc<HashMap<String, Expr>>,
+}
+
+#[async_trait]
+impl Store for ClusterStore {
+    async fn query(&self, expression: &str, at: TimestampMs) -> Result<Vec<Element>, String> {
+        let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
+        let options = QueryOptions { shared_scans, origin, ..QueryOptions::default() };
+        let outcome = match self.parsed.get(expression) {
+            Some(tree) => self.engine.instant_parsed(&self.tenant, (expression, tree), at, options).await,
+            None => self.engine.instant(&self.tenant, expression, at, options).await,
+        };
+        elements(outcome.map_err(|error| error.to_string())?.value)
+    }
+
+    fn together(&self) -> Option<Box<dyn Store>> {
+        Some(Box::new(Self { shared_scans: Some(self.engine.shared_scans()), ..self.clone() }))
+    }
+
+    fn of_group(&self, file: &str, group: &Group) -> Option<Arc<dyn Store>> {
+        let origin = QueryOrigin::RuleGroup { file: file.to_owned(), name: group.name.clone() };
+        let parser = &self.engine.options().parser;
+        // One that cannot be parsed says so when it is evaluated.
+        let parsed = group
+            .rules
+            .iter()
+            .map(Rule::query)
+            .filter_map(|text| Some((text.to_owned(), parse_expr(text, parser).ok()?)));
+        Some(Arc::new(Self { origin: Some(Arc::new(origin)), parsed: Arc::new(parsed.collect()), ..self.clone() }))
+    }
+
+    async fn write(&self, samples: Vec<NewSample>) -> Result<Vec<RejectedSample>, String> {
+        self.append(samples, false).await
+    }
+
+    async fn newest(&self, matchers: Vec<Matcher>, range: TimeRange) -> Result<Vec<NewSample>, String> {
+        let memory = Arc::new(self.memory.account(MemoryKind::Metadata));
+        let matcher_sets = vec![matchers];
+        let asked = IndexRequest { tenant: self.tenant.clone(), matcher_sets, range, limit: usize::MAX, memory };
+        let found = self.node.newest(asked).await.map_err(|error| error.to_string())?;
+        let sample = |(labels, newest): (LabelSet, Newest)| NewSample {
+            labels,
+            ts: newest.ts,
+            point: match newest.value {
+                NewestValue::Float(value) => Point::Float(value),
+                NewestValue::Histogram(histogram) => Point::Histogram(histogram),
+            },
+        };
+        Ok(found.into_iter().map(sample).collect())
+    }
+
+    async fn end(&self, series: Vec<LabelSet>, ts: TimestampMs) -> Result<(), String> {
+        self.append(markers(series, ts), true).await.map(drop)
+    }
+}
+
+impl ClusterStore {
+    async fn append(&self, samples: Vec<NewSample>, in_order_only: bool) -> Result<Vec<RejectedSample>, String> {
+        let mut batch = SampleBatch {
+            tenant: self.tenant.clone(),
+            in_order_only,
+            linger: Duration::ZERO,
+            ..SampleBatch::default()
+        };
+        // Of those in the batch.
+        let mut indices = Vec::with_capacity(samples.len());
+        let mut rejected = Vec::new();
+        for (index, NewSample { labels, ts, point }) in samples.into_iter().enumerate() {
+            let value = match point {
+                Point::Float(value) => value,
+                Point::Histogram(histogram) => match PackedHistogram::try_from(&*histogram) {
+                    Ok(packed) => {
+                        batch.histograms.fresh.push((indices.len(), packed));
+                        0.0
+                    }
+                    // A difference may have negative buckets.
+                    Err(error) => {
+                        rejected.push(RejectedSample { position: index, reason: error.to_string() });
+                        continue;
+                    }
+                },
+            };
+            indices.push(index);
+            batch.fresh.push(FreshSample { labels, sample: Sample { ts, value } });
+        }
+        let outcome = self.node.router().append(Arc::new(batch)).await.map_err(|error| error.to_string())?;
+        rejected.extend(outcome.rejected.into_iter().filter_map(|(index, refusal)| match index {
+            SamplePosition::Fresh(index) => {
+                Some(RejectedSample { position: indices[index], reason: refusal.to_string() })
+            }
+            SamplePosition::Known(_) => None,
+        }));
+        Ok(rejected)
+    }
+}
+
+/// What a rule gets of a query's result.
+pub fn elements(value: Value) -> Result<Vec<Element>, String> {
+    match value {
+        Value::Vector(elements) => Ok(elements.into_iter().map(element).collect()),
+        Value::Scalar(scalar) => Ok(vec![Element { labels: LabelSet::empty(), point: Point::Float(scalar.value) }]),
+        Value::String { .. } | Value::Matrix(_) => Err("rule result is not a vector or scalar".to_owned()),
+    }
+}
+
+fn element(VectorElement { labels, point, .. }: VectorElement) -> Element {
+    let point = match point {
+        pharos_query::Point::Float(value) => Point::Float(value),
+        pharos_query::Point::Histogram(histogram) => Point::Histogram(histogram),
+    };
+    Element { labels, point }
+}

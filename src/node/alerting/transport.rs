@@ -1,0 +1,142 @@
+//! The way of alerts and notifications between the nodes of a cluster: messages of the Alertmanagers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use pharos_alertmanager::alertmanager::{Alertmanager, Peers};
+use pharos_cluster::node as cluster;
+use pharos_model::NodeId;
+use pharos_rpc::peers::{ByteStream, CallError};
+use tracing::warn;
+
+use crate::node::Node;
+use crate::node::peers::client::{ANSWER_MAX, method, rejected};
+use crate::node::peers::partition_locator::PartitionLocator;
+
+/// Since when nodes know how to take turns.
+const PROTOCOL: u32 = 4;
+/// Since when they know what stands for the alerts of a rule group.
+const DIGESTS_PROTOCOL: u32 = 5;
+/// What is larger goes in pieces.
+const CALL_BYTES_MAX: usize = 1 << 20;
+const PIECE_BYTES: usize = 128 << 10;
+/// Most bytes of messages that come together.
+const MESSAGES_BYTES_MAX: usize = 256 << 20;
+
+/// A node that starts refuses messages for a moment. After so many in a row, which takes about a minute, somebody has to do something.
+const REJECTIONS_MAX: u32 = 12;
+
+/// Refused messages in a row, of each node.
+#[derive(Debug, Default)]
+pub(crate) struct RejectionCounts(Mutex<BTreeMap<NodeId, u32>>);
+
+#[derive(Debug)]
+struct ClusterPeers {
+    cluster: Arc<cluster::RaftNode>,
+    locator: PartitionLocator,
+    rejections: RejectionCounts,
+}
+
+impl Node {
+    /// The other nodes, as an Alertmanager knows them.
+    pub fn alertmanager_peers(&self) -> Arc<dyn Peers> {
+        Arc::new(ClusterPeers {
+            cluster: Arc::clone(&self.cluster),
+            locator: self.locator.clone(),
+            rejections: RejectionCounts::default(),
+        })
+    }
+
+    /// Lets others reach this node's Alertmanager from now on.
+    ///
+    /// # Panics
+    /// When they can already.
+    pub fn receive_alert_messages(&self, alertmanager: Alertmanager) {
+        self.peer_api.receive_alert_messages(alertmanager);
+    }
+}
+
+impl RejectionCounts {
+    /// Counts one more. True once, when it is no passing thing.
+    pub(crate) fn should_warn(&self, node: NodeId) -> bool {
+        let mut rejections = self.0.lock();
+        let in_a_row = rejections.entry(node).or_default();
+        *in_a_row = in_a_row.saturating_add(1);
+        *in_a_row == REJECTIONS_MAX
+    }
+
+    fn end(&self, node: NodeId) {
+        self.0.lock().remove(&node);
+    }
+}
+
+#[async_trait]
+impl Peers for ClusterPeers {
+    fn alive_peers(&self) -> BTreeSet<u64> {
+        let topology = Arc::clone(&self.locator.topology.borrow());
+        let peers = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.locator.own);
+        self.locator.liveness.filter_alive(peers).into_iter().map(|node| node.0).collect()
+    }
+
+    fn members(&self) -> usize {
+        self.locator.topology.borrow().current_members().count().max(1)
+    }
+
+    fn support_leases(&self) -> bool {
+        self.members() == 1 || self.cluster.protocol() >= PROTOCOL
+    }
+
+    fn know_digests(&self) -> bool {
+        self.cluster.protocol() >= DIGESTS_PROTOCOL
+    }
+
+    async fn send(&self, to: u64, messages: Bytes) -> Result<(), String> {
+        let to = NodeId(to);
+        let peers = self.locator.peers();
+        let sent = if messages.len() <= CALL_BYTES_MAX {
+            peers.call(to, method::ALERTS, messages, ANSWER_MAX).await
+        } else {
+            let cuts = (0..messages.len()).step_by(PIECE_BYTES);
+            let pieces: Vec<_> = cuts.map(|at| Ok(messages.slice(at..messages.len().min(at + PIECE_BYTES)))).collect();
+            peers.upload(to, method::ALERTS, Bytes::new(), stream::iter(pieces).boxed()).await
+        };
+        match &sent {
+            Ok(_) => self.rejections.end(to),
+            Err(CallError::Rejected { reason }) if self.rejections.should_warn(to) => {
+                warn!(node = %to, reason, "another node takes no part in telling receivers of alerts");
+            }
+            Err(_) => {}
+        }
+        sent.map(drop).map_err(|error| error.to_string())
+    }
+}
+
+/// Letters that come in pieces, whole.
+pub(crate) async fn whole(mut pieces: ByteStream) -> Result<Vec<u8>, CallError> {
+    let mut messages = Vec::new();
+    while let Some(piece) = pieces.try_next().await? {
+        if messages.len() + piece.len() > MESSAGES_BYTES_MAX {
+            return Err(rejected(format!("letters of more than {MESSAGES_BYTES_MAX} bytes")));
+        }
+        messages.extend_from_slice(&piece);
+    }
+    Ok(messages)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_are_told_once_when_they_last() {
+        let rejections = RejectionCounts::default();
+        let warnings = |count: u32| (0..count).filter(|_| rejections.should_warn(NodeId(1))).count();
+        assert_eq!(warnings(REJECTIONS_MAX - 1), 0);
+        rejections.end(NodeId(1));
+        assert_eq!((warnings(REJECTIONS_MAX - 1), warnings(100)), (0, 1));
+    }
+}

@@ -1,0 +1,53 @@
+//! What an open server follows until it ends, and in which order its parts stop.
+
+use std::time::Duration;
+
+use tokio::time::MissedTickBehavior;
+use tracing::{info, warn};
+
+use crate::node::signals::{Request, Signals};
+use crate::node::{App, StartError};
+
+/// Serves signals until one of them, a request or a broken log ends the node.
+pub async fn run_until_stopped(app: &App, signals: &mut Signals) -> Result<(), StartError> {
+    let mut documents = app.node.meta().documents();
+    let mut looks = tokio::time::interval(app.flags.config_auto_reload.unwrap_or(Duration::MAX));
+    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        app.apply_document_change().await;
+        app.follow_limits();
+        app.follow_retention();
+        app.alertmanager.follow(&documents.borrow().clone());
+        tokio::select! {
+            Ok(()) = documents.changed() => {}
+            _ = looks.tick(), if app.flags.config_auto_reload.is_some() => app.reload_if_changed().await,
+            request = signals.next() => match request {
+                Request::Shutdown => return Ok(()),
+                // A failed reload has been logged; the old configuration stays.
+                Request::Reload => { let _ = app.reload().await; }
+            },
+            () = app.stop.cancelled() => { warn!("Received termination request via web service, exiting gracefully..."); return Ok(()); }
+            reason = app.node.log_failed() => return Err(StartError::Log(reason)),
+            () = app.node.removed() => return Err(StartError::Removed),
+        }
+    }
+}
+
+/// Stops scraping and hands over what this node leads; it is not ready any more, and still answers.
+pub async fn stop_accepting(app: &App) {
+    app.stop.cancel();
+    // Before scraping: rules would find that its series are missing.
+    info!("Stopping rule manager...");
+    app.rules.manager().stop().await;
+    let leaving = async {
+        info!("Stopping scrape manager...");
+        if let Some(scraping) = app.scraping.lock().await.take() {
+            scraping.finish().await;
+        }
+        info!("Stopping remote write...");
+        app.remote_write.finish().await;
+        app.node.leave().await;
+    };
+    // An Alertmanager that does not answer keeps nobody from taking over.
+    tokio::join!(leaving, app.alertmanagers.finish(), app.alertmanager.finish());
+}

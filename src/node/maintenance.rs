@@ -1,0 +1,11 @@
+//! Background and administrative work on stored data: sealing, compaction, retention, deletion and repair.
+//!
+//! Only a partition's leader changes the partition's data files.
+
+pub mod deletion;
+pub mod repair;
+pub mod retention;
+pub mod retention_preview;
+pub mod retention_rules;
+pub mod snapshot;
+pub mod tasks;

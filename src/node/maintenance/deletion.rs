@@ -1,0 +1,114 @@
+//! Deleting series: each partition's part is done by its leader, in whose name alone data files change.
+
+use std::time::Duration;
+
+use pharos_model::{Matcher, NodeId, PartitionId, TenantId, TimeRange};
+use pharos_rpc::peers::CallError;
+use pharos_storage::deletion::{DeleteError, Deletion};
+use pharos_storage::manifest::MatcherText;
+use pharos_storage::seal::HeadLogError;
+use serde::{Deserialize, Serialize};
+
+use crate::node::Node;
+use crate::node::maintenance::tasks::RaftHeadLog;
+use crate::node::peers::client;
+use crate::node::peers::client::method;
+use crate::node::replicas::local_partitions::LocalPartitions;
+
+/// Longest search for a partition's leader.
+const LEADER_MAX: Duration = Duration::from_secs(10);
+
+/// A deletion on its way to a partition's leader.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct DeleteQuestion {
+    partition: u16,
+    tenant: String,
+    matchers: Vec<MatcherText>,
+    start_ms: i64,
+    end_ms: i64,
+    /// When it was asked for, in milliseconds since 1970.
+    now_ms: i64,
+}
+
+/// What the node that was asked says.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum DeleteAnswer {
+    Done,
+    /// It does not lead the partition.
+    Elsewhere,
+    Failed(String),
+}
+
+impl Node {
+    /// Hides the samples in the range of all series that satisfy the matchers: in the head through the log, in data files by
+    /// a tombstone in the manifest. What fails half way may be repeated.
+    pub async fn delete_series(
+        &self,
+        tenant: &TenantId,
+        matchers: &[Matcher],
+        range: TimeRange,
+    ) -> Result<(), DeleteError> {
+        for partition in self.local.partitions() {
+            self.delete_in(partition, Deletion { tenant, matchers, range }).await?;
+        }
+        Ok(())
+    }
+
+    /// At the partition's leader, wherever it is.
+    async fn delete_in(&self, partition: PartitionId, deletion: Deletion<'_>) -> Result<(), DeleteError> {
+        let question = DeleteQuestion {
+            partition: partition.0,
+            tenant: deletion.tenant.as_str().to_owned(),
+            matchers: deletion.matchers.iter().map(MatcherText::from).collect(),
+            start_ms: deletion.range.start_ms,
+            end_ms: deletion.range.end_ms,
+            now_ms: self.clock.now_ms(),
+        };
+        let (local, question) = (&*self.local, &question);
+        let ask = |node: NodeId| async move {
+            if node == self.id() {
+                return run(local, partition, deletion, question.now_ms).await;
+            }
+            match client::call(&**self.locator.peers(), node, method::DELETE, question).await {
+                Ok(DeleteAnswer::Done) => Some(Ok(())),
+                Ok(DeleteAnswer::Failed(reason)) => Some(Err(HeadLogError(reason).into())),
+                Ok(DeleteAnswer::Elsewhere) | Err(CallError::Unreachable { .. } | CallError::Rejected { .. }) => None,
+                Err(error @ CallError::NoAnswer { .. }) => Some(Err(HeadLogError(error.to_string()).into())),
+            }
+        };
+        let done = self.cluster.call_leader(partition, LEADER_MAX, ask).await;
+        done.unwrap_or_else(
+            || Err(HeadLogError(format!("partition {partition} has no leader now, retry later")).into()),
+        )
+    }
+}
+
+/// Deletes in a partition that this node leads; none when it does not.
+async fn run(
+    local: &LocalPartitions,
+    partition: PartitionId,
+    deletion: Deletion<'_>,
+    now_ms: i64,
+) -> Option<Result<(), DeleteError>> {
+    let (reader, owner) = local.led_partition(partition)?;
+    let log = RaftHeadLog(local.cluster.clone());
+    Some(deletion.run(&reader, &log, owner, now_ms).await)
+}
+
+/// Answers another node.
+pub(crate) async fn answer(local: &LocalPartitions, question: &DeleteQuestion) -> DeleteAnswer {
+    let matchers: Result<Vec<Matcher>, _> = question.matchers.iter().map(MatcherText::compile).collect();
+    let (tenant, matchers) = match (TenantId::new(&question.tenant), matchers) {
+        (Ok(tenant), Ok(matchers)) => (tenant, matchers),
+        (Err(error), _) => return DeleteAnswer::Failed(error.to_string()),
+        (_, Err(error)) => return DeleteAnswer::Failed(error.to_string()),
+    };
+    let range = TimeRange::new(question.start_ms, question.end_ms);
+    let deletion = Deletion { tenant: &tenant, matchers: &matchers, range };
+    match run(local, PartitionId(question.partition), deletion, question.now_ms).await {
+        None => DeleteAnswer::Elsewhere,
+        Some(Ok(())) => DeleteAnswer::Done,
+        Some(Err(error)) => DeleteAnswer::Failed(error.to_string()),
+    }
+}

@@ -1,0 +1,219 @@
+//! How long and how much is kept. As in Prometheus, the section `storage.tsdb.retention` of the configuration holds alone where it is
+//! given, and zero or a missing key in it is no limit; the flags hold where it is absent, and the default where they are absent too.
+//!
+//! What is deleted does not come back: where a limit cannot be told, there is none, and the log says so.
+
+mod rules;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use pharos_config::server::RetentionConfig;
+use pharos_config::{ByteSize, Config, PromDuration};
+use pharos_model::TenantId;
+use pharos_storage::retention::{RetentionRule, SeriesRetention};
+use tracing::{info, warn};
+
+pub use self::rules::RetentionRules;
+use crate::flags::node_config::NodeConfig;
+use crate::node::disk_space::DiskSpace;
+
+/// How long samples are kept where nobody says how long or how much.
+const RETENTION_DEFAULT: PromDuration = PromDuration::from_secs(15 * 24 * 3600);
+
+/// The limits in force. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Retention {
+    flags: RetentionConfig,
+    /// Where data files are, unless that is a bucket.
+    folder: Option<PathBuf>,
+    limits: Arc<Mutex<RetentionConfig>>,
+    rules: Arc<Mutex<RetentionRules>>,
+}
+
+impl Retention {
+    /// Nothing is deleted until a configuration is applied.
+    pub fn new(config: &NodeConfig) -> Self {
+        let folder = match &config.object_store {
+            Some(url) => url.strip_prefix("file://").map(PathBuf::from),
+            None => Some(config.storage_path.clone()),
+        };
+        Self { flags: default_retention(config), folder, limits: Arc::default(), rules: Arc::default() }
+    }
+
+    #[cfg(test)]
+    pub fn of(time: Option<Duration>, bytes: Option<u64>) -> Self {
+        let limits = of_flags(time, bytes);
+        let (flags, limits) = (limits.clone(), Arc::new(Mutex::new(limits)));
+        Self { flags, folder: None, limits, rules: Arc::default() }
+    }
+
+    /// Puts what a configuration says into force; the next look for old files goes by it.
+    pub fn apply(&self, config: &Config) {
+        let file = config.storage.tsdb.as_ref().and_then(|tsdb| tsdb.retention.as_ref());
+        let limits = file.unwrap_or(&self.flags).clone();
+        for warning in warnings(&self.flags, &limits, self.capacity().is_some()) {
+            warn!("{warning}");
+        }
+        let old = std::mem::replace(&mut *self.limits.lock(), limits);
+        if old != *self.limits.lock() {
+            info!(retention = self.text(), "TSDB retention updated");
+        }
+    }
+
+    pub fn rule(&self) -> RetentionRule {
+        let limits = self.limits.lock().clone();
+        let bytes = if limits.percentage > 0.0 {
+            self.capacity().map(|bytes| (bytes as f64 * limits.percentage / 100.0) as u64)
+        } else {
+            Some(limits.size.0)
+        };
+        let time_ms = Some(limits.time.0);
+        RetentionRule { time_ms: time_ms.filter(|time| *time > 0), bytes: bytes.filter(|bytes| *bytes > 0) }
+    }
+
+    /// Puts rules for tenants and series into force.
+    pub fn set_rules(&self, rules: RetentionRules) {
+        *self.rules.lock() = rules;
+    }
+
+    /// What holds for the series of a tenant; `None` where it is the same for all.
+    pub fn of_series(&self, tenant: &TenantId) -> Option<Arc<SeriesRetention>> {
+        let otherwise_ms = self.rule().time_ms;
+        self.rules.lock().of(tenant, otherwise_ms)
+    }
+
+    /// Bytes that may still be used of the disk where data files are; `None` where that is not known.
+    pub fn available_bytes(&self) -> Option<u64> {
+        self.folder.as_deref().and_then(DiskSpace::of).map(DiskSpace::available_bytes)
+    }
+
+    /// As Prometheus words it: `15d or 10GiB`.
+    pub fn text(&self) -> String {
+        let limits = self.limits.lock().clone();
+        let limits = [
+            (limits.time.0 > 0, limits.time.to_string()),
+            (limits.size.0 > 0, limits.size.to_string()),
+            (limits.percentage > 0.0, format!("{}%", limits.percentage)),
+        ];
+        let given = limits.into_iter().filter_map(|(is_given, text)| is_given.then_some(text));
+        given.collect::<Vec<_>>().join(" or ")
+    }
+
+    /// Bytes of the disk that data files are on.
+    fn capacity(&self) -> Option<u64> {
+        self.folder.as_deref().and_then(DiskSpace::of).map(|disk| disk.size_bytes)
+    }
+}
+
+/// What holds where the configuration has no section about it.
+pub fn default_retention(config: &NodeConfig) -> RetentionConfig {
+    of_flags(config.retention_time, config.retention_bytes)
+}
+
+fn of_flags(time: Option<Duration>, bytes: Option<u64>) -> RetentionConfig {
+    let default = if bytes.is_none() { RETENTION_DEFAULT } else { PromDuration::default() };
+    let time = time.map_or(default, |time| PromDuration(time.as_millis() as i64));
+    RetentionConfig { time, size: ByteSize(bytes.unwrap_or_default()), ..RetentionConfig::default() }
+}
+
+/// What may surprise whoever set the limits.
+fn warnings(flags: &RetentionConfig, limits: &RetentionConfig, knows_capacity: bool) -> Vec<&'static str> {
+    let has_flags = *flags != of_flags(None, None);
+    let by_percentage = limits.percentage > 0.0;
+    [
+        (*limits == RetentionConfig::default(), "storage.tsdb.retention sets no limit: no sample is ever deleted"),
+        (
+            has_flags && limits != flags,
+            "the flags --storage.tsdb.retention.* are not used, storage.tsdb.retention of the configuration is",
+        ),
+        (
+            by_percentage && limits.size.0 > 0,
+            "storage.tsdb.retention.size is ignored, because storage.tsdb.retention.percentage is specified",
+        ),
+        (
+            by_percentage && !knows_capacity,
+            "storage.tsdb.retention.percentage has no effect, as the size of the object store is not known: no sample is deleted for it",
+        ),
+    ]
+    .into_iter()
+    .filter_map(|(applies, warning)| applies.then_some(warning))
+    .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use pharos_config::load_with;
+    use pharos_fs::InMemory;
+
+    use super::*;
+
+    const DAY_MS: i64 = 24 * 3600 * 1000;
+    const WEEK: Duration = Duration::from_secs(7 * 24 * 3600);
+
+    fn file(section: &str) -> Config {
+        let text = format!("storage: {{tsdb: {{{section}}}}}\n");
+        let fs = InMemory::new([("/p.yml", text)]);
+        load_with(Path::new("/p.yml"), &fs, &|_| None, Default::default()).unwrap().config
+    }
+
+    fn retention(flags: RetentionConfig, folder: Option<PathBuf>, section: &str) -> Retention {
+        let retention = Retention { flags, folder, limits: Arc::default(), rules: Arc::default() };
+        retention.apply(&file(section));
+        retention
+    }
+
+    #[test]
+    fn the_section_of_the_file_holds_alone_and_zero_is_no_limit() {
+        let days = |days: i64| RetentionRule { time_ms: Some(days * DAY_MS), bytes: None };
+        let unlimited = RetentionRule::default();
+        let week_and_gib = RetentionRule { bytes: Some(1 << 30), ..days(7) };
+        let only_size = RetentionRule { time_ms: None, bytes: Some(5 << 20) };
+        for (section, with_flags, without) in [
+            ("", week_and_gib, days(15)),
+            ("retention:", week_and_gib, days(15)),
+            ("retention: {}", unlimited, unlimited),
+            ("retention: {time: 0}", unlimited, unlimited),
+            ("retention: {time: 0s, size: 0}", unlimited, unlimited),
+            ("retention: {time: }", unlimited, unlimited),
+            ("retention: {time: 3d}", days(3), days(3)),
+            ("retention: {size: 5MB}", only_size, only_size),
+        ] {
+            let rule = |flags| retention(flags, None, section).rule();
+            let rules = (rule(of_flags(Some(WEEK), Some(1 << 30))), rule(of_flags(None, None)));
+            assert_eq!(rules, (with_flags, without), "{section}");
+        }
+        assert_eq!(retention(of_flags(None, Some(5 << 20)), None, "").rule(), only_size, "a size replaces the default");
+    }
+
+    #[test]
+    fn a_percentage_is_of_the_disk_that_data_files_are_on() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().join("not/there/yet");
+        let whole = DiskSpace::of(&folder).unwrap().size_bytes;
+        let flags = of_flags(Some(WEEK), None);
+        let half = retention(flags.clone(), Some(folder), "retention: {percentage: 50, size: 1MB, time: 1d}");
+        assert_eq!(half.rule(), RetentionRule { time_ms: Some(DAY_MS), bytes: Some(whole / 2) });
+        assert_eq!(half.text(), "1d or 1MiB or 50%");
+        let bucket = retention(flags, None, "retention: {percentage: 50, size: 1MB}");
+        assert_eq!(bucket.rule(), RetentionRule::default(), "what is not known deletes nothing");
+    }
+
+    #[test]
+    fn what_may_surprise_is_said() {
+        let texts = |flags: &RetentionConfig, section: &str, knows_capacity| {
+            let limits = file(section).storage.tsdb.unwrap().retention.unwrap_or(flags.clone());
+            warnings(flags, &limits, knows_capacity).join("\n")
+        };
+        let (none, week) = (of_flags(None, None), of_flags(Some(WEEK), None));
+        assert_eq!(texts(&week, "", true) + &texts(&none, "", true) + &texts(&none, "retention: {time: 3d}", true), "");
+        assert!(texts(&none, "retention: {time: 0}", true).contains("no sample is ever deleted"));
+        assert!(texts(&week, "retention: {size: 1GB}", true).contains("flags --storage.tsdb.retention.* are not used"));
+        assert!(texts(&week, "retention: {size: 1GB, percentage: 1}", true).contains("size is ignored"));
+        assert!(texts(&week, "retention: {percentage: 1}", false).contains("has no effect"));
+    }
+}

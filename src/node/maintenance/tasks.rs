@@ -1,0 +1,359 @@
+//! What keeps the stores in shape beside the traffic: sealing and retention, compacting data files, and chunks that found no room.
+
+mod compaction;
+mod damage;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use pharos_cluster::agreed_clock::ClockFile;
+use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
+use pharos_cluster::node as cluster;
+use pharos_model::supervisor::Need;
+use pharos_model::{Clock, PartitionId, Supervisor, TenantId, TimestampMs};
+use pharos_storage::head::SealRule;
+use pharos_storage::manifest::{Catalog, PointerError, WriterTerm};
+use pharos_storage::metrics::StorageMetrics;
+use pharos_storage::retention::{self, Keep, Notice, SeriesExpiry, Verdict};
+use pharos_storage::seal::{HeadLog, HeadLogError, OnDamage, Sealer};
+use pharos_storage::select::PartitionReader;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+
+pub(crate) use self::compaction::has_downsampled;
+pub(crate) use self::damage::Damage;
+use crate::flags::node_config::Downsampling;
+use crate::node::Retention;
+use crate::node::WriteRouter;
+use crate::node::read::disk_cache;
+use crate::node::replicas::local_partitions::LocalPartitions;
+
+/// Looks for blocks to seal, and for files to compact, come this many times in the width of a block, within the bounds below.
+const SEAL_LOOKS_PER_BLOCK: u32 = 60;
+const SEAL_LOOK_MIN: Duration = Duration::from_secs(1);
+const SEAL_LOOK_MAX: Duration = Duration::from_secs(60);
+/// Pause between tries to write chunks that wait in memory for room on disk.
+const FLUSH_RETRY: Duration = Duration::from_secs(1);
+/// Pause between two searches for unfinished uploads.
+const UPLOAD_SEARCH_PAUSE: Duration = Duration::from_secs(24 * 3600);
+/// Longest wait for a command of maintenance, a change of leader included.
+const COMMAND_MAX: Duration = Duration::from_secs(30);
+
+/// The end of a block is the same for all partitions. They seal it spread over this part of its width, or all nodes would write to the object
+/// store at the same time.
+const SEAL_SPREAD_PARTS: i64 = 24;
+
+/// How much later than the first partition this one seals.
+fn seal_delay_ms(block_ms: i64, partition: PartitionId, partitions: u16) -> i64 {
+    block_ms / SEAL_SPREAD_PARTS * i64::from(partition.0) / i64::from(partitions.max(1))
+}
+
+/// What maintenance needs of the node.
+#[derive(Debug)]
+pub(crate) struct Maintenance {
+    pub local: Arc<LocalPartitions>,
+    pub metrics: StorageMetrics,
+    pub router: Arc<WriteRouter>,
+    pub clock: Arc<dyn Clock>,
+    pub seal_interval: Duration,
+    pub retention: Retention,
+    pub downsampling: Downsampling,
+    pub idle: Mutex<IdleTimes>,
+    pub notice: Mutex<Notice>,
+    pub clock_file: ClockFile,
+    pub damage: Damage,
+    pub expiry: SeriesExpiry,
+}
+
+/// Since when the newest sample of each head has been the newest. A restart begins anew, which only delays a seal.
+#[derive(Debug, Default)]
+pub(crate) struct IdleTimes(HashMap<(PartitionId, TenantId), (Option<TimestampMs>, Duration)>);
+
+impl IdleTimes {
+    /// How long `max_ts` has not changed, as of the monotonic time `now`.
+    fn unchanged_for(&mut self, head: (PartitionId, TenantId), max_ts: Option<TimestampMs>, now: Duration) -> Duration {
+        let (seen, since) = self.0.entry(head).or_insert((max_ts, now));
+        if *seen != max_ts {
+            (*seen, *since) = (max_ts, now);
+        }
+        now.saturating_sub(*since)
+    }
+}
+
+/// The running tasks. They stop when told to, between two steps.
+#[derive(Debug)]
+pub(crate) struct Tasks {
+    stop: CancellationToken,
+    running: Mutex<Vec<JoinHandle<()>>>,
+}
+
+impl Tasks {
+    pub(crate) fn start(maintenance: Maintenance, supervisor: &Supervisor) -> Self {
+        let stop = CancellationToken::new();
+        let maintenance = Arc::new(maintenance);
+        let keeping = (maintenance.clock_file.clone(), stop.clone());
+        let compacting = (maintenance.clone(), stop.clone());
+        let aborting = (maintenance.clone(), stop.clone());
+        let caching = (maintenance.local.clone(), look_pause(maintenance.seal_interval), stop.clone());
+        let (sealing, flushing) = ((maintenance.clone(), stop.clone()), (maintenance, stop.clone()));
+        // None is vital: without them the node still takes samples and answers, for as long as there is room.
+        let sealing = supervisor.run("seal", Need::Optional, move || seal_loop(sealing.0.clone(), sealing.1.clone()));
+        let flushing =
+            supervisor.run("flush", Need::Optional, move || flush_loop(flushing.0.clone(), flushing.1.clone()));
+        let compacting = supervisor.run("compact", Need::Optional, move || {
+            compaction::compact_loop(compacting.0.clone(), compacting.1.clone())
+        });
+        let keeping = supervisor.run("time", Need::Optional, move || keep_time(keeping.0.clone(), keeping.1.clone()));
+        let caching = supervisor.run("cache", Need::Optional, move || {
+            disk_cache::follow_loop(caching.0.clone(), caching.1, caching.2.clone())
+        });
+        let aborting = supervisor
+            .run("uploads", Need::Optional, move || abort_uploads_loop(aborting.0.clone(), aborting.1.clone()));
+        let running = vec![
+            tokio::spawn(sealing),
+            tokio::spawn(flushing),
+            tokio::spawn(compacting),
+            tokio::spawn(keeping),
+            tokio::spawn(caching),
+            tokio::spawn(aborting),
+        ];
+        Self { stop, running: Mutex::new(running) }
+    }
+
+    /// Waits for the step under way; every step can be repeated, so nothing is left half done for good.
+    pub(crate) async fn stop(&self) {
+        self.stop.cancel();
+        let running = std::mem::take(&mut *self.running.lock());
+        for task in running {
+            if let Err(error) = task.await {
+                warn!(%error, "a maintenance task failed");
+            }
+        }
+    }
+}
+
+/// Between two looks for work that comes with a block.
+fn look_pause(seal_interval: Duration) -> Duration {
+    (seal_interval / SEAL_LOOKS_PER_BLOCK).clamp(SEAL_LOOK_MIN, SEAL_LOOK_MAX)
+}
+
+async fn seal_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
+    let pause = look_pause(maintenance.seal_interval);
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = tokio::time::sleep(pause) => {}
+        }
+        maintenance.resign();
+        let after_ms = maintenance.expired_by_size_until().await;
+        maintenance.local.report_damage();
+        for (reader, owner) in maintenance.local.led_partitions() {
+            if stop.is_cancelled() {
+                return;
+            }
+            maintenance.seal(&reader, owner, after_ms).await;
+        }
+    }
+}
+
+/// Keeps what the node knows of the time, once more at the end.
+async fn keep_time(clock_file: ClockFile, stop: CancellationToken) {
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = clock_file.clone().run() => {}
+    }
+    match tokio::task::spawn_blocking(move || clock_file.save()).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => warn!(%error, "cannot write what this node knows of the time"),
+        Err(error) => warn!(%error, "writing what this node knows of the time failed"),
+    }
+}
+
+/// Every node does it, at its start and once a day: who began an upload may never come back.
+async fn abort_uploads_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
+    // All partitions are in one bucket.
+    let Some(catalog) = maintenance.local.catalogs.first() else { return };
+    let work = async {
+        loop {
+            catalog.bucket().abort_abandoned_uploads(maintenance.clock.now_ms()).await;
+            tokio::time::sleep(UPLOAD_SEARCH_PAUSE).await;
+        }
+    };
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = work => {}
+    }
+}
+
+async fn flush_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = tokio::time::sleep(FLUSH_RETRY) => {}
+        }
+        let stores = maintenance.local.stores.all();
+        for (_, partition) in stores.into_iter().filter(|(_, partition)| partition.check_writable().is_err()) {
+            match tokio::task::spawn_blocking(move || partition.flush()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => debug!(%error, "cannot write chunks yet, they stay in memory"),
+                Err(error) => warn!(%error, "writing chunks failed"),
+            }
+        }
+    }
+}
+
+impl Maintenance {
+    /// Lets go of the partitions that this node does not lead: their files are in the gauges of who does.
+    fn resign(&self) {
+        self.local.resign();
+        let partitions = self.local.catalogs.iter().map(|catalog| catalog.partition());
+        partitions.filter(|it| self.local.owner(*it).is_none()).for_each(|it| self.metrics.forget(it));
+    }
+
+    /// Up to which time data files have to go, because together with heads and log they are larger than is kept. Nothing goes where
+    /// that cannot be told.
+    async fn expired_by_size_until(&self) -> Option<TimestampMs> {
+        let Some(bytes_max) = self.retention.rule().bytes else {
+            // Whoever sets a size again has a day again.
+            *self.notice.lock() = Notice::default();
+            self.metrics.notice_bytes.set(0);
+            return None;
+        };
+        let catalogs: Vec<_> = self.local.catalogs.iter().collect();
+        let tenants = self.local.tenants_with_files().await;
+        let tenants = tenants.inspect_err(|error| warn!(%error, "cannot read all lists of data files, retrying: nothing is deleted by size meanwhile")).ok()?;
+        let mut manifests = Vec::new();
+        for tenant in tenants {
+            // A manifest that cannot be read is reported where its partition is sealed. Until then the tenant's files are not counted.
+            manifests.extend(Catalog::current_of(&catalogs, &tenant).await.into_iter().flatten());
+        }
+        let excess = retention::excess(&manifests, bytes_max, self.local.bytes());
+        let bytes = excess.map_or(0, |excess| excess.bytes);
+        let verdict = self.notice.lock().verdict(bytes, bytes_max, self.clock.monotonic());
+        self.metrics.notice_bytes.set(if verdict == Verdict::Delete { 0 } else { bytes as i64 });
+        let excess = excess?;
+        match verdict {
+            Verdict::Delete => return Some(excess.until_ms),
+            Verdict::Keep { is_new: false } => {}
+            Verdict::Keep { is_new: true } => warn!(
+                limit = self.retention.text(),
+                bytes,
+                from_ms = excess.from_ms,
+                until_ms = excess.until_ms,
+                "data files are much larger than the retention size: the oldest are deleted in a day, unless the size is raised"
+            ),
+        }
+        None
+    }
+
+    /// Seals what is ready in a partition that this node leads. A failure is logged and tried again with the next look. Files that end at
+    /// `after_ms` or before go.
+    async fn seal(&self, reader: &PartitionReader, owner: WriterTerm, after_ms: Option<TimestampMs>) {
+        let (block_ms, partition) = (self.seal_interval.as_millis() as i64, reader.catalog().partition());
+        let rule = SealRule::default();
+        let delay_ms = seal_delay_ms(block_ms, partition, self.local.cluster.cluster().partitions);
+        let mut sealer = Sealer {
+            partition: reader.partition().clone(),
+            catalog: reader.catalog().clone(),
+            cache: self.local.cache.clone(),
+            log: Arc::new(RaftHeadLog(self.local.cluster.clone())),
+            metrics: self.metrics.clone(),
+            rule: SealRule {
+                block_ms,
+                grace_ms: rule.grace_ms + delay_ms,
+                out_of_order_window_ms: self.router.out_of_order_window_ms(),
+                settled_ms: self.clock.settled_ms(),
+                ..rule
+            },
+            retention: Keep { time_ms: None, after_ms, downsampled_ms: self.downsampling.keep_ms },
+            damage: OnDamage::Fail,
+        };
+        let tenants = match tenants(reader).await {
+            Ok(tenants) => tenants,
+            Err(error) => {
+                return warn!(%error, %partition, "cannot write data files yet, retrying: samples stay in memory and in the log");
+            }
+        };
+        for tenant in tenants {
+            let max_ts = reader.partition().extent(&tenant).and_then(|extent| extent.max_ts);
+            let (head, now) = ((partition, tenant.clone()), self.clock.monotonic());
+            let quiet = self.idle.lock().unchanged_for(head.clone(), max_ts, now);
+            sealer.rule.idle = quiet.as_millis() as i64 >= sealer.rule.idle_seal_delay_ms();
+            sealer.damage = self.damage.verdict(&head, now);
+            // What is kept by series is taken out beside compacting files.
+            let is_alike = self.retention.of_series(&tenant).is_none();
+            sealer.retention.time_ms = self.retention.rule().time_ms.filter(|_| is_alike);
+            let sealed = sealer.run(&tenant, owner, self.clock.now_ms()).await;
+            self.damage.note(head, &sealed, now);
+            if let Err(error) = sealed {
+                let error = &error as &dyn std::error::Error;
+                warn!(error, %tenant, %partition, "cannot write data files, retrying: samples stay in memory and in the log");
+            }
+        }
+    }
+}
+
+/// Tenants with a head, and those that have only data files left.
+pub(crate) async fn tenants(reader: &PartitionReader) -> Result<Vec<TenantId>, PointerError> {
+    let mut tenants = reader.partition().tenants();
+    tenants.extend(reader.catalog().tenants().await?);
+    tenants.sort_unstable();
+    tenants.dedup();
+    Ok(tenants)
+}
+
+/// The groups as the sealer's way to the heads.
+#[derive(Debug)]
+pub(crate) struct RaftHeadLog(pub Arc<cluster::RaftNode>);
+
+#[async_trait]
+impl HeadLog for RaftHeadLog {
+    async fn propose(&self, partition: PartitionId, command: Bytes) -> Result<(), HeadLogError> {
+        let sending = SendOptions { linger: Duration::ZERO, timeout: COMMAND_MAX, repeat: OnUnknownOutcome::Retry };
+        let proposed = self.0.propose(partition, command, sending).await;
+        proposed.map(drop).map_err(|error| HeadLogError(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod wrong_clocks;
+
+#[cfg(test)]
+mod tests {
+    use super::wrong_clocks::{Cluster, HOUR_MS};
+    use super::*;
+
+    #[test]
+    fn partitions_seal_a_block_one_after_another() {
+        let delays: Vec<i64> = (0..24).map(|at| seal_delay_ms(7_200_000, PartitionId(at), 24)).collect();
+        assert!(delays.windows(2).all(|pair| pair[1] - pair[0] == 12_500), "{delays:?}");
+        assert_eq!(delays[0], 0);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_size_that_was_taken_back_gives_a_days_notice_again() {
+        let mut cluster = Cluster::of(1).await;
+        cluster.pass(6 * HOUR_MS).await;
+        for bytes in [Some(1), None, Some(1)] {
+            cluster.first.retention = Retention::of(None, bytes);
+            assert_eq!(cluster.first.expired_by_size_until().await, None, "{bytes:?}");
+            cluster.clocks[0].0.advance(Duration::from_secs(24 * 3600));
+        }
+        assert!(cluster.first.expired_by_size_until().await.is_some());
+    }
+
+    #[test]
+    fn a_head_is_idle_from_its_last_change_on() {
+        let mut idle = IdleTimes::default();
+        let mut at = |max_ts, secs| {
+            idle.unchanged_for((PartitionId(0), TenantId::anonymous()), Some(max_ts), Duration::from_secs(secs))
+                .as_secs()
+        };
+        assert_eq!((at(1, 10), at(1, 15), at(2, 20), at(2, 90)), (0, 5, 0, 70));
+    }
+}

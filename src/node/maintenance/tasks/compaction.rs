@@ -1,0 +1,202 @@
+//! Compacts data files of the partitions that this node leads: one merge at a time, beside sealing, which does not wait for it.
+
+use std::sync::Arc;
+
+use pharos_model::{TenantId, TimestampMs};
+use pharos_storage::compact::{Compactor, LeftOut, MergeRule};
+use pharos_storage::downsample::RESOLUTIONS_MS;
+use pharos_storage::manifest::{CommitError, WriterTerm};
+use pharos_storage::retention::{
+    ExpiryContext, Newest, READS_MAX, RetentionRule, SeriesCutoff, SeriesRetention, newest_ms,
+};
+use pharos_storage::select::PartitionReader;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use super::{Maintenance, look_pause, tenants};
+
+/// The protocol between nodes since which files are compacted. Older nodes that lead do not see that a block is in a compacted file.
+const COMPACTED_FILES_SINCE: u32 = 5;
+/// The protocol since which there are downsampled files. Older nodes cannot read a list that names one.
+const DOWNSAMPLED_FILES_SINCE: u32 = 6;
+/// A data file goes as a whole, so one has at most this part of what is kept. Prometheus has the same rule for its blocks.
+const RETENTION_PARTS: i64 = 10;
+
+/// What is compacted is there twice until no query reads it any more, and so is what was compacted just before.
+const SPACE_PARTS: u64 = 4;
+
+/// Whether all nodes that speak this version of the protocol know downsampled files.
+pub(crate) fn has_downsampled(protocol: u32) -> bool {
+    protocol >= DOWNSAMPLED_FILES_SINCE
+}
+
+/// What is under way when it stops is given up, and begun anew by whoever leads next.
+pub(super) async fn compact_loop(maintenance: Arc<Maintenance>, stop: CancellationToken) {
+    let pause = look_pause(maintenance.seal_interval);
+    let work = async {
+        let mut had_space = true;
+        loop {
+            tokio::time::sleep(pause).await;
+            let has_space = maintenance.retention.available_bytes() != Some(0);
+            maintenance.metrics.compaction_paused.set(i64::from(!has_space));
+            if had_space && !has_space {
+                warn!(
+                    "compaction is paused: less than a tenth of the disk with the data files is free. Nothing is lost, make room or shorten retention"
+                );
+            }
+            had_space = has_space;
+            maintenance.compact().await;
+        }
+    };
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = work => {}
+    }
+}
+
+/// `shares` is how many lists of files there are: retention by size takes the oldest of all of them at once. `available_bytes` is what is free on the disk.
+fn merge_rule(block_ms: i64, retention: &RetentionRule, shares: u64, available_bytes: Option<u64>) -> MergeRule {
+    let parts = RETENTION_PARTS.unsigned_abs() * shares.max(1);
+    let of_retention = retention.bytes.map_or(u64::MAX, |bytes| bytes / parts);
+    MergeRule {
+        block_ms,
+        span_ms_max: retention.time_ms.map_or(i64::MAX, |time_ms| time_ms / RETENTION_PARTS),
+        bytes_max: available_bytes
+            .map_or(of_retention, |available_bytes| of_retention.min(available_bytes / SPACE_PARTS)),
+    }
+}
+
+impl Maintenance {
+    /// Compacts files until there are none to compact, by turns in all partitions and of all tenants. Rests as long as it works: there may be years to
+    /// compact.
+    pub(super) async fn compact(&self) {
+        self.expiry.retain(|partition| self.local.owner(partition).is_some());
+        while self.local.cluster.protocol() >= COMPACTED_FILES_SINCE {
+            let began = self.clock.monotonic();
+            if self.compact_in_turn().await == 0 {
+                break;
+            }
+            tokio::time::sleep(self.clock.monotonic().saturating_sub(began)).await;
+        }
+    }
+
+    /// At most one merge for each tenant in each partition. Says how many there were.
+    async fn compact_in_turn(&self) -> usize {
+        let mut compacted = 0;
+        for (reader, _) in self.local.led_partitions() {
+            // Where they cannot be told, sealing says so.
+            let tenants = tenants(&reader).await.unwrap_or_default();
+            let shares = tenants.len() as u64 * u64::from(self.local.cluster.cluster().partitions);
+            for tenant in tenants {
+                // A merge takes a while: the one before may have outlived this node's lead.
+                let Some(owner) = self.local.owner(reader.catalog().partition()) else { break };
+                compacted += usize::from(self.compact_one(&reader, (&tenant, shares), owner).await);
+            }
+        }
+        compacted
+    }
+
+    async fn compact_one(
+        &self,
+        reader: &PartitionReader,
+        (tenant, shares): (&TenantId, u64),
+        owner: WriterTerm,
+    ) -> bool {
+        let block_ms = self.seal_interval.as_millis() as i64;
+        let extent = reader.partition().extent(tenant);
+        let newest_sample_ms = extent.as_ref().and_then(|extent| extent.max_ts);
+        let (left_out, default_ms) = match self.retention.of_series(tenant) {
+            None => (None, self.retention.rule().time_ms),
+            Some(rules) => {
+                let default_ms = rules.default_ms;
+                (self.expire_series(reader, (tenant, rules), owner, newest_sample_ms).await, default_ms)
+            }
+        };
+        let retention = RetentionRule { time_ms: default_ms, ..self.retention.rule() };
+        let makes_copies = self.downsampling.makes_copies(retention.bytes.is_some());
+        let compactor = Compactor {
+            catalog: reader.catalog().clone(),
+            cache: self.local.cache.clone(),
+            metrics: self.metrics.clone(),
+            clock: self.clock.clone(),
+            rule: merge_rule(block_ms, &retention, shares, self.retention.available_bytes()),
+            retention: left_out,
+            resolutions_ms: match makes_copies && has_downsampled(self.local.cluster.protocol()) {
+                true => RESOLUTIONS_MS.to_vec(),
+                false => Vec::new(),
+            },
+        };
+        let closed_until_ms = extent.map_or(TimestampMs::MIN, |extent| extent.dropped_until_ms);
+        // A failure is in the log already, and is tried again.
+        matches!(compactor.run(tenant, owner, closed_until_ms).await, Ok(Some(_)))
+    }
+}
+
+impl Maintenance {
+    /// Drops files of which all is out of retention; says what files that are made lack, `None` where that is nothing for now.
+    async fn expire_series(
+        &self,
+        reader: &PartitionReader,
+        (tenant, rules): (&TenantId, Arc<SeriesRetention>),
+        owner: WriterTerm,
+        newest_sample_ms: Option<TimestampMs>,
+    ) -> Option<LeftOut> {
+        let catalog = reader.catalog();
+        let context = ExpiryContext {
+            catalog: catalog.clone(),
+            cache: self.local.cache.clone(),
+            metrics: self.metrics.clone(),
+            clock: self.clock.clone(),
+            downsampled_ms: self.downsampling.keep_ms,
+            reads_max: READS_MAX,
+        };
+        let newest =
+            Newest { sample_ms: newest_sample_ms.unwrap_or(TimestampMs::MIN), settled_ms: self.clock.settled_ms() };
+        let expired = async {
+            let cutoff = SeriesCutoff { rules, newest_ms: newest_ms(&*catalog.current(tenant).await?, newest) };
+            Ok::<_, CommitError>((self.expiry.run(&context, tenant, owner, &cutoff).await?, cutoff))
+        };
+        match expired.await {
+            Ok((plan, cutoff)) => (!plan.is_on_notice).then_some(LeftOut { cutoff, rewrite: plan.rewrite }),
+            Err(error) => {
+                let (error, partition) = (&error as &dyn std::error::Error, catalog.partition());
+                warn!(error, %tenant, %partition, "cannot delete what is out of retention, retrying");
+                None
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_model::TenantId;
+
+    use super::super::wrong_clocks::{Cluster, HOUR_MS};
+    use super::*;
+    use crate::node::Retention;
+
+    #[test]
+    fn a_file_is_at_most_a_tenth_of_what_is_kept() {
+        let day_ms = 24 * HOUR_MS;
+        let rule = |time_ms, bytes| merge_rule(1, &RetentionRule { time_ms, bytes }, 24, None);
+        assert_eq!(rule(None, None), MergeRule { block_ms: 1, span_ms_max: i64::MAX, bytes_max: u64::MAX });
+        assert_eq!(rule(Some(15 * day_ms), None).span_ms_max, 36 * HOUR_MS);
+        assert_eq!(rule(None, Some(240 << 30)).bytes_max, 1 << 30);
+        let available_bytes = |available_bytes| {
+            merge_rule(1, &RetentionRule { time_ms: None, bytes: Some(240 << 30) }, 24, Some(available_bytes))
+        };
+        assert_eq!((available_bytes(400).bytes_max, available_bytes(1 << 40).bytes_max), (100, 1 << 30));
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_node_compacts_the_files_of_a_day() {
+        let mut cluster = Cluster::of(1).await;
+        cluster.first.retention = Retention::of(None, None);
+        cluster.pass(54 * HOUR_MS).await;
+        let catalog = cluster.first.local.catalogs[0].clone();
+        let manifest = catalog.current(&TenantId::anonymous()).await.unwrap();
+        let compacted = manifest.files.iter().filter(|file| file.level == 1).count();
+        assert!(compacted >= 1 && manifest.files.len() < 24, "{:?}", manifest.files);
+        cluster.has_all("pushed", 50).await;
+    }
+}

@@ -1,0 +1,238 @@
+//! A node's start: its groups and their stores, the object store, what reads them, what writes to them, and the tasks that keep them in shape.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use pharos_cluster::agreed_clock::{AgreedClock, ClockFile, SavedClock};
+use pharos_cluster::liveness::Liveness;
+use pharos_cluster::member::{Member, Phase};
+use pharos_cluster::node::RaftNode;
+use pharos_fs::Disk;
+use pharos_model::{Clock, PartitionId, Supervisor};
+use pharos_query::distributed::{Worker, WorkerContext};
+use pharos_query::memory::MemoryBudget;
+use pharos_query::source::{Local, SeriesSource};
+use pharos_storage::datafile::{FILE_CACHE_BYTES_MAX, FileCache};
+use pharos_storage::disk_cache::DiskCacheMetrics;
+use pharos_storage::manifest::Catalog;
+use pharos_storage::metrics::StorageMetrics;
+use pharos_storage::object::{Bucket, ObjectMetrics};
+use pharos_storage::partition;
+use pharos_storage::retention::SeriesExpiry;
+use prometheus::Registry;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tracing::warn;
+
+use crate::flags::node_config::NodeConfig;
+use crate::node::maintenance::retention::Retention;
+use crate::node::maintenance::snapshot::SnapshotDir;
+use crate::node::maintenance::tasks::{Damage, Maintenance, Tasks};
+use crate::node::peer_api::{PeerApi, PeerApiState};
+use crate::node::peers::load;
+use crate::node::peers::membership::{ClusterOpener, OpenedCluster};
+use crate::node::peers::partition_locator::PartitionLocator;
+use crate::node::read::disk_cache;
+use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::replicas::manifest_pointers::MetaPointers;
+use crate::node::replicas::stores::{StoreOptions, Stores};
+use crate::node::write::pushgateway;
+use crate::node::write::router::{SeriesLimits, WriteRouter, WriteRules};
+use crate::node::{Node, OpenError, disk_space, random_bytes};
+
+/// Folders below the storage path.
+const CLUSTER_DIR: &str = "cluster";
+const HEAD_DIR: &str = "head";
+const OBJECTS_DIR: &str = "objects";
+const SNAPSHOTS_DIR: &str = "snapshots";
+
+/// What a node shares with the rest of the process.
+#[derive(Clone, Debug)]
+pub struct NodeContext {
+    /// What the process goes by; the node compares it with others.
+    pub clock: Arc<AgreedClock>,
+    pub registry: Registry,
+    /// Starts tasks of the node again that fail.
+    pub supervisor: Supervisor,
+    /// Where parts of queries that other nodes ask for work.
+    pub query_threads: Handle,
+    /// Pays for what is held for users and for other nodes' users.
+    pub memory: MemoryBudget,
+    /// Told how far a start among others is.
+    pub phase: watch::Sender<Phase>,
+    /// Where the web interface listens.
+    pub web: SocketAddr,
+}
+
+impl Node {
+    /// Opens the storage path, or begins one, and takes part in the cluster if there is one. When this returns, everything that
+    /// was ever acknowledged can be queried.
+    pub async fn open(config: &NodeConfig, retention: Retention, context: NodeContext) -> Result<Arc<Self>, OpenError> {
+        let clock: Arc<dyn Clock> = context.clock.clone();
+        let peer_api = Arc::new(PeerApi::default());
+        let (stores, opened) = open_groups(config, &context, &peer_api).await?;
+        let clock_file = ClockFile::new(Arc::new(Disk), &config.storage_path.join(CLUSTER_DIR), context.clock.clone());
+        context.clock.begin(clock_file.load().or_else(|| stores.newest_ms().map(SavedClock::of_sample)));
+
+        let object_metrics = ObjectMetrics::register(&context.registry)?;
+        let bucket = open_bucket(config, &opened.cluster, object_metrics.clone()).await?;
+        bucket.remove_abandoned_uploads(opened.cluster.node_id().0, clock.now_ms());
+        let local = local_partitions(config, &context.registry, (&stores, &opened), &bucket)?;
+        let OpenedCluster { cluster, member } = opened;
+
+        let fetched_bytes_max = config.query_store_bytes_max.unwrap_or(u64::MAX);
+        let source: Arc<dyn SeriesSource> =
+            Arc::new(Local::new(local.clone()).with_fetched_bytes_max(fetched_bytes_max));
+        let worker = worker(&source, &cluster, &context)?;
+        let NodeContext { supervisor, query_threads: threads, memory, .. } = context;
+        peer_api.open(PeerApiState { local: local.clone(), worker: worker.clone(), memory: memory.clone(), threads });
+
+        let limits = SeriesLimits { default: config.series_limit, ..SeriesLimits::default() };
+        let write_rules = WriteRules { limits, start_timestamps: config.start_timestamps };
+        let router = Arc::new(WriteRouter::new(cluster.clone(), stores, clock.clone(), write_rules));
+        let maintenance = Maintenance {
+            local: local.clone(),
+            metrics: local.metrics.clone(),
+            router: router.clone(),
+            clock: clock.clone(),
+            seal_interval: config.seal_interval,
+            retention: retention.clone(),
+            downsampling: config.downsampling,
+            idle: Mutex::default(),
+            notice: Mutex::default(),
+            clock_file,
+            damage: Damage::default(),
+            expiry: SeriesExpiry::default(),
+        };
+        Ok(Arc::new(Self {
+            locator: locator(&cluster, member.as_ref()),
+            tasks: Tasks::start(maintenance, &supervisor),
+            seal_interval: config.seal_interval,
+            snapshots: SnapshotDir::new(config.storage_path.join(SNAPSHOTS_DIR), object_metrics),
+            cluster,
+            member,
+            local,
+            peer_api,
+            router,
+            source,
+            worker,
+            memory,
+            supervisor,
+            clock,
+            retention,
+        }))
+    }
+}
+
+/// The Raft groups, and the stores that they apply their logs to.
+async fn open_groups(
+    config: &NodeConfig,
+    context: &NodeContext,
+    peer_api: &Arc<PeerApi>,
+) -> Result<(Arc<Stores>, OpenedCluster), OpenError> {
+    let head_metrics = partition::Metrics::register(&context.registry)?;
+    let stores = Arc::new(Stores::new(StoreOptions {
+        root: config.storage_path.join(HEAD_DIR),
+        metrics: head_metrics.clone(),
+        hash_seed: random_bytes::<8>().map(u64::from_le_bytes)?,
+    }));
+    pushgateway::register_metrics(&context.registry, &stores)?;
+    disk_space::register_metrics(&context.registry, &config.storage_path)?;
+    let opener = ClusterOpener {
+        config,
+        dir: &config.storage_path.join(CLUSTER_DIR),
+        stores: &stores,
+        application: peer_api.clone(),
+        read_load: load::read_load(head_metrics, config.storage_path.clone()),
+        phase: context.phase.clone(),
+        web: context.web,
+        clock: context.clock.clone(),
+        registry: &context.registry,
+        supervisor: &context.supervisor,
+    };
+    let opened = opener.open().await?;
+    Ok((stores, opened))
+}
+
+/// The object store, once it is known to be this cluster's.
+async fn open_bucket(config: &NodeConfig, cluster: &RaftNode, metrics: ObjectMetrics) -> Result<Bucket, OpenError> {
+    let bucket = Bucket::open(&object_store_url(config)?, std::env::vars(), Arc::new(Disk), metrics)?;
+    let fresh_mark = format!("{:016x}", random_bytes::<8>().map(u64::from_le_bytes)?);
+    let mark = bucket.claim(&cluster.cluster().id, &fresh_mark).await?;
+    // One that takes no samples has no data files to share.
+    if !config.is_only_alertmanager {
+        check_object_store(cluster, mark).await?;
+    }
+    Ok(bucket)
+}
+
+fn local_partitions(
+    config: &NodeConfig,
+    registry: &Registry,
+    (stores, OpenedCluster { cluster, member }): (&Arc<Stores>, &OpenedCluster),
+    bucket: &Bucket,
+) -> Result<Arc<LocalPartitions>, OpenError> {
+    let metrics = StorageMetrics::register(registry)?;
+    let pointers = Arc::new(MetaPointers(cluster.meta().clone()));
+    let grace_ms = i64::try_from(config.object_delete_delay.as_millis()).unwrap_or(i64::MAX);
+    let catalog = |id| Arc::new(Catalog::new(id, bucket.clone(), pointers.clone(), grace_ms));
+    let disk_cache = disk_cache::open(config, DiskCacheMetrics::register(registry)?);
+    Ok(Arc::new(LocalPartitions {
+        cluster: cluster.clone(),
+        stores: stores.clone(),
+        catalogs: (0..cluster.cluster().partitions).map(PartitionId).map(catalog).collect(),
+        cache: Arc::new(FileCache::new(FILE_CACHE_BYTES_MAX, metrics.clone()).with_disk(disk_cache)),
+        metrics,
+        is_clustered: member.is_some(),
+    }))
+}
+
+/// What runs parts of queries, of other nodes and of this one.
+fn worker(source: &Arc<dyn SeriesSource>, cluster: &Arc<RaftNode>, context: &NodeContext) -> Result<Worker, OpenError> {
+    let cluster = cluster.clone();
+    let worker_context = WorkerContext {
+        source: source.clone(),
+        clock: context.clock.clone(),
+        memory: context.memory.clone(),
+        protocol: Box::new(move || cluster.protocol()),
+    };
+    Ok(Worker::at(worker_context, random_bytes::<8>().map(u64::from_le_bytes)?))
+}
+
+fn locator(cluster: &RaftNode, member: Option<&Member>) -> PartitionLocator {
+    let (own, topology) = (cluster.node_id(), cluster.meta().topology());
+    let liveness = member.map_or_else(|| Liveness::alone(own, topology.clone()), Member::liveness);
+    PartitionLocator { own, topology, liveness }
+}
+
+/// Makes sure that this node's object store is that of the others: a folder that is not shared has data files that nobody else can read.
+async fn check_object_store(cluster: &RaftNode, mark: String) -> Result<(), OpenError> {
+    let meta = cluster.meta();
+    let in_force = match meta.store() {
+        Some(known) => known,
+        None => match meta.mark_store(mark.clone()).await {
+            Ok(in_force) => in_force,
+            Err(error) => {
+                // Nobody knows yet: it is said with the next start.
+                warn!(
+                    error = &error as &dyn std::error::Error,
+                    "could not check that all nodes use the same --object-store, the next start checks again"
+                );
+                return Ok(());
+            }
+        },
+    };
+    if in_force == mark { Ok(()) } else { Err(OpenError::OtherStore) }
+}
+
+/// The URL of the flag, or of a folder below the storage path.
+fn object_store_url(config: &NodeConfig) -> Result<String, OpenError> {
+    if let Some(url) = &config.object_store {
+        return Ok(url.clone());
+    }
+    let path = config.storage_path.join(OBJECTS_DIR);
+    let absolute =
+        std::path::absolute(&path).map_err(|source| OpenError::Path { path: path.display().to_string(), source })?;
+    Ok(format!("file://{}", absolute.display()))
+}

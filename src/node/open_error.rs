@@ -1,0 +1,36 @@
+//! The errors that keep a node from opening its storage or joining its cluster.
+
+use pharos_cluster::member::MemberError;
+use pharos_cluster::node::{DirError, NodeError};
+use pharos_gossip::SecretError;
+use pharos_storage::object::{ClaimError, UrlError};
+
+/// Why the node's stores could not be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error(transparent)]
+    Dir(#[from] DirError),
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    #[error(transparent)]
+    Member(#[from] MemberError),
+    #[error(transparent)]
+    ObjectStore(#[from] UrlError),
+    #[error(transparent)]
+    Claim(#[from] ClaimError),
+    #[error(
+        "the object store of this node is not the one of the other nodes: give all of them the same --object-store, a bucket or a folder \
+         on a shared file system"
+    )]
+    OtherStore,
+    #[error("cannot read {path}")]
+    Path { path: String, source: std::io::Error },
+    #[error("--cluster.gossip-secret-file={path}: {source}")]
+    GossipSecret { path: String, source: SecretError },
+    #[error("cannot listen for gossip: UDP port of --cluster.listen-address={address}: {source}")]
+    Gossip { address: String, source: std::io::Error },
+    #[error("cannot get random numbers: {0}")]
+    Entropy(getrandom::Error),
+    #[error("cannot register metrics")]
+    Metrics(#[from] prometheus::Error),
+}

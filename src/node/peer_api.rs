@@ -1,0 +1,231 @@
+//! What nodes of one cluster do for each other beside replicating: parts of queries, what indexes know, deletions. Methods and layout of the
+//! messages: `docs/format/wire.md`.
+
+use std::sync::{Arc, OnceLock};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use parking_lot::RwLock;
+use pharos_alertmanager::alertmanager::Alertmanager;
+use pharos_model::NodeId;
+use pharos_query::distributed::Worker;
+use pharos_query::engine::Engine;
+use pharos_query::memory::{MemoryBudget, MemoryKind};
+use pharos_rpc::peers::{ByteStream, CallError, Method, Service};
+use pharos_rules::manager::{EvaluatedGroup, RuleManager};
+use serde::Serialize;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::warn;
+
+use crate::node::alerting::transport;
+use crate::node::alerting::transport::RejectionCounts;
+use crate::node::maintenance::deletion::DeleteQuestion;
+use crate::node::maintenance::{deletion, repair};
+use crate::node::peers::client::{decode, encode, method, rejected, to_stream};
+use crate::node::read::active_queries::{ActiveQueriesRequest, ActiveQueriesResponse};
+use crate::node::read::index_query::WireRequest;
+use crate::node::read::{active_queries, index_query};
+use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::write::targets::{LocalScrapes, TargetAnswer, TargetQuestion};
+use crate::node::write::{import, pushgateway};
+
+/// Pieces of an answer that are ready before they are asked for.
+const PIECES_AHEAD: usize = 2;
+
+/// Answers other nodes. There before the node is open, and refuses until then.
+#[derive(Debug, Default)]
+pub(crate) struct PeerApi {
+    open: OnceLock<PeerApiState>,
+    scrapes: OnceLock<LocalScrapes>,
+    rules: OnceLock<Arc<RuleManager>>,
+    engine: OnceLock<Arc<Engine>>,
+    alertmanager: OnceLock<Alertmanager>,
+    /// Letters that came while there was none.
+    rejections: RejectionCounts,
+    /// What this node says of its configuration; the node does not know what that means.
+    config: RwLock<Option<Bytes>>,
+}
+
+/// What answers are made of.
+#[derive(Debug)]
+pub(crate) struct PeerApiState {
+    pub local: Arc<LocalPartitions>,
+    pub worker: Worker,
+    /// Pays for what is found for other nodes.
+    pub memory: MemoryBudget,
+    /// Where parts of queries work, as whole ones do.
+    pub threads: Handle,
+}
+
+impl PeerApi {
+    /// # Panics
+    /// When it is open.
+    pub(crate) fn open(&self, serving: PeerApiState) {
+        assert!(self.open.set(serving).is_ok(), "it is set once");
+    }
+
+    /// # Panics
+    /// When it tells already.
+    pub(crate) fn set_scrapes(&self, scrapes: LocalScrapes) {
+        assert!(self.scrapes.set(scrapes).is_ok(), "it is set once");
+    }
+
+    /// # Panics
+    /// When it tells already.
+    pub(crate) fn serve_rules(&self, rules: Arc<RuleManager>) {
+        assert!(self.rules.set(rules).is_ok(), "it is set once");
+    }
+
+    /// # Panics
+    /// When it tells already.
+    pub(crate) fn set_engine(&self, engine: Arc<Engine>) {
+        assert!(self.engine.set(engine).is_ok(), "it is set once");
+    }
+
+    /// # Panics
+    /// When it takes them already.
+    pub(crate) fn receive_alert_messages(&self, alertmanager: Alertmanager) {
+        assert!(self.alertmanager.set(alertmanager).is_ok(), "a node has one Alertmanager");
+    }
+
+    fn receive(&self, from: NodeId, messages: &[u8]) -> Result<Bytes, CallError> {
+        let Some(alertmanager) = self.alertmanager.get() else {
+            if self.rejections.should_warn(from) {
+                warn!(
+                    "this node has no alertmanager.yml, and others of the cluster have: nobody is told of the alerts of rules that are evaluated here. \
+                     Give it --alertmanager.config.file, or all nodes the same with `pharos cluster config push alertmanager.yml FILE`"
+                );
+            }
+            return Err(rejected("it has no alertmanager.yml"));
+        };
+        alertmanager.receive(from.0, messages).map_err(|error| rejected(error.to_string()))?;
+        Ok(Bytes::new())
+    }
+
+    /// The rule groups that this node evaluates.
+    pub(crate) fn rules(&self) -> Vec<EvaluatedGroup> {
+        self.rules.get().map_or_else(Vec::new, |rules| rules.evaluated_here())
+    }
+
+    /// Lists the queries that clients have sent to this node, or ends one.
+    pub(crate) fn active_queries(&self, request: ActiveQueriesRequest) -> Result<ActiveQueriesResponse, CallError> {
+        let engine = self.engine.get().ok_or_else(|| rejected("it takes no queries yet"))?;
+        Ok(active_queries::respond(engine, request))
+    }
+
+    /// What this node knows of the targets that it scrapes.
+    pub(crate) fn targets(&self, question: TargetQuestion) -> TargetAnswer {
+        match self.scrapes.get() {
+            Some(scrapes) => scrapes.answer(question),
+            None => TargetAnswer::Failed("it does not scrape yet".to_owned()),
+        }
+    }
+
+    /// From now on others are told this of the configuration that the node goes by.
+    pub(crate) fn report_config(&self, report: &impl Serialize) {
+        *self.config.write() = Some(encode(report));
+    }
+
+    fn config(&self) -> Result<Bytes, CallError> {
+        self.config.read().clone().ok_or_else(|| rejected("this node has no configuration in force yet"))
+    }
+
+    fn serving(&self) -> Result<&PeerApiState, CallError> {
+        self.open.get().ok_or_else(|| rejected("this node is not open yet"))
+    }
+}
+
+#[async_trait]
+impl Service for PeerApi {
+    async fn call(&self, from: NodeId, method: Method, body: Bytes) -> Result<Bytes, CallError> {
+        match method {
+            method::CONFIG => return self.config(),
+            method::ALERTS => return self.receive(from, &body),
+            method::IMPORT => return Ok(Bytes::new()),
+            _ => {}
+        }
+        let serving = self.serving()?;
+        match method {
+            method::QUERY_QUESTION => {
+                let worker = serving.worker.clone();
+                let answer = AbortOnDropHandle::new(serving.threads.spawn(async move { worker.answer(&body).await }));
+                answer.await.map(Bytes::from).map_err(|panicked| rejected(panicked.to_string()))
+            }
+            method::DELETE => {
+                let question: DeleteQuestion = decode(&body)?;
+                let answer = deletion::answer(&serving.local, &question).await;
+                Ok(encode(&answer))
+            }
+            method::REPAIR => Ok(encode(&repair::answer(&serving.local, &decode(&body)?).await)),
+            _ => Err(unknown(method)),
+        }
+    }
+
+    async fn upload(
+        &self,
+        from: NodeId,
+        method: Method,
+        header: Bytes,
+        pieces: ByteStream,
+    ) -> Result<Bytes, CallError> {
+        match method {
+            method::ALERTS => self.receive(from, &transport::whole(pieces).await?),
+            method::IMPORT => import::answer(&self.serving()?.local, &header, pieces).await,
+            _ => Err(unknown(method)),
+        }
+    }
+
+    async fn download(&self, _: NodeId, method: Method, header: Bytes) -> Result<ByteStream, CallError> {
+        let serving = self.serving()?;
+        match method {
+            method::QUERY_PART => Ok(serving.part(header)),
+            method::FIND => {
+                let question: WireRequest = decode(&header)?;
+                let memory = Arc::new(serving.memory.account(MemoryKind::Metadata));
+                let answer = index_query::answer(&serving.local, question, Arc::clone(&memory)).await;
+                // What has paid for the answer pays for its text, until the last piece was taken.
+                let paid = move |piece| (piece, &memory).0;
+                Ok(to_stream(encode(&answer)).map(paid).boxed())
+            }
+            method::TARGETS => Ok(to_stream(encode(&self.targets(decode(&header)?)))),
+            method::PUSHED => {
+                let groups = pushgateway::current(&serving.local).await.map_err(rejected)?;
+                Ok(to_stream(groups.encode().into()))
+            }
+            method::RULES => Ok(to_stream(encode(&self.rules()))),
+            method::ACTIVE_QUERIES => Ok(to_stream(encode(&self.active_queries(decode(&header)?)?))),
+            _ => Err(unknown(method)),
+        }
+    }
+}
+
+impl PeerApiState {
+    /// Does a part of a query on the threads of queries. Dropping the pieces gives up.
+    fn part(&self, request: Bytes) -> ByteStream {
+        let (sender, receiver) = mpsc::channel(PIECES_AHEAD);
+        let worker = self.worker.clone();
+        let work = self.threads.spawn(async move {
+            let mut pieces = match worker.serve(&request).await {
+                Ok(pieces) => pieces,
+                Err(reason) => return drop(sender.send(Err(rejected(reason))).await),
+            };
+            while let Some(piece) = pieces.next().await {
+                if sender.send(piece.map_err(rejected)).await.is_err() {
+                    return;
+                }
+            }
+        });
+        let work = AbortOnDropHandle::new(work);
+        stream::unfold((receiver, work), |(mut receiver, work)| async move {
+            receiver.recv().await.map(|piece| (piece, (receiver, work)))
+        })
+        .boxed()
+    }
+}
+
+fn unknown(method: Method) -> CallError {
+    rejected(format!("method {:#x} is not known to this version", method.0))
+}

@@ -1,0 +1,7 @@
+//! Connections to the other nodes: joining the cluster, locating partitions and sending requests.
+
+pub mod broadcast;
+pub mod client;
+pub mod load;
+pub mod membership;
+pub mod partition_locator;

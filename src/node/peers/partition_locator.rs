@@ -1,0 +1,170 @@
+//! Queries over nodes: who reads which partitions, and the way to them.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
+use pharos_cluster::liveness::Liveness;
+use pharos_cluster::meta::Topology;
+use pharos_model::{NodeId, PartitionId};
+use pharos_query::distributed::{
+    ByteStream, Channels, InProcess, LocalAndRemote, NoReplica, Placement, PlacementSnapshot, Remote, Transport,
+    Worker, WorkerId, WorkerPartitions,
+};
+use pharos_rpc::peers::Peers;
+use tokio::sync::watch;
+
+use crate::node::peers::client::{ANSWER_MAX, method};
+
+/// A node as a worker of queries.
+pub(crate) fn worker_of(node: NodeId) -> WorkerId {
+    WorkerId::new(&node.to_string()).expect("hexadecimal digits")
+}
+
+fn node_of(worker: &WorkerId) -> Option<NodeId> {
+    worker.as_str().parse().ok()
+}
+
+/// Which nodes read which partitions, by the placement that this node knows.
+#[derive(Clone, Debug)]
+pub(crate) struct PartitionLocator {
+    pub own: NodeId,
+    pub topology: watch::Receiver<Arc<Topology>>,
+    /// A node that is not heard is asked after all others.
+    pub liveness: Liveness,
+}
+
+impl PartitionLocator {
+    /// By node, the partitions that it is to be asked for. This node is before all others, then the preferred leader.
+    pub(crate) fn shares(&self, lost: &[NodeId]) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
+        let topology = Arc::clone(&self.topology.borrow());
+        let alive = self.liveness.filter_alive(topology.current_members().map(|member| member.spec.id));
+        shares(&topology, self.own, lost, |node| alive.contains(&node))
+    }
+
+    /// The way to other nodes.
+    pub(crate) fn peers(&self) -> &Arc<dyn Peers> {
+        self.liveness.peers()
+    }
+}
+
+fn shares(
+    topology: &Topology,
+    own: NodeId,
+    lost: &[NodeId],
+    is_alive: impl Fn(NodeId) -> bool,
+) -> Result<Vec<(NodeId, Vec<PartitionId>)>, NoReplica> {
+    let mut shares: Vec<(NodeId, Vec<PartitionId>)> = Vec::new();
+    for (partition, placed) in topology.placement.iter().enumerate() {
+        // A node that is on its way out has its replica until the placement says otherwise; one that comes is not asked yet.
+        let candidates = || placed.replicas.iter().copied().filter(|node| !lost.contains(node));
+        let own = candidates().find(|node| *node == own);
+        let node = own.or_else(|| candidates().find(|node| is_alive(*node))).or_else(|| candidates().next());
+        let node = node.ok_or(NoReplica { partition })?;
+        let id = PartitionId(partition as u16);
+        match shares.iter_mut().find(|(known, _)| *known == node) {
+            Some((_, partitions)) => partitions.push(id),
+            None => shares.push((node, vec![id])),
+        }
+    }
+    Ok(shares)
+}
+
+impl Placement for PartitionLocator {
+    fn snapshot(&self, lost: &[WorkerId]) -> Result<Option<PlacementSnapshot>, NoReplica> {
+        let lost: Vec<NodeId> = lost.iter().filter_map(node_of).collect();
+        let shares = self.shares(&lost)?;
+        if shares.iter().all(|(node, _)| *node == self.own) {
+            return Ok(None);
+        }
+        let share = |(node, partitions): (NodeId, Vec<PartitionId>)| {
+            WorkerPartitions::new(
+                worker_of(node),
+                partitions.into_iter().map(|partition| usize::from(partition.0)).collect(),
+            )
+        };
+        Ok(Some(PlacementSnapshot::new(shares.into_iter().map(share).collect())))
+    }
+
+    fn local_worker(&self) -> Option<WorkerId> {
+        Some(worker_of(self.own))
+    }
+}
+
+/// The way to other nodes' workers.
+#[derive(Debug)]
+struct PeerTransport(Arc<dyn Peers>);
+
+fn known(worker: &WorkerId) -> Result<NodeId, String> {
+    node_of(worker).ok_or_else(|| format!("{worker} is no node"))
+}
+
+#[async_trait]
+impl Transport for PeerTransport {
+    async fn ask(&self, worker: &WorkerId, question: Vec<u8>) -> Result<Vec<u8>, String> {
+        let answer = self.0.call(known(worker)?, method::QUERY_QUESTION, Bytes::from(question), ANSWER_MAX).await;
+        answer.map(Vec::from).map_err(|error| error.to_string())
+    }
+
+    async fn stream(&self, worker: &WorkerId, request: Vec<u8>) -> Result<ByteStream, String> {
+        let pieces = self.0.download(known(worker)?, method::QUERY_PART, Bytes::from(request)).await;
+        Ok(pieces.map_err(|error| error.to_string())?.map_err(|error| error.to_string()).boxed())
+    }
+}
+
+/// Channels to all nodes, this one included.
+pub(crate) fn channels(own: NodeId, worker: Worker, peers: Arc<dyn Peers>) -> Arc<dyn Channels> {
+    let near = InProcess::new([(worker_of(own), worker)]);
+    Arc::new(LocalAndRemote { near, far: Arc::new(Remote(Arc::new(PeerTransport(peers)))) })
+}
+
+#[cfg(test)]
+mod tests {
+    use pharos_cluster::meta::PartitionPlacement;
+
+    use super::*;
+
+    fn topology(replicas: &[&[NodeId]]) -> Topology {
+        let placed = |replicas: &&[NodeId]| PartitionPlacement {
+            epoch: 1,
+            revision: 1,
+            replicas: replicas.to_vec(),
+            replica_move: None,
+        };
+        Topology { placement: replicas.iter().map(placed).collect(), ..Topology::default() }
+    }
+
+    fn asked(replicas: &[&[NodeId]], lost: &[NodeId], dead: &[NodeId]) -> Result<Vec<(NodeId, Vec<u16>)>, usize> {
+        let shares = shares(&topology(replicas), NodeId(1), lost, |node| !dead.contains(&node));
+        let plain = |shares: Vec<(NodeId, Vec<PartitionId>)>| {
+            shares.into_iter().map(|(node, of)| (node, of.into_iter().map(|id| id.0).collect())).collect()
+        };
+        shares.map(plain).map_err(|unplaced| unplaced.partition)
+    }
+
+    #[test]
+    fn this_node_reads_what_it_has_and_others_the_rest() {
+        let placed: &[&[NodeId]] =
+            &[&[2, 1].map(NodeId), &[2, 3].map(NodeId), &[3, 2].map(NodeId), &[3, 1].map(NodeId)];
+        assert_eq!(
+            asked(placed, &[], &[]),
+            Ok(vec![(NodeId(1), vec![0, 3]), (NodeId(2), vec![1]), (NodeId(3), vec![2])])
+        );
+        assert_eq!(asked(placed, &[], &[NodeId(2)]), Ok(vec![(NodeId(1), vec![0, 3]), (NodeId(3), vec![1, 2])]));
+        assert_eq!(asked(placed, &[NodeId(1)], &[]), Ok(vec![(NodeId(2), vec![0, 1]), (NodeId(3), vec![2, 3])]));
+        // Silence is no proof of death: when nobody else is left, it is asked.
+        assert_eq!(
+            asked(placed, &[], &[2, 3].map(NodeId)),
+            Ok(vec![(NodeId(1), vec![0, 3]), (NodeId(2), vec![1]), (NodeId(3), vec![2])])
+        );
+        assert_eq!(asked(placed, &[2, 3].map(NodeId), &[]), Err(1));
+    }
+
+    #[test]
+    fn a_node_is_a_worker_by_its_id() {
+        for node in [0, 7, u64::MAX].map(NodeId) {
+            assert_eq!(node_of(&worker_of(node)), Some(node));
+        }
+    }
+}

@@ -1,0 +1,15 @@
+//! The read path: index lookups, caches, remote read, and the threads and memory that queries use.
+//!
+//! A result covers all partitions, or it is an error.
+
+pub mod active_queries;
+pub mod disk_cache;
+pub mod files;
+pub mod head_stats;
+pub mod index;
+pub mod index_query;
+pub mod lookup;
+pub mod memory;
+pub mod query_log;
+pub mod query_threads;
+pub mod remote_read;

@@ -1,0 +1,107 @@
+//! The queries under way on all nodes, the last slow ones, who has asked for a metric, and ending a query wherever it runs.
+
+use std::sync::Arc;
+
+use pharos_model::{NodeId, TenantId};
+use pharos_query::engine::{ActiveQuery, Engine, MetricUse, SlowQuery};
+use pharos_query::memory::MemoryKind;
+use serde::{Deserialize, Serialize};
+
+use crate::node::Node;
+use crate::node::peers::broadcast::ClusterAnswer;
+use crate::node::peers::client::method;
+
+/// What is asked of a node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ActiveQueriesRequest {
+    List,
+    Cancel(u64),
+    /// Older releases refuse it, and what follows.
+    Slow,
+    Usage {
+        tenant: String,
+        metric: String,
+    },
+}
+
+/// What a node has under way, or whether what was to be ended was there.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ActiveQueriesResponse {
+    Queries(Vec<ActiveQuery>),
+    Canceled(bool),
+    Slow(Vec<SlowQuery>),
+    Usage(Vec<MetricUse>),
+}
+
+pub(crate) fn respond(engine: &Engine, request: ActiveQueriesRequest) -> ActiveQueriesResponse {
+    match request {
+        ActiveQueriesRequest::List => ActiveQueriesResponse::Queries(engine.active_queries()),
+        ActiveQueriesRequest::Slow => ActiveQueriesResponse::Slow(engine.slow_queries()),
+        ActiveQueriesRequest::Usage { tenant, metric } => {
+            let uses = TenantId::new(&tenant).map(|tenant| engine.metric_usage(&tenant, &metric));
+            ActiveQueriesResponse::Usage(uses.unwrap_or_default())
+        }
+        ActiveQueriesRequest::Cancel(number) => ActiveQueriesResponse::Canceled(engine.cancel(number)),
+    }
+}
+
+impl Node {
+    /// Lets this node tell others of its queries, from now on.
+    ///
+    /// # Panics
+    /// When it does already.
+    pub fn serve_active_queries(&self, engine: Arc<Engine>) {
+        self.peer_api.set_engine(engine);
+    }
+
+    /// Queries that clients have sent to any node, with that node. One that does not answer is named in a warning.
+    pub async fn active_queries(&self) -> ClusterAnswer<Vec<(NodeId, ActiveQuery)>> {
+        let pick = |response| if let ActiveQueriesResponse::Queries(queries) = response { queries } else { Vec::new() };
+        self.queries_of_all(ActiveQueriesRequest::List, pick).await
+    }
+
+    /// The same of the last slow ones.
+    pub async fn slow_queries(&self) -> ClusterAnswer<Vec<(NodeId, SlowQuery)>> {
+        let pick = |response| if let ActiveQueriesResponse::Slow(queries) = response { queries } else { Vec::new() };
+        self.queries_of_all(ActiveQueriesRequest::Slow, pick).await
+    }
+
+    /// The clients that have asked any node for a metric, the latest first.
+    pub async fn metric_usage(&self, tenant: &TenantId, metric: &str) -> ClusterAnswer<Vec<MetricUse>> {
+        let pick = |response| if let ActiveQueriesResponse::Usage(uses) = response { uses } else { Vec::new() };
+        let request = ActiveQueriesRequest::Usage { tenant: tenant.as_str().to_owned(), metric: metric.to_owned() };
+        let ClusterAnswer { merged, warnings } = self.queries_of_all(request, pick).await;
+        ClusterAnswer { merged: MetricUse::merge(merged.into_iter().map(|(_, seen)| seen)), warnings }
+    }
+
+    async fn queries_of_all<T>(
+        &self,
+        request: ActiveQueriesRequest,
+        pick: fn(ActiveQueriesResponse) -> Vec<T>,
+    ) -> ClusterAnswer<Vec<(NodeId, T)>> {
+        let memory = self.memory.account(MemoryKind::Metadata);
+        let own = self.peer_api.active_queries(request.clone()).map_err(|error| error.to_string());
+        let others = self.ask_others(method::ACTIVE_QUERIES, &request, &memory).await;
+        let mut gathered = ClusterAnswer { merged: Vec::new(), warnings: Vec::new() };
+        for (node, answer) in std::iter::once((self.id(), own)).chain(others) {
+            match answer {
+                Ok(response) => gathered.merged.extend(pick(response).into_iter().map(|query| (node, query))),
+                Err(reason) => gathered.warnings.push(format!("no list of queries from node {node}: {reason}")),
+            }
+        }
+        gathered
+    }
+
+    /// Ends a query on a node. Whether it was still there.
+    pub async fn cancel_query(&self, node: NodeId, number: u64) -> Result<bool, String> {
+        let (memory, cancel) = (self.memory.account(MemoryKind::Metadata), ActiveQueriesRequest::Cancel(number));
+        let answer = if node == self.id() {
+            self.peer_api.active_queries(cancel).map_err(|error| error.to_string())
+        } else {
+            self.ask_node(node, method::ACTIVE_QUERIES, &cancel, &memory).await
+        };
+        Ok(matches!(answer?, ActiveQueriesResponse::Canceled(true)))
+    }
+}

@@ -1,0 +1,78 @@
+//! The cache of indexes and pages on this node's disk: how large it is, and what keeps it up to date.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pharos_fs::Disk;
+use pharos_storage::disk_cache::{DiskCache, DiskCacheMetrics};
+use pharos_storage::manifest::CommitError;
+use pharos_storage::select::ReadError;
+use tokio_util::sync::CancellationToken;
+use tracing::warn;
+
+use crate::flags::node_config::NodeConfig;
+use crate::node::disk_space::DiskSpace;
+use crate::node::replicas::local_partitions::LocalPartitions;
+
+/// Below `--storage.path`.
+const CACHE_DIR: &str = "cache";
+/// Without `--storage.cache.size` it takes this share of what is free without it, up to a size.
+const DEFAULT_PARTS: u64 = 10;
+const DEFAULT_BYTES_MAX: u64 = 10 << 30;
+
+/// `None` where data files are in a folder anyway. A node does without a cache that it cannot open.
+pub(crate) fn open(config: &NodeConfig, metrics: DiskCacheMetrics) -> Option<Arc<DiskCache>> {
+    if !config.has_bucket() {
+        return None;
+    }
+    let dir = config.storage_path.join(CACHE_DIR);
+    let bytes_max = |cached| {
+        config.cache_bytes.unwrap_or_else(|| default_bytes(DiskSpace::of(&dir).map(|disk| disk.free_bytes), cached))
+    };
+    let opened = DiskCache::open(&dir, Arc::new(Disk), bytes_max, metrics);
+    let opened = opened.inspect_err(|error| {
+        warn!(%error, dir = %dir.display(), "cannot open the disk cache: queries read the bucket, nothing is lost");
+    });
+    opened.ok().filter(|_| config.cache_bytes != Some(0)).map(Arc::new)
+}
+
+fn default_bytes(free: Option<u64>, cached: u64) -> u64 {
+    (free.unwrap_or(0).saturating_add(cached) / DEFAULT_PARTS).min(DEFAULT_BYTES_MAX)
+}
+
+/// Has the indexes of this node's replicas on disk, from its start on.
+pub(crate) async fn follow_loop(local: Arc<LocalPartitions>, pause: Duration, stop: CancellationToken) {
+    let work = async {
+        while local.cache.has_disk() {
+            if let Err(error) = follow(&local).await {
+                warn!(%error, "cannot fetch indexes for the disk cache, retrying: queries fetch those that they need");
+            }
+            tokio::time::sleep(pause).await;
+        }
+        std::future::pending().await
+    };
+    stop.run_until_cancelled(work).await.unwrap_or(())
+}
+
+async fn follow(local: &LocalPartitions) -> Result<(), ReadError> {
+    let (readers, mut manifests) = (local.all(), Vec::new());
+    for catalog in readers.iter().map(|reader| reader.catalog()) {
+        for tenant in catalog.tenants().await.map_err(CommitError::from)? {
+            manifests.push(catalog.current(&tenant).await?);
+        }
+    }
+    // A node that has just started may not have opened its replicas yet, and would empty the cache.
+    let Some(reader) = readers.first() else { return Ok(()) };
+    local.cache.follow_manifests(reader.catalog().bucket(), &manifests).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn by_default_it_takes_a_tenth_of_the_free_disk_however_full_it_is_itself() {
+        assert_eq!([default_bytes(Some(1000), 0), default_bytes(Some(900), 100)], [100, 100]);
+        assert_eq!(default_bytes(Some(u64::MAX), 1), DEFAULT_BYTES_MAX);
+    }
+}

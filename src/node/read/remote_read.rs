@@ -1,0 +1,186 @@
+//! Other stores as queries see them: which are asked for what, by how far back the samples here reach.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::{BoxFuture, join_all};
+use futures::{FutureExt, StreamExt, TryStreamExt};
+use pharos_model::{Clock, LabelSet, TenantId, TimeRange, TimestampMs};
+use pharos_query::memory::Account;
+use pharos_query::source::{ReadError as SourceError, RemoteMemory, RemoteSelector, RemoteSeries, RemoteStores};
+use pharos_query::value::Series;
+use pharos_query::{HistogramSample, QueryError};
+use pharos_remote_read::{Memory, ReadError, RemoteRead, Store, StoreQuery};
+
+use crate::node::Node;
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// Requests of one query to one store that run at a time.
+const REQUESTS_AT_ONCE_MAX: usize = 8;
+/// Stores are also asked for this long after the oldest data file begins, or from now on if there is none. As in Prometheus, of which it is
+/// twice the shortest block.
+const START_MARGIN: Duration = Duration::from_secs(4 * 3600);
+
+/// The stores of `remote_read`. They have the series of the tenant that the configuration's own targets have.
+#[derive(Debug)]
+pub struct RemoteReadClients {
+    pub stores: RemoteRead,
+    pub node: Arc<Node>,
+    pub clock: Arc<dyn Clock>,
+}
+
+/// By selector what each store has, and what there is to say of those that did not answer.
+type Answers = (Vec<Vec<Vec<Series>>>, Vec<String>);
+
+#[async_trait]
+impl RemoteStores for RemoteReadClients {
+    fn is_empty(&self) -> bool {
+        self.stores.stores().is_empty()
+    }
+
+    async fn read(
+        &self,
+        tenant: &TenantId,
+        read_path: &str,
+        selectors: &[RemoteSelector],
+        memory: &RemoteMemory,
+    ) -> Result<RemoteSeries, QueryError> {
+        let own = self.node.cluster_id();
+        // Whoever asks has asked the other stores too, or is this cluster itself.
+        if read_path.split(',').any(|cluster| cluster == own) {
+            return Ok(RemoteSeries { series: vec![Vec::new(); selectors.len()], warnings: Vec::new() });
+        }
+        let path = if read_path.is_empty() { own.to_owned() } else { format!("{read_path},{own}") };
+        let with_path = |query: &StoreQuery| query.clone().through(&path);
+        let (series, warnings) = self.ask(tenant, selectors, with_path, &OfQuery(memory)).await?;
+        Ok(RemoteSeries { series, warnings })
+    }
+}
+
+impl RemoteReadClients {
+    /// Labels of the series that match, and warnings.
+    pub async fn series(
+        &self,
+        tenant: &TenantId,
+        selectors: &[RemoteSelector],
+        memory: &Account,
+    ) -> Result<(Vec<LabelSet>, Vec<String>), QueryError> {
+        let only_labels = |query: &StoreQuery| query.clone().without_samples();
+        let (series, warnings) = self.ask(tenant, selectors, only_labels, &OfLookup(memory)).await?;
+        Ok((series.into_iter().flatten().flatten().map(|series| series.labels).collect(), warnings))
+    }
+
+    /// Whether a store may have something of a tenant in a range. Nobody can ask it for names and values of labels.
+    pub async fn may_have(&self, tenant: &TenantId, range: TimeRange) -> Result<bool, QueryError> {
+        let stores = self.stores.stores();
+        if *tenant != TenantId::anonymous() || stores.is_empty() {
+            return Ok(false);
+        }
+        Ok(stores.iter().any(Store::reads_recent) || range.start_ms <= self.stored_from(tenant).await?)
+    }
+
+    async fn ask(
+        &self,
+        tenant: &TenantId,
+        selectors: &[RemoteSelector],
+        adapt: impl Fn(&StoreQuery) -> StoreQuery,
+        memory: &dyn Memory,
+    ) -> Result<Answers, QueryError> {
+        let (mut series, mut warnings) = (vec![Vec::new(); selectors.len()], Vec::new());
+        if *tenant != TenantId::anonymous() {
+            return Ok((series, warnings));
+        }
+        let stores = self.stores.stores();
+        let stored_from = match stores.iter().all(Store::reads_recent) {
+            true => TimestampMs::MAX,
+            false => self.stored_from(tenant).await?,
+        };
+        let reads = stores.iter().map(|store| {
+            let until = if store.reads_recent() { TimestampMs::MAX } else { stored_from };
+            let queries = queries(store, selectors, until).into_iter().map(|query| query.as_ref().map(&adapt));
+            read_all(store, queries.collect(), memory)
+        });
+        for read in join_all(reads.collect::<Vec<_>>()).await {
+            match read {
+                Ok(lists) => series.iter_mut().zip(lists).for_each(|(of, list)| of.push(list)),
+                // All of a store's samples or none: sums of a part would look right.
+                Err(error @ ReadError::NoAnswer(_)) => warnings.push(error.to_string()),
+                Err(ReadError::Aborted(text)) => {
+                    return Err(QueryError::Execution(format!("expanding series: {text}")));
+                }
+                Err(ReadError::Memory(error)) => {
+                    let other = |other: BoxError| QueryError::Internal(other.to_string());
+                    return Err(error.downcast::<QueryError>().map_or_else(other, |own| *own));
+                }
+            }
+        }
+        Ok((series, warnings))
+    }
+
+    /// From when on everything is stored here.
+    async fn stored_from(&self, tenant: &TenantId) -> Result<TimestampMs, QueryError> {
+        let manifests = self.node.manifests(tenant).await;
+        let manifests = manifests.map_err(|error| SourceError::ObjectStore(error.to_string()))?;
+        let oldest = manifests.iter().filter_map(|manifest| manifest.files.first()).map(|file| file.start_ms).min();
+        Ok(oldest.unwrap_or_else(|| self.clock.now_ms()).saturating_add(START_MARGIN.as_millis() as i64))
+    }
+}
+
+/// What a store is asked for each selector, of samples up to a time.
+fn queries(store: &Store, selectors: &[RemoteSelector], until: TimestampMs) -> Vec<Option<StoreQuery>> {
+    let query = |selector: &RemoteSelector| {
+        let TimeRange { start_ms, end_ms } = selector.range;
+        store.query(&selector.matchers, TimeRange::new(start_ms, end_ms.min(until)))
+    };
+    selectors.iter().map(query).collect()
+}
+
+fn read_all<'a>(
+    store: &'a Store,
+    queries: Vec<Option<StoreQuery>>,
+    memory: &'a dyn Memory,
+) -> BoxFuture<'a, Result<Vec<Vec<Series>>, ReadError>> {
+    let read = move |query: Option<StoreQuery>| {
+        async move {
+            let Some(query) = query else { return Ok(Vec::new()) };
+            let series = store.read(&query, memory).await?;
+            Ok(series.into_iter().map(series_of).collect())
+        }
+        .boxed()
+    };
+    futures::stream::iter(queries).map(read).buffered(REQUESTS_AT_ONCE_MAX).try_collect().boxed()
+}
+
+fn series_of(series: pharos_remote_read::Series) -> Series {
+    let pharos_remote_read::Series { labels, samples, histograms } = series;
+    let histograms = histograms.into_iter().map(|(ts, histogram)| HistogramSample { ts, histogram }).collect();
+    Series { labels, samples, histograms }
+}
+
+/// What a query reads is paid for by it.
+struct OfQuery<'a>(&'a RemoteMemory);
+
+impl Memory for OfQuery<'_> {
+    fn grow(&self, bytes: usize) -> Result<(), BoxError> {
+        Ok(self.0.try_grow(bytes)?)
+    }
+
+    fn shrink(&self, bytes: usize) {
+        self.0.shrink(bytes);
+    }
+}
+
+/// What is found out about series, by whoever asks.
+struct OfLookup<'a>(&'a Account);
+
+impl Memory for OfLookup<'_> {
+    fn grow(&self, bytes: usize) -> Result<(), BoxError> {
+        Ok(self.0.try_grow(bytes).map_err(QueryError::from)?)
+    }
+
+    fn shrink(&self, bytes: usize) {
+        self.0.shrink(bytes);
+    }
+}

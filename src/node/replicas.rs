@@ -1,0 +1,9 @@
+//! The replicas that this node holds: their state machines and stores, and which of them the node leads.
+//!
+//! A replica is read only after it has applied the Raft log up to its leader's read index.
+
+pub mod local_partitions;
+pub mod manifest_pointers;
+pub mod ownership;
+pub mod state_machine;
+pub mod stores;

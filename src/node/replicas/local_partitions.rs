@@ -1,0 +1,141 @@
+//! The partitions that this node has a replica of: reading them, and which of them it leads.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::try_join_all;
+use pharos_cluster::group::Group;
+use pharos_cluster::node as cluster;
+use pharos_model::{PartitionId, TenantId};
+use pharos_query::source::{ReadError, Readers};
+use pharos_storage::datafile::FileCache;
+use pharos_storage::manifest::{Catalog, PointerError, WriterTerm};
+use pharos_storage::metrics::StorageMetrics;
+use pharos_storage::partition::Partition;
+use pharos_storage::select::PartitionReader;
+
+use crate::node::replicas::stores::Stores;
+
+/// Longest wait until the leaders of the partitions say what a read has to see. An election takes 1 to 3 s.
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest wait until a replica here has applied that. One that takes longer catches up from far, and another one is read.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+
+/// This node's partitions. Catalogs are there for all of the cluster's, for a partition may come at any time.
+#[derive(Debug)]
+pub(crate) struct LocalPartitions {
+    pub cluster: Arc<cluster::RaftNode>,
+    pub stores: Arc<Stores>,
+    pub catalogs: Vec<Arc<Catalog>>,
+    pub cache: Arc<FileCache>,
+    pub metrics: StorageMetrics,
+    /// Others may have taken samples that have not come here yet. A node alone has everything that it answered.
+    pub is_clustered: bool,
+}
+
+impl LocalPartitions {
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        (0..self.cluster.cluster().partitions).map(PartitionId)
+    }
+
+    /// Readers of all partitions that are here, as far as they have come.
+    pub(crate) fn all(&self) -> Vec<PartitionReader> {
+        self.stores.all().into_iter().map(|(id, store)| self.reader(id, store)).collect()
+    }
+
+    /// Tenants with data files in any partition.
+    pub(crate) async fn tenants_with_files(&self) -> Result<BTreeSet<TenantId>, PointerError> {
+        let tenants = try_join_all(self.catalogs.iter().map(|catalog| catalog.tenants())).await?;
+        Ok(tenants.into_iter().flatten().collect())
+    }
+
+    /// What heads and log take of the disk.
+    pub(crate) fn bytes(&self) -> u64 {
+        let heads: u64 = self.stores.all().iter().map(|(_, store)| store.chunk_file_bytes()).sum();
+        heads + self.cluster.log_bytes()
+    }
+
+    /// Readers of the partitions that this node leads, and in whose name it may change their data files.
+    pub(crate) fn led_partitions(&self) -> Vec<(PartitionReader, WriterTerm)> {
+        let led = |reader: PartitionReader| Some((self.owner(reader.catalog().partition())?, reader));
+        self.all().into_iter().filter_map(led).map(|(owner, reader)| (reader, owner)).collect()
+    }
+
+    /// The reader of a partition that this node leads.
+    pub(crate) fn led_partition(&self, partition: PartitionId) -> Option<(PartitionReader, WriterTerm)> {
+        let owner = self.owner(partition)?;
+        Some((self.reader(partition, self.stores.get(partition)?), owner))
+    }
+
+    /// Has replicas with chunks that cannot be read made anew from the others, if there are any.
+    pub(crate) fn report_damage(&self) {
+        if self.is_clustered {
+            let damaged = self.stores.all().into_iter().filter(|(_, store)| store.is_damaged());
+            self.cluster.set_unreadable(damaged.map(|(partition, _)| partition).collect());
+        }
+    }
+
+    /// Leaves what could not be done in partitions that others lead to them.
+    pub(crate) fn resign(&self) {
+        let others = self.catalogs.iter().filter(|catalog| self.owner(catalog.partition()).is_none());
+        others.for_each(|catalog| catalog.resign());
+    }
+
+    pub(crate) fn owner(&self, partition: PartitionId) -> Option<WriterTerm> {
+        let status = self.cluster.replica(partition)?.status();
+        status.is_leader.then_some(WriterTerm { node: self.cluster.node_id().0, term: status.term })
+    }
+
+    fn reader(&self, partition: PartitionId, store: Arc<Partition>) -> PartitionReader {
+        PartitionReader::new(store, Arc::clone(&self.catalogs[usize::from(partition.0)]), Arc::clone(&self.cache))
+    }
+
+    fn replica(&self, partition: PartitionId) -> Result<Arc<Group>, ReadError> {
+        self.cluster.replica(partition).ok_or_else(|| elsewhere(partition, "it has no replica here"))
+    }
+
+    /// A reader of a replica that has applied the entry at `index`.
+    async fn reader_at(&self, partition: PartitionId, index: u64) -> Result<PartitionReader, ReadError> {
+        let group = self.replica(partition)?;
+        let store = self.stores.get(partition).ok_or_else(|| elsewhere(partition, "it has no store here"))?;
+        let applied = group.wait_applied(index, CATCH_UP_MAX).await;
+        applied.map_err(|error| elsewhere(partition, error))?;
+        // A replica that was dropped and made anew meanwhile has another store.
+        if !Arc::ptr_eq(&group, &self.replica(partition)?) {
+            return Err(elsewhere(partition, "its replica on this node was replaced"));
+        }
+        Ok(self.reader(partition, store))
+    }
+}
+
+fn elsewhere(partition: PartitionId, reason: impl ToString) -> ReadError {
+    ReadError::Elsewhere { partition, reason: reason.to_string() }
+}
+
+#[async_trait]
+impl Readers for LocalPartitions {
+    fn partitions(&self) -> usize {
+        usize::from(self.cluster.cluster().partitions)
+    }
+
+    async fn readers(&self, partitions: &[usize]) -> Result<Vec<PartitionReader>, ReadError> {
+        let ids: Vec<PartitionId> = partitions.iter().map(|partition| PartitionId(*partition as u16)).collect();
+        if !self.is_clustered {
+            let reader = |id| Ok(self.reader(id, self.stores.get(id).ok_or_else(|| elsewhere(id, "it is closed"))?));
+            return ids.into_iter().map(reader).collect();
+        }
+        let points = self.cluster.read_indexes(ids.iter().copied(), READ_INDEX_TIMEOUT).await;
+        let mut readers = Vec::with_capacity(ids.len());
+        for id in ids {
+            let index = match points.get(&id) {
+                Some(Ok(index)) => *index,
+                Some(Err(error)) => return Err(elsewhere(id, error)),
+                None => return Err(elsewhere(id, "no leader confirmed what is committed")),
+            };
+            readers.push(self.reader_at(id, index).await?);
+        }
+        Ok(readers)
+    }
+}

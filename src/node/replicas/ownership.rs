@@ -1,0 +1,75 @@
+//! Which targets this node scrapes and which rule groups it evaluates: those of the partitions that it leads.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use pharos_cluster::node as cluster;
+use pharos_ingest::scrape::Ownership;
+use pharos_model::supervisor::Need;
+use pharos_model::{LabelSet, PartitionId, Supervisor, TenantId, partition};
+use pharos_rules::manager::Leadership;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+/// How often it is looked whether the others of a partition are still heard; changes of who leads are seen at once.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The node's part of all targets and rule groups of a tenant, kept up to date as long as this lives.
+#[derive(Debug)]
+pub struct OwnedPartitions {
+    tenant: TenantId,
+    partitions: u16,
+    led: Arc<ArcSwap<BTreeSet<PartitionId>>>,
+    changes: watch::Receiver<u64>,
+    _watching: AbortOnDropHandle<()>,
+}
+
+impl OwnedPartitions {
+    pub fn watch(cluster: &Arc<cluster::RaftNode>, tenant: TenantId, supervisor: &Supervisor) -> Self {
+        let led = Arc::new(ArcSwap::from_pointee(cluster.led_partitions()));
+        let (sender, changes) = watch::channel(0);
+        let (leader, kept) = (Arc::clone(cluster), Arc::clone(&led));
+        let watching = supervisor
+            .run("scrape-ownership", Need::Vital, move || keep(Arc::clone(&leader), Arc::clone(&kept), sender.clone()));
+        let watching = tokio::spawn(watching);
+        let partitions = cluster.cluster().partitions;
+        Self { tenant, partitions, led, changes, _watching: AbortOnDropHandle::new(watching) }
+    }
+}
+
+async fn keep(cluster: Arc<cluster::RaftNode>, led: Arc<ArcSwap<BTreeSet<PartitionId>>>, changes: watch::Sender<u64>) {
+    let mut statuses = cluster.statuses();
+    loop {
+        // When no status comes any more, the node has ended.
+        if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, statuses.changed()).await {
+            return;
+        }
+        let now = cluster.led_partitions();
+        if now != **led.load() {
+            led.store(Arc::new(now));
+            changes.send_modify(|change| *change += 1);
+        }
+    }
+}
+
+impl Ownership for OwnedPartitions {
+    fn owns(&self, labels: &LabelSet) -> bool {
+        self.led.load().contains(&partition::of_series(&self.tenant, labels, self.partitions))
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.clone()
+    }
+}
+
+impl Leadership for OwnedPartitions {
+    fn is_leader(&self, file_key: &str, group: &str) -> bool {
+        self.led.load().contains(&partition::of_rule_group(&self.tenant, file_key, group, self.partitions))
+    }
+
+    fn changes(&self) -> watch::Receiver<u64> {
+        self.changes.clone()
+    }
+}

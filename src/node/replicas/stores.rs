@@ -1,0 +1,110 @@
+//! The stores of this node's replicas, which the groups know as state machines only. They come and go with the replicas.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use pharos_cluster::group::RestoredStateMachine;
+use pharos_cluster::node::{OpenPartition, RemovePartition};
+use pharos_fs::Disk;
+use pharos_model::{PartitionId, TimestampMs};
+use pharos_pushgateway::Groups;
+use pharos_remote_write::position::Positions;
+use pharos_rules::snapshot::ReplicatedGroups;
+use pharos_storage::partition::{self, Partition, PartitionOptions};
+
+use crate::node::replicas::state_machine::PartitionStateMachine;
+
+/// What stores are opened with.
+#[derive(Debug)]
+pub struct StoreOptions {
+    /// Each partition has a folder below it.
+    pub root: PathBuf,
+    pub metrics: partition::Metrics,
+    /// Random.
+    pub hash_seed: u64,
+}
+
+/// The stores that are open.
+#[derive(Debug)]
+pub struct Stores {
+    options: StoreOptions,
+    open: RwLock<BTreeMap<PartitionId, Replica>>,
+}
+
+/// What a replica has, which its group knows as one state machine.
+#[derive(Debug)]
+struct Replica {
+    store: Arc<Partition>,
+    rules: Arc<ReplicatedGroups>,
+    sent: Arc<Positions>,
+    pushed: Arc<Groups>,
+}
+
+impl Stores {
+    pub fn new(options: StoreOptions) -> Self {
+        Self { options, open: RwLock::default() }
+    }
+
+    pub fn get(&self, partition: PartitionId) -> Option<Arc<Partition>> {
+        self.open.read().get(&partition).map(|replica| Arc::clone(&replica.store))
+    }
+
+    /// What the log of a partition has said here of its rule groups.
+    pub fn rules(&self, partition: PartitionId) -> Option<Arc<ReplicatedGroups>> {
+        self.open.read().get(&partition).map(|replica| Arc::clone(&replica.rules))
+    }
+
+    /// What destinations of remote write have of a partition, as its log has said here.
+    pub fn sent(&self, partition: PartitionId) -> Option<Arc<Positions>> {
+        self.open.read().get(&partition).map(|replica| Arc::clone(&replica.sent))
+    }
+
+    /// What batch jobs have pushed, if that is in the log of this partition.
+    pub fn pushed(&self, partition: PartitionId) -> Option<Arc<Groups>> {
+        self.open.read().get(&partition).map(|replica| Arc::clone(&replica.pushed))
+    }
+
+    pub fn all(&self) -> Vec<(PartitionId, Arc<Partition>)> {
+        self.open.read().iter().map(|(id, replica)| (*id, Arc::clone(&replica.store))).collect()
+    }
+
+    /// The time of the newest sample of all.
+    pub fn newest_ms(&self) -> Option<TimestampMs> {
+        let newest = |store: &Partition| store.tenants().iter().filter_map(|tenant| store.extent(tenant)?.max_ts).max();
+        self.all().iter().filter_map(|(_, store)| newest(store)).max()
+    }
+
+    /// Opens the store of a replica that comes.
+    pub fn opener(self: &Arc<Self>) -> OpenPartition {
+        let stores = Arc::clone(self);
+        Arc::new(move |id: PartitionId| {
+            let options = PartitionOptions { hash_seed: stores.options.hash_seed, ..PartitionOptions::default() };
+            let (dir, files) = (stores.dir(id), Arc::new(Disk));
+            let opened = Partition::open(&dir, files, options, &stores.options.metrics)?;
+            let store = Arc::new(opened.partition);
+            let (machine, raft_state) = PartitionStateMachine::open(Arc::clone(&store), opened.raft_state)?;
+            let (rules, sent) = (Arc::clone(machine.rules()), Arc::clone(machine.sent()));
+            let pushed = Arc::clone(machine.pushed());
+            stores.open.write().insert(id, Replica { store, rules, sent, pushed });
+            Ok(RestoredStateMachine { machine: Arc::new(machine), raft_state })
+        })
+    }
+
+    /// Removes the store of a replica that goes. Queries that read it meanwhile have their files to the end.
+    pub fn remover(self: &Arc<Self>) -> RemovePartition {
+        let stores = Arc::clone(self);
+        Arc::new(move |id: PartitionId| {
+            stores.open.write().remove(&id);
+            match std::fs::remove_dir_all(stores.dir(id)) {
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
+                _ => Ok(()),
+            }
+        })
+    }
+
+    fn dir(&self, id: PartitionId) -> PathBuf {
+        self.options.root.join(format!("{:04}", id.0))
+    }
+}

@@ -1,0 +1,49 @@
+//! The error with which `pharos server` ends.
+
+use std::io;
+use std::path::PathBuf;
+
+use pharos_config::ConfigError;
+use pharos_query::QueryError;
+use pharos_remote_read::StoreError;
+use pharos_remote_write::DestinationError;
+
+use crate::node::alerting::alertmanager::AlertmanagerConfigError;
+use crate::node::alerting::rules::RuleFileError;
+
+/// Why a node did not start, or ended early.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("Error loading config (--config.file={}): {source}", path.display())]
+    Config { path: PathBuf, source: ConfigError },
+    #[error("Error loading rules: {0}")]
+    Rules(#[from] RuleFileError),
+    #[error(transparent)]
+    Node(#[from] crate::node::OpenError),
+    #[error("query engine: {0}")]
+    Engine(QueryError),
+    #[error("cannot open the query log (global.query_log_file)")]
+    QueryLog(#[source] io::Error),
+    #[error("cannot start the threads for queries")]
+    Threads(#[source] io::Error),
+    #[error("cannot register metrics")]
+    Metrics(#[from] prometheus::Error),
+    #[error("scraping: {0}")]
+    Scrape(String),
+    #[error("alertmanagers: {0}")]
+    Alertmanagers(String),
+    #[error(transparent)]
+    RemoteRead(#[from] StoreError),
+    #[error(transparent)]
+    RemoteWrite(#[from] DestinationError),
+    #[error("error loading configuration of the Alertmanager")]
+    Alertmanager(#[from] AlertmanagerConfigError),
+    #[error("cannot open the notification log")]
+    NotificationLog(#[source] io::Error),
+    #[error(
+        "this node was removed from the cluster. To use the machine again, start it with another, empty --storage.path: it joins as a new node"
+    )]
+    Removed,
+    #[error("shutting down, this node can store nothing any more: {0}. Check the disk, then start it again")]
+    Log(String),
+}

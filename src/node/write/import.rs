@@ -1,0 +1,221 @@
+//! Importing blocks of other stores: each part is written by the leader of its partition, whichever node it was sent to.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use pharos_model::causes::with_causes;
+use pharos_model::{NodeId, PartitionId, TenantId, TimestampMs, partition};
+use pharos_rpc::peers::{ByteStream, CallError};
+use pharos_storage::import::Importer;
+use pharos_storage::manifest::{Catalog, CommitError, Manifest};
+use pharos_storage::retention;
+use serde::{Deserialize, Serialize};
+
+use crate::node::Node;
+use crate::node::peers::client;
+use crate::node::peers::client::{method, rejected};
+use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::write::import_part::{PART_BYTES_MAX, Part, PartError, PartHeader, ResumePosition};
+
+/// Longest search for a partition's leader.
+const LEADER_MAX: Duration = Duration::from_secs(10);
+/// Longest time in which another node takes a part in.
+const UPLOAD_MAX: Duration = Duration::from_secs(300);
+/// Longest wait for a node to say whether it knows imports.
+const PROBE_MAX: Duration = Duration::from_secs(5);
+
+/// How far a block has come, and what of it would be kept.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ImportState {
+    /// For each partition, in their order.
+    #[serde(rename = "places")]
+    pub positions: Vec<Option<ResumePosition>>,
+    /// Samples before are out of retention, which is `retention`.
+    pub keep_from_ms: Option<TimestampMs>,
+    pub retention: String,
+}
+
+/// A part was not taken in.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[error("{reason}")]
+pub struct ImportRefused {
+    pub reason: String,
+    /// Whether the same part may be taken the next time.
+    pub is_temporary: bool,
+}
+
+/// What the leader's node has to know besides the part.
+#[derive(Debug, Serialize, Deserialize)]
+struct ImportQuestion {
+    tenant: String,
+    now_ms: TimestampMs,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum ImportAnswer {
+    Done {
+        samples: u64,
+    },
+    /// It does not lead the partition.
+    Elsewhere,
+    Failed(ImportRefused),
+}
+
+fn temporary(reason: impl Into<String>) -> ImportRefused {
+    ImportRefused { reason: reason.into(), is_temporary: true }
+}
+
+impl Node {
+    /// `newest_ms` is the newest sample of all that is to be imported, `bytes` how much it is.
+    pub async fn import_state(
+        &self,
+        tenant: &TenantId,
+        block: &str,
+        (newest_ms, bytes): (TimestampMs, u64),
+    ) -> Result<ImportState, ImportRefused> {
+        self.check_others_know_imports().await?;
+        let manifests = self.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
+        let positions =
+            manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
+        let keep_from_ms = self.kept_from(tenant, &manifests, (newest_ms, bytes)).await;
+        let keep_from_ms = keep_from_ms.map_err(|error| temporary(with_causes(&error)))?;
+        Ok(ImportState { positions, keep_from_ms, retention: self.retention.text() })
+    }
+
+    /// Results that older releases have cached would not notice what is imported.
+    async fn check_others_know_imports(&self) -> Result<(), ImportRefused> {
+        let topology = self.meta().topology().borrow().clone();
+        let others = topology.current_members().map(|member| member.spec.id).filter(|node| *node != self.id());
+        for node in self.locator.liveness.filter_alive(others) {
+            match self.locator.peers().call(node, method::IMPORT, Bytes::new(), PROBE_MAX).await {
+                Ok(_) => {}
+                Err(CallError::Rejected { .. }) => {
+                    let reason =
+                        format!("node {node} runs a release that knows no imports: upgrade all nodes, then import");
+                    return Err(ImportRefused { reason, is_temporary: false });
+                }
+                Err(error) => return Err(temporary(error.to_string())),
+            }
+        }
+        Ok(())
+    }
+
+    /// From when on samples stay: what is older, retention would delete with its next look.
+    async fn kept_from(
+        &self,
+        tenant: &TenantId,
+        manifests: &[Arc<Manifest>],
+        (newest_ms, bytes): (TimestampMs, u64),
+    ) -> Result<Option<TimestampMs>, CommitError> {
+        let rule = self.retention.rule();
+        let in_files = manifests.iter().flat_map(|manifest| &manifest.files).map(|file| file.max_ts);
+        let stores = self.local.stores.all();
+        let in_heads = stores.iter().filter_map(|(_, store)| store.extent(tenant)?.max_ts);
+        let newest_ms = in_files.chain(in_heads).fold(newest_ms, TimestampMs::max).min(self.clock.settled_ms());
+        let time_ms = self.retention.of_series(tenant).map_or(rule.time_ms, |rules| rules.longest_ms());
+        let by_time = time_ms.map(|time_ms| newest_ms.saturating_sub(time_ms));
+        let Some(bytes_max) = rule.bytes else { return Ok(by_time) };
+        let catalogs: Vec<_> = self.local.catalogs.iter().collect();
+        let mut all = Vec::new();
+        for tenant in self.local.tenants_with_files().await? {
+            all.extend(Catalog::current_of(&catalogs, &tenant).await?);
+        }
+        let excess = retention::excess(&all, bytes_max, self.local.bytes().saturating_add(bytes));
+        Ok(by_time.max(excess.map(|excess| excess.until_ms)))
+    }
+
+    /// Takes a part in; says how many samples it had, none where they were there already.
+    pub async fn import(&self, tenant: &TenantId, part: Bytes) -> Result<u64, ImportRefused> {
+        let PartHeader { partition, .. } = Part::header(&part).map_err(|error| unreadable(&error))?;
+        let question = ImportQuestion { tenant: tenant.as_str().to_owned(), now_ms: self.clock.now_ms() };
+        let (question, part) = (&question, &part);
+        let ask = |node: NodeId| async move {
+            let answer = if node == self.id() {
+                run(&self.local, question, part.clone()).await
+            } else {
+                self.send_part(node, question, part.clone()).await?
+            };
+            match answer {
+                ImportAnswer::Done { samples } => Some(Ok(samples)),
+                ImportAnswer::Elsewhere => None,
+                ImportAnswer::Failed(rejected) => Some(Err(rejected)),
+            }
+        };
+        if usize::from(partition) >= self.local.catalogs.len() {
+            return Err(ImportRefused { reason: format!("there is no partition {partition}"), is_temporary: false });
+        }
+        let done = self.cluster.call_leader(PartitionId(partition), LEADER_MAX, ask).await;
+        done.unwrap_or_else(|| Err(temporary(format!("nobody leads partition {partition}"))))
+    }
+
+    /// `None` where the node has certainly done nothing.
+    async fn send_part(&self, node: NodeId, question: &ImportQuestion, part: Bytes) -> Option<ImportAnswer> {
+        let pieces = client::to_stream(part);
+        let sent = self.locator.peers().upload(node, method::IMPORT, client::encode(question), pieces);
+        let answer = match tokio::time::timeout(UPLOAD_MAX, sent).await {
+            Ok(Ok(answer)) => client::decode(&answer).map_err(|error| error.to_string()),
+            Ok(Err(CallError::Unreachable { .. } | CallError::Rejected { .. })) => return None,
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err(format!("node {node} has not taken a part in within {UPLOAD_MAX:?}")),
+        };
+        Some(answer.unwrap_or_else(|reason| ImportAnswer::Failed(temporary(reason))))
+    }
+}
+
+fn unreadable(error: &PartError) -> ImportRefused {
+    ImportRefused { reason: with_causes(error), is_temporary: matches!(error, PartError::Checksum) }
+}
+
+/// Takes a part in where this node leads its partition. Goes on to its end when nobody waits any more, so that what it writes is named or deleted.
+async fn run(local: &Arc<LocalPartitions>, question: &ImportQuestion, part: Bytes) -> ImportAnswer {
+    let tenant = match TenantId::new(&question.tenant) {
+        Ok(tenant) => tenant,
+        Err(error) => return ImportAnswer::Failed(ImportRefused { reason: error.to_string(), is_temporary: false }),
+    };
+    let (local, now_ms) = (Arc::clone(local), question.now_ms);
+    let taken = tokio::spawn(async move { take(&local, &tenant, part, now_ms).await }).await;
+    taken.unwrap_or_else(|panicked| ImportAnswer::Failed(temporary(panicked.to_string())))
+}
+
+async fn take(local: &LocalPartitions, tenant: &TenantId, part: Bytes, now_ms: TimestampMs) -> ImportAnswer {
+    let decoded = tokio::task::spawn_blocking(move || Part::decode(part)).await;
+    let part = match decoded {
+        Ok(Ok(part)) => part,
+        Ok(Err(error)) => return ImportAnswer::Failed(unreadable(&error)),
+        Err(panicked) => return ImportAnswer::Failed(temporary(panicked.to_string())),
+    };
+    let (id, partitions) = (PartitionId(part.header.partition), local.cluster.cluster().partitions);
+    if let Some(labels) = part.labels().find(|labels| partition::of_series(tenant, labels, partitions) != id) {
+        let reason = format!("series {labels} does not belong to partition {id}");
+        return ImportAnswer::Failed(ImportRefused { reason, is_temporary: false });
+    }
+    let Some((reader, owner)) = local.led_partition(id) else { return ImportAnswer::Elsewhere };
+    let importer = Importer { catalog: reader.catalog().clone(), metrics: local.metrics.clone() };
+    match importer.run(tenant, part.into_import(), owner, now_ms).await {
+        Ok(samples) => ImportAnswer::Done { samples },
+        Err(error) => {
+            let (reason, is_temporary) = (with_causes(&error), error.is_temporary());
+            ImportAnswer::Failed(ImportRefused { reason, is_temporary })
+        }
+    }
+}
+
+/// Answers another node.
+pub(crate) async fn answer(
+    local: &Arc<LocalPartitions>,
+    header: &[u8],
+    mut pieces: ByteStream,
+) -> Result<Bytes, CallError> {
+    let question: ImportQuestion = client::decode(header)?;
+    let mut part = Vec::new();
+    while let Some(piece) = pieces.try_next().await? {
+        if part.len() + piece.len() > PART_BYTES_MAX {
+            return Err(rejected(format!("a part of a block of more than {PART_BYTES_MAX} bytes")));
+        }
+        part.extend_from_slice(&piece);
+    }
+    Ok(client::encode(&run(local, &question, part.into()).await))
+}

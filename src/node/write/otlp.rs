@@ -1,0 +1,15 @@
+//! How OpenTelemetry's metrics become series.
+
+use std::sync::Arc;
+
+use pharos_config::server::OtlpConfig;
+use pharos_ingest::otlp::Settings;
+
+use crate::flags::ServerFlags;
+
+/// How metrics become series by a configuration.
+pub(crate) fn settings(flags: &ServerFlags, config: &OtlpConfig) -> Arc<Settings> {
+    let (metadata_labels, takes_deltas) =
+        (flags.feature("type-and-unit-labels"), flags.feature("otlp-native-delta-ingestion"));
+    Arc::new(Settings::new(config.clone(), flags.query_lookback).with_features(metadata_labels, takes_deltas))
+}

@@ -1,0 +1,122 @@
+//! What batch jobs have pushed: in the log of one partition, so that all of it is checked together and lives as long as a majority of replicas.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
+use pharos_cluster::proposer::ProposeError;
+use pharos_model::{NodeId, PartitionId};
+use pharos_pushgateway::{Answer, Command, GROUPS_BYTES_MAX, Groups};
+use pharos_query::source::Readers;
+use pharos_rpc::peers::CallError;
+use prometheus::core::{Collector, Desc};
+use prometheus::proto::MetricFamily;
+use prometheus::{IntGauge, Registry};
+
+use crate::node::Node;
+use crate::node::peers::client::{method, rejected};
+use crate::node::replicas::local_partitions::LocalPartitions;
+use crate::node::replicas::stores::Stores;
+
+/// The protocol between nodes since which logs have pushed metrics.
+const RECORDS_SINCE: u32 = 6;
+/// The partition that has them. Each cluster has this one.
+const PARTITION: PartitionId = PartitionId(0);
+/// Longest wait for a record to be acknowledged. An election takes 1 to 3 s.
+const WRITE_MAX: Duration = Duration::from_secs(10);
+
+/// Why it is not known what became of a request.
+#[derive(Debug, thiserror::Error)]
+pub enum PushError {
+    #[error("not all nodes of the cluster know pushed metrics yet: upgrade them all to this release")]
+    OldNodes,
+    #[error("the metrics were not stored: {0}")]
+    Propose(#[from] ProposeError),
+    #[error("the answer of the log cannot be read")]
+    Answer,
+    #[error("no node that answers has what was pushed: {0}")]
+    Unreadable(String),
+}
+
+impl Node {
+    /// Has a command agreed on. When this returns, it is on disk on a majority of replicas, and any node that is asked knows it.
+    pub async fn push(&self, command: &Command) -> Result<Answer, PushError> {
+        if self.cluster.protocol() < RECORDS_SINCE {
+            return Err(PushError::OldNodes);
+        }
+        // The same metrics once more change nothing but the time.
+        let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
+        let answer = self.cluster.propose(PARTITION, Bytes::from(command.encode()), sending).await?;
+        Answer::decode(&answer).ok_or(PushError::Answer)
+    }
+
+    /// All that was pushed before this is called, whichever node has it.
+    pub async fn pushed(&self) -> Result<Arc<Groups>, PushError> {
+        let mut problem = match current(&self.local).await {
+            Ok(groups) => return Ok(groups),
+            Err(problem) => problem,
+        };
+        let topology = Arc::clone(&self.locator.topology.borrow());
+        let placed = topology.placement.first().map(|placed| placed.replicas.clone()).unwrap_or_default();
+        for node in placed.into_iter().filter(|node| *node != self.id()) {
+            match self.pushed_at(node).await {
+                Ok(groups) => return Ok(Arc::new(groups)),
+                Err(error) => problem = error.to_string(),
+            }
+        }
+        Err(PushError::Unreadable(problem))
+    }
+
+    async fn pushed_at(&self, node: NodeId) -> Result<Groups, CallError> {
+        let mut pieces = self.locator.peers().download(node, method::PUSHED, Bytes::new()).await?;
+        let mut bytes = Vec::new();
+        while let Some(piece) = pieces.try_next().await? {
+            bytes.extend_from_slice(&piece);
+            // Labels of groups and lengths come on top.
+            if bytes.len() > 2 * GROUPS_BYTES_MAX {
+                return Err(rejected(format!("node {node} answers with more than was ever pushed")));
+            }
+        }
+        Groups::decode(&bytes).map_err(|error| rejected(error.to_string()))
+    }
+}
+
+/// What the replica here has, once that is everything that was acknowledged.
+pub(crate) async fn current(local: &LocalPartitions) -> Result<Arc<Groups>, String> {
+    local.readers(&[usize::from(PARTITION.0)]).await.map_err(|error| error.to_string())?;
+    local.stores.pushed(PARTITION).ok_or_else(|| "it has no replica here".to_owned())
+}
+
+/// How much was pushed, as the replica here knows it when somebody asks.
+struct PushedMetrics {
+    stores: Arc<Stores>,
+    groups: IntGauge,
+    bytes: IntGauge,
+    bytes_max: IntGauge,
+}
+
+pub(crate) fn register_metrics(registry: &Registry, stores: &Arc<Stores>) -> Result<(), prometheus::Error> {
+    let metrics = PushedMetrics {
+        stores: Arc::clone(stores),
+        groups: IntGauge::new("pharos_pushgateway_groups", "Groups of pushed metrics, on a node that keeps them.")?,
+        bytes: IntGauge::new("pharos_pushgateway_bytes", "Size of all pushed metrics, on a node that keeps them.")?,
+        bytes_max: IntGauge::new("pharos_pushgateway_limit_bytes", "Limit of pharos_pushgateway_bytes.")?,
+    };
+    metrics.bytes_max.set(GROUPS_BYTES_MAX as i64);
+    registry.register(Box::new(metrics))
+}
+
+impl Collector for PushedMetrics {
+    fn desc(&self) -> Vec<&Desc> {
+        [&self.groups, &self.bytes, &self.bytes_max].into_iter().flat_map(Collector::desc).collect()
+    }
+
+    fn collect(&self) -> Vec<MetricFamily> {
+        let (groups, bytes) = self.stores.pushed(PARTITION).map(|pushed| pushed.size()).unwrap_or_default();
+        self.groups.set(groups as i64);
+        self.bytes.set(bytes as i64);
+        [&self.groups, &self.bytes, &self.bytes_max].into_iter().flat_map(Collector::collect).collect()
+    }
+}

@@ -1,0 +1,147 @@
+//! The partitions of this node as remote write uses them: what it sends, and what their logs say about who has what.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use pharos_cluster::leader_router::{OnUnknownOutcome, SendOptions};
+use pharos_model::labels::METRIC_NAME;
+use pharos_model::regex::RegexError;
+use pharos_model::{MatchOp, Matcher, PartitionId, TenantId, TimeRange, TimestampMs};
+use pharos_query::source::Readers;
+use pharos_remote_write::position::{Behind, Position, Recipient, Record, Verdict};
+use pharos_remote_write::source::{Selection, SeriesBatch, SeriesExemplars, SeriesSamples, Source, SourceError};
+use pharos_storage::select::{self, SampleColumns, SelectRequest};
+
+use crate::node::Node;
+use crate::node::replicas::local_partitions::LocalPartitions;
+
+/// The protocol between nodes since which logs of partitions have records of remote write.
+const RECORDS_SINCE: u32 = 6;
+/// Longest wait for a record to be acknowledged. An election takes 1 to 3 s.
+const WRITE_MAX: Duration = Duration::from_secs(10);
+
+/// What this node leads.
+#[derive(Debug)]
+pub struct LedPartitions(Arc<LocalPartitions>);
+
+impl Node {
+    /// Where remote write takes its samples.
+    pub fn led_partitions(&self) -> Arc<LedPartitions> {
+        Arc::new(LedPartitions(Arc::clone(&self.local)))
+    }
+}
+
+#[async_trait]
+impl Source for LedPartitions {
+    fn is_in_force(&self) -> bool {
+        self.0.cluster.protocol() >= RECORDS_SINCE
+    }
+
+    fn led(&self) -> BTreeSet<PartitionId> {
+        self.0.cluster.led_partitions()
+    }
+
+    async fn position(&self, partition: PartitionId, of: &Recipient) -> Result<Option<Position>, SourceError> {
+        // Returns once the replica here has everything that was acknowledged.
+        self.0.readers(&[usize::from(partition.0)]).await.map_err(failed)?;
+        Ok(self.0.stores.sent(partition).ok_or_else(|| gone(partition))?.get(of))
+    }
+
+    fn recipients(&self, partition: PartitionId) -> Vec<Recipient> {
+        self.0.stores.sent(partition).map_or_else(Vec::new, |sent| sent.recipients())
+    }
+
+    fn behind(&self, partition: PartitionId, of: &Recipient) -> Behind {
+        self.0.stores.sent(partition).map_or_else(Behind::default, |sent| sent.behind(of))
+    }
+
+    fn newest_ms(&self, partition: PartitionId, tenant: &TenantId) -> Option<TimestampMs> {
+        self.0.stores.get(partition)?.extent(tenant)?.max_ts
+    }
+
+    async fn exemplars(&self, partition: PartitionId, tenant: &TenantId) -> Vec<SeriesExemplars> {
+        let Some(store) = self.0.stores.get(partition) else { return Vec::new() };
+        let tenant = tenant.clone();
+        let found = tokio::task::spawn_blocking(move || store.exemplars(&tenant, &[Vec::new()], TimeRange::ALL)).await;
+        let found = found.unwrap_or_default().into_iter();
+        found.map(|of| SeriesExemplars { labels: of.labels.as_bytes().to_vec(), exemplars: of.exemplars }).collect()
+    }
+
+    async fn write(&self, partition: PartitionId, record: Record) -> Result<Verdict, SourceError> {
+        // A second time it would be outdated, which is found out.
+        let sending = SendOptions { linger: Duration::ZERO, timeout: WRITE_MAX, repeat: OnUnknownOutcome::Retry };
+        let answer = self.0.cluster.propose(partition, Bytes::from(record.encode()), sending).await.map_err(failed)?;
+        Verdict::decode(&answer).ok_or_else(|| SourceError("the answer to a record cannot be read".to_owned()))
+    }
+
+    async fn select(
+        &self,
+        partition: PartitionId,
+        tenant: &TenantId,
+        range: TimeRange,
+        metrics: &[String],
+    ) -> Result<Box<dyn Selection>, SourceError> {
+        let (reader, _) = self.0.led_partition(partition).ok_or_else(|| gone(partition))?;
+        let request = SelectRequest {
+            tenant: tenant.clone(),
+            matchers: named(metrics).map_err(failed)?.into_iter().collect(),
+            range,
+            newest_only: false,
+            totals_only: false,
+            start_timestamps: true,
+            downsampling: None,
+        };
+        Ok(Box::new(Selected(reader.select(&request).await.map_err(failed)?)))
+    }
+}
+
+/// Holds for metrics with these names; there is none if none is named.
+fn named(metrics: &[String]) -> Result<Option<Matcher>, RegexError> {
+    let pattern = metrics.iter().map(|name| regex::escape(name)).collect::<Vec<_>>().join("|");
+    (!metrics.is_empty()).then(|| Matcher::new(MatchOp::Regex, METRIC_NAME, pattern)).transpose()
+}
+
+fn failed(error: impl ToString) -> SourceError {
+    SourceError(error.to_string())
+}
+
+fn gone(partition: PartitionId) -> SourceError {
+    SourceError(format!("partition {partition} is no longer led here"))
+}
+
+struct Selected(select::Selection);
+
+#[async_trait]
+impl Selection for Selected {
+    async fn next(&mut self) -> Result<Option<Box<dyn SeriesBatch>>, SourceError> {
+        let batch = self.0.next_batch().await.map_err(failed)?;
+        Ok(batch.map(|batch| Box::new(Batch { batch, scratch: SampleColumns::default() }) as Box<dyn SeriesBatch>))
+    }
+}
+
+struct Batch {
+    batch: select::SeriesBatch,
+    scratch: SampleColumns,
+}
+
+impl SeriesBatch for Batch {
+    fn len(&self) -> usize {
+        self.batch.len()
+    }
+
+    fn series(&mut self, i: usize) -> Result<SeriesSamples<'_>, SourceError> {
+        let samples = self.batch.samples(i, &mut self.scratch).map_err(failed)?;
+        Ok(SeriesSamples {
+            labels: self.batch.label_bytes(i),
+            ts: samples.ts,
+            values: samples.values,
+            start_ts: samples.start_ts,
+            histogram_ts: samples.histogram_ts,
+            histograms: samples.histograms,
+            histogram_start_ts: samples.histogram_start_ts,
+        })
+    }
+}

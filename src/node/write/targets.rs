@@ -1,0 +1,158 @@
+//! What all nodes tell of the targets that they scrape.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use pharos_ingest::receive::MetadataStore;
+use pharos_ingest::scrape::ScrapeStatus;
+use pharos_ingest::scrape::target::ExternalAddress;
+use pharos_ingest::scrape::target_report::{self, Family, PoolSnapshots, TargetFilter, TargetMetadata};
+use pharos_model::matcher::all_match;
+use pharos_model::{LabelSet, Matcher, Metadata, TenantId};
+use pharos_query::memory::MemoryKind;
+use pharos_storage::manifest::MatcherText;
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+
+use crate::node::Node;
+use crate::node::peers::broadcast::ClusterAnswer;
+use crate::node::peers::client::method;
+use crate::node::peers::partition_locator::worker_of;
+
+/// What this node has to tell.
+#[derive(Debug)]
+pub struct LocalScrapes {
+    pub status: ScrapeStatus,
+    /// Where users reach this node.
+    pub external: ExternalAddress,
+    /// Of metrics that came by remote write.
+    pub metadata: Arc<MetadataStore>,
+}
+
+/// What is asked of a node.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TargetQuestion {
+    Targets(TargetFilter),
+    /// Metadata of the targets with labels that match.
+    Metadata {
+        matchers: Vec<MatcherText>,
+        family: Option<String>,
+        families_max: usize,
+    },
+    /// Metadata of all targets, and of what came by remote write from a tenant.
+    Families {
+        tenant: String,
+        family: Option<String>,
+    },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TargetAnswer {
+    Targets(PoolSnapshots),
+    Metadata(Vec<TargetMetadata>),
+    Families(BTreeSet<Family>),
+    Failed(String),
+}
+
+impl LocalScrapes {
+    pub fn answer(&self, question: TargetQuestion) -> TargetAnswer {
+        match question {
+            TargetQuestion::Targets(choice) => {
+                TargetAnswer::Targets(target_report::of_pools(&self.status.pools(), &choice, &self.external))
+            }
+            TargetQuestion::Metadata { matchers, family, families_max } => {
+                let matchers: Vec<Matcher> = match matchers.iter().map(MatcherText::compile).collect() {
+                    Ok(matchers) => matchers,
+                    Err(error) => return TargetAnswer::Failed(error.to_string()),
+                };
+                let is_asked = |labels: &LabelSet| all_match(&matchers, labels);
+                let gathered =
+                    target_report::metadata_of(&self.status.pools(), is_asked, family.as_deref(), families_max);
+                TargetAnswer::Metadata(gathered)
+            }
+            TargetQuestion::Families { tenant, family } => match TenantId::new(&tenant) {
+                Ok(tenant) => TargetAnswer::Families(self.families(&tenant, family.as_deref())),
+                Err(error) => TargetAnswer::Failed(error.to_string()),
+            },
+        }
+    }
+
+    /// Metadata of this node's targets, and of what came by remote write from a tenant.
+    pub fn families(&self, tenant: &TenantId, family: Option<&str>) -> BTreeSet<Family> {
+        let mut families = target_report::families(&self.status.pools(), family);
+        let written = self.metadata.list(tenant).into_iter();
+        let written = written.filter(|(name, _)| family.is_none_or(|family| family == &**name));
+        families.extend(
+            written.map(|(name, metadata)| Family { name: name.to_string(), metadata: Metadata::clone(&metadata) }),
+        );
+        families
+    }
+}
+
+impl Node {
+    /// Lets this node tell others of its targets, from now on.
+    ///
+    /// # Panics
+    /// When it does already.
+    pub fn serve_scrapes(&self, scrapes: LocalScrapes) {
+        self.peer_api.set_scrapes(scrapes);
+    }
+
+    /// Targets of all nodes.
+    pub async fn targets(&self, choice: &TargetFilter) -> ClusterAnswer<PoolSnapshots> {
+        let gathered = self.ask_all(&TargetQuestion::Targets(choice.clone())).await;
+        let pools = gathered.merged.into_iter().filter_map(|answer| match answer {
+            TargetAnswer::Targets(pools) => Some(pools),
+            _ => None,
+        });
+        ClusterAnswer { merged: target_report::merge(pools), warnings: gathered.warnings }
+    }
+
+    /// Metadata of the targets with labels that match, of one family or all, at most so many families.
+    pub async fn target_metadata(
+        &self,
+        matchers: &[Matcher],
+        family: Option<&str>,
+        families_max: usize,
+    ) -> ClusterAnswer<Vec<TargetMetadata>> {
+        let matchers = matchers.iter().map(MatcherText::from).collect();
+        let question = TargetQuestion::Metadata { matchers, family: family.map(str::to_owned), families_max };
+        let gathered = self.ask_all(&question).await;
+        let answers = gathered.merged.into_iter().filter_map(|answer| match answer {
+            TargetAnswer::Metadata(metadata) => Some(metadata),
+            _ => None,
+        });
+        ClusterAnswer { merged: target_report::merge_metadata(answers, families_max), warnings: gathered.warnings }
+    }
+
+    /// Metadata of all targets, and of what came by remote write from a tenant.
+    pub async fn families(&self, tenant: &TenantId, family: Option<&str>) -> ClusterAnswer<BTreeSet<Family>> {
+        let question =
+            TargetQuestion::Families { tenant: tenant.as_str().to_owned(), family: family.map(str::to_owned) };
+        let gathered = self.ask_all(&question).await;
+        let families = gathered.merged.into_iter().filter_map(|answer| match answer {
+            TargetAnswer::Families(families) => Some(families),
+            _ => None,
+        });
+        ClusterAnswer { merged: families.flatten().collect(), warnings: gathered.warnings }
+    }
+
+    /// Asks every node of the cluster. One that does not answer is named in a warning: its targets are soon another's.
+    async fn ask_all(&self, question: &TargetQuestion) -> ClusterAnswer<Vec<TargetAnswer>> {
+        let memory = self.memory.account(MemoryKind::Metadata);
+        let mut gathered =
+            ClusterAnswer { merged: vec![self.peer_api.targets(question.clone())], warnings: Vec::new() };
+        for (node, answer) in self.ask_others(method::TARGETS, question, &memory).await {
+            match answer {
+                Ok(TargetAnswer::Failed(reason)) | Err(reason) => {
+                    warn!(node = %worker_of(node), reason, "no targets from another node, the answer lacks them");
+                    gathered.warnings.push(format!("the targets of node {} are missing: {reason}", worker_of(node)));
+                }
+                Ok(answer) => gathered.merged.push(answer),
+            }
+        }
+        gathered
+    }
+}

@@ -7,7 +7,7 @@ mod alertmanager;
 mod as_alertmanager;
 mod cluster;
 #[cfg(test)]
-mod compatibility;
+mod compatibility_tests;
 mod features;
 mod limits;
 mod node;
@@ -15,7 +15,7 @@ pub mod node_config;
 mod peers;
 mod reader;
 #[cfg(test)]
-mod reference;
+mod reference_tests;
 mod table;
 
 use std::collections::BTreeMap;

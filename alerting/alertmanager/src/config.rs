@@ -112,6 +112,6 @@ impl ToYamlValue for Config {
 }
 
 #[cfg(test)]
-mod alertmanager_files;
-#[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod upstream_tests;

@@ -7,6 +7,6 @@ pub use key::{group_key, group_labels};
 pub use tree::{Node, Tree};
 
 #[cfg(test)]
-mod peer;
+mod amtool_tests;
 #[cfg(test)]
 mod tests;

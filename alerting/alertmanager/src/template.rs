@@ -7,9 +7,9 @@ mod route_labels;
 mod webhook;
 
 #[cfg(test)]
-mod as_upstream;
-#[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod upstream_tests;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, OnceLock};

@@ -33,11 +33,11 @@ pub mod status;
 pub mod unit_test;
 
 #[cfg(test)]
-mod prometheus_files;
-#[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod upstream_tests;
 
 /// Why an evaluation of a rule failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,7 +3,7 @@
 mod store;
 
 #[cfg(test)]
-mod hour;
+mod hour_tests;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -321,11 +321,11 @@ impl HeadLog for RaftHeadLog {
 }
 
 #[cfg(test)]
-mod wrong_clocks;
+mod wrong_clock_tests;
 
 #[cfg(test)]
 mod tests {
-    use super::wrong_clocks::{Cluster, HOUR_MS};
+    use super::wrong_clock_tests::{Cluster, HOUR_MS};
     use super::*;
 
     #[test]

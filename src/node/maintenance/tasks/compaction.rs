@@ -171,7 +171,7 @@ impl Maintenance {
 mod tests {
     use pharos_model::TenantId;
 
-    use super::super::wrong_clocks::{Cluster, HOUR_MS};
+    use super::super::wrong_clock_tests::{Cluster, HOUR_MS};
     use super::*;
     use crate::node::Retention;
 

@@ -1,7 +1,7 @@
 //! Rules over a whole node, beside what Prometheus' rule manager makes of the same rules and series in an hour of simulated time.
 //!
-//! Each folder of `hour` is a scenario: the rules, those after a reload, the series that are scraped, and `expected.txt`, which
-//! `hour/peer_test.go` has written.
+//! Each folder of `hour_tests` is a scenario: the rules, those after a reload, the series that are scraped, and `expected.txt`, which
+//! `hour_tests/peer_test.go` has written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -345,7 +345,8 @@ async fn run(folder: &Path) -> Vec<String> {
 /// All scenarios here, or those of the folder that `PHAROS_RULE_HOURS` names.
 fn scenarios() -> Vec<PathBuf> {
     let folder = std::env::var_os("PHAROS_RULE_HOURS").map(PathBuf::from);
-    let folder = folder.unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("src/node/alerting/rules/hour"));
+    let folder =
+        folder.unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("src/node/alerting/rules/hour_tests"));
     let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let mut scenarios: Vec<_> = entries.filter(|entry| entry.is_dir()).collect();
     scenarios.sort();

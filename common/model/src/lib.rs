@@ -14,7 +14,6 @@ pub mod vector;
 pub mod binary;
 pub mod byte_size;
 pub mod causes;
-pub mod der;
 pub mod duration;
 pub mod escapes;
 pub mod go_duration;

@@ -1,35 +1,20 @@
-//! The names in a certificate's `subjectAltName`, as texts.
+//! The names in a certificate's `subjectAltName` extension.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use pharos_model::der::{Elements, SEQUENCE};
+use x509_parser::extensions::GeneralName;
 
-const OBJECT_ID: u8 = 0x06;
-const OCTETS: u8 = 0x04;
-/// `[3]` of the certificate's body.
-const EXTENSIONS: u8 = 0xa3;
-/// 2.5.29.17.
-const SUBJECT_ALT_NAME: [u8; 3] = [0x55, 0x1d, 0x11];
-/// `[1]`, `[2]`, `[6]` and `[7]` of a general name.
-const EMAIL: u8 = 0x81;
-const DNS: u8 = 0x82;
-const URI: u8 = 0x86;
-const IP: u8 = 0x87;
-
-/// DNS names, e-mail addresses, IP addresses and URIs. `None` where the certificate has no names, or cannot be read.
+/// Returns the DNS names, email addresses, IP addresses and URIs of a certificate, or `None` if it has no such
+/// extension or cannot be parsed.
 pub(super) fn alternative_names(certificate: &[u8]) -> Option<Vec<String>> {
-    let body = Elements(Elements(certificate).find(SEQUENCE)?).find(SEQUENCE)?;
-    let extensions = Elements(Elements(body).find(EXTENSIONS)?).find(SEQUENCE)?;
-    let names = Elements(extensions).find_map(|(_, extension)| {
-        let is_it = Elements(extension).find(OBJECT_ID)? == SUBJECT_ALT_NAME;
-        if is_it { Elements(extension).find(OCTETS) } else { None }
-    })?;
-    let texts = Elements(Elements(names).find(SEQUENCE)?).filter_map(|(tag, name)| match tag {
-        EMAIL | DNS | URI => String::from_utf8(name.to_vec()).ok(),
-        IP => ip(name).map(|ip| ip.to_canonical().to_string()),
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let extension = parsed.subject_alternative_name().ok()??;
+    let names = extension.value.general_names.iter().filter_map(|name| match *name {
+        GeneralName::RFC822Name(name) | GeneralName::DNSName(name) | GeneralName::URI(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => ip(bytes).map(|ip| ip.to_canonical().to_string()),
         _ => None,
     });
-    Some(texts.collect())
+    Some(names.collect())
 }
 
 fn ip(bytes: &[u8]) -> Option<IpAddr> {

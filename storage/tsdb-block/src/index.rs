@@ -149,7 +149,7 @@ impl Contents {
     fn decode(bytes: &[u8; CONTENTS_BYTES]) -> Result<Self, Reason> {
         const WHAT: &str = "the table of contents";
         let (body, checksum) = bytes.split_last_chunk::<4>().expect("longer than a checksum");
-        if crc32c::of(body) != u32::from_be_bytes(*checksum) {
+        if crc32c(body) != u32::from_be_bytes(*checksum) {
             return Err(Reason::Checksum(WHAT));
         }
         let mut cursor = Cursor::new(body, WHAT);
@@ -203,7 +203,7 @@ impl<R: ReadAt> SeriesReader<'_, R> {
         }
         self.at += prefix;
         let (entry, expected) = self.bytes(length + CHECKSUM_BYTES)?.split_at(length as usize);
-        if crc32c::of(entry).to_be_bytes() != *expected {
+        if crc32c(entry).to_be_bytes() != *expected {
             return Err(Reason::Checksum(WHAT));
         }
         Ok(length)

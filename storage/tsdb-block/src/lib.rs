@@ -34,8 +34,7 @@ mod ulid;
 pub use ulid::ulid;
 
 mod bytes;
-mod crc32c;
-pub use crc32c::of as crc32c;
+pub use crc32c::crc32c;
 
 mod read_at;
 pub use read_at::ReadAt;

@@ -64,7 +64,7 @@ impl<R: ReadAt> Segments<R> {
         }
         let bytes = self.bytes(file, at + prefix, whole)?;
         let (checked, expected) = bytes.split_at(bytes.len() - CHECKSUM_BYTES);
-        if crc32c::of(checked).to_be_bytes() != *expected {
+        if crc32c(checked).to_be_bytes() != *expected {
             return Err(Reason::Checksum(WHAT));
         }
         Ok(RawChunk { encoding: checked[0], data: &checked[1..] })

@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::Reason;
 use crate::bytes::Cursor;
-use crate::crc32c::Crc32c;
 use crate::read_at::ReadAt;
 
 /// The interval at which symbol offsets are kept in memory. Other symbols are found by scanning from the preceding
@@ -33,14 +32,14 @@ pub(crate) struct Symbols {
 impl Symbols {
     /// Scans the whole table once and verifies its checksum.
     pub(crate) fn open(index: &impl ReadAt, table: u64, by_position: bool) -> Result<Self, (Reason, u64)> {
-        let mut reader = Scanner { index, at: table, buffer: Vec::new(), used: 0, left: 8, crc: Crc32c::new() };
+        let mut reader = Scanner { index, at: table, buffer: Vec::new(), used: 0, left: 8, crc: 0 };
         let head = reader.ensure(8)?;
         let mut head = Cursor::new(head, WHAT);
         let (bytes, len) =
             (head.u32().map_err(|reason| (reason, table))?, head.u32().map_err(|reason| (reason, table))?);
         reader.skip(8);
         // The checksum covers the symbol count, but not the table's length.
-        reader.crc.update(&len.to_be_bytes());
+        reader.crc = crc32c::crc32c_append(reader.crc, &len.to_be_bytes());
         reader.left = u64::from(bytes).checked_sub(4).ok_or((Reason::Truncated(WHAT), table))?;
         let mut positions = Vec::new();
         for i in 0..len as usize {
@@ -120,7 +119,7 @@ struct Scanner<'a, R> {
     used: usize,
     /// The number of unread bytes in the table.
     left: u64,
-    crc: Crc32c,
+    crc: u32,
 }
 
 impl<R: ReadAt> Scanner<'_, R> {
@@ -153,7 +152,7 @@ impl<R: ReadAt> Scanner<'_, R> {
             return Err((Reason::Malformed("a symbol exceeds the symbol table or the maximum label length"), at));
         }
         self.ensure(whole)?;
-        self.crc.update(&self.buffer[self.used..self.used + whole]);
+        self.crc = crc32c::crc32c_append(self.crc, &self.buffer[self.used..self.used + whole]);
         self.skip(whole);
         Ok(())
     }
@@ -163,9 +162,9 @@ impl<R: ReadAt> Scanner<'_, R> {
         while self.left > 0 {
             let rest = self.ensure(1)?.to_vec();
             let rest = &rest[..rest.len().min(self.left as usize)];
-            self.crc.update(rest);
+            self.crc = crc32c::crc32c_append(self.crc, rest);
             self.skip(rest.len());
         }
-        Ok(self.crc.value())
+        Ok(self.crc)
     }
 }

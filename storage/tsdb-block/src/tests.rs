@@ -172,7 +172,7 @@ fn an_index_of_the_first_version_is_read() {
             false => index.push(part.len() as u8),
         }
         index.extend(part);
-        index.extend(crc32c::of(part).to_be_bytes());
+        index.extend(crc32c(part).to_be_bytes());
         at
     };
     let texts = ["__name__", "job", "up", "x"];
@@ -192,7 +192,7 @@ fn an_index_of_the_first_version_is_read() {
     let mut contents = Vec::new();
     [symbols, series, 0, 0, end + 3, end + 3].iter().for_each(|at| contents.extend((*at as u64).to_be_bytes()));
     index.extend(&contents);
-    index.extend(crc32c::of(&contents).to_be_bytes());
+    index.extend(crc32c(&contents).to_be_bytes());
 
     let index = Index::open(index, Path::new("index")).unwrap();
     let all: Vec<_> = index.series().map(|series| series.unwrap()).collect();

@@ -28,7 +28,7 @@ impl Tombstones {
             return Err(Reason::Version { what: WHAT, found: version.into() });
         }
         // The checksum does not cover the magic number and the version.
-        if crc32c::of(cursor.rest) != u32::from_be_bytes(*checksum) {
+        if crc32c(cursor.rest) != u32::from_be_bytes(*checksum) {
             return Err(Reason::Checksum("the list of tombstones"));
         }
         let mut ranges: BTreeMap<SeriesRef, Vec<TimeRange>> = BTreeMap::new();

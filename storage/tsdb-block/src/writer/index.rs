@@ -65,7 +65,7 @@ impl IndexWriter {
         put_varint(&mut length, entry.len() as u64);
         self.out.put(&length)?;
         self.out.put(&entry)?;
-        self.out.put(&crc32c::of(&entry).to_be_bytes())?;
+        self.out.put(&crc32c(&entry).to_be_bytes())?;
         self.last = Some(labels.clone());
         Ok(())
     }
@@ -88,7 +88,7 @@ impl IndexWriter {
         let parts = [self.symbols_at, self.series_at, series_end, table_at, postings_at, table_at];
         let contents: Vec<u8> = parts.into_iter().flat_map(u64::to_be_bytes).collect();
         self.out.put(&contents)?;
-        self.out.put(&crc32c::of(&contents).to_be_bytes())?;
+        self.out.put(&crc32c(&contents).to_be_bytes())?;
         self.out.finish()
     }
 
@@ -115,7 +115,7 @@ fn put_part(out: &mut FileWriter, part: &[u8]) -> Result<(), WriteError> {
     let length = u32::try_from(part.len()).map_err(|_| WriteError::TooLarge { file: out.path.clone() })?;
     out.put(&length.to_be_bytes())?;
     out.put(part)?;
-    out.put(&crc32c::of(part).to_be_bytes())
+    out.put(&crc32c(part).to_be_bytes())
 }
 
 fn put_chunks(out: &mut Vec<u8>, chunks: &[ChunkMeta]) {

@@ -33,7 +33,7 @@ impl SegmentWriter {
         let checked_from = self.buffer.len();
         self.buffer.push(chunk.encoding as u8);
         self.buffer.extend_from_slice(&chunk.data);
-        let checksum = crc32c::of(&self.buffer[checked_from..]);
+        let checksum = crc32c(&self.buffer[checked_from..]);
         self.buffer.extend(checksum.to_be_bytes());
         let bytes = self.buffer.len() as u64;
         if let Some(full) = self.open.take_if(|file| file.at + bytes > SEGMENT_BYTES_MAX) {

@@ -12,9 +12,9 @@ pub(crate) const TYPES: [&str; 6] = ["COUNTER", "GAUGE", "SUMMARY", "UNTYPED", "
 pub(crate) const COUNTER: i32 = 0;
 pub(crate) const GAUGE: i32 = 1;
 pub(crate) const SUMMARY: i32 = 2;
-pub(crate) const UNTYPED: i32 = 3;
-pub(crate) const HISTOGRAM: i32 = 4;
-pub(crate) const GAUGE_HISTOGRAM: i32 = 5;
+pub const UNTYPED: i32 = 3;
+pub const HISTOGRAM: i32 = 4;
+pub const GAUGE_HISTOGRAM: i32 = 5;
 
 /// All metrics of one name.
 #[derive(Clone, PartialEq, Message)]

@@ -14,7 +14,7 @@ pub use request::{RequestError, group_labels};
 mod text;
 pub use text::parse as parse_text;
 
-mod family;
+pub mod family;
 pub use family::{MetricFamily, parse_protobuf};
 
 mod command;

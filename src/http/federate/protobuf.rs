@@ -4,17 +4,15 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, header};
-use pharos_model::binary::{put_varint, zigzag};
 use pharos_model::histogram::Span;
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{CounterResetHint, FloatHistogram, LabelSet};
+use pharos_pushgateway::family::{
+    Bucket, BucketSpan, GAUGE_HISTOGRAM, Gauge, HISTOGRAM, Histogram, LabelPair, Metric, MetricFamily, UNTYPED,
+};
+use prost::Message as _;
 
 use super::{Names, Newest, NewestValue, classic_buckets, merged_labels};
-
-/// Numbers of `io.prometheus.client.MetricType`.
-const UNTYPED: u64 = 3;
-const HISTOGRAM: u64 = 4;
-const GAUGE_HISTOGRAM: u64 = 5;
 
 pub(super) fn content_type(names: Names) -> &'static str {
     match names {
@@ -40,25 +38,25 @@ pub fn is_preferred(headers: &HeaderMap) -> bool {
 }
 
 pub(super) fn exposition(found: BTreeMap<LabelSet, Newest>, external: &LabelSet, names: Names) -> Vec<u8> {
-    let mut families: BTreeMap<(Cow<'_, str>, u64), Vec<u8>> = BTreeMap::new();
+    let mut families: BTreeMap<(Cow<'_, str>, i32), Vec<_>> = BTreeMap::new();
     for (labels, newest) in &found {
         let Some(name) = labels.metric_name().map(|name| names.written(name)) else { continue };
-        let family = families.entry((name, metric_type(newest))).or_default();
-        field(family, 4, &metric(labels, newest, external, names));
+        families.entry((name, metric_type(newest))).or_default().push((labels, newest));
     }
     let mut out = Vec::new();
-    for ((name, metric_type), metrics) in families {
-        let mut family = Vec::new();
-        field(&mut family, 1, name.as_bytes());
-        integer(&mut family, 3, metric_type);
-        family.extend_from_slice(&metrics);
-        put_varint(&mut out, family.len() as u64);
-        out.extend_from_slice(&family);
+    for ((name, metric_type), series) in families {
+        let family = MetricFamily {
+            name: Some(name.into_owned()),
+            r#type: Some(metric_type),
+            metric: series.into_iter().map(|(labels, newest)| metric(labels, newest, external, names)).collect(),
+            ..MetricFamily::default()
+        };
+        family.encode_length_delimited(&mut out).expect("a Vec grows as needed");
     }
     out
 }
 
-fn metric_type(newest: &Newest) -> u64 {
+fn metric_type(newest: &Newest) -> i32 {
     match &newest.value {
         NewestValue::Float(_) => UNTYPED,
         NewestValue::Histogram(histogram) if histogram.counter_reset_hint == CounterResetHint::Gauge => GAUGE_HISTOGRAM,
@@ -66,83 +64,51 @@ fn metric_type(newest: &Newest) -> u64 {
     }
 }
 
-fn metric(labels: &LabelSet, newest: &Newest, external: &LabelSet, names: Names) -> Vec<u8> {
-    let mut out = Vec::new();
-    for (name, value) in merged_labels(labels, external).into_iter().filter(|(name, _)| *name != METRIC_NAME) {
-        let mut pair = Vec::new();
-        field(&mut pair, 1, names.written(name).as_bytes());
-        field(&mut pair, 2, value.as_bytes());
-        field(&mut out, 1, &pair);
-    }
-    let mut value = Vec::new();
+fn metric(labels: &LabelSet, newest: &Newest, external: &LabelSet, names: Names) -> Metric {
+    let label = merged_labels(labels, external)
+        .into_iter()
+        .filter(|(name, _)| *name != METRIC_NAME)
+        .map(|(name, value)| LabelPair { name: Some(names.written(name).into_owned()), value: Some(value.to_owned()) })
+        .collect();
+    let metric = Metric { label, timestamp_ms: Some(newest.ts), ..Metric::default() };
     match &newest.value {
-        NewestValue::Float(float) => {
-            double(&mut value, 1, *float);
-            field(&mut out, 5, &value);
-        }
-        NewestValue::Histogram(histogram) => {
-            put_histogram(&mut value, histogram);
-            field(&mut out, 7, &value);
-        }
+        NewestValue::Float(value) => Metric { untyped: Some(Gauge { value: Some(*value) }), ..metric },
+        NewestValue::Histogram(value) => Metric { histogram: Some(Box::new(histogram_message(value))), ..metric },
     }
-    integer(&mut out, 6, newest.ts as u64);
-    out
 }
 
-/// The message has no bounds of custom buckets, so those go as classic ones.
-fn put_histogram(out: &mut Vec<u8>, histogram: &FloatHistogram) {
-    double(out, 2, histogram.sum);
-    double(out, 4, histogram.count);
+fn histogram_message(histogram: &FloatHistogram) -> Histogram {
+    let totals = Histogram {
+        sample_sum: Some(histogram.sum),
+        sample_count_float: Some(histogram.count),
+        ..Histogram::default()
+    };
+    // The message has no field for the bounds of custom buckets, so they are sent as classic buckets.
     if histogram.uses_custom_buckets() {
-        return put_classic_buckets(out, histogram);
+        let bucket = |(bound, count)| Bucket {
+            upper_bound: Some(bound),
+            cumulative_count_float: Some(count),
+            ..Bucket::default()
+        };
+        return Histogram { bucket: classic_buckets(histogram).into_iter().map(bucket).collect(), ..totals };
     }
-    integer(out, 5, zigzag(histogram.schema.into()));
-    double(out, 6, histogram.zero_threshold);
-    double(out, 8, histogram.zero_count);
-    put_side(out, (9, &histogram.negative_spans), (11, &histogram.negative_buckets));
-    put_side(out, (12, &histogram.positive_spans), (14, &histogram.positive_buckets));
-    if histogram.zero_threshold == 0.0 && histogram.positive_spans.is_empty() && histogram.negative_spans.is_empty() {
-        // Without any part of a native histogram it would be read as a classic one.
-        put_side(out, (12, &[Span { offset: 0, length: 0 }]), (14, &[]));
-    }
-}
-
-fn put_side(out: &mut Vec<u8>, (spans_field, spans): (u32, &[Span]), (counts_field, counts): (u32, &[f64])) {
-    for span in spans {
-        let mut message = Vec::new();
-        integer(&mut message, 1, zigzag(span.offset.into()));
-        integer(&mut message, 2, u64::from(span.length));
-        field(out, spans_field, &message);
-    }
-    let counts: Vec<u8> = counts.iter().flat_map(|count| count.to_le_bytes()).collect();
-    if !counts.is_empty() {
-        field(out, counts_field, &counts);
+    let is_empty =
+        histogram.zero_threshold == 0.0 && histogram.positive_spans.is_empty() && histogram.negative_spans.is_empty();
+    Histogram {
+        schema: Some(histogram.schema),
+        zero_threshold: Some(histogram.zero_threshold),
+        zero_count_float: Some(histogram.zero_count),
+        negative_span: spans(&histogram.negative_spans),
+        negative_count: histogram.negative_buckets.clone(),
+        // Without at least one span, a scraper would read an empty native histogram as a classic one.
+        positive_span: spans(if is_empty { &[Span { offset: 0, length: 0 }] } else { &histogram.positive_spans }),
+        positive_count: histogram.positive_buckets.clone(),
+        ..totals
     }
 }
 
-fn put_classic_buckets(out: &mut Vec<u8>, histogram: &FloatHistogram) {
-    for (bound, count) in classic_buckets(histogram) {
-        let mut message = Vec::new();
-        double(&mut message, 2, bound);
-        double(&mut message, 4, count);
-        field(out, 3, &message);
-    }
-}
-
-fn field(out: &mut Vec<u8>, number: u32, bytes: &[u8]) {
-    put_varint(out, u64::from(number << 3 | 2));
-    put_varint(out, bytes.len() as u64);
-    out.extend_from_slice(bytes);
-}
-
-fn integer(out: &mut Vec<u8>, number: u32, value: u64) {
-    put_varint(out, u64::from(number << 3));
-    put_varint(out, value);
-}
-
-fn double(out: &mut Vec<u8>, number: u32, value: f64) {
-    put_varint(out, u64::from(number << 3 | 1));
-    out.extend_from_slice(&value.to_le_bytes());
+fn spans(spans: &[Span]) -> Vec<BucketSpan> {
+    spans.iter().map(|span| BucketSpan { offset: Some(span.offset), length: Some(span.length) }).collect()
 }
 
 #[cfg(test)]

@@ -5,41 +5,40 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use pharos_model::TimestampMs;
+use pharos_model::backoff::Backoff;
 use prometheus::IntGauge;
 
-/// The backoff after the first failure. It doubles with each further failure.
-const PAUSE_FIRST_MS: u64 = 60_000;
-const PAUSE_MAX_MS: u64 = 3_600_000;
+const BACKOFF: Backoff = Backoff::doubling(Duration::from_secs(60), Duration::from_secs(3600));
 
 /// The backoff state of one failing operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Backoff {
-    failures: u32,
+struct Failures {
+    count: u32,
     last_ms: TimestampMs,
 }
 
-impl Backoff {
+impl Failures {
     fn record_failure(&mut self, now_ms: TimestampMs) {
-        self.failures = self.failures.saturating_add(1);
+        self.count = self.count.saturating_add(1);
         self.last_ms = now_ms;
     }
 
     /// Returns whether the backoff has elapsed. A clock that was set back also ends it, so that it cannot last longer
     /// than intended.
     fn is_due(&self, now_ms: TimestampMs) -> bool {
-        let Some(doublings) = self.failures.checked_sub(1) else { return true };
-        let pause = PAUSE_FIRST_MS.saturating_mul(1 << doublings.min(16)).min(PAUSE_MAX_MS);
-        now_ms < self.last_ms || now_ms.abs_diff(self.last_ms) >= pause
+        let elapsed = Duration::from_millis(now_ms.abs_diff(self.last_ms));
+        self.count == 0 || now_ms < self.last_ms || elapsed >= BACKOFF.delay(self.count)
     }
 }
 
 /// The operations that have failed and not succeeded since.
 #[derive(Debug)]
 pub(crate) struct Retries<K> {
-    failing: Mutex<HashMap<K, Backoff>>,
+    failing: Mutex<HashMap<K, Failures>>,
     /// The number of failing operations, summed over all trackers that share this gauge.
     count: IntGauge,
 }
@@ -50,15 +49,15 @@ impl<K: Eq + Hash> Retries<K> {
     }
 
     pub(crate) fn is_due(&self, key: &K, now_ms: TimestampMs) -> bool {
-        self.failing.lock().get(key).is_none_or(|backoff| backoff.is_due(now_ms))
+        self.failing.lock().get(key).is_none_or(|failures| failures.is_due(now_ms))
     }
 
     /// Records a failure. Returns whether it is the first, which the caller logs.
     pub(crate) fn record_failure(&self, key: K, now_ms: TimestampMs) -> bool {
         let mut failing = self.failing.lock();
-        let backoff = failing.entry(key).or_default();
-        backoff.record_failure(now_ms);
-        let is_first = backoff.failures == 1;
+        let failures = failing.entry(key).or_default();
+        failures.record_failure(now_ms);
+        let is_first = failures.count == 1;
         if is_first {
             self.count.inc();
         }
@@ -96,15 +95,16 @@ mod tests {
 
     #[test]
     fn pauses_double_up_to_an_hour() {
-        let mut backoff = Backoff::default();
-        assert!(backoff.is_due(0));
+        let mut failures = Failures::default();
+        assert!(failures.is_due(0));
         let mut pauses = Vec::new();
         for _ in 0..8 {
-            backoff.record_failure(0);
-            pauses.push((0..).map(|minutes| minutes * 60_000).find(|now_ms| backoff.is_due(*now_ms)).unwrap() / 60_000);
+            failures.record_failure(0);
+            pauses
+                .push((0..).map(|minutes| minutes * 60_000).find(|now_ms| failures.is_due(*now_ms)).unwrap() / 60_000);
         }
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
-        assert!(backoff.is_due(-1), "the clock was set back");
+        assert!(failures.is_due(-1), "the clock was set back");
     }
 
     #[test]

@@ -22,7 +22,6 @@ mod peer_connection;
 mod probe;
 mod server;
 
-mod backoff;
 mod byte_stream;
 mod peer_record;
 mod rate_limiter;

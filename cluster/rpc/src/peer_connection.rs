@@ -12,13 +12,13 @@ use bytes::Bytes;
 use futures::{FutureExt, Stream};
 use parking_lot::Mutex;
 use pharos_model::NodeId;
+use pharos_model::backoff::Backoff;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tonic::{Request, Streaming};
 use tracing::{debug, info};
 
 use super::Shared;
-use super::backoff::Backoff;
 use super::connect::{Channel, OpenConnection, open};
 use super::identity::PeerMembership;
 use super::metrics::GaugeGuard;
@@ -82,7 +82,9 @@ impl PeerConnection {
     /// Connects and reconnects until the peer is no longer a member or the network is closed.
     pub(super) async fn run(self: Arc<Self>) {
         let options = &self.shared.options;
-        let mut backoff = Backoff::new(options.retry_min, options.retry_max, self.shared.seed ^ self.node.0);
+        let backoff = Backoff::doubling(options.retry_min, options.retry_max);
+        let mut random = fastrand::Rng::with_seed(self.shared.seed ^ self.node.0);
+        let mut failures = 0_u32;
         let stop = self.shared.stop.clone();
         self.reset_after_panic();
         let reason = loop {
@@ -94,13 +96,14 @@ impl PeerConnection {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break "this node is shutting down",
-                reason = self.connect(&address, &mut backoff) => self.disconnect(ConnectionState::Down(reason)),
+                reason = self.connect(&address, &mut failures) => self.disconnect(ConnectionState::Down(reason)),
             }
+            failures = failures.saturating_add(1);
             tokio::select! {
                 biased;
                 () = stop.cancelled() => break "this node is shutting down",
                 () = self.hint.notified() => {}
-                () = sleep(backoff.wait()) => {}
+                () = sleep(backoff.jittered(failures, 0.5..=1.0, random.f64())) => {}
             }
         };
         self.shared.links.lock().remove(&self.node);
@@ -114,7 +117,7 @@ impl PeerConnection {
     }
 
     /// Opens one connection and runs it until it closes. Returns the reason why it failed or closed.
-    async fn connect(self: &Arc<Self>, address: &str, backoff: &mut Backoff) -> String {
+    async fn connect(self: &Arc<Self>, address: &str, failures: &mut u32) -> String {
         let metrics = &self.shared.metrics;
         let time_limit = self.shared.options.connect_timeout;
         let established = timeout(time_limit, self.handshake(address)).await;
@@ -134,7 +137,7 @@ impl PeerConnection {
         let reason = self.read_frames(opened, frames, address).await;
         info!(node = %self.node, address, reason, "connection to node ended");
         if self.shared.clock.monotonic().saturating_sub(began) >= self.shared.options.retry_max {
-            backoff.reset();
+            *failures = 0;
         }
         reason
     }

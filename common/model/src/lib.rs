@@ -20,6 +20,7 @@ pub mod go_duration;
 pub mod number;
 pub mod time;
 
+pub mod backoff;
 pub mod clock;
 pub mod metrics;
 pub mod node_id;

@@ -8,6 +8,7 @@ use pharos_config::remote::RemoteWriteConfig;
 use pharos_config::{Config, NameValidation};
 use pharos_http_client::{ClientError, HttpClient};
 use pharos_model::LabelSet;
+use pharos_model::backoff::Backoff;
 use twox_hash::{XxHash3_64, XxHash3_128};
 use url::Url;
 
@@ -117,8 +118,7 @@ impl Destination {
     /// Returns the backoff before the next attempt, after `failed` failed attempts.
     pub fn backoff(&self, failed: u32) -> Duration {
         let queue = &self.config.queue_config;
-        let (min, max) = (queue.min_backoff.as_std(), queue.max_backoff.as_std());
-        min.saturating_mul(1_u32.checked_shl(failed.saturating_sub(1)).unwrap_or(u32::MAX)).min(max)
+        Backoff::doubling(queue.min_backoff.as_std(), queue.max_backoff.as_std()).delay(failed)
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-const FIRST_MS: f64 = 500.0;
-const FACTOR: f64 = 1.5;
-const LONGEST_MS: f64 = 60_000.0;
+use pharos_model::backoff::Backoff;
+
+const BACKOFF: Backoff = Backoff { first: Duration::from_millis(500), max: Duration::from_secs(60), factor: 1.5 };
 
 /// The wait before the next attempt, after attempt `attempt` (from 1) has failed. `jitter` is from 0 to 1 and varies it by half. What the
 /// receiver asks for (`Retry-After`) holds, but no longer than `rest`, the time until the next flush.
@@ -12,9 +12,7 @@ pub fn wait(attempt: u32, retry_after: Option<Duration>, rest: Duration, jitter:
     if let Some(asked) = retry_after {
         return asked.min(rest);
     }
-    let steps = attempt.saturating_sub(1).min(100);
-    let middle = (FIRST_MS * FACTOR.powi(steps as i32)).min(LONGEST_MS);
-    Duration::from_secs_f64(middle * (0.5 + jitter.clamp(0.0, 1.0)) / 1000.0)
+    BACKOFF.jittered(attempt, 0.5..=1.5, jitter)
 }
 
 #[cfg(test)]

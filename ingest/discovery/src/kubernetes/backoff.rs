@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use pharos_model::backoff::Backoff;
+
 /// The limits of the backoff delays.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BackoffOptions {
@@ -32,9 +34,8 @@ impl BackoffOptions {
     /// Returns the delay after `failures` consecutive failures. Jitter of up to 100% is added, so that nodes that lost
     /// the same server do not all reconnect at once. `random` can be any number.
     pub(super) fn retry(&self, failures: u32, random: u64) -> Duration {
-        let doubled = self.retry_min.saturating_mul(1 << failures.saturating_sub(1).min(16));
-        let spread = (random % 1024) as f64 / 1024.0;
-        doubled.min(self.retry_max).mul_f64(1.0 + spread)
+        let random = (random % 1024) as f64 / 1024.0;
+        Backoff::doubling(self.retry_min, self.retry_max).jittered(failures, 1.0..=2.0, random)
     }
 
     /// Returns the next batching interval, given the previous one in `last`.

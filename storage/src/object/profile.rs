@@ -6,22 +6,20 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use object_store::CredentialProvider;
 use object_store::aws::AwsCredential;
-use rustix::process::{Pid, Signal, kill_process_group};
+use pharos_http_client::credential_program;
 use serde::Deserialize;
+use tokio::process::Command;
 use tokio::time::Instant;
 
 /// How long keys from a command are cached. The command returns no keys that expire sooner.
 const KEYS_AGE_MAX: Duration = Duration::from_secs(300);
-const COMMAND_MAX: Duration = Duration::from_secs(60);
 /// Environment variables that provide credentials in another way. They take precedence over a profile.
 const OTHER_SOURCES: [&str; 5] = [
     "AWS_ACCESS_KEY_ID",
@@ -129,14 +127,13 @@ fn credentials_of(fields: &BTreeMap<String, String>, name: &str) -> Option<Crede
         is_signed_in.then(|| format!("aws configure export-credentials --format process --profile '{quoted}'"))
     };
     let command = field("credential_process").or_else(exported)?;
-    Some(Credentials::Command(CredentialCommand { command, timeout: COMMAND_MAX, kept: tokio::sync::Mutex::default() }))
+    Some(Credentials::Command(CredentialCommand { command, kept: tokio::sync::Mutex::default() }))
 }
 
 /// A command that prints credentials, as `credential_process` defines it.
 #[derive(Debug)]
 pub(super) struct CredentialCommand {
     command: String,
-    timeout: Duration,
     kept: tokio::sync::Mutex<Option<(Instant, Arc<AwsCredential>)>>,
 }
 
@@ -151,22 +148,11 @@ struct Printed {
 impl CredentialCommand {
     async fn run(&self) -> Result<AwsCredential, String> {
         let mut command = Command::new("sh");
-        command.args(["-c", &self.command]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let child = command.process_group(0).spawn().map_err(|error| error.to_string())?;
-        let group = Pid::from_child(&child);
-        let running = tokio::task::spawn_blocking(move || child.wait_with_output());
-        let Ok(ended) = tokio::time::timeout(self.timeout, running).await else {
-            // Kill the whole process group, so that the thread that waits for the output returns.
-            let _ = kill_process_group(group, Signal::KILL);
-            return Err(format!("no response within {:?}", self.timeout));
-        };
-        let output = ended.map_err(|panicked| panicked.to_string())?.map_err(|error| error.to_string())?;
-        if !output.status.success() {
-            return Err(format!("{}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim()));
-        }
+        command.args(["-c", &self.command]);
+        let output = credential_program::output_of(command).await?;
         // The output contains secrets, so keep it out of the error message.
         let printed: Printed =
-            serde_json::from_slice(&output.stdout).map_err(|_| "its output has no credentials".to_owned())?;
+            serde_json::from_slice(&output).map_err(|_| "its output has no credentials".to_owned())?;
         let Printed { access_key_id: key_id, secret_access_key: secret_key, session_token: token } = printed;
         Ok(AwsCredential { key_id, secret_key, token })
     }
@@ -235,11 +221,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_command_gives_the_keys_and_its_failure_is_told() {
-        let command = |text: &str| CredentialCommand {
-            command: text.to_owned(),
-            timeout: COMMAND_MAX,
-            kept: tokio::sync::Mutex::default(),
-        };
+        let command = |text: &str| CredentialCommand { command: text.to_owned(), kept: tokio::sync::Mutex::default() };
         let printed = r#"echo '{"Version":1,"AccessKeyId":"a","SecretAccessKey":"b","SessionToken":"c"}'"#;
         let keys = command(printed).get_credential().await.unwrap();
         assert_eq!((keys.key_id.as_str(), keys.secret_key.as_str(), keys.token.as_deref()), ("a", "b", Some("c")));
@@ -247,8 +229,9 @@ mod tests {
         assert!(error.contains("sign in first"), "{error}");
         let error = command("echo secret").get_credential().await.unwrap_err().to_string();
         assert!(error.ends_with("its output has no credentials"), "{error}");
-        let slow = CredentialCommand { timeout: Duration::from_millis(10), ..command("sleep 600; echo") };
+        tokio::time::pause();
+        let slow = command("sleep 600; echo");
         let error = slow.get_credential().await.unwrap_err().to_string();
-        assert!(error.ends_with("no response within 10ms"), "{error}");
+        assert!(error.ends_with("does not end within 60 s"), "{error}");
     }
 }

@@ -13,6 +13,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::path::Path;
 
+use pharos_yaml::SECTION;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error as _, IntoDeserializer, MapAccess, Visitor};
 use serde::ser::SerializeMap;
 
@@ -46,9 +47,6 @@ pub trait Validate: Sized {
     /// Resolves the relative paths in the section against `dir`, the directory of the configuration file.
     fn set_directory(&mut self, _dir: &Path) {}
 }
-
-/// The struct name by which a deserializer recognizes that it is reading a section.
-pub const SECTION: &str = "section";
 
 /// Deserializes and validates a section.
 pub fn read<'de, B: ConfigSection + Validate + IsZero, D: Deserializer<'de>>(deserializer: D) -> Result<B, D::Error> {

@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use pharos_yaml::Node;
 use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder};
 
+use crate::Secret;
 use crate::http::{HeaderValues, HttpClientConfig, TlsConfig};
 use crate::remote_auth::SigV4Config;
-use crate::{Secret, yaml};
 
 macro_rules! shared {
     ($($section:ty as $go:literal),*) => {$(
@@ -17,7 +17,7 @@ macro_rules! shared {
             }
 
             fn decode(_: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-                yaml::decode(node).map_err(|problem| Abort(format!("line {}: {}", problem.position.0, problem.message)))
+                pharos_yaml::deserialize(node).map_err(|problem| Abort(format!("line {}: {}", problem.position.0, problem.message)))
             }
         }
     )*};

@@ -2,9 +2,12 @@
 //! all that is wrong with a file.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::time::Duration;
 
+pub use crate::mapping::Entry;
+use crate::mapping::{self, Flaw, Precedence};
 use crate::{Content, Edge, Node, Position, Value, Work, first_document, unseen};
 use pharos_model::duration;
 use pharos_model::labels::quote;
@@ -89,28 +92,11 @@ pub trait Decode: Default {
     }
 }
 
-/// A key of a mapping, its own or merged into it.
-#[derive(Debug)]
-pub struct Pair<'n, 't> {
-    pub key: Cow<'n, str>,
-    line: usize,
-    value: &'n Edge<'t>,
-    is_aliased: bool,
-}
-
-/// Those of a mapping so far.
-struct Pairs<'n, 't, 'w> {
-    list: Vec<Pair<'n, 't>>,
-    known: HashSet<Cow<'n, str>>,
-    /// The type that it is to become.
-    of: &'w str,
-}
-
 impl Decoder {
     fn value<T: Decode>(&mut self, edge: &Edge<'_>) -> Decoded<T> {
         self.aliases += usize::from(edge.is_alias);
         self.work.count(self.aliases > 0).map_err(|message| Abort(format!("yaml: {message}")))?;
-        let decoded = match is_null(&edge.node) {
+        let decoded = match edge.node.is_null() {
             true => Ok(T::null(&edge.node).or_else(|| (self.dialect == Dialect::V2).then(T::default))),
             false => T::decode(self, &edge.node),
         };
@@ -118,7 +104,7 @@ impl Decoder {
         decoded
     }
 
-    pub fn value_of<T: Decode>(&mut self, pair: &Pair<'_, '_>) -> Decoded<T> {
+    pub fn value_of<T: Decode>(&mut self, pair: &Entry<'_, '_>) -> Decoded<T> {
         self.aliases += usize::from(pair.is_aliased);
         let decoded = self.value(pair.value);
         self.aliases -= usize::from(pair.is_aliased);
@@ -130,9 +116,9 @@ impl Decoder {
         self.errors.len()
     }
 
-    pub fn report_unknown(&mut self, pair: &Pair<'_, '_>, section: &str) {
+    pub fn report_unknown(&mut self, pair: &Entry<'_, '_>, section: &str) {
         if self.unknown == UnknownKeys::Rejected {
-            self.errors.push((pair.line, format!("field {} not found in type {section}", pair.key)));
+            self.errors.push((pair.key_node.position.0, format!("field {} not found in type {section}", pair.key)));
         }
     }
 
@@ -141,82 +127,56 @@ impl Decoder {
     }
 
     fn report_unexpected(&mut self, node: &Node<'_>, wanted: &str) -> Result<(), Abort> {
+        let tag = node.tag().map_err(Abort)?;
         let found = match &node.content {
-            Content::Sequence(_) => "!!seq".to_owned(),
-            Content::Mapping(_) => "!!map".to_owned(),
             Content::Scalar(scalar) => {
-                let (tag, text) = (scalar.value().map_err(Abort)?.tag(), scalar.text().map_err(Abort)?);
+                let text = scalar.text().map_err(Abort)?;
                 match text.char_indices().nth(SHOWN_OF_LONGER) {
                     Some((end, _)) if text.len() > SHOWN_WHOLE => format!("{tag} `{}...`", &text[..end]),
                     _ => format!("{tag} `{text}`"),
                 }
             }
+            _ => tag.to_owned(),
         };
         self.errors.push((node.position.0, format!("cannot unmarshal {found} into {wanted}")));
         Ok(())
     }
 
     /// The pairs of a mapping, then those that `<<` merges into it, whose keys count only where it lacks them.
-    pub fn pairs<'n, 't>(&mut self, node: &'n Node<'t>, wanted: &str) -> Decoded<Vec<Pair<'n, 't>>> {
+    pub fn pairs<'n, 't>(&mut self, node: &'n Node<'t>, wanted: &str) -> Decoded<Vec<Entry<'n, 't>>> {
         if !matches!(node.content, Content::Mapping(_)) {
             return self.report_unexpected(node, wanted).map(|()| None);
         }
-        let mut pairs = Pairs { list: Vec::new(), known: HashSet::new(), of: wanted };
-        let fits = self.add_pairs(node, false, &mut pairs)?;
-        Ok(fits.then_some(pairs.list))
-    }
-
-    /// Whether each key is there once.
-    fn add_pairs<'n, 't>(
-        &mut self,
-        node: &'n Node<'t>,
-        is_aliased: bool,
-        pairs: &mut Pairs<'n, 't, '_>,
-    ) -> Result<bool, Abort> {
-        let Content::Mapping(entries) = &node.content else {
-            return Err(Abort("yaml: map merge requires map or sequence of maps as the value".to_owned()));
-        };
-        let (mut merged, mut fits) = (None, true);
-        let mut own: HashMap<Cow<'n, str>, usize> = HashMap::with_capacity(entries.len());
-        for (key, value) in entries {
-            self.work.count(is_aliased).map_err(|message| Abort(format!("yaml: {message}")))?;
-            let line = key.node.position.0;
-            let Content::Scalar(scalar) = &key.node.content else {
-                self.report_unexpected(&key.node, "string")?;
-                continue;
-            };
-            let name = scalar.text().map_err(Abort)?;
-            if let Some(first) = own.insert(name.clone(), line) {
-                let message = match self.dialect {
-                    Dialect::V2 => format!("field {name} already set in type {}", pairs.of),
-                    Dialect::V3 => format!("mapping key {} already defined at line {first}", quote(&name)),
-                };
-                self.errors.push((line, message));
-                fits = false;
-            } else if scalar.is_merge() {
-                merged = Some(value);
-            } else if !pairs.known.contains(&name) {
-                pairs.list.push(Pair { key: name, line, value, is_aliased });
-            }
+        let abort = |message: &str| Abort(format!("yaml: {message}"));
+        let mapping =
+            mapping::resolve(node, false, Precedence::Own, &self.work).map_err(|problem| abort(&problem.message))?;
+        for entry in &mapping.entries {
+            self.work.count(entry.is_aliased).map_err(abort)?;
         }
-        pairs.known.extend(own.into_keys());
-        if let Some(merged) = merged {
-            let is_aliased = is_aliased || merged.is_alias;
-            match &merged.node.content {
-                Content::Sequence(items) if !merged.is_alias => {
-                    for item in items {
-                        fits &= self.add_pairs(&item.node, is_aliased || item.is_alias, pairs)?;
-                    }
+        let has_duplicates = mapping.flaws.iter().any(|flaw| matches!(flaw, Flaw::Duplicate { .. }));
+        for flaw in mapping.flaws {
+            match flaw {
+                Flaw::NotScalar(key) => self.report_unexpected(key, "string")?,
+                Flaw::Duplicate { key, position, first_line } => {
+                    let message = match self.dialect {
+                        Dialect::V2 => format!("field {key} already set in type {wanted}"),
+                        Dialect::V3 => format!("mapping key {} already defined at line {first_line}", quote(&key)),
+                    };
+                    self.errors.push((position.0, message));
                 }
-                _ => fits &= self.add_pairs(&merged.node, is_aliased, pairs)?,
             }
         }
-        Ok(fits)
+        Ok((!has_duplicates).then_some(mapping.entries))
     }
-}
 
-fn is_null(node: &Node<'_>) -> bool {
-    matches!(&node.content, Content::Scalar(scalar) if scalar.is_null())
+    fn convert<'n, T: Decode>(&mut self, node: &'n Node<'_>, convert: fn(&Value<'n>) -> Option<T>) -> Decoded<T> {
+        if let Content::Scalar(scalar) = &node.content
+            && let Some(value) = convert(&scalar.value().map_err(Abort)?)
+        {
+            return Ok(Some(value));
+        }
+        self.report_mismatch::<T>(node)
+    }
 }
 
 /// A section with fixed keys, under the name that its type has in Go.
@@ -296,72 +256,21 @@ impl Decode for String {
     }
 }
 
-impl Decode for i64 {
-    fn type_name() -> Cow<'static, str> {
-        "int".into()
-    }
+macro_rules! scalars {
+    ($($type:ty as $go:literal by $convert:ident),*) => {$(
+        impl Decode for $type {
+            fn type_name() -> Cow<'static, str> {
+                $go.into()
+            }
 
-    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-        if let Content::Scalar(scalar) = &node.content {
-            match scalar.value().map_err(Abort)? {
-                Value::Int(int) => return Ok(Some(int)),
-                Value::Float(float) if float.abs() < Self::MAX as f64 => return Ok(Some(float as Self)),
-                _ => {}
+            fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+                decoder.convert(node, Value::$convert)
             }
         }
-        decoder.report_mismatch::<Self>(node)
-    }
+    )*};
 }
 
-impl Decode for u64 {
-    fn type_name() -> Cow<'static, str> {
-        "uint64".into()
-    }
-
-    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-        if let Content::Scalar(scalar) = &node.content {
-            match scalar.value().map_err(Abort)? {
-                Value::Int(int @ 0..) => return Ok(Some(int.unsigned_abs())),
-                Value::Uint(int) => return Ok(Some(int)),
-                _ => {}
-            }
-        }
-        decoder.report_mismatch::<Self>(node)
-    }
-}
-
-impl Decode for f64 {
-    fn type_name() -> Cow<'static, str> {
-        "float64".into()
-    }
-
-    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-        if let Content::Scalar(scalar) = &node.content {
-            match scalar.value().map_err(Abort)? {
-                Value::Int(int) => return Ok(Some(int as Self)),
-                Value::Uint(int) => return Ok(Some(int as Self)),
-                Value::Float(float) => return Ok(Some(float)),
-                _ => {}
-            }
-        }
-        decoder.report_mismatch::<Self>(node)
-    }
-}
-
-impl Decode for bool {
-    fn type_name() -> Cow<'static, str> {
-        "bool".into()
-    }
-
-    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
-        if let Content::Scalar(scalar) = &node.content
-            && let Value::Bool(value) = scalar.value().map_err(Abort)?
-        {
-            return Ok(Some(value));
-        }
-        decoder.report_mismatch::<Self>(node)
-    }
-}
+scalars! { i64 as "int" by to_int, u64 as "uint64" by to_uint, f64 as "float64" by to_float, bool as "bool" by to_bool }
 
 impl<T: Decode> Decode for Option<T> {
     fn type_name() -> Cow<'static, str> {
@@ -419,5 +328,18 @@ impl Decode for Milliseconds {
     fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
         let Some(text) = String::decode(decoder, node)? else { return Ok(None) };
         duration::parse_ms(&text).map(|ms| Some(Self(ms))).map_err(|error| Abort(error.to_string()))
+    }
+}
+
+/// Reads the same syntax as [`Milliseconds`], but names the line in its error.
+impl Decode for Duration {
+    fn type_name() -> Cow<'static, str> {
+        "model.Duration".into()
+    }
+
+    fn decode(decoder: &mut Decoder, node: &Node<'_>) -> Decoded<Self> {
+        let Some(text) = String::decode(decoder, node)? else { return Ok(None) };
+        let ms = duration::parse_ms(&text).map_err(|error| Abort::at(node, error))?;
+        Ok(Some(Self::from_millis(ms.unsigned_abs())))
     }
 }

@@ -1,15 +1,22 @@
-//! YAML as Go's libraries read it. The syntax is `serde-saphyr`'s parser's; here is the tree of a document with the place of each
-//! value, and what scalars mean (`010` is 8, `on` is true).
+//! Reads YAML as Go's libraries do, so that a file means the same here as in Prometheus and the Alertmanager.
 //!
-//! Does not decode: configurations and rule files each have their own way with what does not fit.
+//! `serde-saphyr` parses the syntax. This crate adds the document tree with positions, the meaning of scalars (`010` is
+//! 8 and `on` is true), merge keys, the limit on aliases, and conversion to typed values.
+//!
+//! Two front ends share all of that and differ in how they report errors. [`deserialize()`] drives serde and stops at the
+//! first error, with its line and column. [`decode`] collects all errors in Go's wording, as promtool and amtool print
+//! them.
 
 mod aliases;
 pub mod decode;
+mod deserialize;
+mod mapping;
 mod scalar;
 mod tree;
 pub mod unseen;
 
 pub use aliases::Work;
+pub use deserialize::{SECTION, deserialize};
 pub use scalar::{Scalar, Value};
 pub use tree::{Content, Edge, Node, first_document};
 
@@ -21,4 +28,10 @@ pub type Position = (usize, usize);
 pub struct Problem {
     pub position: Position,
     pub message: String,
+}
+
+impl Problem {
+    fn at(node: &Node<'_>, message: impl Into<String>) -> Self {
+        Self { position: node.position, message: message.into() }
+    }
 }

@@ -53,6 +53,38 @@ pub enum Value<'s> {
 }
 
 impl Value<'_> {
+    /// Converts a number to a signed integer. A float is truncated, as in Go: `1.5` becomes 1.
+    pub(crate) fn to_int(&self) -> Option<i64> {
+        match *self {
+            Self::Int(int) => Some(int),
+            Self::Float(float) if float.abs() < i64::MAX as f64 => Some(float as i64),
+            _ => None,
+        }
+    }
+
+    /// Converts a number that is not negative to an unsigned integer. A float is truncated.
+    pub(crate) fn to_uint(&self) -> Option<u64> {
+        match *self {
+            Self::Int(int) => u64::try_from(int).ok(),
+            Self::Uint(uint) => Some(uint),
+            Self::Float(float) if (0.0..u64::MAX as f64).contains(&float) => Some(float as u64),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn to_float(&self) -> Option<f64> {
+        match *self {
+            Self::Int(int) => Some(int as f64),
+            Self::Uint(uint) => Some(uint as f64),
+            Self::Float(float) => Some(float),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn to_bool(&self) -> Option<bool> {
+        if let Self::Bool(bool) = *self { Some(bool) } else { None }
+    }
+
     /// The type's name in messages.
     pub fn tag(&self) -> &'static str {
         match self {

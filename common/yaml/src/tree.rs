@@ -18,6 +18,21 @@ pub struct Node<'t> {
     pub content: Content<'t>,
 }
 
+impl Node<'_> {
+    pub(crate) fn is_null(&self) -> bool {
+        matches!(&self.content, Content::Scalar(scalar) if scalar.is_null())
+    }
+
+    /// Returns the YAML tag of the node's type, such as `!!seq`, for error messages.
+    pub(crate) fn tag(&self) -> Result<&'static str, String> {
+        match &self.content {
+            Content::Scalar(scalar) => Ok(scalar.value()?.tag()),
+            Content::Sequence(_) => Ok("!!seq"),
+            Content::Mapping(_) => Ok("!!map"),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub enum Content<'t> {
     Scalar(Scalar<'t>),

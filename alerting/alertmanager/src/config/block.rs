@@ -6,12 +6,12 @@
 use pharos_yaml::Node;
 
 use super::print::YamlValue;
-use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder, Pair};
+use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder, Entry};
 
 /// A section that [`block!`] defines.
 pub(super) trait Block: Decode + Check {
     /// Takes the value of a key that the section has; answers whether it has it.
-    fn take(&mut self, decoder: &mut Decoder, pair: &Pair<'_, '_>) -> Result<bool, Abort>;
+    fn take(&mut self, decoder: &mut Decoder, pair: &Entry<'_, '_>) -> Result<bool, Abort>;
 
     fn print(&self, keys: &mut Vec<(String, YamlValue)>);
 }
@@ -74,7 +74,7 @@ macro_rules! block {
             fn take(
                 &mut self,
                 decoder: &mut pharos_yaml::decode::Decoder,
-                pair: &pharos_yaml::decode::Pair<'_, '_>,
+                pair: &pharos_yaml::decode::Entry<'_, '_>,
             ) -> Result<bool, pharos_yaml::decode::Abort> {
                 match &*pair.key {
                     $( $crate::config::block::block!(@name $key $($named)?) => {

@@ -33,7 +33,7 @@ use super::global::Global;
 use super::http::HttpClientConfig;
 use super::item::Item;
 use super::print::{ToYamlValue, YamlValue};
-use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder, Located, Pair};
+use pharos_yaml::decode::{Abort, Decode, Decoded, Decoder, Entry, Located};
 
 pub use discord::Discord;
 pub use email::{Email, Threading};
@@ -115,7 +115,7 @@ macro_rules! kinds {
         }
 
         /// The integrations of a key; `None` if it is another key.
-        fn integrations(decoder: &mut Decoder, pair: &Pair<'_, '_>) -> Result<Option<Vec<Located<Integration>>>, Abort> {
+        fn integrations(decoder: &mut Decoder, pair: &Entry<'_, '_>) -> Result<Option<Vec<Located<Integration>>>, Abort> {
             Ok(match &*pair.key {
                 $($key => {
                     let items: Vec<Item<$kind>> = decoder.value_of(pair)?.unwrap_or_default();

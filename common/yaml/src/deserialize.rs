@@ -5,7 +5,6 @@
 //! lose and keys after it win; in a free map (labels, headers) a key that is merged and given is an error.
 
 use std::cell::Cell;
-use std::collections::{HashMap, HashSet};
 use std::fmt;
 
 use serde::de::value::{MapDeserializer, SeqDeserializer, StrDeserializer};
@@ -14,19 +13,21 @@ use serde::de::{
     Unexpected, Visitor,
 };
 
-use pharos_yaml::{Content, Edge, Node, Position, Problem, Scalar, Value, Work};
+use crate::mapping::{self, Entry, Flaw, Precedence};
+use crate::{Content, Edge, Node, Position, Problem, Scalar, Value, Work};
 
-use crate::block::SECTION;
+/// The struct name by which a type asks to be visited as a unit when its key has no value.
+pub const SECTION: &str = "section";
 
-/// Decodes a document, or a part of one; `None` where there is nothing in it.
-pub fn decode<T: de::DeserializeOwned>(root: &Node<'_>) -> Result<Option<T>, Problem> {
+/// Deserializes a document or a part of one. Returns `None` if the node is null.
+pub fn deserialize<T: de::DeserializeOwned>(root: &Node<'_>) -> Result<Option<T>, Problem> {
     let work = Work::default();
     let decoded = Option::<T>::deserialize(At { node: root, is_aliased: false, work: &work });
     decoded.map_err(|error| Problem { position: error.position.unwrap_or(root.position), message: error.message })
 }
 
 #[derive(Debug)]
-pub(super) struct DecodeError {
+struct DecodeError {
     /// Filled by the innermost value that knows.
     position: Option<Position>,
     message: String,
@@ -102,20 +103,10 @@ impl<'d, 't> At<'d, 't> {
         seed.deserialize(self).map_err(|error| error.at(self.node.position))
     }
 
-    fn is_null(&self) -> bool {
-        matches!(&self.node.content, Content::Scalar(scalar) if scalar.is_null())
-    }
-
     fn mismatch(&self, wanted: &str) -> DecodeError {
-        let found = match &self.node.content {
-            Content::Scalar(scalar) => match scalar.value() {
-                Ok(value) => value.tag(),
-                Err(message) => return DecodeError::new(message),
-            },
-            Content::Sequence(_) => "!!seq",
-            Content::Mapping(_) => "!!map",
-        };
-        DecodeError::new(format!("cannot unmarshal {found} into {wanted}"))
+        DecodeError::new(
+            self.node.tag().map_or_else(|error| error, |found| format!("cannot unmarshal {found} into {wanted}")),
+        )
     }
 
     fn scalar(&self, wanted: &str) -> Result<&'d Scalar<'t>, DecodeError> {
@@ -125,45 +116,11 @@ impl<'d, 't> At<'d, 't> {
         }
     }
 
-    fn value(&self, wanted: &str) -> Result<Value<'d>, DecodeError> {
-        self.scalar(wanted)?.value().map_err(DecodeError::new)
-    }
-
-    fn bool(&self) -> Result<bool, DecodeError> {
-        match self.value("bool")? {
-            Value::Null => Ok(false),
-            Value::Bool(bool) => Ok(bool),
-            _ => Err(self.mismatch("bool")),
-        }
-    }
-
-    fn int(&self) -> Result<i64, DecodeError> {
-        match self.value("int")? {
-            Value::Null => Ok(0),
-            Value::Int(int) => Ok(int),
-            // Cut off as Go does: `1.5` is 1.
-            Value::Float(float) if float.abs() < i64::MAX as f64 => Ok(float as i64),
-            _ => Err(self.mismatch("int")),
-        }
-    }
-
-    fn uint(&self) -> Result<u64, DecodeError> {
-        match self.value("uint")? {
-            Value::Null => Ok(0),
-            Value::Int(int) if int >= 0 => Ok(int as u64),
-            Value::Uint(uint) => Ok(uint),
-            Value::Float(float) if (0.0..u64::MAX as f64).contains(&float) => Ok(float as u64),
-            _ => Err(self.mismatch("uint")),
-        }
-    }
-
-    fn float(&self) -> Result<f64, DecodeError> {
-        match self.value("float")? {
-            Value::Null => Ok(0.0),
-            Value::Int(int) => Ok(int as f64),
-            Value::Uint(uint) => Ok(uint as f64),
-            Value::Float(float) => Ok(float),
-            _ => Err(self.mismatch("float")),
+    /// Converts a scalar. Null becomes the type's zero value.
+    fn convert<T: Default>(&self, wanted: &str, convert: fn(&Value<'d>) -> Option<T>) -> Result<T, DecodeError> {
+        match self.scalar(wanted)?.value().map_err(DecodeError::new)? {
+            Value::Null => Ok(T::default()),
+            value => convert(&value).ok_or_else(|| self.mismatch(wanted)),
         }
     }
 
@@ -178,7 +135,7 @@ impl<'d, 't> At<'d, 't> {
                 Value::Text(text) => visitor.visit_str(&text),
             },
             Content::Sequence(items) => self.sequence(items, visitor),
-            Content::Mapping(_) => self.mapping(Duplicates::Refused, visitor),
+            Content::Mapping(_) => self.mapping(Precedence::Neither, visitor),
         }
     }
 
@@ -186,79 +143,20 @@ impl<'d, 't> At<'d, 't> {
         visitor.visit_seq(Items { of: self, rest: items.iter() })
     }
 
-    fn mapping<'de, V: Visitor<'de>>(self, duplicates: Duplicates, visitor: V) -> Result<V::Value, DecodeError> {
-        let mut pairs = Pairs::default();
-        pairs.add(self, duplicates)?;
+    fn mapping<'de, V: Visitor<'de>>(self, precedence: Precedence, visitor: V) -> Result<V::Value, DecodeError> {
+        let mapping = mapping::resolve(self.node, self.is_aliased, precedence, self.work)
+            .map_err(|problem| DecodeError::new(problem.message).at(problem.position))?;
+        match mapping.flaws.first() {
+            Some(Flaw::Duplicate { key, position, .. }) => {
+                return Err(DecodeError::new(format!("key {key} already set")).at(*position));
+            }
+            Some(&Flaw::NotScalar(node)) => return Err(Self { node, ..self }.mismatch("string").at(node.position)),
+            None => {}
+        }
         let key_position = Cell::new(self.node.position);
-        let entries = Entries { rest: pairs.list.into_iter(), value: None, key_position: &key_position };
+        let entries =
+            Entries { rest: mapping.entries.into_iter(), work: self.work, value: None, key_position: &key_position };
         visitor.visit_map(entries).map_err(|error| if error.is_of_key { error.at(key_position.get()) } else { error })
-    }
-}
-
-/// What becomes of a key that a mapping has both itself and by a merge.
-#[derive(Clone, Copy, PartialEq)]
-enum Duplicates {
-    /// The later one of the two counts: sections.
-    LastWins,
-    /// Free maps.
-    Refused,
-}
-
-/// The pairs of a mapping with those that are merged into it.
-#[derive(Default)]
-struct Pairs<'d, 't> {
-    list: Vec<(&'d Node<'t>, At<'d, 't>)>,
-    index: HashMap<String, usize>,
-}
-
-impl<'d, 't> Pairs<'d, 't> {
-    fn add(&mut self, of: At<'d, 't>, duplicates: Duplicates) -> Result<(), DecodeError> {
-        let Content::Mapping(pairs) = &of.node.content else {
-            return Err(
-                DecodeError::new("map merge requires map or sequence of maps as the value").at(of.node.position)
-            );
-        };
-        let mut own: HashSet<String> = HashSet::with_capacity(pairs.len());
-        for (key, value) in pairs {
-            let value = of.child(value);
-            if matches!(&key.node.content, Content::Scalar(scalar) if scalar.is_merge()) {
-                self.merge(value, duplicates)?;
-                continue;
-            }
-            let name = of.child(key).scalar("string").and_then(|key| key.text().map_err(DecodeError::new));
-            let name = name.map_err(|error| error.at(key.node.position))?.into_owned();
-            let known = self.index.get(&name).copied();
-            if !own.insert(name.clone()) || (known.is_some() && duplicates == Duplicates::Refused) {
-                return Err(DecodeError::new(format!("key {name} already set")).at(key.node.position));
-            }
-            match known {
-                Some(at) => {
-                    let (_, replaced) = std::mem::replace(&mut self.list[at], (&key.node, value));
-                    // Nobody will decode it, yet it was work to bring it here.
-                    replaced.count()?;
-                }
-                None => {
-                    self.index.insert(name, self.list.len());
-                    self.list.push((&key.node, value));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn merge(&mut self, value: At<'d, 't>, duplicates: Duplicates) -> Result<(), DecodeError> {
-        match &value.node.content {
-            // The first of several wins over those after it.
-            Content::Sequence(items) => {
-                items.iter().rev().try_for_each(|item| self.add_merged(value.child(item), duplicates))
-            }
-            _ => self.add_merged(value, duplicates),
-        }
-    }
-
-    fn add_merged(&mut self, value: At<'d, 't>, duplicates: Duplicates) -> Result<(), DecodeError> {
-        value.count()?;
-        self.add(value, duplicates)
     }
 }
 
@@ -276,7 +174,8 @@ impl<'de> SeqAccess<'de> for Items<'_, '_> {
 }
 
 struct Entries<'d, 't> {
-    rest: std::vec::IntoIter<(&'d Node<'t>, At<'d, 't>)>,
+    rest: std::vec::IntoIter<Entry<'d, 't>>,
+    work: &'d Work,
     value: Option<At<'d, 't>>,
     key_position: &'d Cell<Position>,
 }
@@ -285,7 +184,8 @@ impl<'de> MapAccess<'de> for Entries<'_, '_> {
     type Error = DecodeError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, DecodeError> {
-        let Some((key, value)) = self.rest.next() else { return Ok(None) };
+        let Some(entry) = self.rest.next() else { return Ok(None) };
+        let (key, value) = (entry.key_node, At::new(entry.value, entry.is_aliased, self.work));
         self.value = Some(value);
         self.key_position.set(key.position);
         At { node: key, ..value }.decode(seed).map(Some)
@@ -297,10 +197,10 @@ impl<'de> MapAccess<'de> for Entries<'_, '_> {
 }
 
 macro_rules! numbers {
-    ($($method:ident $visit:ident $read:ident,)*) => {
+    ($($method:ident $visit:ident $wanted:literal $convert:ident,)*) => {
         $(
             fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-                self.read(|at| visitor.$visit(at.$read()?))
+                self.read(|at| visitor.$visit(at.convert($wanted, Value::$convert)?))
             }
         )*
     };
@@ -310,12 +210,12 @@ impl<'de> Deserializer<'de> for At<'_, '_> {
     type Error = DecodeError;
 
     numbers! {
-        deserialize_bool visit_bool bool,
-        deserialize_i8 visit_i64 int, deserialize_i16 visit_i64 int,
-        deserialize_i32 visit_i64 int, deserialize_i64 visit_i64 int,
-        deserialize_u8 visit_u64 uint, deserialize_u16 visit_u64 uint,
-        deserialize_u32 visit_u64 uint, deserialize_u64 visit_u64 uint,
-        deserialize_f32 visit_f64 float, deserialize_f64 visit_f64 float,
+        deserialize_bool visit_bool "bool" to_bool,
+        deserialize_i8 visit_i64 "int" to_int, deserialize_i16 visit_i64 "int" to_int,
+        deserialize_i32 visit_i64 "int" to_int, deserialize_i64 visit_i64 "int" to_int,
+        deserialize_u8 visit_u64 "uint" to_uint, deserialize_u16 visit_u64 "uint" to_uint,
+        deserialize_u32 visit_u64 "uint" to_uint, deserialize_u64 visit_u64 "uint" to_uint,
+        deserialize_f32 visit_f64 "float" to_float, deserialize_f64 visit_f64 "float" to_float,
     }
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
@@ -335,7 +235,7 @@ impl<'de> Deserializer<'de> for At<'_, '_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
-        if self.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
+        if self.node.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, DecodeError> {
@@ -345,15 +245,15 @@ impl<'de> Deserializer<'de> for At<'_, '_> {
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.read(|at| match &at.node.content {
             Content::Sequence(items) => at.sequence(items, visitor),
-            _ if at.is_null() => visitor.visit_seq(SeqDeserializer::new(std::iter::empty::<u8>())),
+            _ if at.node.is_null() => visitor.visit_seq(SeqDeserializer::new(std::iter::empty::<u8>())),
             _ => Err(at.mismatch("a list")),
         })
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         self.read(|at| match &at.node.content {
-            Content::Mapping(_) => at.mapping(Duplicates::Refused, visitor),
-            _ if at.is_null() => visitor.visit_map(MapDeserializer::new(std::iter::empty::<(u8, u8)>())),
+            Content::Mapping(_) => at.mapping(Precedence::Neither, visitor),
+            _ if at.node.is_null() => visitor.visit_map(MapDeserializer::new(std::iter::empty::<(u8, u8)>())),
             _ => Err(at.mismatch("a mapping")),
         })
     }
@@ -366,9 +266,9 @@ impl<'de> Deserializer<'de> for At<'_, '_> {
         visitor: V,
     ) -> Result<V::Value, DecodeError> {
         self.read(|at| match &at.node.content {
-            Content::Mapping(_) => at.mapping(Duplicates::LastWins, visitor),
-            _ if at.is_null() && name == SECTION => visitor.visit_unit(),
-            _ if at.is_null() => visitor.visit_map(MapDeserializer::new(std::iter::empty::<(u8, u8)>())),
+            Content::Mapping(_) => at.mapping(Precedence::Later, visitor),
+            _ if at.node.is_null() && name == SECTION => visitor.visit_unit(),
+            _ if at.node.is_null() => visitor.visit_map(MapDeserializer::new(std::iter::empty::<(u8, u8)>())),
             _ => Err(at.mismatch("a mapping")),
         })
     }

@@ -27,6 +27,7 @@ mod peers;
 mod protected;
 mod pushgateway;
 mod query_log;
+mod released_data;
 mod remote_read;
 mod remote_write;
 mod routes;

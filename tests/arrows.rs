@@ -1,4 +1,4 @@
-//! The arrows between crates that ARCHITECTURE.md draws, checked against the manifests; and between the modules of each crate.
+//! Checks the dependencies between crates against the layers in ARCHITECTURE.md, and those between modules for cycles.
 
 #[path = "arrows/circles.rs"]
 mod circles;
@@ -6,51 +6,36 @@ mod circles;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Each crate with the crates of ours that it may use.
+/// The top-level folders from the lowest layer to the highest. A crate may use the crates of its own folder and of lower
+/// layers. Folders of the same layer do not use each other.
+const LAYERS: [&[&str]; 4] = [&["common"], &["cluster", "ingest", "storage"], &["query"], &["alerting"]];
+
+/// The folder of each crate, with the other crates of the workspace that it may use.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("common/model", &[]),
-    ("query/promql", &["model"]),
     ("common/append", &["model"]),
     ("common/fs", &["model"]),
-    ("storage", &["append", "fs", "model"]),
+    ("common/yaml", &["model"]),
+    ("common/config", &["fs", "model", "yaml"]),
+    ("common/http-client", &["config", "fs", "model"]),
+    ("common/test-server", &[]),
     ("cluster/wal", &["fs", "model"]),
     ("cluster/rpc", &["model"]),
     ("cluster/gossip", &["model", "rpc"]),
     ("cluster", &["fs", "gossip", "model", "rpc", "wal"]),
-    ("common/yaml", &[]),
-    ("common/config", &["fs", "model", "yaml"]),
-    ("common/http-client", &["config", "fs", "model"]),
     ("ingest/discovery", &["config", "fs", "http-client", "model"]),
-    ("ingest", &["append", "config", "discovery", "fs", "http-client", "model"]),
-    ("query", &["model", "promql", "storage"]),
-    ("alerting", &["append", "config", "discovery", "fs", "http-client", "model", "promql", "yaml"]),
-    ("storage/tsdb-block", &["model"]),
     ("ingest/pushgateway", &["model"]),
+    ("ingest", &["append", "config", "discovery", "fs", "http-client", "model"]),
+    ("storage/tsdb-block", &["model"]),
     ("storage/remote-read", &["config", "http-client", "model", "tsdb-block"]),
     ("storage/remote-write", &["config", "http-client", "model"]),
-    (
-        "src/node",
-        &[
-            "alerting",
-            "append",
-            "cluster",
-            "config",
-            "fs",
-            "gossip",
-            "ingest",
-            "model",
-            "promql",
-            "pushgateway",
-            "query",
-            "remote-read",
-            "remote-write",
-            "rpc",
-            "storage",
-            "tsdb-block",
-            "wal",
-        ],
-    ),
-    ("common/test-server", &[]),
+    ("storage", &["append", "fs", "http-client", "model"]),
+    ("query/promql", &["model"]),
+    ("query", &["model", "promql", "storage"]),
+    ("alerting/template", &["model"]),
+    ("alerting", &["config", "discovery", "fs", "http-client", "model"]),
+    ("alerting/rules", &["alerting", "model", "promql", "template", "yaml"]),
+    ("alerting/alertmanager", &["alerting", "config", "fs", "http-client", "model", "template", "yaml"]),
     ("jepsen", &[]),
 ];
 
@@ -74,6 +59,28 @@ fn crates_use_only_what_the_map_allows() {
             dependencies(folder).iter().filter_map(|name| name.strip_prefix("pharos-").map(str::to_owned)).collect();
         let allowed: BTreeSet<String> = allowed.iter().map(|name| (*name).to_owned()).collect();
         assert!(ours.is_subset(&allowed), "{folder} uses {ours:?}, the map allows {allowed:?}");
+    }
+}
+
+#[test]
+fn the_map_has_every_crate() {
+    let manifest = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("Cargo.toml")).unwrap();
+    let members = manifest.split("members = [").nth(1).and_then(|rest| rest.split(']').next()).unwrap();
+    // Benchmarks and fuzz targets may use any crate, as the binary does.
+    let is_library = |folder: &&str| *folder != "benches" && !folder.starts_with("tests/");
+    let members: BTreeSet<&str> = members.split('"').skip(1).step_by(2).filter(is_library).collect();
+    assert_eq!(members, ALLOWED.iter().map(|(folder, _)| *folder).collect());
+}
+
+#[test]
+fn dependencies_between_folders_point_down_the_layers() {
+    let top = |folder: &'static str| folder.split('/').next().unwrap();
+    let layer = |folder| LAYERS.iter().position(|layer| layer.contains(&folder)).unwrap();
+    for (folder, allowed) in ALLOWED {
+        for name in *allowed {
+            let (used, _) = ALLOWED.iter().find(|(folder, _)| folder.rsplit('/').next() == Some(name)).unwrap();
+            assert!(top(used) == top(folder) || layer(top(used)) < layer(top(folder)), "{folder} uses {used}");
+        }
     }
 }
 

@@ -136,8 +136,8 @@ fn circles(path: &Path, name: &str, found: &mut Vec<String>) {
 #[test]
 fn modules_use_each_other_in_no_circle() {
     let top = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let folders = std::fs::read_dir(top).expect("the workspace").map(|entry| entry.expect("an entry").path());
-    let sources = folders.map(|path| path.join("src")).filter(|path| path.join("lib.rs").exists());
+    let sources = crate::ALLOWED.iter().map(|(folder, _)| *folder).chain(["benches"]);
+    let sources = sources.map(|folder| top.join(folder).join("src"));
     let mut found = Vec::new();
     sources.chain([top.join("src")]).for_each(|source| circles(&source, "crate::", &mut found));
     assert!(found.is_empty(), "move what they share to where all can use it:\n{}", found.join("\n"));

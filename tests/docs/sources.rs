@@ -27,15 +27,13 @@ pub fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
 pub fn code() -> Vec<String> {
     let is_test = |path: &Path| {
         let below = path.strip_prefix(root()).unwrap_or(path);
-        below.iter().any(|part| part.to_string_lossy().starts_with("test"))
+        below
+            .iter()
+            .map(|part| part.to_string_lossy())
+            .any(|part| part.starts_with("test") || part.ends_with("_tests.rs") || part == "examples")
     };
-    let folders = std::fs::read_dir(root()).unwrap().flatten().map(|entry| entry.path());
-    let sources = folders.filter_map(|folder| match folder.file_name()?.to_str()? {
-        "src" => Some(folder),
-        "benches" | "fuzz" | "jepsen" | "test-server" => None,
-        _ => Some(folder.join("src")).filter(|source| source.is_dir()),
-    });
-    let files = sources.flat_map(|source| files(&source, "rs"));
+    let folders = ["src", "alerting", "cluster", "common", "ingest", "query", "storage"];
+    let files = folders.into_iter().flat_map(|folder| files(&root().join(folder), "rs"));
     files.filter(|path| !is_test(path)).map(|path| read(&path)).collect()
 }
 

@@ -30,7 +30,8 @@ use tracing::{error, info, warn};
 use crate::metrics::RaftMetrics;
 use crate::proposer::{ProposeError, Proposer, ProposerOptions};
 use crate::raft::{
-    AppliedState, IncomingSnapshot, Checkpoints, RaftTimes, SnapshotReceivers, StateMachineDriver, TypeConfig, to_log_id,
+    AppliedState, Checkpoints, IncomingSnapshot, RaftTimes, SnapshotReceivers, StateMachineDriver, TypeConfig,
+    to_log_id,
 };
 use crate::state_machine::{CheckpointError, StateMachine};
 

@@ -34,8 +34,8 @@ pub(crate) use arrival::IncomingSnapshot;
 pub(crate) use codec::{AppliedState, to_log_id};
 pub use config::RaftTimes;
 pub(crate) use config::{Commands, Responses, library_config};
-pub(crate) use snapshot_retention::SnapshotReceivers;
 pub(crate) use network::GroupNetworkFactory;
+pub(crate) use snapshot_retention::SnapshotReceivers;
 pub(crate) use state_machine::{Checkpoints, StateMachineDriver};
 pub(crate) use store::{LogStore, from_entry, reset_vote, resign};
 pub(crate) use wire::{

@@ -171,7 +171,11 @@ impl Serving {
 
 /// Checks that a message carries the vote of the node that sent it.
 fn check_sender(from: NodeId, local_node: NodeId) -> Result<(), CallError> {
-    if from == local_node { Ok(()) } else { Err(rejected(format!("node {from} sent a message on behalf of node {local_node}"))) }
+    if from == local_node {
+        Ok(())
+    } else {
+        Err(rejected(format!("node {from} sent a message on behalf of node {local_node}")))
+    }
 }
 
 /// Writes a snapshot to disk alongside the store, piece by piece. An aborted transfer leaves nothing behind.

@@ -210,7 +210,10 @@ mod tests {
         let text = |body: &[u8]| snappy_block(body, &LIMITS, &mut Vec::new()).unwrap_err().to_string();
         assert_eq!(text(&[0; 10_001]), "body size limit exceeded: more than 10000 compressed bytes");
         assert_eq!(text(&snappy(&[0; 100_001])), "body size limit exceeded: more than 100000 bytes");
-        assert_eq!(text(&[0xa0, 0x8d, 0x06, 0]), "snappy: 4 compressed bytes cannot expand to the declared 100000 bytes");
+        assert_eq!(
+            text(&[0xa0, 0x8d, 0x06, 0]),
+            "snappy: 4 compressed bytes cannot expand to the declared 100000 bytes"
+        );
         assert_eq!(text(&[0xff; 10]), "snappy: snappy: corrupt input (invalid header)");
         assert_eq!(text(&snappy(b"hello world")[..6]).get(..8), Some("snappy: "));
         assert_eq!(text(b""), "snappy: snappy: corrupt input (empty)");

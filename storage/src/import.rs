@@ -43,7 +43,9 @@ pub enum ImportError {
         "the manifest has changed often recently, and {objects} old objects are retained for queries that may read them: more parts are accepted once those are deleted"
     )]
     Busy { objects: usize },
-    #[error("this part does not start at the current import position of block {block}: another client is importing the same block")]
+    #[error(
+        "this part does not start at the current import position of block {block}: another client is importing the same block"
+    )]
     Elsewhere { block: String },
 }
 

@@ -155,12 +155,18 @@ impl StorageMetrics {
                 "pharos_storage_retention_rules_notice_bytes",
                 "Bytes that have expired under retention.yml, make up more than half of a partition, and will be deleted within a day.",
             )?,
-            index_cache_hits: counter("pharos_storage_index_cache_hits_total", "Data files whose index was found in the memory cache.")?,
+            index_cache_hits: counter(
+                "pharos_storage_index_cache_hits_total",
+                "Data files whose index was found in the memory cache.",
+            )?,
             index_cache_misses: counter(
                 "pharos_storage_index_cache_misses_total",
                 "Data files whose index was not in the memory cache.",
             )?,
-            index_cache_bytes: gauge("pharos_storage_index_cache_bytes", "Memory used by cached indexes of data files.")?,
+            index_cache_bytes: gauge(
+                "pharos_storage_index_cache_bytes",
+                "Memory used by cached indexes of data files.",
+            )?,
             index_rebuilds: counter(
                 "pharos_storage_index_rebuilds_total",
                 "Indexes that were missing or damaged and were rebuilt from their data file.",

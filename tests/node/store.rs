@@ -75,7 +75,10 @@ fn data_files_are_listed_measured_checked_and_repaired() {
     assert!(again.status.success() && text(&again.stdout).contains("nothing to repair"), "{again:?}");
     assert!(store(&["check", &data, "--deep"]).status.success());
     let (status, answer) = node.get(&format!("/api/v1/query?query=count_over_time(float[1d])&time={DAY}"));
-    assert!(status == 200 && answer.contains("the result may be incomplete: a data file with samples between 2023-11-1"), "{answer}");
+    assert!(
+        status == 200 && answer.contains("the result may be incomplete: a data file with samples between 2023-11-1"),
+        "{answer}"
+    );
 }
 
 #[test]

@@ -33,7 +33,9 @@ pub struct Secrets(Vec<Vec<u8>>);
 /// The reason why the content of a secret file is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretError {
-    #[error("the file contains no secret: generate one with `openssl rand -hex 32`, the same for all nodes of the cluster")]
+    #[error(
+        "the file contains no secret: generate one with `openssl rand -hex 32`, the same for all nodes of the cluster"
+    )]
     Empty,
     #[error(
         "the secret in line {line} has {bytes} bytes, it needs at least {SECRET_BYTES_MIN}: make one with `openssl rand -hex 32`, the \

@@ -21,9 +21,14 @@ impl GossipMetrics {
     /// Registers the metrics. Fails if `registry` already has metrics with these names.
     pub fn register(registry: &Registry) -> prometheus::Result<Self> {
         let direction = &["direction"];
-        let datagrams =
-            counters(registry, "pharos_gossip_datagrams_total", "Gossip datagrams sent and received, including rejected ones.", direction)?;
-        let bytes = counters(registry, "pharos_gossip_bytes_total", "Bytes of gossip datagrams sent and received.", direction)?;
+        let datagrams = counters(
+            registry,
+            "pharos_gossip_datagrams_total",
+            "Gossip datagrams sent and received, including rejected ones.",
+            direction,
+        )?;
+        let bytes =
+            counters(registry, "pharos_gossip_bytes_total", "Bytes of gossip datagrams sent and received.", direction)?;
         Ok(Self {
             sent_datagrams: datagrams.with_label_values(&["sent"]),
             received_datagrams: datagrams.with_label_values(&["received"]),
@@ -46,7 +51,11 @@ impl GossipMetrics {
                 "pharos_gossip_pauses_total",
                 "Times that reading gossip datagrams was paused because the receive rate limit was reached.",
             )?,
-            nodes_alive: gauge(registry, "pharos_gossip_nodes_heard", "Other members that are alive according to gossip.")?,
+            nodes_alive: gauge(
+                registry,
+                "pharos_gossip_nodes_heard",
+                "Other members that are alive according to gossip.",
+            )?,
             restarts: counter(registry, "pharos_gossip_restarts_total", "Times that gossip failed and was restarted.")?,
         })
     }

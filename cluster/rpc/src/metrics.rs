@@ -183,8 +183,7 @@ impl RpcMetrics {
             )?,
             certificates_reloaded: {
                 let name = "pharos_rpc_certificates_last_reload_successful";
-                let gauge =
-                    gauge(registry, name, "Whether the last reload of the certificate files succeeded.")?;
+                let gauge = gauge(registry, name, "Whether the last reload of the certificate files succeeded.")?;
                 gauge.set(1);
                 gauge
             },
@@ -198,7 +197,12 @@ impl RpcMetrics {
                 "Calls to a node that await a response, including those not yet sent.",
                 peer,
             )?,
-            serving_calls: gauges(registry, "pharos_rpc_serving_calls", "Calls from a node that are being served.", peer)?,
+            serving_calls: gauges(
+                registry,
+                "pharos_rpc_serving_calls",
+                "Calls from a node that are being served.",
+                peer,
+            )?,
             serving_bytes: gauges(
                 registry,
                 "pharos_rpc_serving_bytes",

@@ -164,7 +164,10 @@ fn a_removed_node_that_comes_back_is_refused() {
 fn wrong_names_are_refused() {
     let other = ProbedMember { name: "two".to_owned(), ..cluster_member("b:1") };
     let answers = [("b:1", Some(ProbeAnswer::InCluster(other))), ("c:1", Some(member("c:1")))];
-    refused(decide_fresh(&flags("a:1"), &answers), "the node at b:1 is in cluster `two`, this one is configured for `one`");
+    refused(
+        decide_fresh(&flags("a:1"), &answers),
+        "the node at b:1 is in cluster `two`, this one is configured for `one`",
+    );
     let unlike = ProbeAnswer::Fresh { process: 2, name: "two".to_owned(), initial_nodes: list(&LIST) };
     refused(decide_fresh(&flags("a:1"), &[("b:1", Some(unlike))]), "the node at b:1 is configured for cluster `two`");
     let renamed = BootstrapFlags { name: "two".to_owned(), ..flags("a:1") };

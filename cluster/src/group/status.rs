@@ -112,7 +112,8 @@ impl Group {
         {
             return Ok(applied.index);
         }
-        let reason = format!("the leader of term {term} has not applied the entries of its predecessors within {timeout:?}");
+        let reason =
+            format!("the leader of term {term} has not applied the entries of its predecessors within {timeout:?}");
         Err(ReadError::LeadershipUnconfirmed { group: self.id, reason })
     }
 

@@ -18,7 +18,7 @@ use super::command::{
 use super::documents::{DocumentRejection, DocumentVersion, Documents};
 use super::member::{CLUSTER_NAME_BYTES_MAX, Member};
 use super::moves::PlacementRejection;
-use super::silences::{SilenceWrite, Silences, SilenceRejection};
+use super::silences::{SilenceRejection, SilenceWrite, Silences};
 use super::topology::{Cluster, PartitionPlacement, Topology};
 use crate::metrics::MetaMetrics;
 use crate::state_machine::{CheckpointError, Collected, Export, FinishCheckpoint, Import, StateMachine};

@@ -191,7 +191,8 @@ mod tests {
         let piece = Bytes::from(vec![b' '; 1 << 20]);
         let endless = move |_: &_| streamed("application/json", futures::stream::repeat(piece.clone()));
         let server = TestServer::start(endless).await;
-        let expected = format!("invalid response from 127.0.0.1/list: the body is longer than {RESPONSE_BYTES_MAX} bytes");
+        let expected =
+            format!("invalid response from 127.0.0.1/list: the body is longer than {RESPONSE_BYTES_MAX} bytes");
         assert_eq!(ask(&server).await, expected);
     }
 

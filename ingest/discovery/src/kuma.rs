@@ -35,7 +35,8 @@ impl Poll for KumaDiscovery {
 
     fn new(mut config: KumaSdConfig, options: &DiscoveryOptions) -> Result<Self, DiscovererError> {
         let server = Url::parse(&config.server).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let mut url = server.ok_or_else(|| DiscovererError::Server(config.server.clone(), "not an HTTP or HTTPS URL"))?;
+        let mut url =
+            server.ok_or_else(|| DiscovererError::Server(config.server.clone(), "not an HTTP or HTTPS URL"))?;
         let path = ["v3", "discovery:monitoringassignments"];
         url.path_segments_mut().expect("HTTP has paths").pop_if_empty().extend(path);
         url.query_pairs_mut().clear().append_pair("fetch-timeout", &config.fetch_timeout.to_string());

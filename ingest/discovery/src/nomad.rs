@@ -47,7 +47,8 @@ impl Poll for NomadDiscovery {
 
     fn new(config: NomadSdConfig, options: &DiscoveryOptions) -> Result<Self, DiscovererError> {
         let server = Url::parse(&config.server).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let server = server.ok_or_else(|| DiscovererError::Server(config.server.clone(), "not an HTTP or HTTPS URL"))?;
+        let server =
+            server.ok_or_else(|| DiscovererError::Server(config.server.clone(), "not an HTTP or HTTPS URL"))?;
         let client = ApiClient::new(config.http.clone(), options, config.refresh_interval.as_std())?;
         Ok(Self { config, client, server })
     }

@@ -161,7 +161,9 @@ impl State {
         let own_bytes = stored.values().map(|own| own.message.len()).chain(kept).sum::<usize>();
         let before = known.map_or(0, bytes_of);
         let too_much = |what: &str, max: usize| {
-            Err(format!("{what} would take more than {max} bytes: push fewer metrics, or delete groups that are no longer needed"))
+            Err(format!(
+                "{what} would take more than {max} bytes: push fewer metrics, or delete groups that are no longer needed"
+            ))
         };
         if own_bytes > GROUP_BYTES_MAX {
             return too_much("the group", GROUP_BYTES_MAX);

@@ -85,9 +85,7 @@ pub enum WriteError {
     Ahead { ahead: usize, samples: usize },
     /// The request came from this cluster's own `remote_write`. Accepting it would forward the samples in an endless
     /// loop.
-    #[error(
-        "this request comes from this cluster's own remote_write: its configured url points back to this cluster"
-    )]
+    #[error("this request comes from this cluster's own remote_write: its configured url points back to this cluster")]
     OwnSender,
     /// The limit on concurrent requests has been reached.
     #[error("too many write requests at once ({max})")]

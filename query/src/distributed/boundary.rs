@@ -191,11 +191,7 @@ pub(crate) fn shares_below(plan: &Arc<dyn ExecutionPlan>) -> Result<Vec<WorkerPa
         shares = operators.filter_map(|leaf| leaf.operator().share.clone()).collect();
         Ok(TreeNodeRecursion::Stop)
     })?;
-    if shares.is_empty() {
-        Err(internal_datafusion_err!("plan fragment has no distributed leaf"))
-    } else {
-        Ok(shares)
-    }
+    if shares.is_empty() { Err(internal_datafusion_err!("plan fragment has no distributed leaf")) } else { Ok(shares) }
 }
 
 /// Returns the variant of a distributed leaf that the given task runs, or `None` if `plan` is not such a leaf.

@@ -156,7 +156,11 @@ fn check(operator: &Operator, inputs: &[Arc<dyn ExecutionPlan>]) -> Result<()> {
         Op::Scan(_) | Op::Raw { .. } => *partitions,
         _ => inputs.first().map_or(1, |input| input.output_partitioning().partition_count()),
     };
-    if own == *partitions { Ok(()) } else { internal_err!("invalid plan: {op} has {partitions} partitions, but its input has {own}") }
+    if own == *partitions {
+        Ok(())
+    } else {
+        internal_err!("invalid plan: {op} has {partitions} partitions, but its input has {own}")
+    }
 }
 
 /// Returns the number of inputs that an operator needs, not counting its parameters.

@@ -265,7 +265,8 @@ impl ExecutionPlan for FragmentExec {
 
     fn execute(&self, partition: usize, task: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let running = self.running(&task)?;
-        let steps = steps_of(&self.schema()).ok_or_else(|| fail(QueryError::Internal("the plan fragment does not produce series rows".into())))?;
+        let steps = steps_of(&self.schema())
+            .ok_or_else(|| fail(QueryError::Internal("the plan fragment does not produce series rows".into())))?;
         // An error at startup is reported as the trailer of an empty stream.
         let rows = rows(&self.input, partition, &running.task, &running.query)
             .unwrap_or_else(|error| futures::stream::once(std::future::ready(Err(error))).boxed());

@@ -91,7 +91,11 @@ impl WorkerChannel for RemoteChannel {
         }
         let request = Request::Plan(PlanRequest::new(&headers, request, task)?);
         let mut pieces = self.transport.stream(&self.worker, request.to_bytes()).await.map_err(to_text)?;
-        pieces.try_next().await.map_err(to_text)?.ok_or_else(|| exec_datafusion_err!("the worker did not acknowledge the plan"))?;
+        pieces
+            .try_next()
+            .await
+            .map_err(to_text)?
+            .ok_or_else(|| exec_datafusion_err!("the worker did not acknowledge the plan"))?;
         // This task ends when the query finishes or is dropped, because the sender of `messages` is then dropped.
         tokio::spawn(async move {
             messages.for_each(|_| future::ready(())).await;

@@ -11,7 +11,7 @@ use pharos_promql::Expr;
 use super::run::QueryRun;
 use crate::error::QueryError;
 use crate::exec::QueryContext;
-use crate::memory::{Account, Reclaimable, MemoryBudget, MemoryKind};
+use crate::memory::{Account, MemoryBudget, MemoryKind, Reclaimable};
 use crate::plan::{Plan, Query, passes};
 use crate::resolution::Resolution;
 use crate::results_cache::lru::{bookkeeping_bytes, extent_bytes};

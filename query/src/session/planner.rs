@@ -11,7 +11,9 @@ use datafusion::physical_plan::{ExecutionPlan, ExecutionPlanProperties};
 use datafusion::physical_planner::{DefaultPhysicalPlanner, ExtensionPlanner, PhysicalPlanner};
 use datafusion_distributed::DistributedLeafExec;
 
-use crate::distributed::boundary::{InputScope, collect_at_coordinator, has_depth_left, is_spread, shares_of, together};
+use crate::distributed::boundary::{
+    InputScope, collect_at_coordinator, has_depth_left, is_spread, shares_of, together,
+};
 use crate::exec::context::QueryContext;
 use crate::exec::logical::QueryNode;
 use crate::exec::operator_context::SharedScalars;
@@ -96,11 +98,16 @@ impl QueryNodePlanner {
         let over = |stage, rows: Input| -> Input {
             let inputs: Vec<_> = std::iter::once(rows).chain(scalars.iter().cloned()).collect();
             let operator = Operator::over(node, stage, &inputs);
-            Arc::new(OperatorExec::new(operator, inputs).sharing(Arc::clone(&shared)).with_shared_rows(node.shared.clone()))
+            Arc::new(
+                OperatorExec::new(operator, inputs).sharing(Arc::clone(&shared)).with_shared_rows(node.shared.clone()),
+            )
         };
         // A plan that is too deep to send is split, and its upper part runs on the coordinator.
-        let rows =
-            &if is_spread(rows) && !has_depth_left(rows) { collect_at_coordinator(rows, query)? } else { Arc::clone(rows) };
+        let rows = &if is_spread(rows) && !has_depth_left(rows) {
+            collect_at_coordinator(rows, query)?
+        } else {
+            Arc::clone(rows)
+        };
         let (is_apart, is_spread) = (runs_per_partition(rows), is_spread(rows));
         match reach {
             // Partitions stay separate and share the scalar arguments.

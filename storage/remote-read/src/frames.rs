@@ -29,7 +29,9 @@ impl Frames {
                     self.came.advance(bytes);
                     break length;
                 }
-                None if self.came.len() >= LENGTH_BYTES_MAX => return Err("a frame has an invalid length prefix".into()),
+                None if self.came.len() >= LENGTH_BYTES_MAX => {
+                    return Err("a frame has an invalid length prefix".into());
+                }
                 None if self.more().await? => {}
                 None if self.came.is_empty() => return Ok(None),
                 None => return Err("unexpected EOF".into()),

@@ -255,7 +255,10 @@ async fn read_sampled(
     }
     let length = snap::raw::decompress_len(&compressed).map_err(|error| failed(error.to_string()))?;
     if length > compressed.len().saturating_mul(EXPANSION_MAX) {
-        return Err(failed(format!("{} bytes cannot decompress to the declared size of {length} bytes", compressed.len())));
+        return Err(failed(format!(
+            "{} bytes cannot decompress to the declared size of {length} bytes",
+            compressed.len()
+        )));
     }
     // The message is held twice: as decompressed bytes and in decoded form.
     let transient = compressed.len() + 2 * length;

@@ -221,7 +221,9 @@ impl Runner {
                     Verdict::TooManyDestinations => {
                         warn!(%partition, "too many remote write destinations for a partition")
                     }
-                    Verdict::Malformed => return Err(SourceError("a remote write record could not be decoded".to_owned())),
+                    Verdict::Malformed => {
+                        return Err(SourceError("a remote write record could not be decoded".to_owned()));
+                    }
                 }
                 position = self.source.position(partition, &self.recipient).await?;
             }

@@ -260,8 +260,9 @@ pub(crate) fn label_properties() -> WriterPropertiesPtr {
 
 /// Returns the writer properties of sample columns: no dictionary and no statistics.
 pub(crate) fn sample_properties(columns: &FileColumns) -> WriterPropertiesPtr {
-    let of_copy =
-        |row_samples: NonZeroUsize| (DOWNSAMPLED_PAGE_SAMPLES / row_samples).clamp(DOWNSAMPLED_PAGE_ROWS_MIN, SAMPLE_PAGE_ROWS);
+    let of_copy = |row_samples: NonZeroUsize| {
+        (DOWNSAMPLED_PAGE_SAMPLES / row_samples).clamp(DOWNSAMPLED_PAGE_ROWS_MIN, SAMPLE_PAGE_ROWS)
+    };
     let path = |column: SampleColumn| column.descriptor().path().clone();
     let properties = SampleColumn::ALL.into_iter().fold(common_properties(), |properties, column| {
         properties.set_column_encoding(path(column), column.encoding())

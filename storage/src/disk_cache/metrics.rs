@@ -25,8 +25,14 @@ impl DiskCacheMetrics {
             ["hit", "miss"].iter().for_each(|result| drop(requests.with_label_values(&[kind, result])));
         }
         Ok(Self {
-            bytes: gauge("pharos_storage_disk_cache_bytes", "Disk space used by cached indexes and pages of the object store.")?,
-            bytes_max: gauge("pharos_storage_disk_cache_max_bytes", "Size limit of the disk cache, set by --storage.cache.size.")?,
+            bytes: gauge(
+                "pharos_storage_disk_cache_bytes",
+                "Disk space used by cached indexes and pages of the object store.",
+            )?,
+            bytes_max: gauge(
+                "pharos_storage_disk_cache_max_bytes",
+                "Size limit of the disk cache, set by --storage.cache.size.",
+            )?,
             damaged: counter(
                 "pharos_storage_disk_cache_damaged_total",
                 "Indexes and pages that were missing or corrupt in the disk cache and were read from the object store instead.",

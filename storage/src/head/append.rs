@@ -319,7 +319,13 @@ impl Head {
 
     /// Inserts a zero sample at the start timestamp of `sample`, if that is newer than every sample of the series.
     /// Usually it is not, because every sample repeats the same start timestamp.
-    fn insert_zero_sample(&mut self, slot: Slot, start: TimestampMs, sample: NewSample<'_>, round: &mut RecordAppender<'_, '_>) {
+    fn insert_zero_sample(
+        &mut self,
+        slot: Slot,
+        start: TimestampMs,
+        sample: NewSample<'_>,
+        round: &mut RecordAppender<'_, '_>,
+    ) {
         let newest = self.newest_ts(slot);
         let in_order = start < sample.ts && round.bounds.route(start, newest) == Ok(AppendPath::InOrder);
         // Each delta has its own start timestamp, but only the first one is the start of the total.

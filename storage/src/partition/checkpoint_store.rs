@@ -122,15 +122,21 @@ pub(super) fn open(
     };
     let (whole, damaged) = store.newest_intact(&found).map_err(failed)?;
     let (loaded, passed_over, consequence) = match whole {
-        Some(loaded) => {
-            (Some(loaded), &damaged[..], "nothing is lost: the previous checkpoint is loaded and the WAL is replayed from there")
-        }
+        Some(loaded) => (
+            Some(loaded),
+            &damaged[..],
+            "nothing is lost: the previous checkpoint is loaded and the WAL is replayed from there",
+        ),
         // The Raft log does not reach back beyond the older checkpoint, so the remaining chunks are the only data left.
         None if damaged.len() >= CHECKPOINTS_MAX => {
             let (left, passed_over) = store.newest_salvageable(&damaged).map_err(failed)?;
             (left, passed_over, "no checkpoint is intact: the data that is still readable is used")
         }
-        None => (None, &damaged[..], "there is no other checkpoint: the data is recovered from the WAL or from another replica"),
+        None => (
+            None,
+            &damaged[..],
+            "there is no other checkpoint: the data is recovered from the WAL or from another replica",
+        ),
     };
     let quarantined: io::Result<_> = passed_over.iter().map(|(name, error)| store.quarantine(*name, error)).collect();
     let quarantined: Vec<_> = quarantined.map_err(failed)?;

@@ -115,7 +115,10 @@ impl ReceivedSections {
     fn begin_segment(&mut self, len: u64) -> io::Result<()> {
         let record = self.awaited.pop().filter(|record| record.len as u64 == len);
         let Some(record) = record else {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the chunk files of the Raft snapshot do not match its checkpoint"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the chunk files of the Raft snapshot do not match its checkpoint",
+            ));
         };
         let file = self.files.open_or_create(&segment_path(&self.chunks, record.id))?;
         file.set_len(0)?;

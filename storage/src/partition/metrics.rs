@@ -194,7 +194,10 @@ impl HeadGauges {
             max_time: IntGauge::new("prometheus_tsdb_head_max_time", "Newest time in the heads, in milliseconds.")?,
             min_time_seconds: Gauge::new("prometheus_tsdb_head_min_time_seconds", "Oldest time in the heads.")?,
             max_time_seconds: Gauge::new("prometheus_tsdb_head_max_time_seconds", "Newest time in the heads.")?,
-            exemplars: IntGauge::new("prometheus_tsdb_exemplar_exemplars_in_storage", "Exemplars currently stored in the heads.")?,
+            exemplars: IntGauge::new(
+                "prometheus_tsdb_exemplar_exemplars_in_storage",
+                "Exemplars currently stored in the heads.",
+            )?,
             unwritten_bytes: IntGauge::new(
                 "pharos_storage_unwritten_chunk_bytes",
                 "Full chunks in memory that wait to be written.",

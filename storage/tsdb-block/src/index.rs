@@ -91,8 +91,10 @@ impl<R: ReadAt> Index<R> {
         for _ in 0..cursor.uvarint()? {
             let mut text = || {
                 let symbol = u32::try_from(cursor.uvarint()?);
-                self.symbols
-                    .get(&self.file, symbol.map_err(|_| Reason::Malformed("a series refers to a symbol that does not exist"))?)
+                self.symbols.get(
+                    &self.file,
+                    symbol.map_err(|_| Reason::Malformed("a series refers to a symbol that does not exist"))?,
+                )
             };
             let (name, value) = (text()?, text()?);
             // An empty value means that the label is absent.

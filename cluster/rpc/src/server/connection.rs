@@ -99,7 +99,11 @@ async fn talk(state: &Arc<ServerState>, io: MeteredIo, connection_peer: Arc<Conn
         async move {
             if is_for::<DoorServer<JoinServer>>(&request) {
                 let Ok(_question) = state.questions.try_acquire() else {
-                    return reject(&state.shared, "too_many_questions", resource_exhausted("too many concurrent join requests, retry later".to_owned()));
+                    return reject(
+                        &state.shared,
+                        "too_many_questions",
+                        resource_exhausted("too many concurrent join requests, retry later".to_owned()),
+                    );
                 };
                 return join_handler.call(request).await;
             }

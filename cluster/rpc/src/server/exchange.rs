@@ -81,7 +81,8 @@ impl Exchange {
         let (calls_max, bytes_max) = (options.serving_calls_max, options.serving_bytes_max);
         let Some(mut serving) = self.from.record.begin_call(frame.body.len(), calls_max, bytes_max) else {
             shared.metrics.rejected.with_label_values(&["busy"]).inc();
-            let reason = format!("too many calls from this caller at once: the limit is {calls_max} calls or {bytes_max} bytes");
+            let reason =
+                format!("too many calls from this caller at once: the limit is {calls_max} calls or {bytes_max} bytes");
             return Some(Frame::new(Kind::ResourceExhausted, id, reason.into()));
         };
         shared.metrics.served_calls.count(method);

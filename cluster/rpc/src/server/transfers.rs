@@ -34,7 +34,9 @@ impl PeerHandler {
         let max = shared.options.transfers_max;
         let serving = from.record.begin_transfer(max).ok_or_else(|| {
             shared.metrics.rejected.with_label_values(&["busy"]).inc();
-            resource_exhausted(format!("too many transfers from this caller at once: the limit is {max} uploads and downloads"))
+            resource_exhausted(format!(
+                "too many transfers from this caller at once: the limit is {max} uploads and downloads"
+            ))
         })?;
         Ok((serving, GaugeGuard::new(&shared.metrics.transfers_in)))
     }
@@ -95,7 +97,9 @@ fn received(
                 upload_part::Part::Piece(piece) => return Some((Ok(piece), Some(parts))),
                 upload_part::Part::End(_) => return None,
                 upload_part::Part::Failed(reason) => CallError::Rejected { reason },
-                upload_part::Part::Opening(_) => CallError::Rejected { reason: "an upload must have only one opening message".to_owned() },
+                upload_part::Part::Opening(_) => {
+                    CallError::Rejected { reason: "an upload must have only one opening message".to_owned() }
+                }
             },
             Ok(_) => CallError::NoAnswer { node: from, reason: "the upload was cut off".to_owned() },
             Err(status) => CallError::NoAnswer { node: from, reason: status_text(&status) },

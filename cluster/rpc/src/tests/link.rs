@@ -164,7 +164,10 @@ async fn closing_ends_calls_and_waits_for_all_tasks() {
     until("the call waits", || two.script.held() == 1).await;
     one.network.close().await;
     let lost = waits.await.expect("no panic").expect_err("closed");
-    assert!(matches!(&lost, CallError::NoAnswer { reason, .. } if reason.contains("this node is shutting down")), "{lost:?}");
+    assert!(
+        matches!(&lost, CallError::NoAnswer { reason, .. } if reason.contains("this node is shutting down")),
+        "{lost:?}"
+    );
     assert!(reason(one.call(NodeId(2), ECHO, "").await.expect_err("closed")).contains("this node is shutting down"));
     two.network.close().await;
     assert_eq!(two.script.held(), 0);

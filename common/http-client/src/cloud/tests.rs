@@ -151,7 +151,8 @@ async fn azure_is_asked_with_what_there_is() {
         (
             own(),
             &workload[..1],
-            "no Azure workload identity: AZURE_FEDERATED_TOKEN_FILE, AZURE_TENANT_ID and AZURE_CLIENT_ID must be set".into(),
+            "no Azure workload identity: AZURE_FEDERATED_TOKEN_FILE, AZURE_TENANT_ID and AZURE_CLIENT_ID must be set"
+                .into(),
         ),
         (AzureIdentity::Managed { client: "c".into() }, &[], format!("{machine}&client_id=c")),
         (of_environment(), &secret, format!("{log_in}&client_secret=s")),

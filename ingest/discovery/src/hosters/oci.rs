@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::super::api::ApiError;
 use super::super::discoverer::RefreshError;
 use super::super::fields::{fill, items, text, texts};
-use super::super::inventory::{Api, Inventory, PAGES_MAX, Target, too_many_pages, form};
+use super::super::inventory::{Api, Inventory, PAGES_MAX, Target, form, too_many_pages};
 use super::super::labels::{MetaLabels, address, sanitized};
 
 /// Maximum number of concurrent requests for network interfaces.

@@ -242,7 +242,8 @@ impl Stream {
             }
             self.searched = self.read.len();
             let chunk = tokio::time::timeout_at(self.ends, self.response.chunk()).await;
-            let chunk = chunk.map_err(|_| ApiError::Broken("the server did not close the watch after its timeout".into()))?;
+            let chunk =
+                chunk.map_err(|_| ApiError::Broken("the server did not close the watch after its timeout".into()))?;
             match chunk.map_err(|error| ApiError::Broken(body_problem(&error)))? {
                 Some(_) if self.read.len() > EVENT_BYTES_MAX => {
                     return Err(ApiError::Broken(format!("an event is longer than {EVENT_BYTES_MAX} bytes")));

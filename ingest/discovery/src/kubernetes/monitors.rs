@@ -102,9 +102,9 @@ fn text(value: &Value) -> Result<String, Problem> {
 fn without_class(object: &Value) -> Result<(), Problem> {
     match object["spec"]["scrapeClass"].as_str() {
         None | Some("") => Ok(()),
-        Some(class) => {
-            Err(Problem::Invalid(format!("scrape class {class:?} is not supported, because scrape classes are defined in the operator's settings")))
-        }
+        Some(class) => Err(Problem::Invalid(format!(
+            "scrape class {class:?} is not supported, because scrape classes are defined in the operator's settings"
+        ))),
     }
 }
 

@@ -114,7 +114,9 @@ impl Reader {
     async fn next(&mut self) -> Result<Option<SeriesRun>> {
         if self.rest.is_none() {
             self.call.query.checkpoint().await?;
-            let Some((batch, memory)) = self.selected.next_batch_with_reservation(&self.call).await? else { return Ok(None) };
+            let Some((batch, memory)) = self.selected.next_batch_with_reservation(&self.call).await? else {
+                return Ok(None);
+            };
             let series = 0..batch.len();
             self.rest = Some(SeriesRun { batch: Arc::new(SharedBatch { batch, _memory: memory }), series });
         }

@@ -106,7 +106,9 @@ impl Signer {
         let name = self.profile_name();
         match self.profile_keys(name, PROFILES_MAX).await? {
             Some(keys) => Ok(keys),
-            None if !identity.profile.is_empty() => Err(CloudError::Credentials(format!("AWS profile {name:?} does not exist or has no credentials"))),
+            None if !identity.profile.is_empty() => {
+                Err(CloudError::Credentials(format!("AWS profile {name:?} does not exist or has no credentials")))
+            }
             None => self.keys_of_host().await,
         }
     }
@@ -184,7 +186,9 @@ impl Signer {
             let url = Url::parse(full).map_err(|_| CloudError::Url(full.to_owned()))?;
             let host = url.host_str().unwrap_or_default();
             if url.scheme() != "https" && !is_loopback(&url) && !PLAIN_HTTP_HOSTS.contains(&host) {
-                return Err(CloudError::Credentials(format!("refusing to fetch AWS credentials without TLS from {host}")));
+                return Err(CloudError::Credentials(format!(
+                    "refusing to fetch AWS credentials without TLS from {host}"
+                )));
             }
             return self.container_keys(&url).await;
         }

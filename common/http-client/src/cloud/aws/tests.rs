@@ -161,10 +161,7 @@ async fn roles_and_profiles_lead_to_keys() {
         ),
         ("{profile: incomplete}", "AWS profile \"incomplete\" does not exist or has no credentials".to_owned()),
         ("{profile: a}", "AWS profile \"a\" has too long a chain of source profiles".to_owned()),
-        (
-            "{profile: broken}",
-            "AWS profile \"broken\" has a credential_process that fails: exit status: 3".to_owned(),
-        ),
+        ("{profile: broken}", "AWS profile \"broken\" has a credential_process that fails: exit status: 3".to_owned()),
     ] {
         assert_eq!(case.id(identity, &PROFILES).await, expected, "{identity}");
     }
@@ -221,5 +218,8 @@ async fn without_clouds_nobody_is_asked() {
     let case = Case::new().await;
     let signer = Signer { clouds: Clouds::default(), ..case.signer("{region: r}", &[]) };
     let error = signer.keys().await.unwrap_err().to_string();
-    assert!(error.ends_with("access to cloud services is disabled, cannot use http://169.254.169.254/latest/api/token"), "{error}");
+    assert!(
+        error.ends_with("access to cloud services is disabled, cannot use http://169.254.169.254/latest/api/token"),
+        "{error}"
+    );
 }

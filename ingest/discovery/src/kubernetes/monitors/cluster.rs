@@ -34,9 +34,7 @@ enum Reason {
     Access(#[from] AccessError),
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error(
-        "the cluster has no monitoring.coreos.com resources: the Prometheus operator's CRDs are not installed"
-    )]
+    #[error("the cluster has no monitoring.coreos.com resources: the Prometheus operator's CRDs are not installed")]
     NotInstalled,
     #[error("list {0}.monitoring.coreos.com: {1}")]
     List(&'static str, ApiError),

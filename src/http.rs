@@ -92,8 +92,7 @@ pub fn router(state: HttpState) -> Router {
 
 /// What Go's router answers for a path that it does not know; Grafana looks for the text.
 async fn not_found(State(app): State<Arc<App>>, method: Method, uri: Uri) -> Response {
-    let prefixes = (app.flags.web_route_prefix.as_str(), app.flags.web_external_prefix.as_str());
-    let corrected = paths::corrected(&method, &uri, prefixes);
+    let corrected = paths::corrected(&method, &uri, &app.flags.web_route_prefix, &app.flags.web_external_prefix);
     corrected.unwrap_or_else(|| (StatusCode::NOT_FOUND, "404 page not found\n").into_response())
 }
 

@@ -306,7 +306,8 @@ impl Engine {
     pub async fn instant_parsed(
         &self,
         tenant: &TenantId,
-        (text, tree): (&str, &Expr),
+        text: &str,
+        tree: &Expr,
         at_ms: TimestampMs,
         options: QueryOptions,
     ) -> Result<QueryOutcome, QueryError> {
@@ -332,7 +333,7 @@ impl Engine {
         times: Times,
         options: QueryOptions,
     ) -> Result<QueryOutcome, QueryError> {
-        let (begun, options) = self.begin((tenant, expression.text), times, options);
+        let (begun, options) = self.begin(tenant, expression.text, times, options);
         let waits = MemoryWaits::new(&self.options.memory, MemoryKind::Query, self.options.memory_wait, begun.ends);
         let run =
             |memory| QueryRun { engine: self, tenant, expression, times, options: &options, begun: &begun, memory };
@@ -366,11 +367,17 @@ impl Engine {
     }
 
     /// Registers a query. Also returns its options, with the resolution adjusted to the query's step.
-    fn begin(&self, query: (&TenantId, &str), times: Times, options: QueryOptions) -> (RegisteredQuery, QueryOptions) {
+    fn begin(
+        &self,
+        tenant: &TenantId,
+        text: &str,
+        times: Times,
+        options: QueryOptions,
+    ) -> (RegisteredQuery, QueryOptions) {
         let timeout = options.timeout.map_or(self.options.timeout, |own| own.min(self.options.timeout));
         let started = self.clock.monotonic();
         let ends = tokio::time::Instant::now() + timeout;
-        let listed = self.active.add(query, times, &self.clock, options.origin.clone());
+        let listed = self.active.add(tenant, text, times, &self.clock, options.origin.clone());
         let begun = RegisteredQuery {
             started,
             ends,

@@ -5,7 +5,7 @@ use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, Uri, header};
 
 /// The answer to a path that no route has: where it should go, if it can be put right.
-pub fn corrected(method: &Method, uri: &Uri, (route_prefix, external_prefix): (&str, &str)) -> Option<Response> {
+pub fn corrected(method: &Method, uri: &Uri, route_prefix: &str, external_prefix: &str) -> Option<Response> {
     let clean = clean(uri.path());
     let path = if clean == "/" { "/" } else { clean.trim_end_matches('/') };
     if path == uri.path() {
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     fn sent(method: Method, uri: &str, prefixes: (&str, &str)) -> Option<(u16, String)> {
-        let response = corrected(&method, &uri.parse().unwrap(), prefixes)?;
+        let response = corrected(&method, &uri.parse().unwrap(), prefixes.0, prefixes.1)?;
         Some((response.status().as_u16(), response.headers()[header::LOCATION].to_str().unwrap().to_owned()))
     }
 

@@ -75,7 +75,7 @@ async fn answer(
     let read_path = headers.get(PATH_HEADER).and_then(|path| path.to_str().ok()).unwrap_or_default();
     let mut outcomes = Vec::with_capacity(request.queries.len());
     for selection in request.queries {
-        outcomes.push(select(app, (&tenant, read_path), selection).await?);
+        outcomes.push(select(app, &tenant, read_path, selection).await?);
     }
     match request.answer_type {
         AnswerType::Samples => in_one_message(app, outcomes, &external),
@@ -89,7 +89,7 @@ struct Selected {
     memory: Box<dyn Send>,
 }
 
-async fn select(app: &App, (tenant, read_path): (&TenantId, &str), selection: Selection) -> Result<Selected, ApiError> {
+async fn select(app: &App, tenant: &TenantId, read_path: &str, selection: Selection) -> Result<Selected, ApiError> {
     let Selection { matchers, range, only_labels } = selection;
     if range.is_empty() {
         return Ok(Selected { series: Vec::new(), memory: Box::new(()) });
@@ -141,7 +141,7 @@ fn in_frames(app: &App, outcomes: Vec<Selected>, external: LabelSet) -> Response
     }
     let series = all.into_iter().flat_map(|(query, series)| series.into_iter().map(move |series| (query, series)));
     let frames = series.flat_map(move |(query, series)| {
-        let frames = frames::of_series(&series, (query, &external), bytes_max);
+        let frames = frames::of_series(&series, query, &external, bytes_max);
         frames.map(Ok::<_, Infallible>).collect::<Vec<_>>()
     });
     let body = Body::from_stream(futures::stream::iter(frames));

@@ -89,7 +89,7 @@ impl Acceptor {
             match accepted {
                 Ok((stream, peer)) => {
                     let connection =
-                        connection((stream, peer), self.guarded.clone(), self.limits.clone(), self.stop.clone());
+                        connection(stream, peer, self.guarded.clone(), self.limits.clone(), self.stop.clone());
                     tokio::spawn(async move {
                         if let Err(error) = connection.await {
                             debug!(%peer, error, "connection ended");
@@ -107,7 +107,8 @@ impl Acceptor {
 }
 
 async fn connection(
-    (stream, peer): (TcpStream, SocketAddr),
+    stream: TcpStream,
+    peer: SocketAddr,
     guarded: ProtectedService,
     limits: ConnectionLimits,
     stop: CancellationToken,
@@ -117,22 +118,24 @@ async fn connection(
     let watch = limits.send_timeout.clone().with(peer);
     let builder = builder(limits.read_timeout, watch.clone());
     let Some(access) = guarded.access.clone().filter(|access| access.uses_tls()) else {
-        return serve_one((TimedWrites::new(stream, watch), peer), guarded, (builder, limits.read_timeout), stop).await;
+        return serve_one(TimedWrites::new(stream, watch), peer, guarded, builder, limits.read_timeout, stop).await;
     };
     let stream = tokio::select! {
         accepted = access.accept(stream, limits.read_timeout) => accepted?,
         () = stop.cancelled() => return Ok(()),
     };
     let builder = if access.http2() { builder } else { builder.http1_only() };
-    serve_one((TimedWrites::new(stream, watch), peer), guarded, (builder, limits.read_timeout), stop).await
+    serve_one(TimedWrites::new(stream, watch), peer, guarded, builder, limits.read_timeout, stop).await
 }
 
 /// Serves one connection until the client leaves, begins no request for too long, or the node stops. In the last two cases
 /// what runs is still answered.
 async fn serve_one(
-    (stream, peer): (impl AsyncRead + AsyncWrite + Unpin + Send + 'static, SocketAddr),
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    peer: SocketAddr,
     guarded: ProtectedService,
-    (builder, read_timeout): (auto::Builder<Watch>, Duration),
+    builder: auto::Builder<Watch>,
+    read_timeout: Duration,
     stop: CancellationToken,
 ) -> Result<(), axum::BoxError> {
     let last_request = Arc::new(Mutex::new(Instant::now()));
@@ -243,9 +246,11 @@ mod tests {
         let builder = builder(LIMIT, watch);
         tokio::spawn(async move {
             serve_one(
-                (near, ([127, 0, 0, 1], 1).into()),
+                near,
+                ([127, 0, 0, 1], 1).into(),
                 ProtectedService { gate, access: None },
-                (builder, LIMIT),
+                builder,
+                LIMIT,
                 CancellationToken::new(),
             )
             .await

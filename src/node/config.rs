@@ -125,7 +125,8 @@ impl Metrics {
 /// The configuration that a node starts with, with its rule files, and what it goes by besides.
 pub(crate) fn first(
     flags: &ServerFlags,
-    (file, rule_files): (Loaded, RuleFiles),
+    file: Loaded,
+    rule_files: RuleFiles,
     node: &Node,
     clock: &Arc<dyn Clock>,
 ) -> (Config, RuleFiles) {

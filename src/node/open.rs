@@ -78,7 +78,7 @@ impl Node {
         let object_metrics = ObjectMetrics::register(&context.registry)?;
         let bucket = open_bucket(config, &opened.cluster, object_metrics.clone()).await?;
         bucket.remove_abandoned_uploads(opened.cluster.node_id().0, clock.now_ms());
-        let local = local_partitions(config, &context.registry, (&stores, &opened), &bucket)?;
+        let local = local_partitions(config, &context.registry, &stores, &opened, &bucket)?;
         let OpenedCluster { cluster, member } = opened;
 
         let fetched_bytes_max = config.query_store_bytes_max.unwrap_or(u64::MAX);
@@ -170,7 +170,8 @@ async fn open_bucket(config: &NodeConfig, cluster: &RaftNode, metrics: ObjectMet
 fn local_partitions(
     config: &NodeConfig,
     registry: &Registry,
-    (stores, OpenedCluster { cluster, member }): (&Arc<Stores>, &OpenedCluster),
+    stores: &Arc<Stores>,
+    OpenedCluster { cluster, member }: &OpenedCluster,
     bucket: &Bucket,
 ) -> Result<Arc<LocalPartitions>, OpenError> {
     let metrics = StorageMetrics::register(registry)?;

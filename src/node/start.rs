@@ -96,7 +96,7 @@ pub async fn open(
         web: begun.web,
     };
     let node = Node::open(&flags.node, retention, context).await?;
-    let (config, rule_files) = config::first(&flags, (files.loaded, files.rules), &node, &clock);
+    let (config, rule_files) = config::first(&flags, files.loaded, files.rules, &node, &clock);
     let loaded = &config.loaded;
     log::set_level(&loaded.config.runtime.log_level);
     node.router().set_out_of_order_window(config::out_of_order_window(loaded));
@@ -174,7 +174,7 @@ pub async fn open(
     );
     remote_write.apply(&loaded.config)?;
     let notifiers: Vec<Arc<dyn Notifier>> = vec![alertmanagers.notifier(), alertmanager.clone()];
-    let rules = Rules::new(store, (led, notifiers), &flags, external_url, &registry)?;
+    let rules = Rules::new(store, led, notifiers, &flags, external_url, &registry)?;
     rules.apply(rule_files, loaded).await;
     node.serve_scrapes(LocalScrapes { status: scraping.status(), external, metadata: receiver.metadata().clone() });
     config_metrics.show(&config);

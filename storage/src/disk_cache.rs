@@ -78,14 +78,15 @@ impl DiskCache {
         let mut found = vec![None; pieces.len()];
         if known.iter().any(Option::is_some) {
             let cache = Arc::clone(self);
-            let read = move || known.into_iter().map(|known| cache.read(known?)).collect();
+            let read =
+                move || known.into_iter().map(|known| known.and_then(|(piece, len)| cache.read(piece, len))).collect();
             found = tokio::task::spawn_blocking(read).await.unwrap_or(found);
         }
         pieces.iter().zip(&found).for_each(|(piece, bytes)| self.metrics.count(*piece, bytes.is_some()));
         found
     }
 
-    fn read(&self, (piece, len): (Piece, u64)) -> Option<Bytes> {
+    fn read(&self, piece: Piece, len: u64) -> Option<Bytes> {
         let read = self.files.read(&self.dir.join(piece.name(len)));
         read.inspect_err(|_| self.remove(piece)).ok().map(Bytes::from)
     }

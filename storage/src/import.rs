@@ -123,7 +123,7 @@ impl Importer {
             return Err(ImportError::Elsewhere { block: block.clone() });
         }
         let (block, from, to, partition) = (block.clone(), *from, *to, self.catalog.partition());
-        let key = imported_key(tenant, partition, (*window, 0), &block, (owner, manifest.version));
+        let key = imported_key(tenant, partition, *window, 0, &block, owner, manifest.version);
         let committed = async {
             let encode = move |sink: UploadWriter, caller: &CancelCheck| encode(&part, sink, caller);
             let written = write_objects(self.catalog.bucket(), &key, encode).await?;
@@ -149,7 +149,7 @@ impl Importer {
             Err(error) => {
                 drop(change);
                 // The commit may have succeeded despite the error. The next part finds out.
-                self.catalog.record_not_compacted(tenant, (&key, vec![key.clone()]), owner, now_ms).await;
+                self.catalog.record_not_compacted(tenant, &key, vec![key.clone()], owner, now_ms).await;
                 Err(error)
             }
         }

@@ -42,7 +42,8 @@ pub(crate) fn compacted_key(
     partition: PartitionId,
     span: BlockSpan,
     level: u8,
-    (owner, version): (WriterTerm, u64),
+    owner: WriterTerm,
+    version: u64,
 ) -> String {
     let (BlockSpan { start_ms, end_ms }, WriterTerm { node, term }) = (span, owner);
     format!("{}/data/{start_ms}-{end_ms}-l{level}-v{version}-n{node}-t{term}.parquet", folder(tenant, partition))
@@ -55,7 +56,7 @@ pub(crate) fn downsampled_key(data_key: &str, resolution_ms: i64) -> String {
 }
 
 /// Returns the key for a downsampled file that is rewritten on its own. Its span, level and resolution stay the same.
-pub(crate) fn rewritten_key(copy_key: &str, (owner, version): (WriterTerm, u64)) -> String {
+pub(crate) fn rewritten_key(copy_key: &str, owner: WriterTerm, version: u64) -> String {
     let (what, _) = copy_key.rsplit_once("-n").expect("a data file has its owner in its name");
     let (span_and_level, rest) = what.rsplit_once("-v").expect("a copy has a version in its name");
     let kind = rest.trim_start_matches(|digit: char| digit.is_ascii_digit());
@@ -103,9 +104,11 @@ pub(crate) const SEVERAL_BLOCKS: &str = "several";
 pub(crate) fn imported_key(
     tenant: &TenantId,
     partition: PartitionId,
-    (window, level): (BlockSpan, u8),
+    window: BlockSpan,
+    level: u8,
     block: &str,
-    (owner, version): (WriterTerm, u64),
+    owner: WriterTerm,
+    version: u64,
 ) -> String {
     let (BlockSpan { start_ms, end_ms }, WriterTerm { node, term }) = (window, owner);
     format!(

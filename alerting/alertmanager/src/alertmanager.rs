@@ -123,12 +123,14 @@ impl Alertmanager {
         me: NodeId,
         dir: &Path,
         settings: Settings,
-        (config, version, senders): (Config, u64, Senders),
-        (peers, clock): (Arc<dyn Peers>, Arc<dyn Clock>),
+        active_config: Arc<ActiveConfig>,
+        senders: Senders,
+        peers: Arc<dyn Peers>,
+        clock: Arc<dyn Clock>,
     ) -> io::Result<Self> {
         let (journal, records) = Journal::open(dir)?;
         let ctx = context(&*peers, &*clock, false);
-        let dispatcher = Dispatcher::new(me, settings.options, ActiveConfig::new(config, version), records, &ctx);
+        let dispatcher = Dispatcher::new(me, settings.options, active_config, records, &ctx);
         Ok(Self(Arc::new(Shared {
             dispatcher: Mutex::new(dispatcher),
             receivers: RwLock::new(receivers(senders)),

@@ -106,7 +106,7 @@ impl Server {
         fs::create_dir_all(&folder)?;
         let port = free_port()?;
         let extra: Vec<String> = extra.iter().map(|&arg| arg.to_owned()).collect();
-        let child = spawn((kind, &program), &folder, port, config, &extra)?;
+        let child = spawn(kind, &program, &folder, port, config, &extra)?;
         let client = reqwest::Client::builder().pool_max_idle_per_host(4).build()?;
         let server =
             Self { kind, backend: None, child, program, port, folder, config: config.to_owned(), extra, client };
@@ -296,7 +296,7 @@ impl Server {
         if let Some(backend) = &mut self.backend {
             Box::pin(backend.kill_and_restart()).await?;
         }
-        self.child = spawn((self.kind, &self.program), &self.folder, self.port, &self.config, &self.extra)?;
+        self.child = spawn(self.kind, &self.program, &self.folder, self.port, &self.config, &self.extra)?;
         self.wait_ready().await?;
         Ok(started.elapsed())
     }
@@ -313,7 +313,7 @@ pub fn free_port() -> Result<u16> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
-fn spawn((kind, program): (Kind, &Path), folder: &Path, port: u16, config: &str, extra: &[String]) -> Result<Child> {
+fn spawn(kind: Kind, program: &Path, folder: &Path, port: u16, config: &str, extra: &[String]) -> Result<Child> {
     let config_file = folder.join("config.yml");
     fs::write(&config_file, config)?;
     let data = folder.join("data");

@@ -84,7 +84,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     for callers in [1, 8, 64, 512] {
         for (method, how) in [(AT_ONCE, "at once"), (LATER, "later")] {
-            measure_calls(&one, &registry, callers, (method, how)).await?;
+            measure_calls(&one, &registry, callers, method, how).await?;
         }
     }
     measure_transfers(&one).await?;
@@ -122,7 +122,8 @@ async fn measure_calls(
     network: &Arc<Network>,
     registry: &Registry,
     callers: usize,
-    (method, how): (Method, &str),
+    method: Method,
+    how: &str,
 ) -> Result<(), Box<dyn Error>> {
     let (cpu, bytes, started) = (cpu_time()?, wire_bytes(registry), Instant::now());
     let tasks: Vec<_> =

@@ -32,7 +32,7 @@ pub(super) fn next(view: View<'_>, at_rest: &BTreeSet<PartitionId>) -> Vec<Step>
     for ((partition, placed), wanted) in view.placement().zip(&wanted) {
         if at_rest.contains(&partition)
             && let Some((reason, moving)) = remove_damaged(view, partition, placed)
-                .or_else(|| first_move(view, &given_up, (&placed.replicas, wanted)))
+                .or_else(|| first_move(view, &given_up, &placed.replicas, wanted))
         {
             moves.push((reason, partition, moving));
         }
@@ -44,8 +44,7 @@ pub(super) fn next(view: View<'_>, at_rest: &BTreeSet<PartitionId>) -> Vec<Step>
     for (reason, partition, replica_move) in moves {
         let placed = &view.topology.placement[usize::from(partition.0)];
         let report = &view.observed.partitions[&partition];
-        if may_begin(view, (partition, placed), report, (reason, replica_move))
-            && budget.take(replica_move, report.leader)
+        if may_begin(view, partition, placed, report, reason, replica_move) && budget.take(replica_move, report.leader)
         {
             steps.push(Step::BeginMove { partition, epoch: placed.epoch, replica_move });
         }
@@ -102,7 +101,8 @@ fn remove_damaged(
 fn first_move(
     view: View<'_>,
     given_up: &BTreeSet<NodeId>,
-    (now, wanted): (&Replicas, &Replicas),
+    now: &Replicas,
+    wanted: &Replicas,
 ) -> Option<(Reason, ReplicaMove)> {
     let add = wanted.iter().copied().find(|node| !now.contains(node));
     let goes = now.iter().copied().filter(|node| !wanted.contains(node));
@@ -127,9 +127,11 @@ fn reason(view: View<'_>, given_up: &BTreeSet<NodeId>, moving: ReplicaMove) -> R
 /// Returns whether the move could complete in the current state without reducing the partition's fault tolerance.
 fn may_begin(
     view: View<'_>,
-    (partition, placed): (PartitionId, &PartitionPlacement),
+    partition: PartitionId,
+    placed: &PartitionPlacement,
     report: &GroupReport,
-    (reason, moving): (Reason, ReplicaMove),
+    reason: Reason,
+    moving: ReplicaMove,
 ) -> bool {
     // An old replica has to be dropped first, so the node's report must be at least as recent as this placement.
     let is_empty = |node: NodeId| {

@@ -23,7 +23,7 @@ pub(super) enum Progress {
 pub(super) fn next(view: View<'_>, partition: PartitionId, placed: &PartitionPlacement) -> Progress {
     let Some(report) = view.observed.partitions.get(&partition) else { return Progress::Blocked };
     let step = match placed.replica_move {
-        Some(moving) => advance_move(view, partition, placed, (moving, report)),
+        Some(moving) => advance_move(view, partition, placed, moving, report),
         None => {
             let goal = TargetConfig { voters: placed.replicas.clone(), learners: BTreeSet::new() };
             configure::next_config_change(view, Guard::of_partition(partition, placed, report), report, &goal)
@@ -42,7 +42,8 @@ fn advance_move(
     view: View<'_>,
     partition: PartitionId,
     placed: &PartitionPlacement,
-    (replica_move, report): (ReplicaMove, &GroupReport),
+    replica_move: ReplicaMove,
+    report: &GroupReport,
 ) -> Option<Step> {
     let (guard, epoch) = (Guard::of_partition(partition, placed, report), placed.epoch);
     let after = TargetConfig { voters: placed.after_move(), learners: BTreeSet::new() };

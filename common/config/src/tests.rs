@@ -488,7 +488,7 @@ fn long_and_repetitive_files_load() {
 #[test]
 fn aliases_that_unfold_without_end_are_refused() {
     /// Returns YAML in which each value contains ten aliases of the previous value.
-    fn unfolding(first: &str, levels: usize, (begin, end): (&str, &str)) -> String {
+    fn unfolding(first: &str, levels: usize, begin: &str, end: &str) -> String {
         let mut text = format!("&a0 {first}");
         for i in 1..=levels {
             let tenfold = vec![format!("*a{}", i - 1); 10].join(", ");
@@ -499,14 +499,14 @@ fn aliases_that_unfold_without_end_are_refused() {
     let check = |error: ParseError| {
         assert!(error.message.starts_with("document contains excessive aliasing"), "{error}");
     };
-    let merge = ("{<<: [", "]}");
-    let lists = unfolding("[x, x, x, x, x, x, x, x, x, x]", 11, ("[", "]"));
+    let (begin, end) = ("{<<: [", "]}");
+    let lists = unfolding("[x, x, x, x, x, x, x, x, x, x]", 11, "[", "]");
     check(yaml::parse::<serde_json::Value>(&format!("[{lists}]")).unwrap_err());
-    let merges = unfolding("{}", 6, merge);
+    let merges = unfolding("{}", 6, begin, end);
     check(yaml::parse::<serde_json::Value>(&format!("[{merges}]")).unwrap_err());
     // This case has few merges, but they merge many keys that override each other.
     let keys: String = (0..1000).map(|i| format!("k{i}: 1, ")).collect();
-    let (targets, merges) = ("x, ".repeat(2000), unfolding(&format!("{{{keys}}}"), 3, merge));
+    let (targets, merges) = ("x, ".repeat(2000), unfolding(&format!("{{{keys}}}"), 3, begin, end));
     check(yaml::parse::<Vec<TargetGroup>>(&format!("[{{targets: [{targets}]}}, {{<<: [{merges}]}}]")).unwrap_err());
 }
 

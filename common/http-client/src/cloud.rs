@@ -153,7 +153,9 @@ fn is_loopback(url: &Url) -> bool {
 /// time and the expiry time to the claims.
 pub fn signed_statement(
     claims: serde_json::Value,
-    (algorithm, key_id, key): (&str, &str, &Secret),
+    algorithm: &str,
+    key_id: &str,
+    key: &Secret,
     context: &ClientContext,
 ) -> Result<String, ClientError> {
     sign_claims(algorithm, key_id, &issued_now(claims, context)?, key)

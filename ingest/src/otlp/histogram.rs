@@ -47,8 +47,8 @@ pub(super) fn put_exponential(out: &mut Vec<u8>, point: &Point<'_>, is_delta: bo
     let mut fields = common_fields(point, i64::from(point.scale.min(SCALE_MAX)), is_delta);
     put_double(&mut fields, 5, ZERO_THRESHOLD);
     put_varint(&mut fields, 6, point.zero_count);
-    side(&point.negative).put(&mut fields, (8, 9));
-    side(&point.positive).put(&mut fields, (11, 12));
+    side(&point.negative).put(&mut fields, 8, 9);
+    side(&point.positive).put(&mut fields, 11, 12);
     put_bytes(out, 4, &fields);
     Ok(())
 }
@@ -57,7 +57,7 @@ pub(super) fn put_exponential(out: &mut Vec<u8>, point: &Point<'_>, is_delta: bo
 pub(super) fn put_explicit(out: &mut Vec<u8>, point: &Point<'_>, is_delta: bool) {
     let mut fields = common_fields(point, CUSTOM_BOUNDS, is_delta);
     let buckets = point.counts.iter().enumerate().map(|(at, count)| (at as i64, *count));
-    Layout::new(buckets).put(&mut fields, (11, 12));
+    Layout::new(buckets).put(&mut fields, 11, 12);
     let bounds: Vec<u8> = point.bounds.iter().flat_map(|bound| bound.to_le_bytes()).collect();
     put_bytes(&mut fields, 16, &bounds);
     put_bytes(out, 4, &fields);
@@ -110,7 +110,7 @@ impl Layout {
         layout
     }
 
-    fn put(&self, out: &mut Vec<u8>, (spans, deltas): (u32, u32)) {
+    fn put(&self, out: &mut Vec<u8>, spans: u32, deltas: u32) {
         let mut fields = Vec::new();
         for (offset, length) in &self.spans {
             fields.clear();

@@ -153,7 +153,8 @@ impl<'a> PointLabels<'a> {
     pub(super) fn build(
         &mut self,
         attributes: &mut [Attribute<'a>],
-        (shared, namer): (&Shared, &Namer),
+        shared: &Shared,
+        namer: &Namer,
         ignored: &[&str],
         replaced: &str,
     ) -> Result<(), LabelsError> {

@@ -362,7 +362,7 @@ impl<'a> Part<'a, '_> {
         let keeps_all = self.settings.config.keep_identifying_resource_attributes;
         let ignored: &[&str] = if keeps_all { &[] } else { &IDENTIFYING };
         let labels = &mut self.buffers.labels;
-        match labels.build(attributes, (target, &self.namer), ignored, "") {
+        match labels.build(attributes, target, &self.namer, ignored, "") {
             Ok(()) => {}
             Err(LabelsError::Name(error)) => return self.refuse(0, error),
             Err(LabelsError::Wire(error)) => return Err(error.into()),

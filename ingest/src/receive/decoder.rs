@@ -182,7 +182,7 @@ impl Decoder {
         let is_delta = request.is_delta();
         let options = DecodeOptions { body: self.limits.body, metadata_labels: self.metadata_labels };
         let body = request.decode(options, &mut buffer, &mut rejections);
-        let decoded = body.and_then(|body| self.decode_body(tenant, (body, rejections), ts_max, scratch));
+        let decoded = body.and_then(|body| self.decode_body(tenant, body, rejections, ts_max, scratch));
         scratch.body = buffer;
         let mut decoded = decoded?;
         decoded.batch.is_delta = is_delta;
@@ -194,7 +194,8 @@ impl Decoder {
     fn decode_body(
         &self,
         tenant: &TenantId,
-        (body, mut rejections): (&[u8], Rejections),
+        body: &[u8],
+        mut rejections: Rejections,
         ts_max: TimestampMs,
         scratch: &mut Scratch,
     ) -> Result<Decoded, WriteError> {

@@ -102,7 +102,7 @@ impl Appender {
         };
         let sent = self.send_again(again, at, deadline, &mut refusals).await;
         let is_new_rivals = self.rival.is_new(refusals.has_rival, target.interval);
-        refusals.log(&self.metrics, (pool, target), is_new_rivals);
+        refusals.log(&self.metrics, pool, target, is_new_rivals);
         sent
     }
 

@@ -108,7 +108,8 @@ impl ScrapeLoop {
     pub(super) fn new(
         options: ScrapeOptions,
         spec: Arc<Spec>,
-        (instructions, left): (watch::Receiver<LoopCommand>, Arc<AtomicBool>),
+        instructions: watch::Receiver<LoopCommand>,
+        left: Arc<AtomicBool>,
         live: Arc<TargetState>,
     ) -> Self {
         let appender = Appender {
@@ -365,7 +366,7 @@ impl ScrapeLoop {
             end_metadata(&self.live.metadata, read.is_ok());
             (reading, read.map(|()| fetched.body))
         } else {
-            self.parse_blocking(fetched.body, format, (at, now)).await
+            self.parse_blocking(fetched.body, format, at, now).await
         };
         self.options.metrics.exemplars_refused.inc_by(reading.exemplars_refused as u64);
         (reading, read.map(|body| (body, format)))
@@ -376,7 +377,8 @@ impl ScrapeLoop {
         &mut self,
         bytes: BudgetedBody,
         format: Format,
-        (scraped_at, now): (TimestampMs, TimestampMs),
+        scraped_at: TimestampMs,
+        now: TimestampMs,
     ) -> (ParsedBody, Result<BudgetedBody, ScrapeError>) {
         let empty = LineCache::new(self.options.hasher.clone());
         let mut cache = std::mem::replace(&mut self.appender.cache, empty);

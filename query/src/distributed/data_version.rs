@@ -59,7 +59,8 @@ pub(crate) struct TrackedVersion {
 pub(crate) async fn track_changes_on_workers(
     channels: &dyn Channels,
     snapshot: &PlacementSnapshot,
-    (tenant, until_ms): (&TenantId, TimestampMs),
+    tenant: &TenantId,
+    until_ms: TimestampMs,
     since: Option<&DataVersion>,
 ) -> Result<TrackedVersion, QueryError> {
     let earlier = since.map(|since| earlier_of(since, snapshot.shares()));

@@ -88,7 +88,8 @@ pub(super) struct Listed {
 impl ActiveQueries {
     pub(super) fn add(
         &self,
-        (tenant, query): (&TenantId, &str),
+        tenant: &TenantId,
+        query: &str,
         times: Times,
         clock: &Arc<dyn Clock>,
         origin: Option<Arc<QueryOrigin>>,
@@ -215,7 +216,7 @@ mod tests {
     fn the_last_slow_queries_are_remembered_with_their_outcome() {
         let (all, clock) = (ActiveQueries::default(), Arc::new(ManualClock::default()));
         let run = |text: &str, took: Duration, outcome: Option<Result<u64, &QueryError>>| {
-            let listed = all.add((&TenantId::anonymous(), text), Times::instant(0), &(clock.clone() as _), None);
+            let listed = all.add(&TenantId::anonymous(), text, Times::instant(0), &(clock.clone() as _), None);
             clock.advance(took);
             outcome.into_iter().for_each(|outcome| listed.set_outcome(outcome));
         };

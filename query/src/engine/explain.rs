@@ -78,7 +78,7 @@ impl Engine {
             ExplainTimes::Instant(at) => Times::instant(at),
             ExplainTimes::Range(range) => Times::range(range),
         };
-        let (begun, options) = self.begin((tenant, request.text), times, options);
+        let (begun, options) = self.begin(tenant, request.text, times, options);
         let _turn = begun.listed.unless_canceled(self.turn(&begun)).await?;
         let memory = Arc::new(self.options.memory.account(MemoryKind::Query));
         let expression = Expression::text(request.text);

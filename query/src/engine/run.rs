@@ -100,7 +100,7 @@ impl QueryRun<'_> {
     fn record_usage(&self, tree: &Expr) {
         if let Some(QueryOrigin::HttpRequest { client_ip, .. }) = self.options.origin.as_deref() {
             let Engine { usage, clock, metrics, .. } = self.engine;
-            let evicted = usage.record(self.tenant, client_ip, (self.expression.text, tree), clock.now_ms());
+            let evicted = usage.record(self.tenant, client_ip, self.expression.text, tree, clock.now_ms());
             metrics.usage_evictions.inc_by(evicted as u64);
         }
     }

@@ -47,13 +47,7 @@ pub(super) struct MetricUsage(Mutex<BTreeMap<(TenantId, String, String), MetricU
 
 impl MetricUsage {
     /// Counts a query once for each metric that it names. Returns the number of entries that were evicted.
-    pub(super) fn record(
-        &self,
-        tenant: &TenantId,
-        client: &str,
-        (text, tree): (&str, &Expr),
-        now: TimestampMs,
-    ) -> usize {
+    pub(super) fn record(&self, tenant: &TenantId, client: &str, text: &str, tree: &Expr, now: TimestampMs) -> usize {
         let (kept, rest) = text.split_at(text.floor_char_boundary(TEXT_BYTES_MAX));
         let text = if rest.is_empty() { kept.to_owned() } else { format!("{kept}…") };
         let (names, mut evicted) = (metric_names(tree), 0);
@@ -99,7 +93,7 @@ mod tests {
 
     fn ask(usage: &MetricUsage, client: &str, text: &str, now: TimestampMs) -> usize {
         let tree = parse_expr(text, &ParserOptions::default()).unwrap();
-        usage.record(&TenantId::anonymous(), client, (text, &tree), now)
+        usage.record(&TenantId::anonymous(), client, text, &tree, now)
     }
 
     fn shown(uses: Vec<MetricUse>) -> Vec<String> {

@@ -80,7 +80,7 @@ impl QueryRun<'_> {
         since: Option<&DataVersion>,
     ) -> Result<TrackedVersion, QueryError> {
         if let (Some(snapshot), Some(workers)) = (snapshot, &self.engine.workers) {
-            return track_changes_on_workers(&*workers.channels, snapshot, (self.tenant, until_ms), since).await;
+            return track_changes_on_workers(&*workers.channels, snapshot, self.tenant, until_ms, since).await;
         }
         let source = &self.engine.source;
         let (tenant, partitions) = (self.tenant.clone(), (0..source.partitions()).collect());

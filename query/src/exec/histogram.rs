@@ -181,7 +181,7 @@ impl Evaluation<'_> {
             HistogramCall::Fraction => {
                 let answer = self.answer(key, group, |evaluation, step, found, annotations| {
                     let (lower, upper) = (evaluation.params[0].at(step), evaluation.params[1].at(step));
-                    Some(evaluation.fraction((lower, upper), found, annotations))
+                    Some(evaluation.fraction(lower, upper, found, annotations))
                 })?;
                 self.send(key, group.drop_name, &answer)
             }
@@ -235,7 +235,8 @@ impl Evaluation<'_> {
 
     fn fraction(
         &self,
-        (lower, upper): (f64, f64),
+        lower: f64,
+        upper: f64,
         found: StepHistogram<'_>,
         annotations: &mut HistogramAnnotations<'_>,
     ) -> f64 {

@@ -50,7 +50,7 @@ pub(super) fn selections(
             }
             let matchers: Arc<[Matcher]> = request.matchers.clone().into();
             let selected =
-                |selection| Selected::new(selection, &task, read.clone(), (Arc::clone(&query), Arc::clone(&matchers)));
+                |selection| Selected::new(selection, &task, read.clone(), Arc::clone(&query), Arc::clone(&matchers));
             let selected: Vec<_> = selections.into_iter().map(selected).collect();
             Ok::<_, DataFusionError>(Some((futures::stream::iter(selected), left)))
         }
@@ -96,7 +96,8 @@ impl Selected {
         selection: Box<dyn Selection>,
         task: &TaskContext,
         read: Counters,
-        (query, matchers): (Arc<QueryContext>, Arc<[Matcher]>),
+        query: Arc<QueryContext>,
+        matchers: Arc<[Matcher]>,
     ) -> Result<Self> {
         let memory = QueryContext::reserve(task, "scan");
         memory.try_grow(selection.memory_bytes())?;

@@ -184,14 +184,15 @@ impl Store {
     }
 
     async fn ask(&self, query: &str, steps: (i64, i64), resolution: Resolution) -> QueryOutcome {
-        self.try_ask(query, steps, resolution).await.unwrap_or_else(|error| panic!("{query}: {error}"))
+        self.try_ask(query, steps.0, steps.1, resolution).await.unwrap_or_else(|error| panic!("{query}: {error}"))
     }
 
     /// Runs a range query that starts `off_ms` after the third hour.
     async fn try_ask(
         &self,
         query: &str,
-        (step_ms, off_ms): (i64, i64),
+        step_ms: i64,
+        off_ms: i64,
         resolution: Resolution,
     ) -> Result<QueryOutcome, QueryError> {
         let start_ms = BEGAN_MS + 3 * HOUR_MS + off_ms;
@@ -386,7 +387,7 @@ async fn delta_differs_by_the_windows_at_the_ends() {
 #[tokio::test]
 async fn a_query_that_fetches_too_much_ends_and_says_what_to_ask_for() {
     let store = Store::with_fetched_bytes_max(1).await;
-    let error = store.try_ask("requests_total", (HOUR_MS, 0), Resolution::Raw).await.unwrap_err();
+    let error = store.try_ask("requests_total", HOUR_MS, 0, Resolution::Raw).await.unwrap_err();
     let QueryError::Execution(text) = error else { panic!("{error}") };
     assert!(text.starts_with("the query reads more than 1 bytes from the object store"), "{text}");
     assert!(text.contains("requests_total") && text.ends_with("a longer step with resolution=step"), "{text}");

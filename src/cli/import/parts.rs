@@ -85,7 +85,8 @@ impl Parts {
     pub fn new(
         source: Arc<PartSource>,
         segments: Segments<File>,
-        (partition, series): (u16, Vec<SeriesRef>),
+        partition: u16,
+        series: Vec<SeriesRef>,
         imported: Option<ImportPosition>,
     ) -> Self {
         let start = ImportPosition { until_ms: source.span.start_ms, series: 0 };
@@ -103,9 +104,9 @@ impl Parts {
             let mut part = PartBuilder::default();
             self.next = self.fill(window, &mut part)?;
             if part.bytes() > 0 {
-                let positions = (self.imported, self.next);
+                let (from, to) = (self.imported, self.next);
                 self.imported = Some(self.next);
-                return Ok(Some(part.finish(&PartHeader::new(&self.source.name, self.partition, window, positions))));
+                return Ok(Some(part.finish(&PartHeader::new(&self.source.name, self.partition, window, from, to))));
             }
         }
         Ok(None)

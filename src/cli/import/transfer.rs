@@ -102,7 +102,7 @@ impl Transfer {
         let parts = state.positions.into_iter().zip(series.0).enumerate().map(|(partition, (position, series))| {
             let segments = block.segments()?;
             let position = position.map(ImportPosition::from);
-            Ok::<_, BlockError>(Parts::new(Arc::clone(&source), segments, (partition as u16, series), position))
+            Ok::<_, BlockError>(Parts::new(Arc::clone(&source), segments, partition as u16, series, position))
         });
         let (all_sent, all_samples) = (&sent, &samples);
         let sending = parts.map(|parts| async move {

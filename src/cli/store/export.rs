@@ -155,7 +155,7 @@ async fn write_newest(
             files.iter().flat_map(|(_, files)| files.iter().map(|file| file.key.clone())).collect()
         };
         let before = keys(&files);
-        let error = match write(opened, export, name, (range, files)).await {
+        let error = match write(opened, export, name, range, files).await {
             Ok(written) => return Ok(written),
             Err(error) => error,
         };
@@ -170,7 +170,8 @@ async fn write(
     opened: &OpenedStore,
     export: &Export<'_>,
     name: &str,
-    (range, files): (TimeRange, Files),
+    range: TimeRange,
+    files: Files,
 ) -> anyhow::Result<WrittenBlock> {
     let request = SeriesRequest { matcher_sets: export.matcher_sets.clone(), range };
     let mut series = StoredSeries::open(&opened.bucket, files, request).await?;

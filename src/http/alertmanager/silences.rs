@@ -118,7 +118,7 @@ impl PostableSilence {
         let complete = |(at, one): (usize, Option<PostableMatcher>)| one.unwrap_or_default().complete(at);
         let matchers = matchers.into_iter().enumerate().map(complete).collect::<Result<Vec<_>, _>>()?;
         let starts_at = self.starts_at.ok_or_else(|| Rejection::missing("startsAt"))?.0;
-        let compile = |(at, (op, name, value)): (usize, _)| compile(at, (op, name, value), grammar);
+        let compile = |(at, (op, name, value)): (usize, _)| compile(at, op, name, value, grammar);
         let matchers = matchers.into_iter().enumerate().map(compile).collect::<Result<_, _>>();
         Ok(PostedSilence {
             id: self.id.filter(|id| !id.is_empty()),
@@ -148,7 +148,7 @@ impl PostableMatcher {
     }
 }
 
-fn compile(at: usize, (op, name, value): (MatchOp, String, String), grammar: Grammar) -> Result<Matcher, SilenceError> {
+fn compile(at: usize, op: MatchOp, name: String, value: String, grammar: Grammar) -> Result<Matcher, SilenceError> {
     if name.is_empty() || (grammar == Grammar::Classic && !is_legacy_label_name(&name)) {
         return Err(SilenceError::LabelName { at, name });
     }

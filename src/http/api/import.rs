@@ -30,7 +30,7 @@ pub async fn state(State(app): State<Arc<App>>, headers: HeaderMap, params: Para
     let newest_ms = params.time_or("newest", TimestampMs::MIN)?;
     let bytes = params.get("bytes").unwrap_or("0").parse::<u64>();
     let bytes = bytes.map_err(|error| ApiError::invalid_parameter("bytes", error))?;
-    let state = app.node.import_state(&tenant_of(&headers)?, block, (newest_ms, bytes)).await.map_err(refused)?;
+    let state = app.node.import_state(&tenant_of(&headers)?, block, newest_ms, bytes).await.map_err(refused)?;
     Ok(success(&state))
 }
 

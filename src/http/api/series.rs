@@ -27,7 +27,7 @@ pub async fn labels(State(app): State<Arc<App>>, headers: HeaderMap, params: Par
     let (mut names, memory) = look_up(&app, |memory| app.node.label_names(asked.paid_by(memory))).await?;
     let mut warnings = truncate(names.len(), asked.limit, |limit| names.truncate(limit));
     warnings.extend(asked.labels_elsewhere(&app).await?);
-    Ok(asked.answer(&app, names, (warnings, memory)))
+    Ok(asked.answer(&app, names, warnings, memory))
 }
 
 pub async fn label_values(
@@ -44,7 +44,7 @@ pub async fn label_values(
     let (mut values, memory) = look_up(&app, |memory| app.node.label_values(&name, asked.paid_by(memory))).await?;
     let mut warnings = truncate(values.len(), asked.limit, |limit| values.truncate(limit));
     warnings.extend(asked.labels_elsewhere(&app).await?);
-    Ok(asked.answer(&app, values, (warnings, memory)))
+    Ok(asked.answer(&app, values, warnings, memory))
 }
 
 pub async fn series(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
@@ -55,7 +55,7 @@ pub async fn series(State(app): State<Arc<App>>, headers: HeaderMap, params: Par
     let ((mut found, elsewhere), memory) = look_up(&app, |memory| asked.series(&app, memory)).await?;
     let mut warnings = truncate(found.len(), asked.limit, |limit| found.truncate(limit));
     warnings.extend(elsewhere);
-    Ok(asked.answer(&app, found, (warnings, memory)))
+    Ok(asked.answer(&app, found, warnings, memory))
 }
 
 /// What the three endpoints are asked alike.
@@ -94,7 +94,7 @@ impl SeriesRequest {
     }
 
     /// The answer, with the memory that pays for it.
-    fn answer(&self, app: &App, list: impl List, (warnings, memory): (Vec<String>, Arc<Account>)) -> Response {
+    fn answer(&self, app: &App, list: impl List, warnings: Vec<String>, memory: Arc<Account>) -> Response {
         let annotation = if list.len() == 0 { empty_tenant_annotation(app, &self.tenant) } else { None };
         until_sent(json_response(json::list_answer(list, warnings, annotation.into_iter().collect())), memory)
     }

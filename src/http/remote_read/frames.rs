@@ -13,7 +13,8 @@ use prost::Message;
 /// The frames of one series. A frame is full once its labels and chunks have `bytes_max`; the last chunk may go beyond.
 pub(super) fn of_series(
     series: &Series,
-    (query_index, external): (usize, &LabelSet),
+    query_index: usize,
+    external: &LabelSet,
     bytes_max: usize,
 ) -> impl Iterator<Item = Vec<u8>> + use<> {
     let labels = labels(&series.labels, external);
@@ -70,7 +71,7 @@ mod tests {
         let series = Series { labels, samples, ..Series::default() };
         let external = LabelSet::from_pairs([("replica", "1"), ("zone", "x")]);
         let read = |bytes_max| -> Vec<ChunkedReadResponse> {
-            let frames = of_series(&series, (3, &external), bytes_max);
+            let frames = of_series(&series, 3, &external, bytes_max);
             frames
                 .map(|frame| {
                     let mut rest = &frame[..];
@@ -95,6 +96,6 @@ mod tests {
         assert_eq!((names, whole[0].query_index), (vec![("__name__", "a"), ("replica", "1"), ("zone", "own")], 3));
         assert_eq!(chunks(&read(0)).len(), 5);
         let none = Series { labels: series.labels.clone(), ..Series::default() };
-        assert_eq!(of_series(&none, (0, &external), 1).count(), 0);
+        assert_eq!(of_series(&none, 0, &external, 1).count(), 0);
     }
 }

@@ -16,6 +16,7 @@ use pharos_alerting::notifier::{AlertBatch, Notifier};
 use pharos_alertmanager::alertmanager::{AlertLabels, Alertmanager, Senders, Settings};
 use pharos_alertmanager::api::{Snapshot, Sources};
 use pharos_alertmanager::config::Config;
+use pharos_alertmanager::dispatch::ActiveConfig;
 use pharos_alertmanager::dispatch::Options;
 use pharos_alertmanager::send;
 use pharos_alertmanager::template::Templates;
@@ -231,7 +232,7 @@ impl OwnAlertmanager {
         let version = source.version;
         match self.running.get() {
             Some(running) => running.alertmanager.apply(config, version, senders),
-            None => self.start((config, version, senders))?,
+            None => self.start(ActiveConfig::new(config, version), senders)?,
         }
         self.metrics.loaded(&source.text, self.node.clock().now_ms());
         info!(file = source.name, "Completed loading of configuration file of the Alertmanager");
@@ -261,7 +262,7 @@ impl OwnAlertmanager {
         error!(err = %error, "Loading configuration file of the Alertmanager failed");
     }
 
-    fn start(&self, active_config: (Config, u64, Senders)) -> std::io::Result<()> {
+    fn start(&self, active_config: Arc<ActiveConfig>, senders: Senders) -> std::io::Result<()> {
         let (clock, peers) = (self.node.clock().clone(), self.node.alertmanager_peers());
         let options = Options {
             settle_timeout: self.flags.settle_timeout,
@@ -272,7 +273,7 @@ impl OwnAlertmanager {
         let metrics = self.sending.metrics.clone();
         let settings = Settings { options, metrics, gc_interval: self.flags.alerts_gc_interval };
         let dir = self.storage_path.join(DIR);
-        let alertmanager = Alertmanager::open(self.node.id().0, &dir, settings, active_config, (peers, clock))?;
+        let alertmanager = Alertmanager::open(self.node.id().0, &dir, settings, active_config, senders, peers, clock)?;
         alertmanager.set_alert_labels(self.alert_labels.lock().clone());
         alertmanager.set_rule_groups(&self.rule_groups.lock());
         self.take_over_log(&alertmanager);

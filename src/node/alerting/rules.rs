@@ -86,7 +86,8 @@ impl Rules {
     /// node, without a slash at its end.
     pub fn new(
         store: ClusterStore,
-        (leadership, notifiers): (Arc<dyn Leadership>, Vec<Arc<dyn Notifier>>),
+        leadership: Arc<dyn Leadership>,
+        notifiers: Vec<Arc<dyn Notifier>>,
         flags: &ServerFlags,
         external_url: Arc<str>,
         registry: &Registry,

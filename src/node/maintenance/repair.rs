@@ -120,7 +120,7 @@ pub(crate) async fn answer(local: &LocalPartitions, question: &RepairQuestion) -
         Ok(tenant) => tenant,
         Err(error) => return RepairAnswer::Failed(error.to_string()),
     };
-    match repair_file(reader.catalog(), &local.cache, (&tenant, key), owner, *now_ms).await {
+    match repair_file(reader.catalog(), &local.cache, &tenant, key, owner, *now_ms).await {
         Ok(done) => RepairAnswer::Done(done),
         Err(error) => RepairAnswer::Failed(with_causes(&error)),
     }

@@ -74,13 +74,14 @@ impl Node {
         &self,
         tenant: &TenantId,
         block: &str,
-        (newest_ms, bytes): (TimestampMs, u64),
+        newest_ms: TimestampMs,
+        bytes: u64,
     ) -> Result<ImportState, ImportRefused> {
         self.check_others_know_imports().await?;
         let manifests = self.manifests(tenant).await.map_err(|error| temporary(with_causes(&error)))?;
         let positions =
             manifests.iter().map(|manifest| manifest.import_position(block).map(ResumePosition::from)).collect();
-        let keep_from_ms = self.kept_from(tenant, &manifests, (newest_ms, bytes)).await;
+        let keep_from_ms = self.kept_from(tenant, &manifests, newest_ms, bytes).await;
         let keep_from_ms = keep_from_ms.map_err(|error| temporary(with_causes(&error)))?;
         Ok(ImportState { positions, keep_from_ms, retention: self.retention.text() })
     }
@@ -108,7 +109,8 @@ impl Node {
         &self,
         tenant: &TenantId,
         manifests: &[Arc<Manifest>],
-        (newest_ms, bytes): (TimestampMs, u64),
+        newest_ms: TimestampMs,
+        bytes: u64,
     ) -> Result<Option<TimestampMs>, CommitError> {
         let rule = self.retention.rule();
         let in_files = manifests.iter().flat_map(|manifest| &manifest.files).map(|file| file.max_ts);

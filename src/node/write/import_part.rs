@@ -56,7 +56,8 @@ impl PartHeader {
         block: &str,
         partition: u16,
         window: BlockSpan,
-        (from, to): (Option<ImportPosition>, ImportPosition),
+        from: Option<ImportPosition>,
+        to: ImportPosition,
     ) -> Self {
         Self {
             format: FORMAT,

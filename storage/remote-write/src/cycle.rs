@@ -279,7 +279,7 @@ impl Runner {
     ) -> (Box<Filler>, Result<(), SourceError>) {
         for (part, range) in parts(&round.position) {
             let read;
-            (filler, read) = self.read_part(&round, (part, range), filler, shards).await;
+            (filler, read) = self.read_part(&round, part, range, filler, shards).await;
             if read.is_err() {
                 return (filler, read);
             }
@@ -290,7 +290,8 @@ impl Runner {
     async fn read_part(
         &self,
         round: &Round,
-        (part, range): (Part, TimeRange),
+        part: Part,
+        range: TimeRange,
         mut filler: Box<Filler>,
         shards: &mut Shards,
     ) -> (Box<Filler>, Result<(), SourceError>) {

@@ -115,7 +115,7 @@ impl Metrics {
         let make = Make { registry };
         let per_kind = |floats, histograms, exemplars, labels: &[&str]| -> Result<_, prometheus::Error> {
             let [floats, histograms, exemplars] =
-                [floats, histograms, exemplars].map(|metric| make.counter(metric, labels));
+                [floats, histograms, exemplars].map(|(name, help)| make.counter(name, help, labels));
             Ok(PerKind { floats: floats?, histograms: histograms?, exemplars: exemplars? })
         };
         Ok(Self(Arc::new(All {
@@ -149,27 +149,33 @@ impl Metrics {
                 exemplars: make.int_gauge("prometheus_remote_storage_exemplars_pending", "Number of exemplars that wait in shards to be sent.")?,
             },
             metadata_sent: make.counter(
-                ("prometheus_remote_storage_metadata_total", "Total number of metadata entries sent by version 1.0."),
+                "prometheus_remote_storage_metadata_total",
+                "Total number of metadata entries sent by version 1.0.",
                 &LABELS,
             )?,
             metadata_failed: make.counter(
-                ("prometheus_remote_storage_metadata_failed_total", "Total number of metadata entries which could not be sent."),
+                "prometheus_remote_storage_metadata_failed_total",
+                "Total number of metadata entries which could not be sent.",
                 &LABELS,
             )?,
             metadata_retried: make.counter(
-                ("prometheus_remote_storage_metadata_retried_total", "Total number of metadata entries which were sent again because a request failed."),
+                "prometheus_remote_storage_metadata_retried_total",
+                "Total number of metadata entries which were sent again because a request failed.",
                 &LABELS,
             )?,
             bytes: make.counter(
-                ("prometheus_remote_storage_bytes_total", "Total number of compressed bytes sent with samples."),
+                "prometheus_remote_storage_bytes_total",
+                "Total number of compressed bytes sent with samples.",
                 &LABELS,
             )?,
             metadata_bytes: make.counter(
-                ("prometheus_remote_storage_metadata_bytes_total", "Total number of compressed bytes sent with metadata."),
+                "prometheus_remote_storage_metadata_bytes_total",
+                "Total number of compressed bytes sent with metadata.",
                 &LABELS,
             )?,
             enqueue_retries: make.counter(
-                ("prometheus_remote_storage_enqueue_retries_total", "Total number of times that reading had to wait because a shard was full."),
+                "prometheus_remote_storage_enqueue_retries_total",
+                "Total number of times that reading had to wait because a shard was full.",
                 &LABELS,
             )?,
             duration: make.histogram("prometheus_remote_storage_sent_batch_duration_seconds", "Duration of requests to remote storage.")?,
@@ -188,10 +194,8 @@ impl Metrics {
             shard_capacity: make.int_gauge("prometheus_remote_storage_shard_capacity", "Maximum number of samples queued for one shard.")?,
             samples_per_send_max: make.int_gauge("prometheus_remote_storage_max_samples_per_send", "Maximum number of samples in one request.")?,
             repeated_ranges: make.counter(
-                (
-                    "pharos_remote_storage_repeated_ranges_total",
-                    "Total number of rounds that resent a whole time range because too many series had late samples to track them individually.",
-                ),
+                "pharos_remote_storage_repeated_ranges_total",
+                "Total number of rounds that resent a whole time range because too many series had late samples to track them individually.",
                 &LABELS,
             )?,
             in_use: Mutex::default(),
@@ -359,7 +363,7 @@ impl Make<'_> {
         pharos_model::metrics::register(self.registry, metric)
     }
 
-    fn counter(&self, (name, help): (&str, &str), labels: &[&str]) -> Result<IntCounterVec, prometheus::Error> {
+    fn counter(&self, name: &str, help: &str, labels: &[&str]) -> Result<IntCounterVec, prometheus::Error> {
         self.register(IntCounterVec::new(Opts::new(name, help), labels)?)
     }
 

@@ -23,23 +23,26 @@ impl Job {
     /// Creates a job. The head neither holds nor accepts samples before `closed_until_ms`.
     pub(super) fn new(
         manifest: &Arc<Manifest>,
-        (files, level): (Vec<FileEntry>, u8),
-        (tenant, partition, owner): (&TenantId, PartitionId, WriterTerm),
+        files: Vec<FileEntry>,
+        level: u8,
+        tenant: &TenantId,
+        owner: WriterTerm,
         closed_until_ms: TimestampMs,
         resolutions_ms: &[i64],
     ) -> Self {
         let end_ms = files.iter().map(|file| file.end_ms).max().expect("a merge has files");
-        let (span, made_of) = (BlockSpan::new(files[0].start_ms, end_ms), (owner, manifest.version));
+        let span = BlockSpan::new(files[0].start_ms, end_ms);
+        let (partition, version) = (PartitionId(manifest.partition), manifest.version);
         if files[0].resolution_ms > 0 {
-            let keys = vec![rewritten_key(&files[0].key, made_of)];
+            let keys = vec![rewritten_key(&files[0].key, owner, version)];
             return Self { manifest: Arc::clone(manifest), files, level, keys, span };
         }
         // If the span of the output covered blocks that the head may still receive, those blocks would appear to be
         // sealed.
         let key = if files.iter().all(FileEntry::is_imported) && (level == 0 || end_ms > closed_until_ms) {
-            imported_key(tenant, partition, (span, level), SEVERAL_BLOCKS, made_of)
+            imported_key(tenant, partition, span, level, SEVERAL_BLOCKS, owner, version)
         } else {
-            compacted_key(tenant, partition, span, level, made_of)
+            compacted_key(tenant, partition, span, level, owner, version)
         };
         let copies = resolutions_ms.iter().map(|resolution_ms| downsampled_key(&key, *resolution_ms));
         let keys = std::iter::once(key.clone()).chain(copies).collect();

@@ -19,7 +19,8 @@ const AHEAD_ROWS_MAX: usize = 256;
 /// Writes the visible samples of a downsampled file to `sink`. This is CPU-bound, but blocks while input pages are
 /// fetched and output is uploaded.
 pub(super) fn rewrite(
-    (bucket, runtime): (&Bucket, &Handle),
+    bucket: &Bucket,
+    runtime: &Handle,
     copy: &SelectedFile,
     sink: UploadWriter,
     caller: &CancelCheck,

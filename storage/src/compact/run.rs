@@ -82,9 +82,10 @@ impl Compactor {
             }
         }
         let manifest = self.catalog.begin_compaction(tenant, owner, self.clock.now_ms()).await?;
-        let Some(merge) = self.plan(&manifest, closed_until_ms, with_deleted.as_ref()) else { return Ok(None) };
-        let writer = (tenant, self.catalog.partition(), owner);
-        let job = Job::new(&manifest, merge, writer, closed_until_ms, &self.resolutions_ms);
+        let Some((files, level)) = self.plan(&manifest, closed_until_ms, with_deleted.as_ref()) else {
+            return Ok(None);
+        };
+        let job = Job::new(&manifest, files, level, tenant, owner, closed_until_ms, &self.resolutions_ms);
         let began = self.clock.monotonic();
         let compacted = self.compact(tenant, &job, owner).await;
         let first_key = &job.files[0].key;
@@ -97,8 +98,8 @@ impl Compactor {
             }
             Err(error) => {
                 self.metrics.compactions_failed.inc();
-                let (now_ms, of) = (self.clock.now_ms(), (first_key.as_str(), job.keys.clone()));
-                if self.catalog.record_not_compacted(tenant, of, owner, now_ms).await {
+                let now_ms = self.clock.now_ms();
+                if self.catalog.record_not_compacted(tenant, first_key, job.keys.clone(), owner, now_ms).await {
                     let partition = self.catalog.partition();
                     let error = &error as &dyn std::error::Error;
                     warn!(error, %tenant, %partition, "cannot compact data files, retrying. No data is lost: queries read the uncompacted files");
@@ -172,7 +173,7 @@ impl Compactor {
         if job.lone_downsampled_file().is_some() {
             let own_bucket = bucket.clone();
             let encode = move |sinks: Vec<UploadWriter>, caller: &CancelCheck| {
-                let rewrite = |(copy, sink)| rewrite_downsampled::rewrite((&own_bucket, &runtime), copy, sink, caller);
+                let rewrite = |(copy, sink)| rewrite_downsampled::rewrite(&own_bucket, &runtime, copy, sink, caller);
                 opened.iter().zip(sinks).map(rewrite).collect()
             };
             return Ok((write_together::<CompactError>(bucket, &job.keys, encode).await?, 0));

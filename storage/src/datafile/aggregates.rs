@@ -108,7 +108,8 @@ impl AggregateLists {
         scale: Option<u8>,
         [mantissa_def, histogram_def]: [&[i16]; 2],
         mantissas: &[i64],
-        (samples, aggregates): (&SampleColumns, &Aggregates),
+        samples: &SampleColumns,
+        aggregates: &Aggregates,
     ) {
         aggregates.durations_ms.iter().for_each(|duration_ms| self.durations.push(Some(*duration_ms)));
         self.tail_secs = Some(aggregates.tail_secs).filter(|_| !aggregates.durations_ms.is_empty());

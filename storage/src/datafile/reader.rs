@@ -185,40 +185,40 @@ impl RowReader {
         let layout = self.file.index().row_layout(row);
         let times = self.file.index().row_range(row);
         let samples = self.file.index().row_samples(row) as usize;
-        let before = (out.ts.len(), out.histogram_ts.len());
+        let (floats_before, histograms_before) = (out.ts.len(), out.histogram_ts.len());
         self.timestamp_page(row)?.append_row(row, &mut out.ts)?;
-        let ts = &out.ts[before.0..];
+        let ts = &out.ts[floats_before..];
         if ts.len() != samples || ts.first() != Some(&times.start_ms) || ts.last() != Some(&times.end_ms) {
             return Err(format!("timestamps of row {row} do not match the index"));
         }
         let kept = ts.partition_point(|ts| *ts < range.start_ms)..ts.partition_point(|ts| *ts <= range.end_ms);
         if kept.is_empty() {
-            out.ts.truncate(before.0);
+            out.ts.truncate(floats_before);
             return Ok(());
         }
         let kept = WantedSamples { len: samples, kept };
         match (layout.scale, layout.doubles, layout.histograms) {
             (Some(scale), false, false) => {
-                kept.keep(&mut out.ts, before.0);
+                kept.keep(&mut out.ts, floats_before);
                 self.mantissa_page(row)?.wanted(row, &kept, |mantissas| join_all(mantissas, scale, &mut out.values))?;
             }
             (None, true, false) => {
-                kept.keep(&mut out.ts, before.0);
+                kept.keep(&mut out.ts, floats_before);
                 self.double_page(row)?.wanted(row, &kept, |values| out.values.extend_from_slice(values))?;
             }
             (None, false, false) => return Err(format!("row {row} has no values")),
             _ => {
-                let ts = out.ts.split_off(before.0);
+                let ts = out.ts.split_off(floats_before);
                 self.read_mixed(row, &ts, &kept, HistogramRun::new(wanted, out))?;
             }
         }
         match self.aggregate {
             _ if self.aggregate_columns(row).is_empty() => {}
-            Aggregate::Ends { .. } => self.read_ends(row, (&kept, range.start_ms), before.0, out)?,
-            aggregate => self.read_aggregates((row, aggregate), &kept, before.0, out)?,
+            Aggregate::Ends { .. } => self.read_ends(row, &kept, range.start_ms, floats_before, out)?,
+            aggregate => self.read_aggregates(row, aggregate, &kept, floats_before, out)?,
         }
         if layout.start_timestamps && self.with_start_timestamps {
-            self.read_start_timestamps(row, &kept, before, out)
+            self.read_start_timestamps(row, &kept, floats_before, histograms_before, out)
         } else {
             Ok(())
         }

@@ -51,7 +51,8 @@ impl RowColumns {
             self.scale,
             [&self.mantissa_def, &self.histogram_def],
             &self.mantissas,
-            (samples, aggregates),
+            samples,
+            aggregates,
         );
         Ok(())
     }

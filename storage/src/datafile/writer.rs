@@ -101,9 +101,9 @@ impl<W: Write + Send> Writer<W> {
 
     /// Appends a row. Every value is preserved bit for bit.
     pub fn append(&mut self, labels: &LabelSet, samples: &SampleColumns) -> Result<(), WriteError> {
-        let times = self.check(labels, samples)?;
+        let (first_ts, last_ts) = self.check(labels, samples)?;
         self.split.split(samples).map_err(|source| WriteError::Histogram { labels: labels.clone(), source })?;
-        self.append_split(labels, times, samples.len())
+        self.append_split(labels, first_ts, last_ts, samples.len())
     }
 
     /// Appends a downsampled row with its aggregates.
@@ -113,16 +113,17 @@ impl<W: Write + Send> Writer<W> {
         samples: &SampleColumns,
         aggregates: &Aggregates,
     ) -> Result<(), WriteError> {
-        let times = self.check(labels, samples)?;
+        let (first_ts, last_ts) = self.check(labels, samples)?;
         let split = self.split.split_downsampled(samples, aggregates);
         split.map_err(|source| WriteError::Histogram { labels: labels.clone(), source })?;
-        self.append_split(labels, times, samples.len())
+        self.append_split(labels, first_ts, last_ts, samples.len())
     }
 
     fn append_split(
         &mut self,
         labels: &LabelSet,
-        (first_ts, last_ts): (TimestampMs, TimestampMs),
+        first_ts: TimestampMs,
+        last_ts: TimestampMs,
         samples: usize,
     ) -> Result<(), WriteError> {
         let layout = self.split.layout();

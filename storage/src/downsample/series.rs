@@ -53,7 +53,7 @@ impl Downsampled {
         let kept = kept(ts, resolution_ms, |i| is_stale(values[i]), is_break);
         let (samples, aggregates) = (&mut self.samples, &mut self.aggregates);
         if self.is_counter && from.histogram_ts.is_empty() {
-            fill_durations((from, parts), &kept, resolution_ms, aggregates);
+            fill_durations(from, parts, &kept, resolution_ms, aggregates);
         }
         let mut next = 0;
         for at in kept {
@@ -98,7 +98,8 @@ impl Downsampled {
 
 /// Computes the durations and the tail of a counter, which locate the represented samples in time.
 fn fill_durations(
-    (from, parts): (&SampleColumns, Option<&Aggregates>),
+    from: &SampleColumns,
+    parts: Option<&Aggregates>,
     kept: &[usize],
     resolution_ms: i64,
     out: &mut Aggregates,
@@ -186,17 +187,17 @@ struct Window {
 impl Window {
     fn add(&mut self, value: f64) {
         if !is_stale(value) {
-            self.add_some(1, value, (value, value));
+            self.add_some(1, value, value, value);
         }
     }
 
     fn add_part(&mut self, parts: &Aggregates, i: usize) {
         if parts.counts[i] > 0 {
-            self.add_some(parts.counts[i], parts.sums[i], (parts.mins[i], parts.maxs[i]));
+            self.add_some(parts.counts[i], parts.sums[i], parts.mins[i], parts.maxs[i]);
         }
     }
 
-    fn add_some(&mut self, count: i64, value: f64, (min, max): (f64, f64)) {
+    fn add_some(&mut self, count: i64, value: f64, min: f64, max: f64) {
         self.count += count;
         let sum = self.sum + value;
         if sum.is_finite() {

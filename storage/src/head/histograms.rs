@@ -43,7 +43,7 @@ impl Head {
     pub(super) fn cut_histograms(&mut self, slot: Slot, files: &mut ChunkFiles) {
         if let Some(chunk) = self.histograms.remove(&slot) {
             let start_timestamps = self.start_timestamps.cut(slot, chunk.count());
-            self.write_histograms(slot, &chunk, (false, &start_timestamps), files);
+            self.write_histograms(slot, &chunk, false, &start_timestamps, files);
             self.open_chunks -= 1;
         }
     }
@@ -90,7 +90,7 @@ impl Head {
     ) {
         let start_timestamps = self.start_timestamps.cut_out_of_order(slot, times);
         times.clear();
-        self.write_histograms(slot, chunk, (true, &start_timestamps), files);
+        self.write_histograms(slot, chunk, true, &start_timestamps, files);
     }
 
     /// Appends a histogram chunk to the chunk files, with its out-of-order flag and its start timestamps.
@@ -98,7 +98,8 @@ impl Head {
         &mut self,
         slot: Slot,
         chunk: &OpenHistogramChunk,
-        (out_of_order, start_timestamps): (bool, &[u8]),
+        out_of_order: bool,
+        start_timestamps: &[u8],
         files: &mut ChunkFiles,
     ) {
         let series = &mut self.series[slot.0 as usize];

@@ -225,11 +225,11 @@ impl HeadSelection {
         let form = self.form(series, out_of_order);
         open.decode(HistogramRequest { range, form }, out)
             .map_err(|reason| self.damaged(i, ChunkDamage { at: ChunkPtr::NONE, reason }))?;
-        let before = (out.ts.len(), out.histogram_ts.len());
+        let (floats_before, histograms_before) = (out.ts.len(), out.histogram_ts.len());
         out_of_order.floats |= self.read_out_of_order(series, range, out);
         out_of_order.histograms |= self.read_out_of_order_histograms(series, range, out);
         if let Some(start_timestamps) = start_timestamps {
-            start_timestamps.read_out_of_order(before, out);
+            start_timestamps.read_out_of_order(floats_before, histograms_before, out);
         }
         out.complete_start_timestamps();
         if out_of_order.floats && out.ts.len() > 1 {

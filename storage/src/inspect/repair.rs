@@ -37,7 +37,8 @@ pub enum RepairError {
 pub async fn repair_file(
     catalog: &Catalog,
     cache: &FileCache,
-    (tenant, key): (&TenantId, &str),
+    tenant: &TenantId,
+    key: &str,
     owner: WriterTerm,
     now_ms: TimestampMs,
 ) -> Result<Repaired, RepairError> {

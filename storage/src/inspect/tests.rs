@@ -104,8 +104,7 @@ async fn an_index_is_made_anew_and_a_lost_file_is_taken_out_and_remembered() {
     let files = node.manifest().await.files.clone();
     node.bucket.delete(&files[0].index_key()).await.unwrap();
     node.bucket.delete(&files[1].key).await.unwrap();
-    let repair =
-        async |key: &str| repair_file(&node.catalog, &node.cache, (&tenant(), key), owner(1), 0).await.unwrap();
+    let repair = async |key: &str| repair_file(&node.catalog, &node.cache, &tenant(), key, owner(1), 0).await.unwrap();
     assert_eq!(repair(&files[0].index_key()).await, Repaired::IndexRebuilt);
     assert_eq!(repair(&files[1].key).await, Repaired::DataTakenOut);
     for file in &files {

@@ -63,14 +63,14 @@ impl ObjectMetrics {
     }
 
     pub(super) fn read(&self, operation: &str, key: &str, bytes: usize) {
-        self.transfer(("read", operation), key, bytes);
+        self.transfer("read", operation, key, bytes);
     }
 
     pub(super) fn written(&self, operation: &str, key: &str, bytes: usize) {
-        self.transfer(("written", operation), key, bytes);
+        self.transfer("written", operation, key, bytes);
     }
 
-    fn transfer(&self, (direction, operation): (&str, &str), key: &str, bytes: usize) {
+    fn transfer(&self, direction: &str, operation: &str, key: &str, bytes: usize) {
         self.bytes.with_label_values(&[direction]).inc_by(bytes as u64);
         self.tenant_bytes.with_label_values(&[self.tenant_of(key), operation]).inc_by(bytes as u64);
     }

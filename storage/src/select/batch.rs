@@ -192,20 +192,20 @@ impl<V: Clone> Column<'_, V> {
     fn merge(self, more_ts: &[i64], more_values: &[V], more_start_timestamps: &[i64]) -> bool {
         let Self { start, ts, values, start_timestamps } = self;
         if start_timestamps.is_empty() && more_start_timestamps.is_empty() {
-            return merge_column(start, (ts, values), (more_ts, more_values));
+            return merge_column(start, ts, values, more_ts, more_values);
         }
         start_timestamps.resize(ts.len(), 0);
         if ts[start..].last() < more_ts.first() {
             start_timestamps.extend_from_slice(more_start_timestamps);
             start_timestamps.resize(ts.len() + more_ts.len(), 0);
-            return merge_column(start, (ts, values), (more_ts, more_values));
+            return merge_column(start, ts, values, more_ts, more_values);
         }
         let (mut own_ts, mut own_values, mut own_start_timestamps) =
             (ts.split_off(start), values.split_off(start), start_timestamps.split_off(start));
         let more_start_timestamps = more_start_timestamps.iter().copied().chain(std::iter::repeat(0));
         let more: Vec<_> = more_values.iter().cloned().zip(more_start_timestamps).collect();
         let appended = start_timestamps::paired(&mut own_values, &mut own_start_timestamps, |pairs| {
-            merge_column(0, (&mut own_ts, pairs), (more_ts, &more))
+            merge_column(0, &mut own_ts, pairs, more_ts, &more)
         });
         ts.append(&mut own_ts);
         values.append(&mut own_values);
@@ -217,8 +217,10 @@ impl<V: Clone> Column<'_, V> {
 /// Merges samples into the part of a column from `start` onwards. Returns whether all of them were appended at the end.
 fn merge_column<V: Clone>(
     start: usize,
-    (ts, values): (&mut Vec<i64>, &mut Vec<V>),
-    (more_ts, more_values): (&[i64], &[V]),
+    ts: &mut Vec<i64>,
+    values: &mut Vec<V>,
+    more_ts: &[i64],
+    more_values: &[V],
 ) -> bool {
     let (Some(&first), last) = (more_ts.first(), ts[start..].last()) else { return true };
     if last.is_none_or(|last| *last < first) {

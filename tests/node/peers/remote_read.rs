@@ -11,7 +11,7 @@ use crate::harness::{
 };
 
 /// A `ReadRequest` for all series whose name matches a pattern.
-fn read_request(pattern: &str, (start, end): (i64, i64), answer_type: u8) -> Vec<u8> {
+fn read_request(pattern: &str, start: i64, end: i64, answer_type: u8) -> Vec<u8> {
     let mut matcher = vec![0x08, 2];
     field(&mut matcher, 0x12, b"__name__");
     field(&mut matcher, 0x1a, pattern.as_bytes());
@@ -78,7 +78,7 @@ fn prometheus_and_we_answer_remote_read_byte_by_byte() {
         for (pattern, range) in [(".*", (0, start + 3_600_000)), ("b", (start, start + 60_000)), ("none", (0, start))] {
             // Chunks are whole there, and cut to the range here.
             let range = if answer_type == 1 { (0, start + 3_600_000) } else { range };
-            let request = read_request(pattern, range, answer_type);
+            let request = read_request(pattern, range.0, range.1, answer_type);
             let ((head, theirs), (our_head, ours)) = (read(&peer.address, &request), read(&node.address, &request));
             for header in ["content-type: ", "content-encoding: "] {
                 let value = |head: &str| head.lines().find_map(|line| line.strip_prefix(header).map(str::to_owned));

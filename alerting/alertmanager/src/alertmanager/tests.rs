@@ -16,7 +16,7 @@ use crate::alerts::merge::PostedAlert;
 use crate::alerts::store::Limits;
 use crate::config::Config;
 use crate::deliver::NodeId;
-use crate::dispatch::Options;
+use crate::dispatch::{ActiveConfig, Options};
 use crate::matcher::Grammar;
 use crate::send::metrics::Metrics;
 use crate::send::{Message, SendResult, Sender};
@@ -101,7 +101,7 @@ fn start(id: NodeId, members: usize, dir: &Path, network: &Arc<Network>, inbox: 
     let senders = Senders::from([("team".to_owned(), vec![Arc::new(inbox.clone()) as Arc<dyn Sender>])]);
     let peers = Arc::new(PeersOf(id, members, network.clone()));
     let clock = Arc::new(TestClock(Instant::now()));
-    let node = Alertmanager::open(id, dir, settings, (config, 1, senders), (peers, clock)).unwrap();
+    let node = Alertmanager::open(id, dir, settings, ActiveConfig::new(config, 1), senders, peers, clock).unwrap();
     network.0.lock().insert(id, Arc::downgrade(&node.0));
     tokio::spawn(node.clone().run());
     node

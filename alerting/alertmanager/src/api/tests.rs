@@ -49,7 +49,7 @@ fn alert(text: &str, end: End) -> Alert {
     Alert { labels: labels(text), annotations, starts_at: 900_000, end, generator_url, updated_at: 950_000 }
 }
 
-fn silenced(id: &str, matchers: Vec<Matcher>, (start, end): (i64, i64)) -> Silence {
+fn silenced(id: &str, matchers: Vec<Matcher>, start: i64, end: i64) -> Silence {
     Silence {
         id: id.to_owned(),
         matchers,
@@ -76,9 +76,9 @@ fn snapshot(matchers: &[Matcher]) -> Snapshot {
     ] {
         inhibitor.put(&alerts.post(alert(text, end), as_of).unwrap().alert);
     }
-    silences.put(silenced("s2", vec![Matcher::equal("job", "web")], (0, 2000)));
-    silences.put(silenced("s1", vec![matcher(MatchOp::Regex, "job", "w.*").unwrap()], (0, 2000)));
-    silences.put(silenced("s0", vec![Matcher::equal("job", "web")], (1500, 2000)));
+    silences.put(silenced("s2", vec![Matcher::equal("job", "web")], 0, 2000));
+    silences.put(silenced("s1", vec![matcher(MatchOp::Regex, "job", "w.*").unwrap()], 0, 2000));
+    silences.put(silenced("s0", vec![Matcher::equal("job", "web")], 1500, 2000));
     let sources = Sources {
         active_config: &active_config,
         alerts: &alerts,
@@ -213,12 +213,12 @@ fn receivers_have_their_labels() {
 fn silences_come_in_the_order_in_which_they_matter() {
     let mut all = Silences::default();
     let job = || vec![Matcher::equal("job", "a")];
-    for (id, times) in
+    for (id, (start, end)) in
         [("a", (0, 3000)), ("b", (0, 2000)), ("c", (1500, 1600)), ("d", (1200, 1600)), ("e", (0, 10)), ("f", (0, 20))]
     {
-        all.put(silenced(id, job(), times));
+        all.put(silenced(id, job(), start, end));
     }
-    all.put(silenced("g", vec![matcher(MatchOp::NotRegex, "job", "a").unwrap()], (0, 4000)));
+    all.put(silenced("g", vec![matcher(MatchOp::NotRegex, "job", "a").unwrap()], 0, 4000));
     let ids = |filter: &SilenceFilter, now: TimestampMs| {
         silences(&all, filter, now).into_iter().map(|silence| silence.id).collect::<String>()
     };

@@ -104,7 +104,7 @@ impl Dispatcher {
                 let entry = Arc::new(notification.begun.clone());
                 let message = PeerMessage::Begun { key: key.clone(), entry };
                 commands.extend(ctx.alive_peers.iter().map(|to| Command::Send { to: *to, message: message.clone() }));
-                let message = self.message(key, claim.flush, (&notification, last.as_deref()), ctx);
+                let message = self.message(key, claim.flush, &notification, last.as_deref(), ctx);
                 let pipeline = self.pipelines.get_mut(key).expect("it is there");
                 let (receiver, integration_ref) = (pipeline.group.receiver.clone(), pipeline.integration_ref);
                 pipeline.sending = Some(Sending { claim, begun: Some((*notification, last)) });
@@ -176,7 +176,8 @@ impl Dispatcher {
         &self,
         key: &LogKey,
         flush: FlushNumber,
-        (notification, last): (&Notification, Option<&Entry>),
+        notification: &Notification,
+        last: Option<&Entry>,
         ctx: &Context,
     ) -> Message {
         let pipeline = &self.pipelines[key];

@@ -92,7 +92,7 @@ impl Signer {
     ) -> Result<(), CloudError> {
         let (region, keys) = (self.region().await?, self.keys().await?);
         let scope = Scope { region: &region, service: &self.service, at: self.context.clock.now_ms() };
-        Ok(sign((method, url, body), headers, &keys, scope)?)
+        Ok(sign(method, url, body, headers, &keys, scope)?)
     }
 
     /// Discards the cached credentials after they were rejected, so that the next request looks them up again.

@@ -97,7 +97,7 @@ impl GoogleTokens {
             Credentials::ServiceAccount { client_email, private_key, private_key_id, token_uri } => {
                 let audience = token_uri.clone().unwrap_or_else(|| TOKENS.to_owned());
                 let claims = json!({ "iss": client_email, "scope": self.scope, "aud": audience });
-                let signed = signed_statement(claims, ("RS256", &private_key_id, &private_key), &self.context)?;
+                let signed = signed_statement(claims, "RS256", &private_key_id, &private_key, &self.context)?;
                 let url = url(token_uri)?;
                 let form = [("grant_type", JWT_BEARER), ("assertion", &signed)];
                 TokenResponse::ask(&self.client, "Google", TokenRequest::form(&url, form)).await

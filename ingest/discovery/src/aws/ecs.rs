@@ -62,7 +62,7 @@ impl Tasks {
             distinct(wanted.clusters.iter().cloned())
         };
         let parameters = |some: &[String]| json!({ "clusters": some, "include": ["TAGS"] });
-        let clusters = self.ecs.describe("DescribeClusters", (&names, 100), parameters, "/clusters").await?;
+        let clusters = self.ecs.describe("DescribeClusters", &names, 100, parameters, "/clusters").await?;
         if clusters.len() < names.len() {
             return Err(RefreshError::Http(format!("ECS found only {} of {} clusters", clusters.len(), names.len())));
         }
@@ -80,26 +80,29 @@ impl Tasks {
         let arn = text(cluster, "/clusterArn");
         let names = self.list("ListTasks", "/taskArns", json!({ "cluster": arn })).await?;
         let parameters = |some: &[String]| json!({ "cluster": arn, "tasks": some, "include": ["TAGS"] });
-        let tasks = self.ecs.describe("DescribeTasks", (&names, 100), parameters, "/tasks").await?;
+        let tasks = self.ecs.describe("DescribeTasks", &names, 100, parameters, "/tasks").await?;
         let services = distinct(tasks.iter().filter_map(service_of));
         let machines = distinct(tasks.iter().map(|task| text(task, "/containerInstanceArn")));
         let interfaces = distinct(tasks.iter().filter_map(interface).map(|of| detail(of, "networkInterfaceId")));
         let (services, machines, interfaces) = futures::try_join!(
             self.ecs.describe(
                 "DescribeServices",
-                (&services, 10),
+                &services,
+                10,
                 |some| json!({ "cluster": arn, "services": some, "include": ["TAGS"] }),
                 "/services",
             ),
             self.ecs.describe(
                 "DescribeContainerInstances",
-                (&machines, 100),
+                &machines,
+                100,
                 |some| json!({ "cluster": arn, "containerInstances": some }),
                 "/containerInstances",
             ),
             self.ec2.describe(
                 "DescribeNetworkInterfaces",
-                (&interfaces, 100),
+                &interfaces,
+                100,
                 |some| json!({ "NetworkInterfaceId": some }),
                 "/networkInterfaceSet/item",
             ),
@@ -107,7 +110,7 @@ impl Tasks {
         let machine_ids = by(&machines, "/containerInstanceArn", |machine| text(machine, "/ec2InstanceId"));
         let ids = distinct(machine_ids.values().cloned());
         let parameters = |some: &[String]| json!({ "InstanceId": some });
-        let reserved = self.ec2.describe("DescribeInstances", (&ids, 100), parameters, "/reservationSet/item").await?;
+        let reserved = self.ec2.describe("DescribeInstances", &ids, 100, parameters, "/reservationSet/item").await?;
         let machines = reserved.iter().flat_map(|reservation| xml::items(reservation, "/instancesSet/item"));
         let machines = machines.filter(|machine| !text(machine, "/privateIpAddress").is_empty()).cloned();
         let around = ClusterContext {

@@ -81,13 +81,19 @@ pub(super) async fn targets(service: &Service, wanted: &AwsTargets) -> Result<Ve
     let (serverless, clusters) = futures::try_join!(
         find(
             service,
-            ("DescribeServerlessCaches", json!({ "MaxResults": 50 }), &serverless),
-            ("ServerlessCacheName", named(wanted, "serverlesscache")),
+            "DescribeServerlessCaches",
+            json!({ "MaxResults": 50 }),
+            &serverless,
+            "ServerlessCacheName",
+            named(wanted, "serverlesscache"),
         ),
         find(
             service,
-            ("DescribeCacheClusters", json!({ "MaxRecords": 100, "ShowCacheNodeInfo": true }), &clusters),
-            ("CacheClusterId", named(wanted, "replicationgroup")),
+            "DescribeCacheClusters",
+            json!({ "MaxRecords": 100, "ShowCacheNodeInfo": true }),
+            &clusters,
+            "CacheClusterId",
+            named(wanted, "replicationgroup"),
         ),
     )?;
     let found = serverless.iter().map(|cache| (cache, true)).chain(clusters.iter().map(|cluster| (cluster, false)));
@@ -113,8 +119,11 @@ fn named(wanted: &AwsTargets, kind: &str) -> Vec<String> {
 /// Lists the resources with the given `names`, or all resources if `names` is empty.
 async fn find(
     service: &Service,
-    (action, wanted, pages): (&str, Value, &Pages),
-    (key, names): (&str, Vec<String>),
+    action: &str,
+    wanted: Value,
+    pages: &Pages,
+    key: &str,
+    names: Vec<String>,
 ) -> Result<Vec<Value>, RefreshError> {
     if names.is_empty() {
         return service.list(action, wanted, pages).await;

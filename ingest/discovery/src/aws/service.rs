@@ -142,7 +142,8 @@ impl Service {
     pub(super) async fn describe(
         &self,
         action: &str,
-        (ids, length): (&[String], usize),
+        ids: &[String],
+        length: usize,
         parameters: impl Fn(&[String]) -> Value,
         pointer: &str,
     ) -> Result<Vec<Value>, RefreshError> {

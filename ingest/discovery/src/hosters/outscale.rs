@@ -31,7 +31,7 @@ impl Inventory for OutscaleSdConfig {
             let body = Bytes::from(wanted.to_string());
             let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
             let scope = Scope { region: &self.region, service: "oapi", at: api.context.clock.now_ms() };
-            sign((&Method::POST, &url, &body), &mut headers, &keys, scope).map_err(CloudError::from)?;
+            sign(&Method::POST, &url, &body, &mut headers, &keys, scope).map_err(CloudError::from)?;
             let page: Value = api.client.send(Method::POST, &url, &headers, body).await?.json()?;
             targets.extend(items(&page, "/Vms").iter().filter_map(|machine| target(self, machine)));
             let next = text(&page, "/NextPageToken");

@@ -56,7 +56,7 @@ async fn log_in(config: &StackitSdConfig, api: &Api) -> Result<HeaderMap, Refres
     }
     let field = |name: &str| text(&account, &format!("/credentials/{name}"));
     let claims = json!({ "iss": field("iss"), "sub": field("sub"), "aud": field("aud") });
-    let signed = signed_statement(claims, ("RS512", &field("kid"), &key), &api.context).map_err(CloudError::from)?;
+    let signed = signed_statement(claims, "RS512", &field("kid"), &key, &api.context).map_err(CloudError::from)?;
     let body = Bytes::from(form(&[("grant_type", JWT_BEARER), ("assertion", &signed)])[1..].to_owned());
     let form = HeaderValue::from_static("application/x-www-form-urlencoded");
     let headers = HeaderMap::from_iter([(CONTENT_TYPE, form)]);

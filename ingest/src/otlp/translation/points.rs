@@ -40,7 +40,7 @@ impl<'a> Part<'a, '_> {
             _ => "",
         };
         let labels = &mut self.buffers.labels;
-        match labels.build(&mut point.attributes, (family.shared, &self.namer), &[], replaced) {
+        match labels.build(&mut point.attributes, family.shared, &self.namer, &[], replaced) {
             Ok(()) => {}
             Err(LabelsError::Name(error)) => return self.refuse(1, error),
             Err(LabelsError::Wire(error)) => return Err(error.into()),

@@ -74,7 +74,7 @@ impl DroppedSamples {
 
     /// Counts and logs the dropped samples, with the log texts of Prometheus where it has them. Conflicts with another
     /// scraper during the grace period are not blamed on the target.
-    pub(super) fn log(mut self, metrics: &ScrapeMetrics, (pool, target): (&str, &Target), is_new_rivals: bool) {
+    pub(super) fn log(mut self, metrics: &ScrapeMetrics, pool: &str, target: &Target, is_new_rivals: bool) {
         if is_new_rivals {
             let lost = [RejectReason::DuplicateTimestamp, RejectReason::OutOfOrder]
                 .map(|refusal| self.by_store.remove(&refusal));

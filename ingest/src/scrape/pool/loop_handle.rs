@@ -39,9 +39,8 @@ impl LoopHandle {
         let live = Arc::new(TargetState::default());
         let (instructions, instructed) = watch::channel(LoopCommand::Scrape(spec.clone()));
         let left = Arc::new(AtomicBool::new(false));
-        let told = (instructed, left.clone());
         let runtime = &options.runtimes[(identity % options.runtimes.len() as u64) as usize];
-        let target_loop = ScrapeLoop::new(options.clone(), spec.clone(), told, live.clone());
+        let target_loop = ScrapeLoop::new(options.clone(), spec.clone(), instructed, left.clone(), live.clone());
         let task = running.spawn_on(target_loop.run(), runtime);
         Self { identity, spec, instructions, left, live, task }
     }

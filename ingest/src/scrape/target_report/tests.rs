@@ -23,7 +23,7 @@ fn dropped(names: &str) -> Vec<DroppedSnapshot> {
 
 /// Builds a node's snapshot of pool `j` from the active URLs with their last scrape times, the number of targets
 /// elsewhere, and the dropped targets with their total count.
-fn node(active: &[(&str, Option<i64>)], elsewhere: usize, (names, dropped_count): (&str, usize)) -> PoolSnapshots {
+fn node(active: &[(&str, Option<i64>)], elsewhere: usize, names: &str, dropped_count: usize) -> PoolSnapshots {
     let active = active.iter().map(|(url, at)| target(url, *at)).collect();
     let pool = PoolSnapshot { active, elsewhere, dropped: dropped(names), dropped_count };
     PoolSnapshots::from([("j".to_owned(), pool)])
@@ -31,14 +31,14 @@ fn node(active: &[(&str, Option<i64>)], elsewhere: usize, (names, dropped_count)
 
 #[test]
 fn nodes_show_all_targets_once_and_the_newest_state_of_each() {
-    let a = node(&[("a", Some(10)), ("c", Some(30))], 2, ("xy", 4));
-    let b = node(&[("b", None), ("c", Some(31))], 2, ("yz", 5));
-    let both = node(&[("a", Some(10)), ("b", None), ("c", Some(31))], 1, ("xyz", 5));
+    let a = node(&[("a", Some(10)), ("c", Some(30))], 2, "xy", 4);
+    let b = node(&[("b", None), ("c", Some(31))], 2, "yz", 5);
+    let both = node(&[("a", Some(10)), ("b", None), ("c", Some(31))], 1, "xyz", 5);
     assert_eq!(merge([a.clone(), b.clone()]), both);
     let shown = |order: [PoolSnapshots; 2]| merge(order).remove("j").unwrap().active;
     assert_eq!(shown([b, a.clone()]), both["j"].active);
     // Any completed scrape is newer than none.
-    let fresh = node(&[("a", None), ("c", None)], 2, ("", 0));
+    let fresh = node(&[("a", None), ("c", None)], 2, "", 0);
     assert_eq!(shown([fresh.clone(), a.clone()]), shown([a.clone(), fresh]));
     assert_eq!(merge([a.clone()]), a);
     assert_eq!(merge([]), PoolSnapshots::new());
@@ -46,14 +46,14 @@ fn nodes_show_all_targets_once_and_the_newest_state_of_each() {
 
 #[test]
 fn targets_with_the_same_url_and_other_labels_are_two() {
-    let (one, mut other) = (node(&[("a", None)], 1, ("", 0)), node(&[("a", None)], 1, ("", 0)));
+    let (one, mut other) = (node(&[("a", None)], 1, "", 0), node(&[("a", None)], 1, "", 0));
     other.get_mut("j").unwrap().active[0].labels = labels("instance=other job=j");
     assert_eq!(merge([one, other])["j"].active.len(), 2);
 }
 
 #[test]
 fn what_one_node_dropped_twice_stays_twice() {
-    let dropped_by = |names: [&str; 2]| merge(names.map(|names| node(&[], 0, (names, 3))))["j"].dropped.clone();
+    let dropped_by = |names: [&str; 2]| merge(names.map(|names| node(&[], 0, names, 3)))["j"].dropped.clone();
     assert_eq!(dropped_by(["xx", "xy"]), dropped("xxy"));
     assert_eq!(dropped_by(["xy", "xx"]), dropped("xyx"));
     assert_eq!(dropped_by(["", "xx"]), dropped("xx"));
@@ -61,10 +61,10 @@ fn what_one_node_dropped_twice_stays_twice() {
 
 #[test]
 fn a_job_that_only_one_node_has_is_shown() {
-    let mut other = node(&[("b", None)], 0, ("", 0));
+    let mut other = node(&[("b", None)], 0, "", 0);
     let pool = other.remove("j").unwrap();
     other.insert("k".to_owned(), pool);
-    let merged = merge([node(&[("a", None)], 0, ("", 0)), other]);
+    let merged = merge([node(&[("a", None)], 0, "", 0), other]);
     assert_eq!(merged.keys().collect::<Vec<_>>(), ["j", "k"]);
 }
 

@@ -10,7 +10,8 @@ use super::windows::{IsOver, Windows};
 use crate::functions::grid::{Grid, Samples, StepWriter};
 
 pub(super) fn between_ends(
-    (grid, window): (&Grid, &RangeWindow),
+    grid: &Grid,
+    window: &RangeWindow,
     is_over: IsOver<'_>,
     series: SamplesWithStart<'_>,
     ends: Ends,

@@ -15,7 +15,8 @@ impl RangeKernel {
     pub(super) fn eval_left_out(
         &mut self,
         is_over: IsOver<'_>,
-        (samples, left_out): (Samples<'_>, &[i64]),
+        samples: Samples<'_>,
+        left_out: &[i64],
         out: &mut StepWriter<'_>,
     ) {
         use RangeFunction as F;

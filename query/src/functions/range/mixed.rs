@@ -46,7 +46,7 @@ impl RangeKernel {
         let ended = Cell::new(None);
         let is_over = || (around.go_on)().map_err(|error| ended.set(Some(error))).is_err();
         if !series.left_out.is_empty() && left_out::counts(self.function) {
-            self.eval_left_out(&is_over, (series.floats, series.left_out), &mut out.floats());
+            self.eval_left_out(&is_over, series.floats, series.left_out, &mut out.floats());
         } else if series.float_start_ts.is_empty() || !self.function.knows_start_timestamps() {
             self.eval_until(&is_over, series.floats, out.floats(), report.annotations)?;
         } else {
@@ -81,7 +81,7 @@ impl RangeKernel {
                 let ends = Ends { smoothed: selection == Selection::Smoothed, counter: true, per_secs };
                 // Drain the iterator to count the samples read.
                 windows.for_each(drop);
-                begun::between_ends((&self.grid, &self.window), is_over, started, ends, &mut floats);
+                begun::between_ends(&self.grid, &self.window, is_over, started, ends, &mut floats);
             }
             (RangeFunction::Irate, _) => start_timestamps::irate(windows, started, &mut floats),
             (RangeFunction::Resets, selection) => {

@@ -26,8 +26,7 @@ pub(super) fn change(window: &Window<'_>, is_counter: bool, per_second: bool) ->
         resets.for_each(|pair| increase += pair[0].value);
     }
     let edges = Edges { start_ms: window.start_ms, end_ms: window.end_ms };
-    let times = (first.ts, last.ts, samples.len());
-    let factor = edges.stretch(times, is_counter.then_some((first.value, increase)));
+    let factor = edges.stretch(first.ts, last.ts, samples.len(), is_counter.then_some((first.value, increase)));
     Some(increase * if per_second { factor / window.range_secs() } else { factor })
 }
 
@@ -42,7 +41,9 @@ impl Edges {
     /// the first value and the increase are given.
     pub(super) fn stretch(
         &self,
-        (first, last, samples): (TimestampMs, TimestampMs, usize),
+        first: TimestampMs,
+        last: TimestampMs,
+        samples: usize,
         counter: Option<(f64, f64)>,
     ) -> f64 {
         let covered = (last - first) as f64 / 1000.0;

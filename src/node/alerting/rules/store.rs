@@ -40,7 +40,7 @@ impl Store for ClusterStore {
         let (shared_scans, origin) = (self.shared_scans.clone(), self.origin.clone());
         let options = QueryOptions { shared_scans, origin, ..QueryOptions::default() };
         let outcome = match self.parsed.get(expression) {
-            Some(tree) => self.engine.instant_parsed(&self.tenant, (expression, tree), at, options).await,
+            Some(tree) => self.engine.instant_parsed(&self.tenant, expression, tree, at, options).await,
             None => self.engine.instant(&self.tenant, expression, at, options).await,
         };
         elements(outcome.map_err(|error| error.to_string())?.value)

@@ -90,18 +90,13 @@ impl Maintenance {
             for tenant in tenants {
                 // A merge takes a while: the one before may have outlived this node's lead.
                 let Some(owner) = self.local.owner(reader.catalog().partition()) else { break };
-                compacted += usize::from(self.compact_one(&reader, (&tenant, shares), owner).await);
+                compacted += usize::from(self.compact_one(&reader, &tenant, shares, owner).await);
             }
         }
         compacted
     }
 
-    async fn compact_one(
-        &self,
-        reader: &PartitionReader,
-        (tenant, shares): (&TenantId, u64),
-        owner: WriterTerm,
-    ) -> bool {
+    async fn compact_one(&self, reader: &PartitionReader, tenant: &TenantId, shares: u64, owner: WriterTerm) -> bool {
         let block_ms = self.seal_interval.as_millis() as i64;
         let extent = reader.partition().extent(tenant);
         let newest_sample_ms = extent.as_ref().and_then(|extent| extent.max_ts);
@@ -109,7 +104,7 @@ impl Maintenance {
             None => (None, self.retention.rule().time_ms),
             Some(rules) => {
                 let default_ms = rules.default_ms;
-                (self.expire_series(reader, (tenant, rules), owner, newest_sample_ms).await, default_ms)
+                (self.expire_series(reader, tenant, rules, owner, newest_sample_ms).await, default_ms)
             }
         };
         let retention = RetentionRule { time_ms: default_ms, ..self.retention.rule() };
@@ -137,7 +132,8 @@ impl Maintenance {
     async fn expire_series(
         &self,
         reader: &PartitionReader,
-        (tenant, rules): (&TenantId, Arc<SeriesRetention>),
+        tenant: &TenantId,
+        rules: Arc<SeriesRetention>,
         owner: WriterTerm,
         newest_sample_ms: Option<TimestampMs>,
     ) -> Option<LeftOut> {

@@ -57,7 +57,8 @@ impl RowReader {
     /// Replaces each float of a row with its aggregate. The floats of the row begin at offset `floats` in `out`.
     pub(super) fn read_aggregates(
         &mut self,
-        (row, aggregate): (u32, Aggregate),
+        row: u32,
+        aggregate: Aggregate,
         kept: &WantedSamples,
         floats: usize,
         out: &mut SampleColumns,

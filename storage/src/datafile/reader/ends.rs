@@ -12,13 +12,14 @@ impl RowReader {
     pub(super) fn read_ends(
         &mut self,
         row: u32,
-        (kept, start_ms): (&WantedSamples, TimestampMs),
+        kept: &WantedSamples,
+        start_ms: TimestampMs,
         floats: usize,
         out: &mut SampleColumns,
     ) -> Result<(), String> {
         let (last_ts, last_values) = (out.ts.split_off(floats), out.values.split_off(floats));
         let mut firsts = SampleColumns { values: last_values.clone(), ..SampleColumns::default() };
-        self.read_aggregates((row, Aggregate::Min), kept, 0, &mut firsts)?;
+        self.read_aggregates(row, Aggregate::Min, kept, 0, &mut firsts)?;
         firsts.left_out.resize(last_ts.len(), 0);
         let durations_ms = &self.durations_of(row, kept)?[kept.kept.clone()];
         let most = floats + 2 * last_ts.len();

@@ -11,7 +11,8 @@ impl RowReader {
         &mut self,
         row: u32,
         kept: &WantedSamples,
-        (floats, histograms): (usize, usize),
+        floats: usize,
+        histograms: usize,
         out: &mut SampleColumns,
     ) -> Result<(), String> {
         let mut cells = ListCursor::new(self.start_page(row)?.row(row)?);

@@ -53,7 +53,7 @@ impl RowReader {
                     std::mem::swap(&mut all[slot], &mut reader.aggregates);
                 };
                 swap(self);
-                self.read_aggregates((row, aggregate), &all, 0, &mut floats)?;
+                self.read_aggregates(row, aggregate, &all, 0, &mut floats)?;
                 swap(self);
             }
             Ok::<_, String>(floats.values)

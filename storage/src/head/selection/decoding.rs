@@ -116,7 +116,7 @@ impl SelectedStartTimestamps {
 
     /// Adds the start timestamps of the buffered out-of-order samples, which begin at offsets `floats` and `histograms`
     /// in `out`.
-    pub(super) fn read_out_of_order(&self, (floats, histograms): (usize, usize), out: &mut SampleColumns) {
+    pub(super) fn read_out_of_order(&self, floats: usize, histograms: usize, out: &mut SampleColumns) {
         let of = |times: &[TimestampMs]| -> Vec<_> {
             times.iter().map(|ts| self.out_of_order.get(ts).copied().unwrap_or(0)).collect()
         };

@@ -57,7 +57,7 @@ impl<'a> Change<'a> {
             next.retired.extend(before.into_iter().flatten().map(|key| Retired { key, since_ms: now_ms }));
             let deleted = catalog.garbage.deleted(tenant);
             next.retired.retain(|retired| !deleted.contains(&retired.key));
-            if let Some(done) = self.make_current(current.version, next, (owner, now_ms)).await? {
+            if let Some(done) = self.make_current(current.version, next, owner, now_ms).await? {
                 catalog.garbage.forget_deleted(tenant, &deleted);
                 catalog.publish(tenant, now_ms).await;
                 return Ok(done);
@@ -68,7 +68,7 @@ impl<'a> Change<'a> {
 
     /// Installs an existing manifest as the first version in this catalog. Backups are created this way.
     pub async fn install(&self, manifest: Manifest, owner: WriterTerm) -> Result<Arc<Manifest>, CommitError> {
-        let Some(made) = self.make_current(0, manifest, (owner, 0)).await? else {
+        let Some(made) = self.make_current(0, manifest, owner, 0).await? else {
             return Err(CommitError::Contended { tenant: self.tenant.clone(), partition: self.catalog.partition });
         };
         // A backup is unusable without its pointer object.
@@ -81,7 +81,8 @@ impl<'a> Change<'a> {
         &self,
         expected: u64,
         next: Manifest,
-        (owner, now_ms): (WriterTerm, TimestampMs),
+        owner: WriterTerm,
+        now_ms: TimestampMs,
     ) -> Result<Option<Arc<Manifest>>, CommitError> {
         let Self { catalog, tenant, .. } = self;
         let bytes = Bytes::from(next.encode());

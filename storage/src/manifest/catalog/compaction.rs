@@ -75,7 +75,8 @@ impl Catalog {
     pub(crate) async fn record_not_compacted(
         &self,
         tenant: &TenantId,
-        (first_key, keys): (&str, Vec<String>),
+        first_key: &str,
+        keys: Vec<String>,
         owner: WriterTerm,
         now_ms: TimestampMs,
     ) -> bool {

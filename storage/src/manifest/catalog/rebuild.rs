@@ -83,7 +83,7 @@ impl Change<'_> {
         let next =
             Manifest { version, leader, files, downsampled, retired, ..Manifest::empty(tenant, catalog.partition) };
         // If another writer committed first, its manifest is equally good.
-        self.make_current(pointer.version, next, (owner, now_ms)).await.map(drop)
+        self.make_current(pointer.version, next, owner, now_ms).await.map(drop)
     }
 }
 
@@ -184,7 +184,7 @@ mod tests {
             assert_eq!(Named::parse(&key), Some(named), "{key}");
         }
         let joined =
-            compacted_key(&tenant(), PARTITION, BlockSpan::new(0, 100), 1, (WriterTerm { node: 12, term: 7 }, 345));
+            compacted_key(&tenant(), PARTITION, BlockSpan::new(0, 100), 1, WriterTerm { node: 12, term: 7 }, 345);
         assert_eq!(joined, "v1/anonymous/00007/data/0-100-l1-v345-n12-t7.parquet");
         let owner = WriterTerm { node: 12, term: 7 };
         assert_eq!(

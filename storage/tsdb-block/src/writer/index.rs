@@ -77,10 +77,10 @@ impl IndexWriter {
         let postings: BTreeMap<_, _> = std::mem::take(&mut self.postings).into_iter().collect();
         let mut table = (postings.len() as u32 + 1).to_be_bytes().to_vec();
         let all = std::mem::take(&mut self.all);
-        self.put_postings(("", ""), &all, &mut table)?;
+        self.put_postings("", "", &all, &mut table)?;
         for ((name, value), series) in postings {
             let [name, value] = [name, value].map(|number| Arc::clone(&self.texts[number as usize]));
-            self.put_postings((&name, &value), &series, &mut table)?;
+            self.put_postings(&name, &value, &series, &mut table)?;
         }
         let table_at = self.out.at;
         put_part(&mut self.out, &table)?;
@@ -93,12 +93,7 @@ impl IndexWriter {
     }
 
     /// Writes the postings list of a label, and records its offset in the table.
-    fn put_postings(
-        &mut self,
-        (name, value): (&str, &str),
-        series: &[u32],
-        table: &mut Vec<u8>,
-    ) -> Result<(), WriteError> {
+    fn put_postings(&mut self, name: &str, value: &str, series: &[u32], table: &mut Vec<u8>) -> Result<(), WriteError> {
         self.out.align(POSTINGS_ALIGNMENT)?;
         table.push(2);
         put_prefixed(table, name.as_bytes());

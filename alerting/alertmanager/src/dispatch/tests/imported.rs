@@ -11,7 +11,7 @@ use crate::alerts::merge::PostedAlert;
 use crate::import::nflog::{NflogEntry, alert_hash};
 
 /// It notified `job` at second 90.
-fn notified(route: &str, (receiver, kind): (&str, &str), job: &str) -> NflogEntry {
+fn notified(route: &str, receiver: &str, kind: &str, job: &str) -> NflogEntry {
     let mut pairs = vec![("alertname", "Down"), ("job", job)];
     pairs.extend((receiver == "db").then_some(("team", "db")));
     NflogEntry {
@@ -35,7 +35,7 @@ fn heir(notified: Vec<NflogEntry>) -> SingleNode {
 }
 
 fn of_all() -> Vec<NflogEntry> {
-    ["webhook", "pagerduty"].map(|kind| notified("{}", ("all", kind), "a")).into()
+    ["webhook", "pagerduty"].map(|kind| notified("{}", "all", kind, "a")).into()
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn an_alert_of_a_rule_that_goes_on_is_recognized() {
 
 #[test]
 fn repeats_are_counted_from_the_imported_notification() {
-    let mut node = heir(vec![notified(r#"{}/{team="db"}"#, ("db", "webhook"), "b")]);
+    let mut node = heir(vec![notified(r#"{}/{team="db"}"#, "db", "webhook", "b")]);
     node.post("alertname=Down job=b team=db", 100_000);
     let repeat = "14490 db/webhook: b firing,  resolved (repeat interval elapsed)";
     assert_eq!(node.notified_until(15_000), [repeat]);
@@ -108,10 +108,10 @@ fn an_alert_that_begins_long_after_is_another() {
 fn what_cannot_be_imported_is_named() {
     let mut node = SingleNode::new();
     let notified = vec![
-        notified("{}", ("all", "slack"), "a"),
-        notified("{}", ("gone", "webhook"), "a"),
-        notified(r#"{}/{team="web"}"#, ("db", "webhook"), "a"),
-        NflogEntry { expires_at: 1, ..notified("{}", ("gone", "webhook"), "a") },
+        notified("{}", "all", "slack", "a"),
+        notified("{}", "gone", "webhook", "a"),
+        notified(r#"{}/{team="web"}"#, "db", "webhook", "a"),
+        NflogEntry { expires_at: 1, ..notified("{}", "gone", "webhook", "a") },
     ];
     let (_, left_out) = node.dispatcher.import_log(notified, &context(100));
     assert_eq!(

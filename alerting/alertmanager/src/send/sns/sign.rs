@@ -18,7 +18,7 @@ pub(super) fn unsigned(url: Url, form: String) -> Request {
 
 pub(super) fn signed(url: Url, form: String, keys: &Keys, scope: Scope<'_>) -> Result<Request, SendResult> {
     let mut request = unsigned(url.clone(), form);
-    let signed = sign((&request.method, &url, &request.body), &mut request.headers, keys, scope);
+    let signed = sign(&request.method, &url, &request.body, &mut request.headers, keys, scope);
     signed.map_err(|error| rejected(&format!("cannot sign the request: {error}")))?;
     Ok(request)
 }

@@ -270,7 +270,7 @@ impl Signer {
         if let Some(keys) = keys {
             let scope = Scope { region: &region, service: "sts", at: self.context.clock.now_ms() };
             let body: Bytes = request.body.clone();
-            sign((&Method::POST, &url, &body), &mut request.headers, keys, scope)?;
+            sign(&Method::POST, &url, &body, &mut request.headers, keys, scope)?;
         }
         let answer = self.client.ask("AWS STS", request).await?;
         let field = |name: &str| answer.split(&format!("<{name}>")).nth(1)?.split('<').next();

@@ -27,7 +27,9 @@ pub struct Scope<'a> {
 
 /// Adds the signature headers to a request. The signature also covers the content type and the `x-amz-*` headers.
 pub fn sign(
-    (method, url, body): (&Method, &Url, &[u8]),
+    method: &Method,
+    url: &Url,
+    body: &[u8],
     headers: &mut HeaderMap,
     keys: &Keys,
     scope: Scope<'_>,
@@ -144,7 +146,7 @@ mod tests {
             if !form.is_empty() {
                 headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
             }
-            sign((&method, &Url::parse(url).unwrap(), form.as_bytes()), &mut headers, &keys, scope).unwrap();
+            sign(&method, &Url::parse(url).unwrap(), form.as_bytes(), &mut headers, &keys, scope).unwrap();
             let credential = "AKIDEXAMPLE/20150830/us-east-1/service/aws4_request";
             assert_eq!(
                 headers[AUTHORIZATION],

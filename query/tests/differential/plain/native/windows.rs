@@ -161,10 +161,10 @@ impl Seen {
             _ => {
                 let is_counter = id != FunctionId::Delta;
                 let increase = increase(&values, is_counter)?;
-                let times = (histograms[0].0, histograms[histograms.len() - 1].0, histograms.len());
+                let (first, last) = (histograms[0].0, histograms[histograms.len() - 1].0);
                 let counter = is_counter.then_some((values[0].count, increase.count));
                 let range_secs = (self.edges.end_ms - self.edges.start_ms) as f64 / 1000.0;
-                let factor = self.edges.stretch(times, counter);
+                let factor = self.edges.stretch(first, last, histograms.len(), counter);
                 let factor = if id == FunctionId::Rate { factor / range_secs } else { factor };
                 Some(increase.map(|value| value * factor))
             }

@@ -18,6 +18,7 @@ pub(crate) mod boundary;
 mod channel;
 mod codec;
 mod data_version;
+#[cfg(feature = "testing")]
 pub(crate) mod decode;
 mod fragment;
 mod in_process;

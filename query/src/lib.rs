@@ -25,7 +25,9 @@ pub mod results_cache;
 mod session;
 mod wire;
 
+pub mod memory_source;
 pub mod script;
+#[cfg(feature = "testing")]
 pub mod testing;
 
 /// Stack size for threads that run queries. It fits the recursion for the deepest expression that the parser accepts.

@@ -64,7 +64,7 @@ pub trait Selection: fmt::Debug + Send {
 
 /// The series of a node. Each series belongs to exactly one partition.
 ///
-/// The main implementations are [`Local`], for the node's partitions, and [`crate::testing::MemorySource`], which
+/// The main implementations are [`Local`], for the node's partitions, and [`crate::memory_source::MemorySource`], which
 /// scripts use either whole or split across workers.
 #[async_trait]
 pub trait SeriesSource: fmt::Debug + Send + Sync {

@@ -1,15 +1,12 @@
-//! An in-memory store and workers over it, for scripts and tests.
+//! Simulated workers and misbehaving sources for tests. The `testing` feature keeps them out of release builds.
 
 #[cfg(test)]
 pub(crate) mod blocking_source;
 mod cluster;
-mod hint;
-mod memory;
 mod split;
 
 pub use crate::distributed::decode::read as read_part;
 pub use cluster::Cluster;
-pub use memory::{MemorySample, MemorySource};
 pub use split::SplitSource;
 
 /// Returns the `at`th pseudorandom number for a seed.

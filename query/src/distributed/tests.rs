@@ -33,13 +33,14 @@ use crate::exec::{Limits, QueryContext, logical};
 use crate::functions::Grid;
 use crate::lower::{Settings, lower};
 use crate::memory::{MemoryBudget, MemoryKind};
+use crate::memory_source::MemorySource;
 use crate::plan::{Op, Plan, Query, passes};
 use crate::session::Session;
 use crate::source::{
     ChangesSince, Estimate, ReadError, Revision, SelectRequest, Selection, SeriesSource, TrackedRange,
 };
+use crate::testing::Cluster;
 use crate::testing::blocking_source::gated;
-use crate::testing::{Cluster, MemorySource};
 use crate::value::{Point, QueryOutcome, Value};
 
 fn settings(time: EvalTime) -> (Settings, Grid) {

@@ -13,8 +13,8 @@ use tokio::sync::Notify;
 
 use super::*;
 use crate::exec::{Limits, QueryContext};
+use crate::memory_source::MemorySource;
 use crate::source::{ChangesSince, Estimate, ReadError, Revision, SelectRequest, Selection, SeriesBatch, TrackedRange};
-use crate::testing::MemorySource;
 use crate::value::{Point, Series, Value};
 
 /// Returns the series `m{i="0"}`, `m{i="1"}`, ..., each with its index as the value, sampled every 10 s for 100 s.

@@ -8,7 +8,7 @@ use pharos_model::{LabelSet, TimestampMs};
 use pharos_promql::script::{Load, LoadedSeries};
 use pharos_promql::series::SequenceValue;
 
-use crate::testing::{MemorySample, MemorySource};
+use crate::memory_source::{MemorySample, MemorySource};
 use crate::value::Point;
 
 /// Adds the samples of a `load` command, with the first value at the epoch. Fails if classic series that are to be

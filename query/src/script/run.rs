@@ -13,11 +13,11 @@ use super::compare::{self, Difference};
 use super::{Failure, RunError, load, variants};
 use crate::engine::{Engine, EngineOptions, Expression, QueryOptions, QueryRange, Times};
 use crate::error::QueryError;
+use crate::memory_source::MemorySource;
 #[cfg(test)]
 use crate::source::SeriesSource;
 #[cfg(test)]
 use crate::testing::Cluster;
-use crate::testing::MemorySource;
 use crate::value::{Point, QueryOutcome, Series, Value, VectorElement};
 
 /// Number of partitions that the series of a script are spread over.

@@ -21,13 +21,14 @@ use http::HeaderMap;
 use parking_lot::Mutex;
 use pharos_model::Clock;
 
-use super::{MemorySource, SplitSource, random};
+use super::{SplitSource, random};
 use crate::distributed::{
     ByteStream, Channels, FixedPlacement, InProcess, NoReplica, Placement, PlacementSnapshot, Remote, Transport,
     Worker, WorkerChannel, WorkerId,
 };
 use crate::engine::{Engine, EngineOptions};
 use crate::error::QueryError;
+use crate::memory_source::MemorySource;
 use crate::source::SeriesSource;
 
 const WORKERS: usize = 3;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use async_trait::async_trait;
 use pharos_model::TimestampMs;
 
-use super::memory::MemorySource;
 use super::random;
+use crate::memory_source::MemorySource;
 use crate::source::{
     ChangesSince, Estimate, ReadError, Revision, SampleColumns, SelectRequest, Selection, SeriesBatch, SeriesSamples,
     SeriesSource, TrackedRange,

@@ -8,7 +8,7 @@ use fastrand::Rng;
 use pharos_model::clock::ManualClock;
 use pharos_model::{Clock as _, FloatHistogram, Matcher, Sample, TenantId, TimeRange, TimestampMs};
 use pharos_promql::ParserOptions;
-use pharos_query::testing::{MemorySample, MemorySource};
+use pharos_query::memory_source::{MemorySample, MemorySource};
 use pharos_query::{Engine, EngineOptions, QueryOptions, QueryRange, Value};
 use prometheus::core::Collector as _;
 

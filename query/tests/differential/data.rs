@@ -13,7 +13,7 @@ use pharos_model::sample::is_stale;
 use pharos_model::{FloatHistogram, LabelSet, Sample, TimestampMs};
 use pharos_promql::script::{CommandKind, Script};
 use pharos_promql::series::SequenceValue;
-use pharos_query::testing::{MemorySample, MemorySource};
+use pharos_query::memory_source::{MemorySample, MemorySource};
 
 use self::shape::{Kind, Shape};
 

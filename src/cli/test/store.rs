@@ -9,7 +9,7 @@ use pharos_model::clock::SystemClock;
 use pharos_model::number::format_g;
 use pharos_model::vector::{Element, Point};
 use pharos_model::{LabelSet, TenantId, TimestampMs};
-use pharos_query::testing::{MemorySample, MemorySource};
+use pharos_query::memory_source::{MemorySample, MemorySource};
 use pharos_query::{Engine, EngineOptions, QueryError, QueryOptions, Value};
 use pharos_rules::store::{NewSample, RejectedSample, Store};
 

@@ -220,11 +220,6 @@ impl AppendRecordBuilder {
         self.exemplars += 1;
     }
 
-    /// Returns the number of known samples, which is the position of the next [`Self::push_known`] in the response.
-    pub fn known_len(&self) -> usize {
-        self.known
-    }
-
     /// Returns the number of fresh samples, which is the position of the next [`Self::push_fresh`] in the response.
     pub fn fresh_len(&self) -> usize {
         self.fresh_ts.len()

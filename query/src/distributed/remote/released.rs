@@ -16,8 +16,8 @@ use super::*;
 use crate::distributed::worker_request::{WorkerResponse, WorkerRevision, decode};
 use crate::distributed::{FixedPlacement, WorkerId};
 use crate::engine::{Engine, EngineOptions, ExplainRequest, ExplainTimes, QueryOptions, QueryRange};
+use crate::memory_source::{MemorySample, MemorySource};
 use crate::source::Revision;
-use crate::testing::{MemorySample, MemorySource};
 use crate::value::Value;
 
 /// One recording for each version whose messages differ from those of earlier versions.

@@ -5,7 +5,7 @@ use pharos_model::{Clock, LabelSet, Matcher, PartitionId, Sample, TenantId};
 use prometheus::core::Collector;
 
 use super::*;
-use crate::testing::MemorySource;
+use crate::memory_source::MemorySource;
 use crate::{Engine, EngineOptions, QueryOptions, QueryOutcome, QueryRange};
 
 const MINUTE: i64 = 60_000;

@@ -3,7 +3,8 @@ use pharos_model::{LabelSet, Sample};
 
 use super::*;
 use crate::EngineOptions;
-use crate::testing::{Cluster, MemorySource};
+use crate::memory_source::MemorySource;
+use crate::testing::Cluster;
 
 /// Returns the series `m{i="0"}` to `m{i="9"}`, sampled every 10 s for 100 s.
 fn source() -> MemorySource {

@@ -24,11 +24,11 @@ use prometheus::Registry;
 use tempfile::TempDir;
 use tokio::sync::Mutex;
 
+use crate::memory_source::MemorySource;
 use crate::source::{
     ChangesSince, Local, ReadError, Revision, SampleColumns, SelectRequest, Selection, SeriesSamples, SeriesSource,
     TrackedRange,
 };
-use crate::testing::MemorySource;
 
 /// Most scripts have a sample every 30 or 60 s, so each block holds a few samples and the head holds the newest.
 const RULE: SealRule = SealRule {

@@ -1,5 +1,7 @@
 //! Series in memory, spread over partitions as a cluster would spread them.
 
+mod hint;
+
 use std::fmt;
 use std::sync::Arc;
 
@@ -10,7 +12,7 @@ use pharos_model::matcher::all_match;
 use pharos_model::{FloatHistogram, LabelSet, Matcher, Sample, TenantId, TimeRange, TimestampMs, partition};
 use pharos_storage::change_log::{self, ChangeLog};
 
-use super::hint::as_stored;
+use self::hint::as_stored;
 use crate::source::{
     ChangesSince, InMemorySelection, ReadError, Revision, SampleColumns, SelectRequest, Selection, SeriesSource,
     TrackedRange,

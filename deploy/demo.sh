@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Three nodes on this machine that scrape each other, until Ctrl-C. PHAROS is the program, DEMO_DIR where they keep what they have.
+# Runs three local nodes that scrape each other, until Ctrl-C. PHAROS is the path of the binary, and DEMO_DIR is the data directory.
 set -euo pipefail
 cd "$(dirname "$0")"
-pharos="${PHAROS:?set PHAROS to the program}"
+pharos="${PHAROS:?set PHAROS to the path of the binary}"
 dir="${DEMO_DIR:-$(mktemp -d)}"
 peers=127.0.0.1:9195,127.0.0.1:9196,127.0.0.1:9197
 mkdir -p "$dir/objects"
@@ -13,7 +13,7 @@ stop() {
 	wait
 }
 trap stop EXIT
-# Without an exit of its own a signal would end the nodes and not the script.
+# Exit explicitly. Otherwise a signal would stop the nodes but not the script.
 trap 'exit 130' INT
 trap 'exit 143' TERM
 for at in 0 1 2; do
@@ -29,15 +29,15 @@ for at in 0 1 2; do
 	done
 done
 cat <<END
-three nodes, what they keep is in $dir
+Three nodes are running. Their data and logs are in $dir
   graph    http://127.0.0.1:9190/query?g0.expr=sum+by+(instance)(rate(prometheus_http_requests_total%5B1m%5D))
-  targets  http://127.0.0.1:9191/targets       each is scraped by one node
+  targets  http://127.0.0.1:9191/targets       each target is scraped by one node
   cluster  http://127.0.0.1:9192/cluster
   alerts   http://127.0.0.1:9190/alerts        Watchdog fires after 10 to 20 s
   $pharos cluster status --url=http://127.0.0.1:9190
-Kill one (kill -9 ${nodes[0]}, ${nodes[1]}, ${nodes[2]}) and look on at another, where TargetDown soon fires. Ctrl-C ends all.
+Kill one node (kill -9 ${nodes[0]}, ${nodes[1]} or ${nodes[2]}) and watch TargetDown fire on another. Ctrl-C stops all nodes.
 END
-# The load: somebody looks at a dashboard.
+# Generate query load, as an open dashboard would.
 while sleep 1; do
 	for at in 0 1 2; do
 		curl --silent --output /dev/null --max-time 5 "http://127.0.0.1:$((9190 + at))/api/v1/query?query=sum(up)" || true

@@ -1,4 +1,4 @@
-# Three nodes that watch each other.
+# Configuration for three nodes that scrape each other.
 global:
   scrape_interval: 1s
   scrape_timeout: 1s

@@ -15,7 +15,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a does not answer."
+              summary: "a is not responding to scrapes."
               runbook_url: https://pharos.example.org/prefix/runbooks#pharosdown
   - name: PharosRestarting
     interval: 1m
@@ -27,7 +27,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "a was started 3 times within 15 minutes."
+              summary: "a restarted 3 times in the last 15 minutes."
               runbook_url: /runbooks#pharosrestarting
   - name: PharosTaskFailing
     interval: 1m
@@ -39,7 +39,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", task: "seal", severity: "warning"}
             exp_annotations:
-              summary: "Task seal of a keeps failing."
+              summary: "Background task seal on a keeps failing."
               runbook_url: /runbooks#pharostaskfailing
   - name: PharosConfigReloadFailed
     interval: 1m
@@ -51,7 +51,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "a cannot load its configuration and uses the one before."
+              summary: "a failed to reload its configuration and is still using the previous one."
               runbook_url: /runbooks#pharosconfigreloadfailed
   - name: PharosConfigDiffers
     interval: 1m
@@ -76,7 +76,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "The clock of a differs from those of most nodes by 30s."
+              summary: "The clock of a differs from the cluster's agreed time by 30s."
               runbook_url: /runbooks#pharosclockwrong
   - name: PharosFewFileDescriptors
     interval: 1m
@@ -89,7 +89,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "a uses 90% of its file descriptors."
+              summary: "a is using 90% of its file descriptor limit."
               runbook_url: /runbooks#pharosfewfiledescriptors
   - name: PharosNoMajority
     interval: 1m
@@ -101,7 +101,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a hears no majority of 24 groups, which take no writes."
+              summary: "a cannot reach a quorum for 24 Raft groups and cannot write to them."
               runbook_url: /runbooks#pharosnomajority
   - name: PharosNodesCannotConnect
     interval: 1m
@@ -126,7 +126,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "Replicas have been on their way for six hours."
+              summary: "Replica moves have been in progress for six hours."
               runbook_url: /runbooks#pharosreplicasstuck
   - name: PharosCertificateExpires
     interval: 1m
@@ -138,7 +138,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "The certificate of a for other nodes ends in 1d 0h 0m 0s."
+              summary: "The cluster TLS certificate of a expires in 1d 0h 0m 0s."
               runbook_url: /runbooks#pharoscertificateexpires
   - name: PharosCertificateReloadFailed
     interval: 1m
@@ -150,7 +150,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "a cannot use its new certificate for other nodes."
+              summary: "a failed to load its new cluster TLS certificate."
               runbook_url: /runbooks#pharoscertificatereloadfailed
   - name: PharosUpgradeUnfinished
     interval: 1m
@@ -163,7 +163,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "Nodes run 2 different releases."
+              summary: "Nodes are running 2 different versions."
               runbook_url: /runbooks#pharosupgradeunfinished
   - name: PharosDiskNearlyFull
     interval: 1m
@@ -176,7 +176,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "a has 5% of its disk free."
+              summary: "a has only 5% of its disk space free."
               runbook_url: /runbooks#pharosdisknearlyfull
   - name: PharosLogStalled
     interval: 1m
@@ -188,9 +188,9 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a cannot write its log and takes no samples: the disk is full or fails."
+              summary: "a cannot write its WAL and is rejecting samples. The disk is full or failing."
               runbook_url: /runbooks#pharoslogstalled
-  - name: a full disk stalls the log, and is no overload
+  - name: a full disk stalls the WAL and does not count as overload
     interval: 1m
     input_series:
       - {series: 'pharos_log_stalled{job="pharos", instance="a"}', values: '0x60'}
@@ -202,7 +202,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a cannot write its log and takes no samples: the disk is full or fails."
+              summary: "a cannot write its WAL and is rejecting samples. The disk is full or failing."
               runbook_url: /runbooks#pharoslogstalled
       - eval_time: 45m
         alertname: PharosOverloaded
@@ -218,11 +218,11 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a found its write-ahead log damaged: look at the disk."
+              summary: "a found corruption in its WAL. Check the disk."
               runbook_url: /runbooks#pharoslogdamaged
           - exp_labels: {instance: "b", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "b found its write-ahead log damaged: look at the disk."
+              summary: "b found corruption in its WAL. Check the disk."
               runbook_url: /runbooks#pharoslogdamaged
   - name: PharosDataDamaged
     interval: 1m
@@ -234,9 +234,9 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a found damaged files: look at the disk."
+              summary: "a found corrupt chunk files or checkpoints. Check the disk."
               runbook_url: /runbooks#pharosdatadamaged
-  - name: as much damage as at the start before
+  - name: corruption counters have the same value as before a restart
     interval: 1m
     input_series:
       - {series: 'pharos_log_quarantined_segments_total{job="pharos", instance="a"}', values: '1x60'}
@@ -248,14 +248,14 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a found its write-ahead log damaged: look at the disk."
+              summary: "a found corruption in its WAL. Check the disk."
               runbook_url: /runbooks#pharoslogdamaged
       - eval_time: 30m
         alertname: PharosDataDamaged
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a found damaged files: look at the disk."
+              summary: "a found corrupt chunk files or checkpoints. Check the disk."
               runbook_url: /runbooks#pharosdatadamaged
   - name: PharosCheckpointsFailing
     interval: 1m
@@ -267,7 +267,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "a cannot write checkpoints: its log grows, and a start takes longer."
+              summary: "a cannot write checkpoints. Its WAL keeps growing, and its next startup will take longer."
               runbook_url: /runbooks#pharoscheckpointsfailing
   - name: PharosObjectStoreFailing
     interval: 1m
@@ -279,9 +279,9 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "a cannot write to, list or delete from the object store."
+              summary: "Object store requests from a are failing."
               runbook_url: /runbooks#pharosobjectstorefailing
-  - name: the object store is away
+  - name: the object store is unreachable
     interval: 1m
     input_series:
       - {series: 'pharos_object_store_pending_retries{job="pharos", instance="a"}', values: '0x100'}
@@ -292,7 +292,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "a cannot write to, list or delete from the object store."
+              summary: "Object store requests from a are failing."
               runbook_url: /runbooks#pharosobjectstorefailing
   - name: PharosSealingFailing
     interval: 1m
@@ -304,7 +304,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a cannot move samples from memory to data files."
+              summary: "a is failing to write or compact data files."
               runbook_url: /runbooks#pharossealingfailing
   - name: PharosOverloaded
     interval: 1m
@@ -316,7 +316,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a refuses writes because it cannot keep up."
+              summary: "a is overloaded and is rejecting writes."
               runbook_url: /runbooks#pharosoverloaded
   - name: PharosScrapesNotStored
     interval: 1m
@@ -328,7 +328,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a cannot store what it scrapes."
+              summary: "a is failing to store scraped samples."
               runbook_url: /runbooks#pharosscrapesnotstored
   - name: PharosWritesRefused
     interval: 1m
@@ -340,7 +340,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", reason: "too_old", severity: "warning"}
             exp_annotations:
-              summary: "a refuses samples of remote write: too_old."
+              summary: "a is rejecting remote write samples: too_old."
               runbook_url: /runbooks#pharoswritesrefused
   - name: PharosSeriesLimitReached
     interval: 1m
@@ -352,7 +352,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "a refuses samples: a tenant has as many series as it may."
+              summary: "a is rejecting new series because a tenant has reached its series limit."
               runbook_url: /runbooks#pharosserieslimitreached
   - name: PharosRemoteWriteBehind
     interval: 1m
@@ -365,9 +365,9 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", remote_name: "r", url: "u", severity: "warning"}
             exp_annotations:
-              summary: "u lacks the newest samples of a."
+              summary: "Remote write to u from a is falling behind."
               runbook_url: /runbooks#pharosremotewritebehind
-  - name: only old samples come, and the destination takes none
+  - name: only late samples arrive, and the destination accepts none
     interval: 1m
     input_series:
       - {series: 'prometheus_remote_storage_queue_highest_timestamp_seconds{job="pharos", instance="floats", remote_name="r", url="u"}', values: '1000+60x60'}
@@ -386,7 +386,7 @@ tests:
       - {series: 'prometheus_remote_storage_samples_retried_total{job="pharos", instance="flaky", remote_name="r", url="u"}', values: '0+100x60'}
       - {series: 'prometheus_remote_storage_histograms_retried_total{job="pharos", instance="flaky", remote_name="r", url="u"}', values: '0x60'}
       - {series: 'prometheus_remote_storage_bytes_total{job="pharos", instance="flaky", remote_name="r", url="u"}', values: '0+500x60'}
-      # Nothing is to be sent.
+      # There is nothing to send.
       - {series: 'prometheus_remote_storage_queue_highest_timestamp_seconds{job="pharos", instance="idle", remote_name="r", url="u"}', values: '1000+60x60'}
       - {series: 'prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="pharos", instance="idle", remote_name="r", url="u"}', values: '20000x60'}
       - {series: 'prometheus_remote_storage_samples_retried_total{job="pharos", instance="idle", remote_name="r", url="u"}', values: '100x60'}
@@ -398,11 +398,11 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "floats", job: "pharos", remote_name: "r", url: "u", severity: "warning"}
             exp_annotations:
-              summary: "u lacks the newest samples of floats."
+              summary: "Remote write to u from floats is falling behind."
               runbook_url: /runbooks#pharosremotewritebehind
           - exp_labels: {instance: "histograms", job: "pharos", remote_name: "r", url: "u", severity: "warning"}
             exp_annotations:
-              summary: "u lacks the newest samples of histograms."
+              summary: "Remote write to u from histograms is falling behind."
               runbook_url: /runbooks#pharosremotewritebehind
   - name: PharosRemoteWriteRefused
     interval: 1m
@@ -414,7 +414,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", url: "u", severity: "warning"}
             exp_annotations:
-              summary: "u refuses samples that a sends."
+              summary: "Remote write destination u is rejecting samples from a."
               runbook_url: /runbooks#pharosremotewriterefused
   - name: PharosDiscoveryFailing
     interval: 1m
@@ -426,9 +426,9 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", severity: "warning"}
             exp_annotations:
-              summary: "a cannot find targets and keeps those it had."
+              summary: "Service discovery is failing on a, which keeps its last known targets."
               runbook_url: /runbooks#pharosdiscoveryfailing
-  - name: Consul and DNS fail, and a file each five minutes
+  - name: Consul and DNS discovery fail, and file discovery fails every five minutes
     interval: 1m
     input_series:
       - {series: 'prometheus_sd_dns_lookup_failures_total{job="pharos", instance="c"}', values: '0+1x60'}
@@ -440,15 +440,15 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", severity: "warning"}
             exp_annotations:
-              summary: "a cannot find targets and keeps those it had."
+              summary: "Service discovery is failing on a, which keeps its last known targets."
               runbook_url: /runbooks#pharosdiscoveryfailing
           - exp_labels: {instance: "b", severity: "warning"}
             exp_annotations:
-              summary: "b cannot find targets and keeps those it had."
+              summary: "Service discovery is failing on b, which keeps its last known targets."
               runbook_url: /runbooks#pharosdiscoveryfailing
           - exp_labels: {instance: "c", severity: "warning"}
             exp_annotations:
-              summary: "c cannot find targets and keeps those it had."
+              summary: "Service discovery is failing on c, which keeps its last known targets."
               runbook_url: /runbooks#pharosdiscoveryfailing
   - name: PharosQueriesWait
     interval: 1m
@@ -461,7 +461,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "warning"}
             exp_annotations:
-              summary: "a has as many queries as it runs at a time; others wait."
+              summary: "a has reached its query concurrency limit, so further queries are queued."
               runbook_url: /runbooks#pharosquerieswait
   - name: PharosQueriesLackMemory
     interval: 1m
@@ -473,7 +473,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", severity: "warning"}
             exp_annotations:
-              summary: "Queries on a fail or wait for memory."
+              summary: "Queries on a are failing or waiting because they have reached the memory limit."
               runbook_url: /runbooks#pharosquerieslackmemory
   - name: PharosRulesFailing
     interval: 1m
@@ -485,7 +485,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", severity: "warning"}
             exp_annotations:
-              summary: "Rules that a evaluates fail."
+              summary: "Rule evaluations are failing on a."
               runbook_url: /runbooks#pharosrulesfailing
   - name: PharosRulesLate
     interval: 1m
@@ -497,7 +497,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", rule_group: "g", severity: "warning"}
             exp_annotations:
-              summary: "Rule group g takes longer than its interval."
+              summary: "Rule group g is missing evaluations because it takes longer than its interval."
               runbook_url: /runbooks#pharosruleslate
   - name: PharosNotificationsFailing
     interval: 1m
@@ -509,9 +509,9 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", integration: "email", severity: "critical"}
             exp_annotations:
-              summary: "a cannot notify by email."
+              summary: "a is failing to send notifications through email."
               runbook_url: /runbooks#pharosnotificationsfailing
-  - name: a notification is given up each five minutes
+  - name: a notification fails every five minutes
     interval: 1m
     input_series:
       - {series: 'alertmanager_notifications_failed_total{job="pharos", instance="a", integration="email"}', values: '0 1x4 2x4 3x4 4x4 5x4 6x4 7x4 8x4 9x4 10x4'}
@@ -521,7 +521,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", integration: "email", severity: "critical"}
             exp_annotations:
-              summary: "a cannot notify by email."
+              summary: "a is failing to send notifications through email."
               runbook_url: /runbooks#pharosnotificationsfailing
   - name: PharosAlertsDropped
     interval: 1m
@@ -533,7 +533,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", alertmanager: "b", severity: "critical"}
             exp_annotations:
-              summary: "a cannot send alerts to b."
+              summary: "a is dropping alerts that it cannot send to b."
               runbook_url: /runbooks#pharosalertsdropped
   - name: PharosAlertmanagerConfigReloadFailed
     interval: 1m
@@ -546,9 +546,9 @@ tests:
         exp_alerts:
           - exp_labels: {instance: "a", job: "pharos", severity: "critical"}
             exp_annotations:
-              summary: "a cannot load alertmanager.yml and notifies by the one before."
+              summary: "a failed to reload alertmanager.yml and is still using the previous version."
               runbook_url: /runbooks#pharosalertmanagerconfigreloadfailed
-  - name: all is well, without an alertmanager.yml
+  - name: a healthy node without an alertmanager.yml
     interval: 1m
     input_series:
       - {series: 'up{job="pharos", instance="a"}', values: '1x180'}

@@ -11,26 +11,26 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} does not answer."
+          summary: "{{ $labels.instance }} is not responding to scrapes."
           runbook_url: "{{ $externalURL }}/runbooks#pharosdown"
       - alert: PharosRestarting
         expr: changes(process_start_time_seconds{job="pharos"}[15m]) > 2
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} was started {{ $value }} times within 15 minutes."
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in the last 15 minutes."
           runbook_url: "{{ $externalURL }}/runbooks#pharosrestarting"
       - alert: PharosTaskFailing
         expr: increase(pharos_task_restarts_total{job="pharos"}[15m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "Task {{ $labels.task }} of {{ $labels.instance }} keeps failing."
+          summary: "Background task {{ $labels.task }} on {{ $labels.instance }} keeps failing."
           runbook_url: "{{ $externalURL }}/runbooks#pharostaskfailing"
       - alert: PharosConfigReloadFailed
         expr: prometheus_config_last_reload_successful{job="pharos"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot load its configuration and uses the one before."
+          summary: "{{ $labels.instance }} failed to reload its configuration and is still using the previous one."
           runbook_url: "{{ $externalURL }}/runbooks#pharosconfigreloadfailed"
       - alert: PharosConfigDiffers
         expr: max by (job) (pharos_config_hash{job="pharos"}) != min by (job) (pharos_config_hash{job="pharos"})
@@ -44,14 +44,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The clock of {{ $labels.instance }} differs from those of most nodes by {{ $value | humanizeDuration }}."
+          summary: "The clock of {{ $labels.instance }} differs from the cluster's agreed time by {{ $value | humanizeDuration }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharosclockwrong"
       - alert: PharosFewFileDescriptors
         expr: process_open_fds{job="pharos"} / process_max_fds{job="pharos"} > 0.8
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors."
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptor limit."
           runbook_url: "{{ $externalURL }}/runbooks#pharosfewfiledescriptors"
 
   - name: pharos-cluster
@@ -61,7 +61,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} hears no majority of {{ $value }} groups, which take no writes."
+          summary: "{{ $labels.instance }} cannot reach a quorum for {{ $value }} Raft groups and cannot write to them."
           runbook_url: "{{ $externalURL }}/runbooks#pharosnomajority"
       - alert: PharosNodesCannotConnect
         expr: rate(pharos_rpc_connects_failed_total{job="pharos"}[5m]) > 0 unless on (job) up{job="pharos"} == 0
@@ -75,27 +75,27 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: "Replicas have been on their way for six hours."
+          summary: "Replica moves have been in progress for six hours."
           runbook_url: "{{ $externalURL }}/runbooks#pharosreplicasstuck"
       - alert: PharosCertificateExpires
         expr: pharos_rpc_certificate_expiry_timestamp_seconds{job="pharos"} - time() < 7 * 86400
         labels: {severity: critical}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} for other nodes ends in {{ $value | humanizeDuration }}."
+          summary: "The cluster TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharoscertificateexpires"
       - alert: PharosCertificateReloadFailed
         expr: pharos_rpc_certificates_last_reload_successful{job="pharos"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot use its new certificate for other nodes."
+          summary: "{{ $labels.instance }} failed to load its new cluster TLS certificate."
           runbook_url: "{{ $externalURL }}/runbooks#pharoscertificatereloadfailed"
       - alert: PharosUpgradeUnfinished
         expr: count by (job) (count by (job, version, revision) (pharos_build_info{job="pharos"})) > 1
         for: 1d
         labels: {severity: warning}
         annotations:
-          summary: "Nodes run {{ $value }} different releases."
+          summary: "Nodes are running {{ $value }} different versions."
           runbook_url: "{{ $externalURL }}/runbooks#pharosupgradeunfinished"
 
   - name: pharos-storage
@@ -105,37 +105,37 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk free."
+          summary: "{{ $labels.instance }} has only {{ $value | humanizePercentage }} of its disk space free."
           runbook_url: "{{ $externalURL }}/runbooks#pharosdisknearlyfull"
       - alert: PharosLogStalled
-        # The second line is for nodes of older releases, whose gauge stays 0 on a full disk.
+        # The second condition covers older versions, in which the gauge stays at 0 when the disk is full.
         expr: >
           pharos_log_stalled{job="pharos"} > 0
           or (rate(pharos_raft_proposals_refused_total{job="pharos"}[5m]) > 0 and pharos_storage_disk_free_bytes{job="pharos"} < 128 * 2^20)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot write its log and takes no samples: the disk is full or fails."
+          summary: "{{ $labels.instance }} cannot write its WAL and is rejecting samples. The disk is full or failing."
           runbook_url: "{{ $externalURL }}/runbooks#pharoslogstalled"
       - alert: PharosLogDamaged
-        # As much damage as at the start before is no increase.
+        # The third condition covers a restart after which the counter has the same value as before, so increase() is 0.
         expr: >
           pharos_log_damaged_groups{job="pharos"} > 0
           or increase(pharos_log_quarantined_segments_total{job="pharos"}[1h]) > 0
           or (pharos_log_quarantined_segments_total{job="pharos"} > 0 and changes(process_start_time_seconds{job="pharos"}[1h]) > 0)
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} found its write-ahead log damaged: look at the disk."
+          summary: "{{ $labels.instance }} found corruption in its WAL. Check the disk."
           runbook_url: "{{ $externalURL }}/runbooks#pharoslogdamaged"
       - alert: PharosDataDamaged
-        # As much damage as at the start before is no increase.
+        # The third condition covers a restart after which the counter has the same value as before, so increase() is 0.
         expr: >
           pharos_storage_damaged_chunk_files{job="pharos"} > 0
           or increase(pharos_storage_checkpoints_quarantined_total{job="pharos"}[1h]) > 0
           or (pharos_storage_checkpoints_quarantined_total{job="pharos"} > 0 and changes(process_start_time_seconds{job="pharos"}[1h]) > 0)
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} found damaged files: look at the disk."
+          summary: "{{ $labels.instance }} found corrupt chunk files or checkpoints. Check the disk."
           runbook_url: "{{ $externalURL }}/runbooks#pharosdatadamaged"
       - alert: PharosCheckpointsFailing
         expr: >
@@ -144,7 +144,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot write checkpoints: its log grows, and a start takes longer."
+          summary: "{{ $labels.instance }} cannot write checkpoints. Its WAL keeps growing, and its next startup will take longer."
           runbook_url: "{{ $externalURL }}/runbooks#pharoscheckpointsfailing"
       - alert: PharosObjectStoreFailing
         expr: >
@@ -153,49 +153,49 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot write to, list or delete from the object store."
+          summary: "Object store requests from {{ $labels.instance }} are failing."
           runbook_url: "{{ $externalURL }}/runbooks#pharosobjectstorefailing"
       - alert: PharosSealingFailing
         expr: increase(prometheus_tsdb_compactions_failed_total{job="pharos"}[1h]) > 0
         for: 2h
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot move samples from memory to data files."
+          summary: "{{ $labels.instance }} is failing to write or compact data files."
           runbook_url: "{{ $externalURL }}/runbooks#pharossealingfailing"
 
   - name: pharos-samples
     rules:
       - alert: PharosOverloaded
-        # With a full disk it is PharosLogStalled.
+        # If the disk is full, PharosLogStalled fires instead.
         expr: rate(pharos_raft_proposals_refused_total{job="pharos"}[5m]) > 0 unless pharos_storage_disk_free_bytes{job="pharos"} < 128 * 2^20
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses writes because it cannot keep up."
+          summary: "{{ $labels.instance }} is overloaded and is rejecting writes."
           runbook_url: "{{ $externalURL }}/runbooks#pharosoverloaded"
       - alert: PharosScrapesNotStored
         expr: rate(pharos_target_scrapes_append_failed_total{job="pharos"}[5m]) > 0
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot store what it scrapes."
+          summary: "{{ $labels.instance }} is failing to store scraped samples."
           runbook_url: "{{ $externalURL }}/runbooks#pharosscrapesnotstored"
       - alert: PharosWritesRefused
         expr: sum by (instance, reason) (rate(pharos_remote_write_refused_samples_total{job="pharos"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses samples of remote write: {{ $labels.reason }}."
+          summary: "{{ $labels.instance }} is rejecting remote write samples: {{ $labels.reason }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharoswritesrefused"
       - alert: PharosSeriesLimitReached
         expr: rate(pharos_storage_series_limit_refusals_total{job="pharos"}[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses samples: a tenant has as many series as it may."
+          summary: "{{ $labels.instance }} is rejecting new series because a tenant has reached its series limit."
           runbook_url: "{{ $externalURL }}/runbooks#pharosserieslimitreached"
       - alert: PharosRemoteWriteBehind
-        # Samples that come late do not move the timestamps: of them it only shows that requests fail and none succeeds.
+        # Late samples do not advance the timestamps. The second condition covers them: requests are retried and none succeeds.
         expr: >
           prometheus_remote_storage_queue_highest_timestamp_seconds{job="pharos"}
           - prometheus_remote_storage_queue_highest_sent_timestamp_seconds{job="pharos"} > 300
@@ -207,17 +207,17 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.url }} lacks the newest samples of {{ $labels.instance }}."
+          summary: "Remote write to {{ $labels.url }} from {{ $labels.instance }} is falling behind."
           runbook_url: "{{ $externalURL }}/runbooks#pharosremotewritebehind"
       - alert: PharosRemoteWriteRefused
         expr: sum by (instance, url) (rate(prometheus_remote_storage_samples_failed_total{job="pharos"}[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.url }} refuses samples that {{ $labels.instance }} sends."
+          summary: "Remote write destination {{ $labels.url }} is rejecting samples from {{ $labels.instance }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharosremotewriterefused"
       - alert: PharosDiscoveryFailing
-        # Some mechanisms ask every five minutes.
+        # The range is 10m because some mechanisms refresh only every five minutes.
         expr: >
           sum by (instance) (rate(prometheus_sd_refresh_failures_total{job="pharos"}[10m])) > 0
           or sum by (instance) (rate(prometheus_sd_kubernetes_failures_total{job="pharos"}[10m])) > 0
@@ -227,7 +227,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot find targets and keeps those it had."
+          summary: "Service discovery is failing on {{ $labels.instance }}, which keeps its last known targets."
           runbook_url: "{{ $externalURL }}/runbooks#pharosdiscoveryfailing"
 
   - name: pharos-queries-and-alerts
@@ -237,43 +237,43 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has as many queries as it runs at a time; others wait."
+          summary: "{{ $labels.instance }} has reached its query concurrency limit, so further queries are queued."
           runbook_url: "{{ $externalURL }}/runbooks#pharosquerieswait"
       - alert: PharosQueriesLackMemory
         expr: sum by (instance) (rate(pharos_query_memory_refused_total{job="pharos"}[10m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Queries on {{ $labels.instance }} fail or wait for memory."
+          summary: "Queries on {{ $labels.instance }} are failing or waiting because they have reached the memory limit."
           runbook_url: "{{ $externalURL }}/runbooks#pharosquerieslackmemory"
       - alert: PharosRulesFailing
         expr: sum by (instance) (increase(prometheus_rule_evaluation_failures_total{job="pharos"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Rules that {{ $labels.instance }} evaluates fail."
+          summary: "Rule evaluations are failing on {{ $labels.instance }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharosrulesfailing"
       - alert: PharosRulesLate
         expr: sum by (instance, rule_group) (increase(prometheus_rule_group_iterations_missed_total{job="pharos"}[5m])) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Rule group {{ $labels.rule_group }} takes longer than its interval."
+          summary: "Rule group {{ $labels.rule_group }} is missing evaluations because it takes longer than its interval."
           runbook_url: "{{ $externalURL }}/runbooks#pharosruleslate"
       - alert: PharosNotificationsFailing
-        # A node gives a notification up once in a `group_interval`, five minutes by default, and nodes take turns.
+        # The range is 15m because a notification fails once per `group_interval` (5m by default), and nodes take turns sending it.
         expr: sum by (instance, integration) (rate(alertmanager_notifications_failed_total{job="pharos"}[15m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot notify by {{ $labels.integration }}."
+          summary: "{{ $labels.instance }} is failing to send notifications through {{ $labels.integration }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharosnotificationsfailing"
       - alert: PharosAlertsDropped
         expr: sum by (instance, alertmanager) (rate(prometheus_notifications_dropped_total{job="pharos"}[5m])) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot send alerts to {{ $labels.alertmanager }}."
+          summary: "{{ $labels.instance }} is dropping alerts that it cannot send to {{ $labels.alertmanager }}."
           runbook_url: "{{ $externalURL }}/runbooks#pharosalertsdropped"
       - alert: PharosAlertmanagerConfigReloadFailed
         expr: >
@@ -282,5 +282,5 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} cannot load alertmanager.yml and notifies by the one before."
+          summary: "{{ $labels.instance }} failed to reload alertmanager.yml and is still using the previous version."
           runbook_url: "{{ $externalURL }}/runbooks#pharosalertmanagerconfigreloadfailed"

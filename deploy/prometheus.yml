@@ -1,4 +1,4 @@
-# A node that watches itself.
+# Configuration for a single node that scrapes itself.
 global:
   scrape_interval: 5s
 

@@ -1,4 +1,4 @@
-# What the demo evaluates: one recorded series, and two alerts.
+# Rules for the demo: one recording rule and two alerts.
 groups:
   - name: demo
     interval: 5s
@@ -10,10 +10,10 @@ groups:
         for: 10s
         labels: {severity: none}
         annotations:
-          summary: Always fires, so that its absence tells of broken alerting.
+          summary: This alert always fires. If it stops arriving, alerting is broken.
       - alert: TargetDown
         expr: up == 0
         for: 10s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} does not answer."
+          summary: "{{ $labels.instance }} of job {{ $labels.job }} is down."

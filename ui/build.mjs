@@ -1,4 +1,4 @@
-// Builds `src` to `dist`, which the program embeds. `--check` writes nothing and fails if `dist` is not what would be built.
+// Builds `src` into `dist`, which is embedded in the binary. With `--check`, writes nothing and fails if `dist` is out of date.
 import { build } from "esbuild";
 import { mkdir, readFile, readdir, rm, writeFile } from "node:fs/promises";
 import { gzipSync } from "node:zlib";
@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 const here = dirname(fileURLToPath(import.meta.url));
 const dist = join(here, "dist");
 
-// The editor is loaded by pages that need it.
+// The editor is a separate script that pages load on demand.
 const SCRIPTS = ["main", "editor"];
 const FIRST_PAGE_BYTES_MAX = 300_000;
 const RUNBOOKS = "docs/manual/alerts.md";
@@ -28,7 +28,7 @@ export const options = {
   logLevel: "warning",
 };
 
-/** Every file of `dist` by name. */
+/** Builds the files of `dist` and returns their contents by name. */
 export async function files() {
   const result = await build(options);
   const scripts = result.outputFiles.map((file) => [file.path.slice(dist.length + 1), file.text]);
@@ -61,7 +61,7 @@ async function pageNames() {
   return PAGES.map((page) => `${page.path}\n`).join("");
 }
 
-/** The licences of all packages that went into the scripts. */
+/** Returns the licences of all packages that are bundled into the scripts. */
 async function licenses(inputs) {
   const folders = new Set(inputs.map((input) => /^node_modules\/(@[^/]+\/)?[^/]+/.exec(input)?.[0]).filter(Boolean));
   const texts = await Promise.all([...folders].sort().map(async (folder) => {
@@ -77,7 +77,7 @@ async function main() {
   const built = await files();
   const compressed = (name) => gzipSync(built.get(name)).length;
   const first = ["index.html", "style.css", ...SCRIPTS.map((name) => `${name}.js`)].map(compressed).reduce((sum, size) => sum + size);
-  if (first > FIRST_PAGE_BYTES_MAX) throw new Error(`the first page has ${first} bytes compressed, more than ${FIRST_PAGE_BYTES_MAX}`);
+  if (first > FIRST_PAGE_BYTES_MAX) throw new Error(`the first page is ${first} bytes compressed, which exceeds the limit of ${FIRST_PAGE_BYTES_MAX}`);
   if (process.argv.includes("--check")) {
     const old = await readdir(dist).catch(() => []);
     const same = await Promise.all([...built].map(async ([name, text]) => (await readFile(join(dist, name), "utf8").catch(() => "")) === text));
@@ -88,7 +88,7 @@ async function main() {
     await mkdir(dist);
     await Promise.all([...built].map(([name, text]) => writeFile(join(dist, name), text)));
   }
-  console.log(`the first page has ${Math.round(first / 1000)} kB compressed`);
+  console.log(`the first page is ${Math.round(first / 1000)} kB compressed`);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

@@ -1,4 +1,4 @@
-// Serves the pages from `src`, built anew when they change, and sends everything else on to a running node:
+// Serves the web UI from `src`, rebuilds it on changes, and proxies all other requests to a running node:
 //   npm run dev -- http://localhost:9090 [port]
 import { createServer, request } from "node:http";
 import { readdir, stat } from "node:fs/promises";
@@ -8,17 +8,17 @@ const node = new URL(process.argv[2] ?? "http://localhost:9090");
 const port = Number(process.argv[3] ?? 5173);
 const TYPES = { js: "text/javascript", json: "application/json", css: "text/css", html: "text/html", svg: "image/svg+xml", txt: "text/plain" };
 
-function toNode(incoming, answer) {
+function toNode(incoming, reply) {
   const { method, url, headers } = incoming;
   const outgoing = request(new URL(url, node), { method, headers: { ...headers, host: node.host } }, (response) => {
-    answer.writeHead(response.statusCode, response.headers);
-    response.pipe(answer);
+    reply.writeHead(response.statusCode, response.headers);
+    response.pipe(reply);
   });
-  outgoing.on("error", (error) => answer.writeHead(502).end(`${node}: ${error.message}`));
+  outgoing.on("error", (error) => reply.writeHead(502).end(`${node}: ${error.message}`));
   incoming.pipe(outgoing);
 }
 
-/** When the newest source was written. A watcher loses files that are replaced, as editors and Git do. */
+/** Returns the newest modification time of the sources. A file watcher would miss files that editors or Git replace. */
 async function written() {
   const names = await readdir("src", { recursive: true });
   const times = await Promise.all([RUNBOOKS_FILE, ...names.map((name) => `src/${name}`)].map((path) => stat(path)));
@@ -28,12 +28,12 @@ async function written() {
 let builtOf = await written();
 let built = await files();
 
-createServer(async (incoming, answer) => {
+createServer(async (incoming, reply) => {
   const path = new URL(incoming.url, "http://localhost").pathname.slice(1);
-  if (path === "") return answer.writeHead(302, { location: "/query" }).end();
+  if (path === "") return reply.writeHead(302, { location: "/query" }).end();
   const isPage = built.get("pages.txt").split("\n").includes(path);
   const name = isPage ? "index.html" : path.startsWith("assets/") && path.slice("assets/".length);
-  if (!name) return toNode(incoming, answer);
+  if (!name) return toNode(incoming, reply);
   try {
     const newest = isPage ? await written() : builtOf;
     if (newest !== builtOf) {
@@ -41,11 +41,11 @@ createServer(async (incoming, answer) => {
       builtOf = newest;
     }
   } catch (error) {
-    return answer.writeHead(500, { "content-type": "text/plain" }).end(error.message);
+    return reply.writeHead(500, { "content-type": "text/plain" }).end(error.message);
   }
   const text = built.get(name)?.replace("BASE_HREF", "/").replace("PAGE_TITLE", "Pharos");
   const headers = { "content-type": `${TYPES[name.split(".").pop()]}; charset=utf-8`, "cache-control": "no-store" };
-  // What the program sends.
+  // The same Content Security Policy as the server sends.
   if (isPage) headers["content-security-policy"] = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'self'; form-action 'none'";
-  return answer.writeHead(text === undefined ? 404 : 200, headers).end(text);
-}).listen(port, "127.0.0.1", () => console.log(`http://localhost:${port} with the data of ${node}`));
+  return reply.writeHead(text === undefined ? 404 : 200, headers).end(text);
+}).listen(port, "127.0.0.1", () => console.log(`http://localhost:${port} (API requests go to ${node})`));

@@ -1,4 +1,4 @@
-# Alerts are shown and can be silenced; put a receiver here to be told.
+# Alerts are visible in the web UI and can be silenced. Configure a receiver here to get notifications.
 route: {receiver: nobody}
 receivers:
   - name: nobody

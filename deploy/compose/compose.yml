@@ -1,5 +1,5 @@
-# Three nodes, an S3 server for their data files, and Grafana: docker compose --file deploy/compose/compose.yml up
-# http://localhost:3000 is Grafana, http://localhost:9091 to 9093 are the nodes. The image comes from `make image`.
+# Runs three nodes, an S3 server for their data files, and Grafana: docker compose --file deploy/compose/compose.yml up
+# Grafana is at http://localhost:3000, and the nodes are at http://localhost:9091 to 9093. Build the image with `make image`.
 name: pharos
 
 x-node: &node
@@ -16,7 +16,7 @@ x-node: &node
     - --cluster.name=demo
     - --cluster.listen-address=:9095
     - --cluster.initial-nodes=node-1:9095,node-2:9095,node-3:9095
-    # They share a network with nobody else. Between machines give them certificates.
+    # The nodes are on a private network. Use TLS certificates if they run on separate hosts.
     - --cluster.allow-plaintext
   environment: &keys
     AWS_ACCESS_KEY_ID: pharos
@@ -51,7 +51,7 @@ services:
   store:
     image: docker.io/chrislusf/seaweedfs:4.18
     command: server -dir=/data -ip=store -ip.bind=0.0.0.0 -master.volumeSizeLimitMB=1024 -s3 -metricsPort=9327
-    # The keys that it lets in.
+    # The credentials that the server accepts.
     environment: *keys
     healthcheck:
       test: [CMD-SHELL, "wget -q -O /dev/null http://127.0.0.1:8333/status || exit 1"]
@@ -62,7 +62,7 @@ services:
 
   grafana:
     image: docker.io/grafana/grafana:12.3.0
-    # Whoever reaches the port is an administrator, and it is bound to this machine.
+    # Anonymous users are administrators, so the port is bound to localhost only.
     environment: {GF_AUTH_ANONYMOUS_ENABLED: "true", GF_AUTH_ANONYMOUS_ORG_ROLE: Admin, GF_ANALYTICS_REPORTING_ENABLED: "false"}
     ports: ["127.0.0.1:3000:3000"]
     volumes:

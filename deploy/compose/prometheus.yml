@@ -1,4 +1,4 @@
-# Three nodes that watch each other, the store and Grafana.
+# The three nodes scrape each other, the object store and Grafana.
 global:
   scrape_interval: 15s
 

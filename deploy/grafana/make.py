@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Writes the dashboards beside it: deploy/grafana/make.py
+"""Generates the Grafana dashboards in deploy/grafana/dashboards. Run deploy/grafana/make.py after changing this file.
 
-A panel is a line: title, unit, and queries with their legends. `$s` selects the nodes that are looked at.
+Each panel is a tuple of title, unit, and queries with their legends. `$s` expands to the matchers for the selected jobs and instances.
 """
 
 import json
@@ -26,91 +26,91 @@ def average(metric, by="instance"):
 NODE = "{{instance}}"
 OVERVIEW = {
     "Nodes": [
-        ("Nodes that answer", "short", [("sum(up{$s})", "up"), ("max(pharos_meta_members{$s})", "members")]),
+        ("Nodes up", "short", [("sum(up{$s})", "up"), ("max(pharos_meta_members{$s})", "members")]),
         ("Ready", "bool_yes_no", [("prometheus_ready{$s}", NODE)]),
-        ("CPU", "short", [(rate("process_cpu_seconds_total"), NODE)]),
-        ("Memory", "bytes", [("process_resident_memory_bytes{$s}", NODE)]),
-        ("Requests", "reqps", [(rate("prometheus_http_requests_total", "code"), "{{code}}")]),
-        ("Releases", "short", [("count by (version, revision) (pharos_build_info{$s})", "{{version}} {{revision}}")]),
+        ("CPU cores used", "short", [(rate("process_cpu_seconds_total"), NODE)]),
+        ("Resident memory", "bytes", [("process_resident_memory_bytes{$s}", NODE)]),
+        ("HTTP requests by status code", "reqps", [(rate("prometheus_http_requests_total", "code"), "{{code}}")]),
+        ("Nodes by version", "short", [("count by (version, revision) (pharos_build_info{$s})", "{{version}} {{revision}}")]),
     ],
     "Cluster": [
-        ("Groups without a majority", "short", [("pharos_raft_elections_barred{$s}", NODE)]),
-        ("Partitions on the move", "short", [("max(pharos_meta_moves{$s})", "moves")]),
-        ("Commands proposed, and refused", "ops", [
+        ("Raft groups without a quorum", "short", [("pharos_raft_elections_barred{$s}", NODE)]),
+        ("Replica moves in progress", "short", [("max(pharos_meta_moves{$s})", "moves")]),
+        ("Raft proposals", "ops", [
             (rate("pharos_raft_proposals_total"), NODE),
-            (rate("pharos_raft_proposals_refused_total"), NODE + " refused"),
+            (rate("pharos_raft_proposals_refused_total"), NODE + " rejected"),
         ]),
-        ("From a proposal to its answer, 99 %", "s", [(seconds("pharos_raft_entry_duration_seconds"), NODE)]),
+        ("Raft proposal latency (p99)", "s", [(seconds("pharos_raft_entry_duration_seconds"), NODE)]),
         ("Traffic between nodes", "Bps", [
-            (rate("pharos_rpc_sent_bytes_total"), NODE + " sends"),
-            (rate("pharos_rpc_received_bytes_total"), NODE + " receives"),
+            (rate("pharos_rpc_sent_bytes_total"), NODE + " sent"),
+            (rate("pharos_rpc_received_bytes_total"), NODE + " received"),
         ]),
-        ("Failed calls and connections", "ops", [
+        ("Failed RPCs and connections", "ops", [
             (rate("pharos_rpc_failures_total", "instance, reason"), NODE + " {{reason}}"),
-            (rate("pharos_rpc_connects_failed_total"), NODE + " connects"),
+            (rate("pharos_rpc_connects_failed_total"), NODE + " connection attempts"),
         ]),
-        ("Clock ahead of the others", "s", [("pharos_clock_ahead_seconds{$s}", NODE)]),
-        ("Task restarts", "short", [("increase(pharos_task_restarts_total{$s}[1h]) > 0", NODE + " {{task}}")]),
+        ("Clock offset from the other nodes", "s", [("pharos_clock_ahead_seconds{$s}", NODE)]),
+        ("Task restarts in the last hour", "short", [("increase(pharos_task_restarts_total{$s}[1h]) > 0", NODE + " {{task}}")]),
     ],
 }
 SAMPLES = {
-    "Samples in": [
-        ("By scraping and by rules", "cps", [(rate("prometheus_tsdb_head_samples_appended_total"), NODE)]),
-        ("By remote write", "cps", [(rate("pharos_remote_write_samples_total"), NODE)]),
-        ("Refused, remote write", "cps", [
+    "Ingestion": [
+        ("Samples appended to the head", "cps", [(rate("prometheus_tsdb_head_samples_appended_total"), NODE)]),
+        ("Samples received by remote write", "cps", [(rate("pharos_remote_write_samples_total"), NODE)]),
+        ("Rejected remote write samples", "cps", [
             (rate("pharos_remote_write_refused_samples_total", "instance, reason"), NODE + " {{reason}}"),
         ]),
         ("Scrapes that were not stored", "ops", [(rate("pharos_target_scrapes_append_failed_total"), NODE)]),
         ("Targets", "short", [("sum by (scrape_job) (prometheus_target_scrape_pool_targets{$s})", "{{scrape_job}}")]),
-        ("Failed discovery", "ops", [(rate("prometheus_sd_refresh_failures_total", "mechanism"), "{{mechanism}}")]),
+        ("Service discovery failures", "ops", [(rate("prometheus_sd_refresh_failures_total", "mechanism"), "{{mechanism}}")]),
     ],
-    "Heads": [
-        ("Series", "short", [("prometheus_tsdb_head_series{$s}", NODE)]),
+    "Head": [
+        ("Series in memory", "short", [("prometheus_tsdb_head_series{$s}", NODE)]),
         ("Age of the oldest sample in memory", "s", [("time() - prometheus_tsdb_head_min_time_seconds{$s}", NODE)]),
-        ("Refused by the series limit", "cps", [(rate("pharos_storage_series_limit_refusals_total"), NODE)]),
+        ("Samples rejected by the series limit", "cps", [(rate("pharos_storage_series_limit_refusals_total"), NODE)]),
         ("Chunks waiting to be written", "bytes", [("pharos_storage_unwritten_chunk_bytes{$s}", NODE)]),
     ],
-    "Log": [
-        ("Written", "Bps", [(rate("pharos_log_written_bytes_total"), NODE)]),
-        ("Cannot write", "bool_yes_no", [("pharos_log_stalled{$s}", NODE)]),
-        ("Damaged groups", "short", [("pharos_log_damaged_groups{$s}", NODE)]),
-        ("Failed checkpoints", "short", [
+    "WAL": [
+        ("WAL write throughput", "Bps", [(rate("pharos_log_written_bytes_total"), NODE)]),
+        ("WAL stalled", "bool_yes_no", [("pharos_log_stalled{$s}", NODE)]),
+        ("Corrupt replicas", "short", [("pharos_log_damaged_groups{$s}", NODE)]),
+        ("Failed checkpoints in the last hour", "short", [
             ("increase(pharos_storage_checkpoints_failed_total{$s}[1h])", NODE),
         ]),
     ],
     "Data files": [
         ("Files by level", "short", [("sum by (level) (pharos_storage_files{$s})", "level {{level}}")]),
-        ("Sealed and joined", "ops", [
+        ("Seals and compactions", "ops", [
             (rate("prometheus_tsdb_compactions_total"), NODE),
             (rate("prometheus_tsdb_compactions_failed_total"), NODE + " failed"),
         ]),
-        ("Object store: requests", "reqps", [
+        ("Object store requests", "reqps", [
             (rate("pharos_object_store_operations_total", "operation, outcome"), "{{operation}} {{outcome}}"),
         ]),
-        ("Object store: bytes", "Bps", [(rate("pharos_object_store_bytes_total", "direction"), "{{direction}}")]),
-        ("Object store: waiting for another try", "short", [("pharos_object_store_pending_retries{$s}", NODE)]),
+        ("Object store throughput", "Bps", [(rate("pharos_object_store_bytes_total", "direction"), "{{direction}}")]),
+        ("Object store operations awaiting retry", "short", [("pharos_object_store_pending_retries{$s}", NODE)]),
     ],
 }
 QUERIES = {
     "Queries": [
-        ("Running and waiting", "short", [
+        ("Running and queued queries", "short", [
             ("prometheus_engine_queries{$s}", NODE),
-            ("max(prometheus_engine_queries_concurrent_max{$s})", "at a time"),
+            ("max(prometheus_engine_queries_concurrent_max{$s})", "concurrency limit"),
         ]),
-        ("Requests, 99 %", "s", [(seconds("prometheus_http_request_duration_seconds", "handler"), "{{handler}}")]),
+        ("HTTP request latency (p99)", "s", [(seconds("prometheus_http_request_duration_seconds", "handler"), "{{handler}}")]),
         ("Samples loaded", "cps", [(rate("prometheus_engine_query_samples_total"), NODE)]),
-        ("Memory", "bytes", [
+        ("Query memory", "bytes", [
             ("sum by (instance) (pharos_query_memory_bytes{$s})", NODE),
             ("max(pharos_query_memory_limit_bytes{$s})", "limit"),
         ]),
-        ("Refused memory", "ops", [(rate("pharos_query_memory_refused_total", "instance, kind"), NODE + " {{kind}}")]),
-        ("Results cache", "reqps", [(rate("pharos_query_results_cache_requests_total", "outcome"), "{{outcome}}")]),
+        ("Denied memory requests", "ops", [(rate("pharos_query_memory_refused_total", "instance, kind"), NODE + " {{kind}}")]),
+        ("Results cache requests", "reqps", [(rate("pharos_query_results_cache_requests_total", "outcome"), "{{outcome}}")]),
     ],
     "Rules": [
-        ("Evaluations", "ops", [(rate("prometheus_rule_evaluations_total"), NODE)]),
-        ("Failures", "ops", [(rate("prometheus_rule_evaluation_failures_total", "rule_group"), "{{rule_group}}")]),
-        ("Missed", "ops", [(rate("prometheus_rule_group_iterations_missed_total", "rule_group"), "{{rule_group}}")]),
-        ("Slowest groups", "s", [
+        ("Rule evaluations", "ops", [(rate("prometheus_rule_evaluations_total"), NODE)]),
+        ("Failed evaluations", "ops", [(rate("prometheus_rule_evaluation_failures_total", "rule_group"), "{{rule_group}}")]),
+        ("Missed evaluations", "ops", [(rate("prometheus_rule_group_iterations_missed_total", "rule_group"), "{{rule_group}}")]),
+        ("Slowest rule groups", "s", [
             ("topk(10, max by (rule_group) (prometheus_rule_group_last_duration_seconds{$s}))", "{{rule_group}}"),
         ]),
     ],
@@ -121,10 +121,10 @@ QUERIES = {
         ("Failed notifications", "ops", [
             (rate("alertmanager_notifications_failed_total", "integration, reason"), "{{integration}} {{reason}}"),
         ]),
-        ("Time to notify, average", "s", [
+        ("Average notification latency", "s", [
             (average("alertmanager_notification_latency_seconds", "integration"), "{{integration}}"),
         ]),
-        ("Alerts dropped on the way to other Alertmanagers", "ops", [
+        ("Dropped alerts for external Alertmanagers", "ops", [
             (rate("prometheus_notifications_dropped_total", "alertmanager"), "{{alertmanager}}"),
         ]),
     ],

@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
-# Makes the container image of a built program, with buildah and without a registry. `make image` calls it.
-#   PHAROS   the program, without its symbols
-#   IMAGE    name and tag (localhost/pharos:VERSION)
-#   SYSROOT  where the C library of the program is, if it is for another architecture: /usr/aarch64-linux-gnu
-#   BUILDAH  buildah, with its options
+# Builds the container image from a compiled binary. It uses buildah and needs no registry. `make image` calls this script.
+#   PHAROS   path of the stripped binary
+#   IMAGE    image name and tag (default: localhost/pharos:VERSION)
+#   SYSROOT  location of the C library if the binary is for another architecture, such as /usr/aarch64-linux-gnu
+#   BUILDAH  the buildah command, with any options
 set -euo pipefail
-pharos="$(realpath "${PHAROS:?set PHAROS to the program}")"
+pharos="$(realpath "${PHAROS:?set PHAROS to the path of the binary}")"
 cd "$(dirname "$0")/../.."
 version="$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml | head -n 1)"
 image="${IMAGE:-localhost/pharos:$version}"
 case "$(readelf --file-header "$pharos")" in
 *X86-64*) arch=amd64 ;;
 *AArch64*) arch=arm64 ;;
-*) echo "$pharos is neither for x86-64 nor for arm64" >&2 && exit 1 ;;
+*) echo "$pharos is not an x86-64 or arm64 binary" >&2 && exit 1 ;;
 esac
 
-# Where the linker of this machine, or the one of SYSROOT, finds a library.
+# Prints the path of a shared library, from SYSROOT if it is set and otherwise from the host's dynamic linker.
 library() {
 	if [ -n "${SYSROOT:-}" ]; then
 		find "$SYSROOT/lib" -name "$1" -print -quit
@@ -44,7 +44,7 @@ cp deploy/image/prometheus.yml "$root/etc/pharos/prometheus.yml"
 cp deploy/pharos-alerts.yml "$root/etc/pharos/rules/pharos.yml"
 chmod -R u=rwX,go=rX "$root/etc" "$root/lib" "$root/lib64" "$root/bin"
 
-# Docker's format is the one that has health checks.
+# Only the Docker image format supports health checks.
 ${BUILDAH:-buildah} build --format=docker --arch="$arch" --layers=false --timestamp="${SOURCE_DATE_EPOCH:-0}" \
 	--label=org.opencontainers.image.version="$version" --label=org.opencontainers.image.licenses=Apache-2.0 \
 	--tag="$image" --file=deploy/image/Containerfile "$context"

@@ -1,4 +1,4 @@
-# What a container does unless it gets a file of its own: it watches itself.
+# The default configuration of the container: Pharos scrapes itself. Mount your own file to replace it.
 global:
   scrape_interval: 15s
 

@@ -1,4 +1,4 @@
-# What .deb and .rpm have. build.sh runs this beside stage/, the unpacked archive, and package/, this folder.
+# Defines the .deb and .rpm packages. build.sh runs nfpm in a directory that has stage/ (the unpacked archive) and package/ (this directory).
 name: pharos
 arch: ${ARCH}
 version: ${VERSION}
@@ -7,16 +7,17 @@ section: net
 maintainer: ${MAINTAINER}
 license: Apache-2.0
 description: |
-  Clustered time-series database, a drop-in for Prometheus and Alertmanager
-  Scrapes targets, takes remote write, answers PromQL, evaluates rules and
-  notifies receivers. One program, alone or as a cluster of equal nodes.
+  Clustered time-series database, a drop-in replacement for Prometheus and Alertmanager
+  Pharos scrapes targets, accepts remote write, serves PromQL queries,
+  evaluates rules and sends notifications. It is a single binary that runs
+  standalone or as a cluster of identical nodes.
 
 contents:
   - {src: stage/pharos, dst: /usr/bin/pharos, file_info: {mode: 0755}}
   - {src: stage/pharos.service, dst: /usr/lib/systemd/system/pharos.service}
   - {src: stage/prometheus.yml, dst: /etc/pharos/prometheus.yml, type: config|noreplace}
   - {src: stage/rules/, dst: /etc/pharos/rules/, type: config|noreplace}
-  # It may hold keys of a bucket; systemd reads it as root.
+  # Not world-readable, because it may contain object store credentials. systemd reads it as root.
   - {src: package/pharos.default, dst: /etc/default/pharos, type: config|noreplace, file_info: {mode: 0640}}
   - {src: stage/grafana/, dst: /usr/share/pharos/grafana/}
   - {src: stage/man/, dst: /usr/share/man/man1/}
@@ -25,7 +26,7 @@ contents:
   - {src: stage/completions/_pharos, dst: /usr/share/zsh/site-functions/_pharos, packager: rpm}
   - {src: stage/completions/pharos.fish, dst: /usr/share/fish/vendor_completions.d/pharos.fish}
   - {src: stage/LICENSE, dst: /usr/share/doc/pharos/copyright}
-  # rpm removes only the folders that a package names.
+  # rpm removes only the directories that a package lists.
   - {dst: /etc/pharos, type: dir, packager: rpm}
   - {dst: /etc/pharos/rules, type: dir, packager: rpm}
   - {dst: /usr/share/pharos, type: dir, packager: rpm}
@@ -49,6 +50,6 @@ overrides:
       preremove: package/rpm/preun
       postremove: package/rpm/postun
 
-# Both are as old as the C library that the program needs, and unpack in a second.
+# Distributions with the required glibc version support zstd in both formats, and it unpacks in about a second.
 deb: {compression: zstd}
 rpm: {compression: zstd}

@@ -1,4 +1,4 @@
-# Prometheus' configuration file. Check it with `pharos check config`, then `systemctl reload pharos`.
+# This file uses the Prometheus configuration format. Validate changes with `pharos check config`, then run `systemctl reload pharos`.
 global:
   scrape_interval: 15s
 
@@ -10,7 +10,7 @@ scrape_configs:
     static_configs:
       - targets: ["localhost:9090"]
 
-  # This machine, by the package prometheus-node-exporter (Debian) or node-exporter (Fedora).
+  # Host metrics. Requires the package prometheus-node-exporter (Debian) or node-exporter (Fedora).
   - job_name: node
     static_configs:
       - targets: ["localhost:9100"]

@@ -1,6 +1,6 @@
 /**
- * The editor of expressions, a script of its own that pages load when they need it. It lives in a shadow root, where its styles
- * need no leave from the page's policy.
+ * The expression editor, a separate script that pages load on demand. It renders in a shadow root, where its styles need no exception from
+ * the Content Security Policy.
  */
 import { acceptCompletion, autocompletion, closeBrackets, closeBracketsKeymap, completionKeymap } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap, insertNewline } from "@codemirror/commands";
@@ -23,11 +23,11 @@ export interface EditorOptions {
   value: string;
   names: Names;
   preferences: Preferences;
-  /** What was run before. */
+  /** Returns the query history. */
   before: () => string[];
   onChange: (value: string) => void;
   onRun: () => void;
-  /** What the text has wrong, as far as it can be told without asking the node. */
+  /** Called with the first error that the editor finds without contacting the node. */
   onProblem: (text: string | undefined) => void;
 }
 
@@ -37,7 +37,7 @@ export interface Editor {
   destroy: () => void;
 }
 
-/** The way out for the keyboard, where Tab takes a completion. */
+/** Lets keyboard users leave the editor, in which Tab accepts a completion. */
 function leave(view: EditorView) {
   view.contentDOM.blur();
   return true;
@@ -64,7 +64,7 @@ export function createEditor(parent: HTMLElement, { value, names, preferences, b
       EditorView.contentAttributes.of({ "aria-label": "Expression" }),
       placeholder("Expression, such as rate(http_requests_total[5m])"),
       promql.asExtension(),
-      // Enter takes a completion where a list is open.
+      // Enter accepts a completion while the list is open.
       keymap.of([...completionKeymap, { key: "Tab", run: acceptCompletion }]),
       Prec.high(keymap.of([{ key: "Shift-Enter", run: insertNewline }])),
       keymap.of([{ key: "Enter", run }, { key: "Mod-Enter", run }, { key: "Escape", run: leave }, ...closeBracketsKeymap, ...defaultKeymap, ...historyKeymap, ...lintKeymap]),

@@ -1,4 +1,4 @@
-// Starts the page that the address names.
+// The entry point. Renders the page that the URL selects.
 import { h, render } from "preact";
 import { pageOfOldLink, searchOfOldLink } from "./shell/old_links";
 import { Shell, currentPage } from "./shell/shell";

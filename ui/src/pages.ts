@@ -1,7 +1,6 @@
 /**
- * Every page. A new one is a line here: its route in the program, its link and its title follow.
- * The first page of a section is where the section's link leads. The build runs this file without a browser,
- * so modules of pages touch the document in functions only.
+ * The table of all pages. The server's routes, the navigation links and the titles are derived from it. A section links to its first page.
+ * The build runs this file outside a browser, so page modules must access the DOM only inside functions.
  */
 import type { ComponentType } from "preact";
 import { AlertsPage } from "./alerts/alerts_page";
@@ -28,7 +27,7 @@ export interface Page {
   component: ComponentType;
 }
 
-/** Where Prometheus has the same page, it has the same path. */
+/** Pages that also exist in Prometheus use the same path. */
 export const PAGES: [Page, ...Page[]] = [
   { path: "query", title: "Query", section: "Query", component: QueryPage },
   { path: "explore", title: "Metrics", section: "Metrics", component: ExplorePage },

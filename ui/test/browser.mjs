@@ -1,13 +1,14 @@
-// Opens each page of a running node in Chromium: it shows what it should, reports no error, fits a narrow screen, and axe finds nothing serious.
+// Opens pages of a running node in Chromium. Each page must show the expected texts, log no errors, fit a narrow screen, and have no
+// serious axe violations.
 //   node test/browser.mjs http://localhost:9090 pages.json
-// The file has a list of [path, texts that appear].
+// The file contains a list of [path, expected texts].
 import { readFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { chromium } from "playwright-core";
 
 const [node, list] = process.argv.slice(2);
 const axe = createRequire(import.meta.url).resolve("axe-core/axe.min.js");
-// Machines are slow and shared.
+// Test machines can be slow and shared.
 const TIMEOUT_MS = 60_000;
 const VIEWS = [
   { viewport: { width: 1400, height: 900 }, colorScheme: "light" },
@@ -31,7 +32,7 @@ async function look(page, path, texts) {
 }
 
 for (const view of VIEWS) {
-  // Scripts that the test brings are no business of the page's policy.
+  // An init script is exempt from the page's Content Security Policy.
   const context = await browser.newContext({ ...view, reducedMotion: "reduce" });
   context.setDefaultTimeout(TIMEOUT_MS);
   await context.addInitScript({ path: axe });

@@ -13,7 +13,7 @@ async function offers(doc: string, isAsked = false): Promise<boolean> {
   return Boolean(found?.options.length);
 }
 
-test("nothing is offered unasked after a closing parenthesis, so that Enter runs the query", async () => {
+test("no completion opens automatically after a closing parenthesis, so that Enter runs the query", async () => {
   assert.equal(await offers("rate(up[5m])"), false);
   assert.equal(await offers("rate(up[5m])", true), true);
   assert.equal(await offers("rate(up[5m]) an"), true);

@@ -1,15 +1,15 @@
-// Types, clicks and touches in the pages of a running node, in Chromium.
-//   node test/interaction.mjs http://localhost:9090 [words of a claim]
-// The node has `drawn{job="api"}`, `drawn{job="db"}` and `waits_bucket` with samples in the last hour.
+// Tests keyboard, mouse and touch interaction with the web UI of a running node, in Chromium.
+//   node test/interaction.mjs http://localhost:9090 [part of a test name]
+// The node must have `drawn{job="api"}`, `drawn{job="db"}` and `waits_bucket`, with samples in the last hour.
 import assert from "node:assert/strict";
 import { chromium } from "playwright-core";
 
 /** @typedef {import("playwright-core").Page} Page */
 
 const [node, only = ""] = process.argv.slice(2);
-// Machines are slow and shared.
+// Test machines can be slow and shared.
 const TIMEOUT_MS = Number(process.env.TIMEOUT_MS ?? 60_000);
-/** Takes many minutes: each of 10,800 steps looks for the median of five million samples. */
+/** Runs for many minutes: each of its 10,800 steps computes the median of five million samples. */
 const ENDLESS = "quantile_over_time(0.5, sin(vector(time()))[60d:1s])";
 
 const open = (page, path) => page.goto(new URL(path, node).href);
@@ -18,14 +18,14 @@ const button = (page, name) => page.getByRole("button", { name, exact: true });
 const shows = (place, selector, hasText) => place.locator(selector, { hasText }).first().waitFor();
 const address = (page, name) => page.evaluate((wanted) => new URLSearchParams(location.search).get(wanted), name);
 
-/** Types, and clicks what is offered. The keyboard cannot take an offer in its first moments. */
+/** Types a prefix and clicks a completion. The editor ignores the keyboard for a moment after the list opens. */
 async function complete(page, typed, offered, result) {
   await page.keyboard.type(typed);
   await page.getByRole("option").filter({ has: page.getByText(offered, { exact: true }) }).click();
   await shows(page, ".cm-content", result);
 }
 
-/** The time that the graph asks for after `act`, once it is drawn. */
+/** Runs `act`, waits for the graph to be drawn, and returns the time range that it requested. */
 async function spanAfter(page, act) {
   const [response] = await Promise.all([page.waitForResponse(/query_range/), act()]);
   await page.locator(".answer[aria-busy=false] .u-over").waitFor();
@@ -33,7 +33,7 @@ async function spanAfter(page, act) {
   return { end: Number(asked.get("end")), range: Math.round(asked.get("end") - asked.get("start")) };
 }
 
-/** After `act` the graph is `factor` times as long and ends `shift` of its length later; so it is after a reload. */
+/** Asserts that `act` scales the range by `factor` and moves its end by `shift` times its length, and that a reload keeps the range. */
 async function moves(page, act, factor, shift) {
   const before = await spanAfter(page, () => open(page, "query?g0.expr=drawn&g0.tab=graph"));
   const { x, y, width, height } = await page.locator(".u-over").boundingBox();
@@ -50,7 +50,7 @@ async function drag({ mouse }, from, to) {
   await mouse.up();
 }
 
-/** Puts fingers down at the first places, moves them through the others, and lifts them. */
+/** Touches the first set of points, moves the fingers through the remaining sets, and lifts them. */
 async function touch(page, ...path) {
   const session = await page.context().newCDPSession(page);
   for (const [index, touchPoints] of path.entries()) await session.send("Input.dispatchTouchEvent", { type: index ? "touchMove" : "touchStart", touchPoints });
@@ -67,19 +67,19 @@ const WIDE = {
     await complete(page, "{j", "job", "ceil(drawn{job})");
     await complete(page, '="a', "api", 'ceil(drawn{job="api"})');
   },
-  async "a function has help where the pointer rests"(page) {
+  async "hovering over a function shows its help"(page) {
     await open(page, "query?g0.expr=ceil(drawn)");
     await editor(page).getByText("ceil").hover();
     await shows(page, ".cm-help", /round up/i);
   },
-  async "an error is under the text until it is mended"(page) {
+  async "an error is shown below the expression until it is fixed"(page) {
     await open(page, "query");
     await editor(page).pressSequentially("rate(drawn");
     await shows(page, ".problem", "expected type matrix");
     await page.keyboard.type("[5m");
     await page.locator(".problem:empty").waitFor({ state: "attached" });
   },
-  async "the keyboard alone runs a query, and moves through its graph"(page) {
+  async "the keyboard alone runs a query and zooms its graph"(page) {
     await open(page, "query");
     await page.locator(".cm-content:focus").waitFor();
     await page.keyboard.type("count(drawn)");
@@ -92,7 +92,7 @@ const WIDE = {
     assert.equal((await spanAfter(page, () => page.keyboard.press("+"))).range, 1800);
     assert.equal((await spanAfter(page, () => page.keyboard.press("+"))).range, 900);
   },
-  async "a second query is added, kept in the address, and removed"(page) {
+  async "a second query is added, stored in the URL, and removed"(page) {
     await open(page, "query?g0.expr=count(drawn)");
     await button(page, "Add a query").click();
     await page.locator(".query:nth-of-type(2) .cm-content:focus").waitFor();
@@ -111,19 +111,19 @@ const WIDE = {
     await drag(page, at(0.25), at(0.5));
     await page.keyboard.up("Shift");
   }, 1, -0.25),
-  async "a graph without samples can be moved on"(page) {
+  async "a graph without samples can still be zoomed"(page) {
     await spanAfter(page, () => open(page, "query?g0.expr=drawn&g0.tab=graph&g0.end_input=2020-01-01"));
     await shows(page, ".legend", "No series match at this time");
     assert.equal((await spanAfter(page, () => page.locator(".chart").press("-"))).range, 7200);
   },
-  async "Back undoes a zoom, and leaves what is being typed"(page) {
+  async "Back undoes a zoom and keeps the text that is being typed"(page) {
     await spanAfter(page, () => open(page, "query?g0.expr=drawn&g0.tab=graph"));
     await spanAfter(page, () => page.locator(".chart").press("+"));
     await editor(page).fill("drawn > 1");
     assert.equal((await spanAfter(page, () => page.goBack())).range, 3600);
     assert.equal(await editor(page).innerText(), "drawn > 1");
   },
-  async "an answer is shown in each way, also after a reload"(page) {
+  async "every display mode shows the result and survives a reload"(page) {
     await open(page, "query?g0.expr=sum by (le) (waits_bucket)");
     const graph = '.chart[aria-label="Graph of 3 series"] canvas';
     const ways = { Graph: graph, Stacked: graph, Heatmap: ".chart[aria-label^=Heatmap] canvas", Explain: ".parts", Table: ".result" };
@@ -167,12 +167,12 @@ const WIDE = {
     await setHidden(false);
     await page.locator(".note.error").waitFor({ state: "detached" });
   },
-  async "a running query is ended, and who asked is told"(page) {
+  async "a running query is canceled, and its client gets an error"(page) {
     const asking = await page.context().newPage();
     await open(asking, `query?g0.expr=${ENDLESS}&g0.tab=graph&g0.range_input=3h&g0.res_step=1`);
     await open(page, "active-queries");
-    await button(page, "End").click();
-    await shows(page, ".empty", "No query is running");
+    await button(page, "Cancel").click();
+    await shows(page, ".empty", "No running queries");
     await shows(asking, "[role=alert]", "canceled");
   },
 };
@@ -181,7 +181,7 @@ const WIDE = {
 const TOUCHED = {
   "a finger pans": (page) => moves(page, (at) => touch(page, [at(0.25)], [at(0.5)], [at(0.75)]), 1, -0.5),
   "two fingers zoom": (page) => moves(page, (at) => touch(page, [at(0.4), at(0.6)], [at(0.3), at(0.7)], [at(0.1), at(0.9)]), 0.25, -0.375),
-  async "a finger that scrolls the page leaves the time alone"(page) {
+  async "a finger that scrolls the page does not change the time range"(page) {
     await spanAfter(page, () => open(page, "query?g0.expr=drawn&g0.tab=graph"));
     const { x, y } = await page.locator(".u-over").boundingBox();
     await touch(page, ...[0, 5, 40, 80].map((up) => [{ x: x + 100 + up / 5, y: y + 100 - up }]));
@@ -198,7 +198,7 @@ for (const [claims, screen] of SCREENS) {
     context.setDefaultTimeout(TIMEOUT_MS);
     const page = await context.newPage();
     const fail = (error) => {
-      console.error(`not so: ${claim}\n${page.url()}\n${error.stack}\n`);
+      console.error(`failed: ${claim}\n${page.url()}\n${error.stack}\n`);
       process.exitCode = 1;
     };
     page.on("pageerror", fail);

@@ -12,12 +12,12 @@ import { clockWarning } from "../src/shell/clock";
 import { adviceFor } from "../src/targets/advice";
 import { changes } from "../src/targets/relabel_steps";
 
-test("matchers are read as people write them", () => {
+test("matchers are parsed from their text form", () => {
   const text = 'alertname="Down", path=~"/a,b\\"c", "with space"!="x", zone!~b.*';
   const matchers = parseMatchers(`{${text}}`);
   assert.deepEqual(matchers.map(({ name, value }) => [name, value]), [["alertname", "Down"], ["path", '/a,b"c'], ["with space", "x"], ["zone", "b.*"]]);
   assert.deepEqual(matchers.map(matcherText).slice(0, 2), ['alertname="Down"', 'path=~"/a,b\\"c"']);
-  assert.throws(() => parseMatchers("alertname"), /Not a matcher: alertname/);
+  assert.throws(() => parseMatchers("alertname"), /Invalid matcher: alertname/);
 });
 
 test("only HTTP URLs and paths under $externalURL become links", () => {
@@ -26,23 +26,23 @@ test("only HTTP URLs and paths under $externalURL become links", () => {
   for (const text of ["javascript:alert(1)", "see https://example.org", "{{ $externalURL }}/{{$labels.job}}"]) assert.equal(linkTarget(text), undefined);
 });
 
-test("an alert is found among the muted ones without the labels that it gets on its way", () => {
+test("an alert matches a muted alert that has additional external labels", () => {
   const muted = { labels: { alertname: "Down", job: "a", cluster: "demo" }, status: { silencedBy: ["1"], inhibitedBy: [] } };
   assert.equal(mutedOf({ alertname: "Down", job: "a" }, [muted]), muted);
   assert.equal(mutedOf({ alertname: "Down", job: "b" }, [muted]), undefined);
 });
 
-test("a failing scrape comes with what to do", () => {
-  assert.match(adviceFor('Get "http://a:1/metrics": dial tcp 10.0.0.1:1: connect: connection refused') ?? "", /Nothing listens/);
+test("a scrape error comes with a suggested fix", () => {
+  assert.match(adviceFor('Get "http://a:1/metrics": dial tcp 10.0.0.1:1: connect: connection refused') ?? "", /Nothing is listening/);
   assert.match(adviceFor("server returned HTTP status 401 Unauthorized") ?? "", /credentials/);
   assert.equal(adviceFor("something new"), undefined);
 });
 
-test("a relabelling step tells what it changed", () => {
+test("a relabelling step reports what it changed", () => {
   assert.deepEqual(changes({ a: "1", b: "2" }, { a: "3", c: "4" }), { set: { a: "3", c: "4" }, removed: ["b"] });
 });
 
-test("a rule needs the metrics that it names, and not longer names", () => {
+test("a rule uses a metric only if the whole name matches", () => {
   assert.ok(uses('rate(http_requests_total{job="a"}[5m])', "http_requests_total"));
   assert.ok(!uses("job:http_requests_total:rate", "http_requests_total"));
 });
@@ -52,7 +52,7 @@ test("labels with the most values come first", () => {
   assert.deepEqual(found, [{ name: "pod", values: 2, examples: ["1", "2"] }, { name: "job", values: 1, examples: ["a"] }]);
 });
 
-test("durations and times are read and written", () => {
+test("durations and times are parsed and formatted", () => {
   assert.equal(parseDuration("1h30m"), 5400);
   assert.equal(parseDuration("soon"), undefined);
   assert.equal(formatDuration(90_061.5), "1d1h1m1s500ms");
@@ -64,14 +64,14 @@ test("durations and times are read and written", () => {
   assert.equal(until("2026-01-31T14:00:00Z", now), "in 2 h");
 });
 
-test("a clock that differs is told, and a slow answer is not", () => {
+test("clock skew is reported, but a slow response is not", () => {
   assert.match(clockWarning(0, 90_000, 90_100) ?? "", /is 1m30s ahead of the node's/);
   assert.match(clockWarning(60_100, 0, 100) ?? "", /is 1m behind the node's/);
   assert.equal(clockWarning(20_000, 0, 100), undefined);
   assert.equal(clockWarning(50_000, 0, 100_000), undefined);
 });
 
-test("the name of a series is a selector, whatever its metric is called", () => {
+test("a series name is a valid selector for any metric name", () => {
   assert.equal(seriesName({ __name__: "job:up", a: "b" }), 'job:up{a="b"}');
   assert.equal(seriesName({ __name__: "http.requests", a: "b" }), '{__name__="http.requests", a="b"}');
 });

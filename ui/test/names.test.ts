@@ -3,14 +3,14 @@ import { test } from "node:test";
 import { Names } from "../src/editor/names";
 import { bestNames } from "../src/lib/best_names";
 
-test("names that begin with the text come first, then those that have it, then its letters", () => {
+test("prefix matches rank before substring and subsequence matches", () => {
   const names = ["a_http_x", "hat_top", "http_requests_total", "node_load1"];
   assert.deepEqual(bestNames(names, "http"), ["http_requests_total", "a_http_x", "hat_top"]);
   assert.deepEqual(bestNames(names, "HTTP_R"), ["http_requests_total"]);
   assert.deepEqual(bestNames(names, "", 2), ["a_http_x", "hat_top"]);
 });
 
-test("names are asked for once, and again after a failure", async () => {
+test("names are cached, but a failed request is retried", async () => {
   let asked = 0;
   const names = new Names(async () => {
     asked++;

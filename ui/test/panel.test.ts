@@ -6,7 +6,7 @@ const shown = (search: string) => panelsOf(search).map((panel) => Object.fromEnt
 const DEFAULT = { expr: "", tab: "table", display: "lines", range: 3600, end: undefined, step: undefined, low: undefined, hasExemplars: false };
 const END = Date.UTC(2026, 0, 31, 12) / 1000;
 
-test("links of Prometheus 3 show the same here", () => {
+test("Prometheus 3 links open the same panels", () => {
   const link = "?g0.expr=up&g0.show_tree=0&g0.tab=graph&g0.end_input=2026-01-31%2012%3A00%3A00&g0.moment_input=2026-01-31%2012%3A00%3A00"
     + "&g0.range_input=2h&g0.res_type=auto&g0.res_density=medium&g0.display_mode=stacked&g0.y_axis_min=0&g0.show_exemplars=1&g1.expr=down&g1.tab=explain&g1.res_type=fixed&g1.res_step=15";
   assert.deepEqual(shown(link), [
@@ -15,7 +15,7 @@ test("links of Prometheus 3 show the same here", () => {
   ]);
 });
 
-test("links of Prometheus 1 and 2, and of our first release, still lead to their graphs", () => {
+test("links from Prometheus 1 and 2 and from the first Pharos version open their graphs", () => {
   assert.deepEqual(shown("?g0.range_input=1h30m&g0.expr=up&g0.tab=0&g0.stacked=1&g0.step_input=60"), [
     { ...DEFAULT, expr: "up", tab: "graph", display: "stacked", range: 5400, step: 60 },
   ]);
@@ -31,7 +31,7 @@ test("a low or high resolution follows the range", () => {
   assert.deepEqual([stepOf({ range: 7500, step: "high" }), stepOf({ range: 7500, step: undefined }), stepOf({ range: 7500, step: "low" })], [10, 30, 75]);
 });
 
-test("the address holds everything that is shown", () => {
+test("panel state round-trips through the URL", () => {
   const panels = shown("?g0.expr=a%2Bb&g0.tab=graph&g0.display_mode=heatmap&g0.end_input=2026-01-31&g0.range_input=10m&g0.res_type=fixed&g0.res_step=5&g0.y_axis_min=-2.5&g0.show_exemplars=1&g1.expr=");
   assert.deepEqual(shown(searchOf(panels.map((panel, id) => ({ ...panel, id }) as unknown as Panel))), panels);
   assert.equal(searchOf(panelsOf("")), "");

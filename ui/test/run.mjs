@@ -1,4 +1,4 @@
-// Runs `*.test.ts` with Node.js' own test runner.
+// Runs `*.test.ts` with the Node.js test runner.
 import { build } from "esbuild";
 import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { spawnSync } from "node:child_process";
@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 const here = dirname(fileURLToPath(import.meta.url));
 const outdir = await mkdtemp(join(tmpdir(), "pharos-pages-"));
 const entryPoints = (await readdir(here)).filter((name) => name.endsWith(".test.ts")).map((name) => join(here, name));
-// The same files of packages as the pages get.
+// Resolve packages to the same files as the browser build does.
 await build({ entryPoints, outdir, bundle: true, platform: "node", mainFields: ["module", "main"], format: "esm", outExtension: { ".js": ".mjs" }, logLevel: "warning" });
 const tests = (await readdir(outdir)).map((name) => join(outdir, name));
 const { status } = spawnSync(process.execPath, ["--test", "--test-reporter=dot", ...tests], { stdio: "inherit", cwd: dirname(here) });

@@ -1,5 +1,6 @@
-// How quick the pages are with much data, in Chromium and without a node: completion among 100,000 metrics, and a graph of 1,000 series with
-// 1,000 points. Fails above the limits.  node test/speed.mjs
+// Measures the web UI with large data sets, in Chromium against a mock server: autocompletion among 100,000 metrics, and a graph of 1,000
+// series with 1,000 points each. Fails if a limit is exceeded.
+//   node test/speed.mjs
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { chromium } from "playwright-core";
@@ -8,7 +9,7 @@ import { files } from "../build.mjs";
 const METRICS = 100_000;
 const SERIES = 1000;
 const POINTS = 1000;
-/** A list that does not come counts as that slow. */
+/** The latency that is recorded if the completion list never appears. */
 const TIMEOUT_MS = 10_000;
 const LIMITS_MS = { completion: 100, redraw: 250, pan: 250, hover: 100 };
 
@@ -50,7 +51,7 @@ const page = await browser.newPage({ viewport: { width: 1400, height: 900 } });
 page.on("pageerror", (error) => console.error(error.stack));
 const median = (values) => values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)];
 
-/** From each letter to the list that belongs to it. */
+/** Measures the time from each keystroke until its completion list appears. */
 async function completion() {
   await page.goto(`${node}/query`);
   await page.locator(".cm-content").click();
@@ -72,7 +73,7 @@ async function completion() {
   return times;
 }
 
-/** Processor time of the browser: other programs on the machine do not count. */
+/** Returns the browser's CPU time, which excludes other processes on the machine. */
 const processes = await browser.newBrowserCDPSession();
 async function processorMs() {
   const { processInfo } = await processes.send("SystemInfo.getProcessInfo");
@@ -83,7 +84,7 @@ async function processorMs() {
   return ticks.reduce((sum, one) => sum + one, 0) * 10;
 }
 
-/** Does something so many times in the page, where each time ends with a frame. */
+/** Runs `act` in the page for the given number of repetitions. Each repetition ends with a rendered frame. */
 async function measured(times, act) {
   const before = await processorMs();
   const waits = await page.evaluate(act, times);
@@ -94,7 +95,7 @@ async function graph() {
   const end = 1_800_000_000;
   await page.goto(`${node}/query?g0.expr=made_up&g0.tab=graph&g0.range_input=${POINTS - 1}s&g0.res_type=fixed&g0.res_step=1&g0.end_input=${end}`);
   await page.waitForSelector(".chart canvas");
-  // Lines and stacked lines by turns.
+  // Alternate between plain and stacked lines.
   const redraw = await measured(10, async (times) => {
     const waits = [];
     for (let turn = 0; turn < times; turn++) {
@@ -111,7 +112,7 @@ async function graph() {
     const over = document.querySelector(".u-over");
     const { left, top } = over.getBoundingClientRect();
     const fire = (type, x) => over.dispatchEvent(new PointerEvent(type, { bubbles: true, pointerType: "mouse", shiftKey: true, clientX: left + x, clientY: top + 50 }));
-    // Only a real pointer can be held.
+    // Pointer capture works only for a real pointer.
     over.setPointerCapture = () => {};
     fire("pointerdown", 600);
     const waits = [];

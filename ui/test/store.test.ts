@@ -10,18 +10,18 @@ const block = (minTime: number, maxTime: number, level = 1): Block =>
 
 const sample = (name: string, value: number, labels = {}) => ({ name, labels, value });
 
-test("blocks that touch or overlap cover one stretch, and a gap stays", () => {
+test("adjacent and overlapping blocks are merged, and gaps are kept", () => {
   assert.deepEqual(stretches([block(12, 14), block(0, 8), block(2, 4), block(8, 10)]), [[0, 10], [12, 14]]);
 });
 
-test("levels count from 0, and sum up their files", () => {
+test("levels start at 0 and sum their files", () => {
   assert.deepEqual(levels([block(0, 84, 3), block(84, 85), block(85, 86)]), [
     { level: 0, files: 4, samples: 200, bytes: 60, stretches: [[84, 86]] },
     { level: 2, files: 2, samples: 100, bytes: 30, stretches: [[0, 84]] },
   ]);
 });
 
-test("series of a metric are summed up, all or those with a label", () => {
+test("series of a metric are summed, optionally filtered by label", () => {
   const samples = samplesOf([
     { name: "a", metric: [{ label: [{ name: "x", value: "1" }], counter: { value: 2 } }, { label: [{ name: "x", value: "2" }], counter: { value: 3 } }] },
     { name: "b", metric: [{ gauge: { value: 7 } }] },
@@ -31,7 +31,7 @@ test("series of a metric are summed up, all or those with a label", () => {
   assert.equal(sumOf(samples, "a", { x: "2" }), 3);
 });
 
-test("tenants are told apart, the one that stores the most first", () => {
+test("usage is grouped by tenant and sorted by stored bytes", () => {
   const samples = [
     sample("pharos_object_store_tenant_operations_total", 3, { operation: "get_ranges", tenant: "a" }),
     sample("pharos_object_store_tenant_operations_total", 1, { operation: "head", tenant: "a" }),
@@ -48,17 +48,17 @@ test("tenants are told apart, the one that stores the most first", () => {
   ]);
 });
 
-test("a node that has done nothing says so, and warns of nothing", () => {
+test("an idle node shows empty statistics and no warnings", () => {
   assert.equal(compactionFields([]).Compacted, "nothing yet");
-  assert.deepEqual([readingFields([])["Indexes in memory"], readingFields([])["Cache on disk"]], ["0 B", "none"]);
+  assert.deepEqual([readingFields([])["Index cache"], readingFields([])["Disk cache"]], ["0 B", "none"]);
   assert.deepEqual(warnings([]), []);
 });
 
-test("compaction says how many files it has yet to do", () => {
+test("compaction reports its pending files", () => {
   assert.equal(compactionFields([sample("pharos_storage_compaction_pending_files", 24)])["Waiting to be compacted"], "24 files");
 });
 
-test("caches have their share of hits, and what is about to be deleted is told", () => {
+test("caches report their hit rate, and pending deletions cause a warning", () => {
   const samples = [
     sample("pharos_storage_disk_cache_bytes", 1024),
     sample("pharos_storage_disk_cache_max_bytes", 4096),
@@ -67,6 +67,6 @@ test("caches have their share of hits, and what is about to be deleted is told",
     sample("pharos_storage_disk_cache_requests_total", 1, { kind: "page", result: "miss" }),
     sample("pharos_storage_retention_rules_notice_bytes", 2048),
   ];
-  assert.equal(readingFields(samples)["Cache on disk"], "1 KiB of 4 KiB, 75% hits");
-  assert.deepEqual(warnings(samples), ["2 KiB are out of retention by retention.yml, and are deleted within a day unless that is changed."]);
+  assert.equal(readingFields(samples)["Disk cache"], "1 KiB of 4 KiB, 75% hits");
+  assert.deepEqual(warnings(samples), ["2 KiB of data has expired under retention.yml and will be deleted within a day unless you change the rules."]);
 });

@@ -1,4 +1,4 @@
-# /etc/grafana/provisioning/dashboards
+# Place this file in /etc/grafana/provisioning/dashboards
 apiVersion: 1
 providers:
   - name: pharos

@@ -1,4 +1,4 @@
-# /etc/grafana/provisioning/datasources
+# Place this file in /etc/grafana/provisioning/datasources
 apiVersion: 1
 datasources:
   - name: Pharos
@@ -8,7 +8,7 @@ datasources:
     url: http://node-1:9090
     isDefault: true
     jsonData: {httpMethod: POST, timeInterval: 15s, prometheusType: Prometheus}
-  # The same data, by another node.
+  # Queries the same data through another node.
   - name: Pharos by node-2
     uid: pharos-2
     type: prometheus

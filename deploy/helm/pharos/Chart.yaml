@@ -1,6 +1,6 @@
 apiVersion: v2
 name: pharos
-description: Clustered time-series database, a drop-in for Prometheus and Alertmanager
+description: Clustered time-series database, a drop-in replacement for Prometheus and Alertmanager
 type: application
 version: 0.1.0
 appVersion: 0.1.0

@@ -1,29 +1,29 @@
-# The manual: docs/manual/helm.md
+# Default values for the Pharos chart. See docs/manual/helm.md
 image:
   repository: localhost/pharos
-  # The version of the chart's program unless given.
+  # Defaults to the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Nodes. Growing and shrinking by `helm upgrade` moves data by itself.
+# The number of nodes. When you change it with `helm upgrade`, data is rebalanced automatically.
 replicas: 3
-# Those that begin the cluster. Later changes of `replicas` leave this alone.
+# The number of nodes that bootstrap the cluster. Leave it unchanged when you change `replicas` later.
 initialReplicas: 3
-# The name of the cluster; the release's name unless given. Fixed from the first start on.
+# Defaults to the release name. It cannot be changed after the first start.
 clusterName: ""
-# Fixed from the first start on: about 8 for each node that the cluster may grow to.
+# Use about 8 partitions per node of the largest cluster that you expect. It cannot be changed after the first start.
 partitions: 24
 
-# Where data files live, for all nodes: s3://BUCKET/PREFIX. It has to be given.
+# The object store in which all nodes keep their data files. `url` is required, for example s3://BUCKET/PREFIX.
 objectStore:
   url: ""
   region: ""
-  # For a store that is not Amazon's.
+  # The endpoint of an S3-compatible service other than AWS.
   endpoint: ""
-  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without one the service account's role counts.
+  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without credentials, the service account's role is used.
   existingSecret: ""
-  # Or the keys themselves, for which the chart makes a Secret.
+  # Alternatively, set the keys here, and the chart creates the Secret.
   accessKeyId: ""
   secretAccessKey: ""
 
@@ -31,7 +31,7 @@ retention:
   time: 15d
   size: ""
 
-# prometheus.yml, reloaded by itself when it changes.
+# The contents of prometheus.yml. Nodes reload it automatically when it changes.
 config:
   global:
     scrape_interval: 15s
@@ -44,7 +44,7 @@ config:
       relabel_configs:
         - {source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name, __meta_kubernetes_pod_container_port_name], regex: pharos;http, action: keep}
         - {source_labels: [__meta_kubernetes_pod_name], target_label: instance}
-    # Pods that ask for it by the usual annotations.
+    # Scrapes pods that have the prometheus.io/scrape annotation.
     - job_name: pods
       kubernetes_sd_configs:
         - role: pod
@@ -54,21 +54,22 @@ config:
         - {source_labels: [__address__, __meta_kubernetes_pod_annotation_prometheus_io_port], regex: '([^:]+)(?::\d+)?;(\d+)', replacement: "$1:$2", target_label: __address__}
         - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
         - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
-# A ConfigMap with prometheus.yml and rule files, in place of all of this.
+# An existing ConfigMap with prometheus.yml and rule files. It replaces `config`, `rules` and `alertmanager`.
 existingConfigMap: ""
-# Rule files by name: {"mine.rules.yml": {groups: [...]}}. Alerts on Pharos itself are always there.
+# Rule files by name: {"mine.rules.yml": {groups: [...]}}. The alerts on Pharos itself are always included.
 rules: {}
-# alertmanager.yml, if Pharos is to notify receivers.
+# The contents of alertmanager.yml. Set it if Pharos should send notifications.
 alertmanager: {}
 
 # Additional flags for `pharos server`. Set --web.external-url here so that links in notifications, including runbook links, use a URL
 # that browsers can reach.
 extraArgs: []
-# Such as AWS_ENDPOINT_URL_S3, or HTTPS_PROXY.
+# Additional environment variables, such as AWS_ENDPOINT_URL_S3 or HTTPS_PROXY.
 extraEnv: []
 
-# Certificates between nodes, and the secret of gossip: tls.crt, tls.key, ca.crt, gossip-secret. The chart makes them at the first
-# installation and keeps them. Tools that render without the cluster (Argo CD, `helm template`) need a Secret of yours.
+# A Secret with the certificates for traffic between nodes and the gossip secret: tls.crt, tls.key, ca.crt and gossip-secret. By default,
+# the chart generates it on first installation and keeps it. Provide your own if the chart is rendered without access to Kubernetes
+# (Argo CD, `helm template`).
 tls:
   existingSecret: ""
 clusterDomain: cluster.local
@@ -81,7 +82,7 @@ resources:
   requests: {cpu: 500m, memory: 2Gi}
   limits: {memory: 4Gi}
 
-# A node that is to end first waits until all replicas are whole, at most so long.
+# Before a node shuts down, it waits up to this long for all replicas to be in sync.
 drainTimeoutSeconds: 300
 
 service:
@@ -93,32 +94,32 @@ tolerations: []
 priorityClassName: ""
 
 serviceAccount:
-  # Such as eks.amazonaws.com/role-arn for the bucket.
+  # For example, eks.amazonaws.com/role-arn to grant access to the bucket.
   annotations: {}
 rbac:
-  # Lets kubernetes_sd_configs look at the whole cluster; false: at the release's namespace.
+  # If true, kubernetes_sd_configs can discover targets in all namespaces. If false, only in the release's namespace.
   clusterWide: true
 
 networkPolicy:
   enabled: true
-  # Who may ask port 9090. Everybody, unless there are peers as in NetworkPolicy.
+  # The NetworkPolicy peers that may connect to port 9090. An empty list allows all clients.
   from: []
 
-# Reads the ServiceMonitor, PodMonitor, Probe and PrometheusRule objects of a Prometheus operator, every 30 s. With `rbac.clusterWide: false`
-# those of the release's namespace.
+# Reads the Prometheus Operator's ServiceMonitor, PodMonitor, Probe and PrometheusRule objects every 30 s. With
+# `rbac.clusterWide: false`, it reads only those in the release's namespace.
 monitors:
   enabled: false
-  # Only those with these labels, such as release=kube-prometheus-stack.
+  # A label selector for the objects to read, such as release=kube-prometheus-stack.
   selector: ""
-  # Lets nodes read Secrets and ConfigMaps too. Monitors that have their credentials there are left out without it.
+  # Allows nodes to read Secrets and ConfigMaps. If false, monitors that take their credentials from them are skipped.
   credentials: false
 
-# For a Prometheus operator that is to scrape Pharos.
+# Creates a ServiceMonitor, so that a Prometheus managed by the Prometheus Operator scrapes Pharos.
 serviceMonitor:
   enabled: false
   labels: {}
 
-# ConfigMaps that Grafana's sidecar picks up.
+# Creates ConfigMaps with dashboards for Grafana's sidecar to load.
 dashboards:
   enabled: false
   labels: {grafana_dashboard: "1"}

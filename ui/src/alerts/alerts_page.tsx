@@ -1,4 +1,4 @@
-/** Alerting rules by what their alerts do, those that fire first. */
+/** The alerts page: alerting rules sorted by state, firing rules first. */
 import { useState } from "preact/hooks";
 import { usePolled } from "../api/polled";
 import { count, many } from "../lib/numbers";
@@ -54,17 +54,17 @@ export function AlertsPage() {
     </PageHead>
     {shown.map((rule) => <RuleCard key={rule.key} rule={rule} muted={polled.data?.muted ?? []} />)}
     {polled.data && !shown.length && (polled.data.rules.length
-      ? <Empty title="No alert matches" />
-      : <Empty title="No alerting rules">Name their files under rule_files in the configuration.</Empty>)}
+      ? <Empty title="No matching alerts" />
+      : <Empty title="No alerting rules">Add rule files to rule_files in the configuration.</Empty>)}
   </>;
 }
 
-/** A line may break between the words of a NameLikeThis. */
+/** Allows line breaks between the words of a CamelCase name. */
 const breakable = (name: string) => name.split(/(?<=[a-z])(?=[A-Z])/).flatMap((word, index) => [word, <wbr key={index} />]);
 
 function RuleCard({ rule, muted }: { rule: Placed; muted: Muted[] }) {
   const { state = "unknown", alerts = [] } = rule;
-  // Rules that fire are open until somebody closes them.
+  // A firing rule is expanded until the user collapses it.
   const [chosen, setChosen] = useState<boolean>();
   const isOpen = chosen ?? state === "firing";
   return <details class="card fold" open={isOpen}>
@@ -82,21 +82,21 @@ function RuleCard({ rule, muted }: { rule: Placed; muted: Muted[] }) {
       <thead><tr><th>Alert</th><th>State</th><th>Active since</th><th class="value">Value</th><th><span class="hidden">Actions</span></th></tr></thead>
       <tbody>{alerts.slice(0, ALERTS_MAX).map((alert) => <AlertRow key={JSON.stringify(alert.labels)} alert={alert} muted={mutedOf(alert.labels, muted)} />)}</tbody>
     </table>}
-    {alerts.length > ALERTS_MAX && <p class="soft">The first {ALERTS_MAX} of {many(alerts.length, "alert")}.</p>}
+    {alerts.length > ALERTS_MAX && <p class="soft">Showing the first {ALERTS_MAX} of {many(alerts.length, "alert")}.</p>}
   </details>;
 }
 
 function AlertRow({ alert, muted }: { alert: Alert; muted: Muted | undefined }) {
   return <tr>
     <td><LabelBoxes labels={alert.labels} /><Annotations annotations={alert.annotations} /></td>
-    <td><Pill tone={TONES[alert.state]}>{alert.state}</Pill>{alert.keepFiringSince && <div class="soft">over since {ago(alert.keepFiringSince)}</div>}</td>
+    <td><Pill tone={TONES[alert.state]}>{alert.state}</Pill>{alert.keepFiringSince && <div class="soft">condition cleared {ago(alert.keepFiringSince)}</div>}</td>
     <td class="nowrap" data-head="Since" title={alert.activeAt}>{ago(alert.activeAt)}</td>
     <td class="value mono" data-head="Value" title={alert.value}>{Number(Number(alert.value).toPrecision(DIGITS))}</td>
     <td>{muted ? <MutedBy muted={muted} /> : <SilenceLink labels={alert.labels} />}</td>
   </tr>;
 }
 
-/** Why nobody is notified, in place of the way to make it so. */
+/** Shows why an alert is muted, in place of the Silence button. */
 function MutedBy({ muted: { status } }: { muted: Muted }) {
   const [silence] = status.silencedBy;
   if (silence) return <a href={`silences#${silence}`}>silenced</a>;

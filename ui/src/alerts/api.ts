@@ -1,4 +1,4 @@
-/** Rules and their alerts, as `/api/v1/rules` has them. */
+/** Rules and their alerts, as returned by `/api/v1/rules`. */
 import { get } from "../api/client";
 import type { Labels } from "../lib/series";
 
@@ -23,7 +23,7 @@ export interface Rule {
   lastError?: string;
   evaluationTime: number;
   lastEvaluation: string;
-  /** Of alerting rules only, as all below. */
+  /** This field and the following ones are set only for alerting rules. */
   state?: AlertState;
   duration?: number;
   keepFiringFor?: number;

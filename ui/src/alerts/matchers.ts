@@ -1,4 +1,4 @@
-/** Matchers of silences: as people write them and as the API has them. */
+/** Converts silence matchers between their text form and their API form. */
 
 export interface Matcher {
   name: string;
@@ -11,13 +11,13 @@ const MATCHER = /^([^\s=!~,"{}]+|"(?:[^"\\]|\\.)*")\s*(=~|!~|!=|=)\s*("(?:[^"\\]
 
 const plain = (part: string): string => (part.startsWith('"') ? JSON.parse(part) : part.trim());
 
-/** `{a="b", c=~"d|e"}`; an error says what is wrong. */
+/** Parses `{a="b", c=~"d|e"}`. Throws an error that quotes the invalid part. */
 export function parseMatchers(text: string): Matcher[] {
   const found: Matcher[] = [];
   let rest = text.trim().replace(/^\{/, "").replace(/\}$/, "").trim();
   while (rest) {
     const [all, name, operator, value] = MATCHER.exec(rest) ?? [];
-    if (!all || !name || !operator || value === undefined) throw new Error(`Not a matcher: ${rest}`);
+    if (!all || !name || !operator || value === undefined) throw new Error(`Invalid matcher: ${rest}`);
     found.push({ name: plain(name), value: plain(value), isRegex: operator.endsWith("~"), isEqual: operator.startsWith("=") });
     rest = rest.slice(all.length);
   }

@@ -1,4 +1,4 @@
-/** Which alerts fire and notify nobody, as the Alertmanager of this cluster has them. */
+/** Alerts that are firing but muted in the cluster's Alertmanager. */
 import { alertmanager } from "../api/client";
 import type { Labels } from "../lib/series";
 
@@ -7,10 +7,10 @@ export interface Muted {
   status: { silencedBy: string[]; inhibitedBy: string[]; mutedBy?: string[] };
 }
 
-/** None where the cluster has no Alertmanager. */
+/** Returns an empty list if the cluster has no Alertmanager. */
 export const mutedAlerts = () => alertmanager<Muted[]>("alerts?active=false").catch((): Muted[] => []);
 
-/** The Alertmanager also has the labels that every alert gets on its way, such as `cluster`. */
+/** Matches on a subset of labels, because the Alertmanager also sees external labels such as `cluster`. */
 export function mutedOf(labels: Labels, all: Muted[]): Muted | undefined {
   return all.find((muted) => Object.entries(labels).every(([name, value]) => muted.labels[name] === value));
 }

@@ -1,4 +1,4 @@
-/** For each group of alerts who was told what, and why something is quiet. */
+/** The notifications page: for each alert group, which receivers were notified of which alerts, and why alerts are muted. */
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { many } from "../lib/numbers";
@@ -47,9 +47,9 @@ export function NotificationsPage() {
   return <>
     <PageHead title="Notifications" polled={polled}><Filter value={filter} onChange={setFilter} placeholder="receiver or label" /></PageHead>
     {found.slice(0, GROUPS_MAX).map((group) => <GroupCard key={group.key} group={group} />)}
-    {found.length > GROUPS_MAX && <p class="soft">The first {GROUPS_MAX} of {many(found.length, "group")}.</p>}
-    {polled.data && !configured && <Empty title="This cluster sends no notifications">Start its nodes with --alertmanager.config.file=alertmanager.yml, or name other Alertmanagers under alerting in prometheus.yml.</Empty>}
-    {polled.data && configured && !found.length && <Empty title={groups.length ? "No group matches" : "No alerts to notify of"} />}
+    {found.length > GROUPS_MAX && <p class="soft">Showing the first {GROUPS_MAX} of {many(found.length, "group")}.</p>}
+    {polled.data && !configured && <Empty title="Notifications are not configured">Start the nodes with --alertmanager.config.file=alertmanager.yml, or list external Alertmanagers under alerting in prometheus.yml.</Empty>}
+    {polled.data && configured && !found.length && <Empty title={groups.length ? "No matching groups" : "No alerts to send"} />}
     <OtherAlertmanagers />
   </>;
 }
@@ -67,7 +67,7 @@ function GroupCard({ group }: { group: Group }) {
         <thead><tr><th>Receiver</th><th>Notified of</th><th>Last notified</th></tr></thead>
         <tbody>{group.receivers.map((receiver) => <ReceiverRow key={`${receiver.receiver} ${receiver.integration}`} receiver={receiver} />)}</tbody>
       </table>
-      : <p class="soft">The receiver of this group has no integrations, so nobody is notified.</p>}
+      : <p class="soft">The receiver of this group has no integrations, so no notifications are sent.</p>}
     {group.muted.length > 0 && <details open={group.muted.length < 6}>
       <summary>{many(group.muted.length, "alert")} firing and muted</summary>
       {group.muted.map((alert, index) => <MutedAlert key={index} alert={alert} />)}
@@ -81,7 +81,7 @@ function ReceiverRow({ receiver }: { receiver: Receiver }) {
   return <tr>
     <td>
       <b>{receiver.receiver}</b> <span class="soft">{receiver.integration}</span>{" "}
-      {lastError ? <Pill tone="bad">fails</Pill> : state !== "idle" && <Pill tone="warn">{state}</Pill>}
+      {lastError ? <Pill tone="bad">failing</Pill> : state !== "idle" && <Pill tone="warn">{state}</Pill>}
       {lastError && <Note kind="error">{lastError}</Note>}
     </td>
     <td data-head="Notified of">{told.length ? told.map((alert, index) => <div key={index} class="told">

@@ -1,4 +1,4 @@
-/** Every group with its rules, how their last evaluation went and when it was. */
+/** The rules page: every rule group, with the time and outcome of each rule's last evaluation. */
 import { usePolled } from "../api/polled";
 import { formatDuration, formatElapsed } from "../lib/duration";
 import { useSetting } from "../lib/setting";
@@ -12,7 +12,7 @@ import { Annotations } from "./annotations";
 import { rules, type Group, type Rule } from "./api";
 import { waits } from "./waits";
 
-const HEALTH: Record<Rule["health"], [Tone, string]> = { ok: ["good", "ok"], err: ["bad", "error"], unknown: ["quiet", "not yet"] };
+const HEALTH: Record<Rule["health"], [Tone, string]> = { ok: ["good", "ok"], err: ["bad", "error"], unknown: ["quiet", "unknown"] };
 
 export function RulesPage() {
   const polled = usePolled(() => rules({ exclude_alerts: "true" }));
@@ -29,8 +29,8 @@ export function RulesPage() {
     </PageHead>
     {groups?.map((group) => <GroupCard key={`${group.file};${group.name}`} group={group} />)}
     {polled.data && !groups?.length && (polled.data.length
-      ? <Empty title="No rule matches" />
-      : <Empty title="No rules">Name their files under rule_files in the configuration.</Empty>)}
+      ? <Empty title="No matching rules" />
+      : <Empty title="No rules">Add rule files to rule_files in the configuration.</Empty>)}
   </>;
 }
 
@@ -42,7 +42,7 @@ function GroupCard({ group }: { group: Group }) {
       <span class="grow" />
       <span class="soft">every {formatDuration(group.interval)}, evaluated {ago(group.lastEvaluation)} in {formatElapsed(group.evaluationTime)}</span>
     </div>
-    {isSlow && <Note kind="warning">The group takes longer than its interval, so that evaluations are left out. Divide it, or lengthen the interval.</Note>}
+    {isSlow && <Note kind="warning">This group takes longer to evaluate than its interval, so evaluations are skipped. Split the group or increase the interval.</Note>}
     <table class="stacked rules">
       <thead><tr><th>Rule</th><th>Health</th><th class="value">Duration</th></tr></thead>
       <tbody>{group.rules.map((rule, index) => <RuleRow key={index} rule={rule} />)}</tbody>

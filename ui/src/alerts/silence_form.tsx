@@ -1,4 +1,4 @@
-/** A new silence, or an old one that is changed, with what it would mute. */
+/** A form that creates or edits a silence and previews the alerts that it would mute. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { alertmanager } from "../api/client";
 import { formatDuration, parseDuration } from "../lib/duration";
@@ -9,7 +9,7 @@ import { LabelBoxes } from "../parts/series";
 import { matcherText, parseMatchers, type Matcher } from "./matchers";
 
 export interface Draft {
-  /** Of the silence that is changed. */
+  /** The ID of the silence that is being edited. */
   id?: string | undefined;
   matchers: string;
   comment: string;
@@ -64,7 +64,7 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: () => v
     event.preventDefault();
     try {
       const seconds = parseDuration(length);
-      if (!seconds) throw new Error(`Not a duration: ${length}`);
+      if (!seconds) throw new Error(`Invalid duration: ${length}`);
       localStorage.setItem(AUTHOR, author);
       const now = Date.now();
       const matchers: Matcher[] = parseMatchers(text);
@@ -78,19 +78,19 @@ export function SilenceForm({ draft, onSaved }: { draft: Draft; onSaved: () => v
   };
 
   return <details class="card fold" open={draft.isOpen} ref={card}>
-    <summary><b>{draft.id ? "Change a silence" : "New silence"}</b></summary>
+    <summary><b>{draft.id ? "Edit silence" : "New silence"}</b></summary>
     <form class="silence-form" onSubmit={save}>
-      <label class="full">Alerts with these labels
+      <label class="full">Matchers
         <textarea class="mono" rows={2} placeholder={'alertname="Down", instance=~"a.*"'} spellcheck={false} value={text} onInput={(event) => setText(event.currentTarget.value)} />
       </label>
       <div class="full"><PreviewList preview={preview} /></div>
-      <label>For
+      <label>Duration
         <input type="text" required value={length} size={6} list="lengths" onInput={(event) => setLength(event.currentTarget.value)} />
       </label>
       <datalist id="lengths">{LENGTHS.map((one) => <option key={one} value={one}>{one}</option>)}</datalist>
-      <label>By <input type="text" required placeholder="your name" value={author} size={14} onInput={(event) => setAuthor(event.currentTarget.value)} /></label>
-      <label class="grow">Because <input type="text" required placeholder="reason" value={comment} onInput={(event) => setComment(event.currentTarget.value)} /></label>
-      <button type="submit" class="main">{draft.id ? "Change" : "Silence"}</button>
+      <label>Creator <input type="text" required placeholder="your name" value={author} size={14} onInput={(event) => setAuthor(event.currentTarget.value)} /></label>
+      <label class="grow">Comment <input type="text" required placeholder="reason" value={comment} onInput={(event) => setComment(event.currentTarget.value)} /></label>
+      <button type="submit" class="main">{draft.id ? "Save" : "Silence"}</button>
     </form>
     {answer && <Note kind={answer.kind}>{answer.text}</Note>}
   </details>;
@@ -101,7 +101,7 @@ function PreviewList({ preview }: { preview: Preview }) {
   if ("error" in preview) return <Note kind="warning">{preview.error}</Note>;
   const { alerts } = preview;
   return <>
-    <div class="soft">{alerts.length ? `Mutes ${many(alerts.length, "alert")} that ${alerts.length === 1 ? "fires" : "fire"} now:` : "Mutes nothing that fires now."}</div>
+    <div class="soft">{alerts.length ? `Matches ${many(alerts.length, "firing alert")}:` : "Matches no firing alerts."}</div>
     {alerts.slice(0, PREVIEW_MAX).map((labels, index) => <div key={index}><LabelBoxes labels={labels} /></div>)}
     {alerts.length > PREVIEW_MAX && <div class="soft">and {alerts.length - PREVIEW_MAX} more</div>}
   </>;

@@ -1,4 +1,4 @@
-/** Leads to where a silence for alerts with these labels is made. */
+/** Links to the silence form, prefilled with these labels. */
 import { selector, type Labels } from "../lib/series";
 
 export function SilenceLink({ labels }: { labels: Labels }) {

@@ -1,4 +1,4 @@
-/** Silences that there are, and a form for new ones. */
+/** The silences page: existing silences and a form for new ones. */
 import { useEffect, useState } from "preact/hooks";
 import { alertmanager } from "../api/client";
 import { usePolled } from "../api/polled";
@@ -25,21 +25,21 @@ interface Silence {
 const TONES: Record<State, Tone> = { active: "good", pending: "warn", expired: "quiet" };
 const ORDER: State[] = ["active", "pending", "expired"];
 
-/** Those that end first come first. */
+/** Sorts by state, then by end time. */
 const inOrder = (all: Silence[]) =>
   all.toSorted((a, b) => ORDER.indexOf(a.status.state) - ORDER.indexOf(b.status.state) || Date.parse(a.endsAt) - Date.parse(b.endsAt));
 
 export function SilencesPage() {
   const polled = usePolled(() => alertmanager<Silence[]>("silences").then(inOrder));
   const [expired, setExpired] = useSetting("expired");
-  // The place in the address of a link that an alert, a message or a notification has.
+  // Links from alerts and notifications prefill the matchers through the `filter` parameter.
   const [draft, setDraft] = useState<Draft & { key: number }>(() => {
     const filter = new URLSearchParams(location.search).get("filter") ?? "";
     return { matchers: filter, comment: "", isOpen: filter !== "", key: 0 };
   });
   const linked = location.hash.slice(1);
   const isThere = polled.data !== undefined;
-  const isAway = !isThere && polled.error !== undefined;
+  const isUnavailable = !isThere && polled.error !== undefined;
   useEffect(() => {
     if (isThere && linked) document.getElementById(linked)?.scrollIntoView();
   }, [isThere, linked]);
@@ -50,12 +50,12 @@ export function SilencesPage() {
   });
   const shown = polled.data?.filter((silence) => expired || silence.status.state !== "expired" || silence.id === linked) ?? [];
   return <>
-    <PageHead title="Silences" {...(!isAway && { polled })}>
-      <Toggle label="expired ones too" isOn={expired === "1"} onChange={(isOn) => setExpired(isOn ? "1" : "")} />
+    <PageHead title="Silences" {...(!isUnavailable && { polled })}>
+      <Toggle label="show expired" isOn={expired === "1"} onChange={(isOn) => setExpired(isOn ? "1" : "")} />
     </PageHead>
-    {isAway ? <Empty title="Silences are kept by an Alertmanager">{polled.error}</Empty> : <SilenceForm key={draft.key} draft={draft} onSaved={polled.refresh} />}
+    {isUnavailable ? <Empty title="Silences require an Alertmanager">{polled.error}</Empty> : <SilenceForm key={draft.key} draft={draft} onSaved={polled.refresh} />}
     {shown.map((silence) => <SilenceCard key={silence.id} silence={silence} isLinked={silence.id === linked} onEdit={() => edit(silence)} onChanged={polled.refresh} />)}
-    {polled.data && !shown.length && <Empty title="No silences">An alert on the Alerts page can be silenced with one click.</Empty>}
+    {polled.data && !shown.length && <Empty title="No silences">To silence an alert, click Silence next to it on the Alerts page.</Empty>}
   </>;
 }
 
@@ -70,14 +70,14 @@ function SilenceCard({ silence, isLinked, onEdit, onChanged }: CardProperties) {
   const { state } = silence.status;
   const [error, setError] = useState<string>();
   const expire = () => alertmanager(`silence/${silence.id}`, "DELETE").then(onChanged, (reason: Error) => setError(reason.message));
-  const when = { active: `ends ${until(silence.endsAt)}`, pending: `begins ${until(silence.startsAt)}`, expired: `ended ${ago(silence.endsAt)}` }[state];
+  const when = { active: `ends ${until(silence.endsAt)}`, pending: `starts ${until(silence.startsAt)}`, expired: `ended ${ago(silence.endsAt)}` }[state];
   return <section class={`card ${isLinked ? "linked" : ""}`} id={silence.id} aria-label={silence.matchers.map(matcherText).join(", ")}>
     <div class="card-head">
       <Pill tone={TONES[state]}>{state}</Pill>
       <span class="grow">{silence.matchers.map((matcher) => <span key={matcherText(matcher)} class="label mono">{matcherText(matcher)}</span>)}</span>
       <span class="soft" title={`${silence.startsAt} to ${silence.endsAt}`}>{when}</span>
-      <button type="button" onClick={onEdit}>{state === "expired" ? "Again" : "Change"}</button>
-      {state !== "expired" && <button type="button" onClick={expire}>End</button>}
+      <button type="button" onClick={onEdit}>{state === "expired" ? "Recreate" : "Edit"}</button>
+      {state !== "expired" && <button type="button" onClick={expire}>Expire</button>}
     </div>
     <div><span class="soft">{silence.createdBy}:</span> {silence.comment}</div>
     {error && <Note kind="error">{error}</Note>}

@@ -1,9 +1,9 @@
 import { formatDuration } from "../lib/duration";
 import type { Rule } from "./api";
 
-/** How long an alert waits until it fires, and goes on firing. */
+/** Describes the `for` and `keep_firing_for` durations of a rule. */
 export function waits({ duration, keepFiringFor }: Pick<Rule, "duration" | "keepFiringFor">): string {
-  const parts = [duration ? `fires after ${formatDuration(duration)}` : "fires at once"];
+  const parts = [duration ? `fires after ${formatDuration(duration)}` : "fires immediately"];
   if (keepFiringFor) parts.push(`keeps firing for ${formatDuration(keepFiringFor)}`);
   return parts.join(", ");
 }

@@ -10,8 +10,8 @@ export interface Answer<T> {
 export type Parameters = Record<string, string | number | undefined>;
 
 /**
- * An address below the one that the pages are at. The page's own may have a user and a password in it. A request must not, and the
- * browser sends them all the same.
+ * Resolves a path against the root of the web UI. The page's URL may contain a username and password, which `fetch` rejects, so they are
+ * removed. The browser still sends the credentials.
  */
 export function url(path: string): URL {
   const found = new URL(path, document.baseURI);
@@ -24,13 +24,13 @@ function form(parameters: Parameters): URLSearchParams {
   return new URLSearchParams(given.map(([name, value]) => [name, String(value)]));
 }
 
-/** Browsers say of a node that is away only that they failed. */
+/** Replaces the browser's generic network error with a message that names the node. */
 async function reach(address: URL, init: RequestInit): Promise<Response> {
   try {
     return await fetch(address, init);
   } catch (error) {
     if (init.signal?.aborted) throw error;
-    throw new Error(`${address.host} does not answer: is the node running, and can this computer reach it?`, { cause: error });
+    throw new Error(`${address.host} is not responding. Check that the node is running and reachable from this computer`, { cause: error });
   }
 }
 
@@ -67,7 +67,7 @@ export function get<T>(path: string, parameters: Parameters = {}, signal?: Abort
   return ask(address, { signal: signal ?? null });
 }
 
-/** `POST /api/v1/…` with a form: expressions may be longer than an address. */
+/** Sends `POST /api/v1/…` with a form body, because an expression may be too long for a URL. */
 export function post<T>(path: string, parameters: Parameters, signal?: AbortSignal): Promise<Answer<T>> {
   return ask(url(`api/v1/${path}`), { method: "POST", body: form(parameters), signal: signal ?? null });
 }
@@ -79,7 +79,7 @@ export async function asset<T>(name: string): Promise<T> {
   return response.json();
 }
 
-/** The Alertmanager's API, `/api/v2/…`. */
+/** Sends a request to the Alertmanager API, `/api/v2/…`. */
 export async function alertmanager<T>(path: string, method = "GET", body?: unknown): Promise<T> {
   const headers = tenantHeader();
   const init = body === undefined ? { method, headers } : { method, body: JSON.stringify(body), headers: { ...headers, "content-type": "application/json" } };

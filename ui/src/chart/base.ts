@@ -1,4 +1,4 @@
-/** What all charts over time have: the axes, the pointer's text, and moves through time. */
+/** The parts that all time series charts share: axes, tooltip, panning and zooming. */
 import uPlot from "uplot";
 import { short } from "../lib/numbers";
 import { shownTime } from "../lib/time";
@@ -14,14 +14,14 @@ const NARROW = 600;
 const SELECTED_MIN_PX = 4;
 const DAY = 86_400;
 
-/** What the text at the pointer says; the place is where it belongs on the vertical axis. */
+/** The content of the tooltip. `y` is its position on the vertical axis. */
 export interface Hint {
   at: number;
   value: string;
   name: string;
   color: string;
   y: number;
-  /** Where it is on the vertical axis at each step, to be drawn over the others. */
+  /** The series' position on the vertical axis at each step, for highlighting it above the other lines. */
   line?: Column | undefined;
 }
 
@@ -34,7 +34,7 @@ export interface ChartParts {
   yAxis?: uPlot.Axis;
   hooks?: uPlot.Hooks.Arrays;
   hint: (chart: uPlot, index: number, y: number, x: number) => Hint | undefined;
-  /** A part of time was chosen. */
+  /** Called when the user selects a time range. */
   onSpan: (span: Span) => void;
 }
 
@@ -48,7 +48,7 @@ function size(parent: HTMLElement) {
   return { width, height: width < NARROW ? HEIGHT_NARROW : HEIGHT };
 }
 
-/** Labels of the time axis; the day where one begins, and at the first. */
+/** Returns the labels of the time axis. The first label and the first label of each day include the date. */
 export function timeLabels(splits: number[], increment: number): string[] {
   return splits.map((at, index) => {
     const [day = "", clock = ""] = shownTime(at).split(" ");
@@ -59,7 +59,7 @@ export function timeLabels(splits: number[], increment: number): string[] {
   });
 }
 
-/** Pixels between labels of the time axis. A narrow chart has few, so they stand closer unless they may have seconds. */
+/** Returns the minimum distance between time labels in pixels. A narrow chart packs them closer, unless they may include seconds. */
 function timeSpace(_chart: uPlot, _axis: number, start: number, end: number, width: number): number {
   return width < NARROW && end - start >= 240 ? 42 : 70;
 }
@@ -71,7 +71,7 @@ export function drawChart(parent: HTMLElement, parts: ChartParts): Drawn {
   const axis: uPlot.Axis = { stroke: soft, grid: { stroke: line, width: 1 }, ticks: { stroke: line, width: 1, size: 4 }, font: "12px system-ui, sans-serif" };
   const shown = (chart: uPlot): Span => ({ start: chart.scales.x?.min ?? grid.start, end: chart.scales.x?.max ?? grid.end });
   const pointer = hintElement(parent);
-  // What is there is shown at once, until the new answer comes.
+  // Rescales the existing data immediately, while the new response is pending.
   const show = ({ start, end }: Span) => chart.setScale("x", { min: start, max: end });
   const go = (span: Span) => {
     show(span);
@@ -81,9 +81,9 @@ export function drawChart(parent: HTMLElement, parts: ChartParts): Drawn {
   const chart = new uPlot({
     ...size(parent),
     legend: { show: false },
-    // Half of the last time reaches beyond the right edge.
+    // Half of the last time label extends past the right edge.
     padding: [null, 28, null, null],
-    // Where days begin on the axis.
+    // The time zone determines where days start on the axis.
     ...(isUtc() && { tzDate: (at: number) => uPlot.tzDate(new Date(at * 1000), "UTC") }),
     scales: { x: { time: true, range: (_, min, max) => [min, max] }, y: parts.y },
     axes: [
@@ -126,7 +126,7 @@ export function drawChart(parent: HTMLElement, parts: ChartParts): Drawn {
   });
   const resized = new ResizeObserver(() => {
     const next = size(parent);
-    // It also tells of the first size, which is drawn already.
+    // The observer also reports the initial size, which has already been drawn.
     if (next.width !== chart.width || next.height !== chart.height) chart.setSize(next);
   });
   resized.observe(parent);
@@ -139,7 +139,7 @@ export function drawChart(parent: HTMLElement, parts: ChartParts): Drawn {
   return { chart, destroy };
 }
 
-/** Does only the newest of what comes between two frames: many lines take longer than a move of the pointer. */
+/** Runs `act` at most once per frame, with the newest value. Drawing many lines takes longer than the time between pointer events. */
 function eachFrame<T>(act: (value: T) => void): (value: T) => void {
   let newest: { value: T } | undefined;
   return (value) => {

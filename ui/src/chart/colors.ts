@@ -1,10 +1,10 @@
-/** Colours of series and of a heatmap, told apart also by those who see no difference between red and green. */
+/** Colours for series and heatmaps, chosen to be distinguishable with red-green colour blindness. */
 
 const SERIES = ["#2f7fc1", "#d8652a", "#14967f", "#c25fa0", "#b98a08", "#7d6bd6", "#4fa8d8", "#a0522d", "#6f8f2f", "#8a8f9c"];
 
 export const seriesColor = (index: number) => SERIES[index % SERIES.length] ?? "#2f7fc1";
 
-/** A colour of the style sheet as the canvas reads it. */
+/** Resolves a CSS variable to a colour that a canvas accepts. */
 export function themeColor(name: string): string {
   const probe = document.createElement("span");
   probe.style.color = `var(${name})`;
@@ -14,7 +14,7 @@ export function themeColor(name: string): string {
   return color;
 }
 
-/** From the card's colour over blue to the ink's: few to many. */
+/** Maps low to high counts to a gradient from the background colour through blue to the text colour. */
 export function heatColor(share: number, isDark: boolean): string {
   const stops = isDark
     ? [[34, 46, 66], [47, 127, 193], [225, 240, 255]]

@@ -1,4 +1,4 @@
-/** A range query's answer as columns over its steps. */
+/** Converts the result of a range query to columns with one value per step. */
 import { parseValue, type Histogram, type Labels } from "../lib/series";
 
 export interface Grid {
@@ -13,7 +13,7 @@ export interface RangeSeries {
   histograms?: [at: number, value: Histogram][];
 }
 
-/** A value for each step; NaN where there is none, or none that has a place on an axis. */
+/** One value per step. NaN marks a missing or non-finite value. */
 export type Column = Float64Array;
 
 export function times({ start, end, step }: Grid): number[] {
@@ -31,10 +31,10 @@ export function column(series: RangeSeries, grid: Grid, length: number): Column 
   return values;
 }
 
-/** As the chart has them: null is a gap. */
+/** Converts a column to uPlot's format, in which null is a gap. */
 export const withGaps = (values: Column): (number | null)[] => Array.from(values, (value) => (Number.isNaN(value) ? null : value));
 
-/** Each column on top of those before it. */
+/** Returns cumulative sums, so that each column is stacked on the previous ones. */
 export function stack(columns: Column[]): Column[] {
   const top = new Float64Array(columns[0]?.length ?? 0);
   return columns.map((values) => {
@@ -43,7 +43,7 @@ export function stack(columns: Column[]): Column[] {
   });
 }
 
-/** Values with gaps on both sides: no line goes through them, so that they need a point. */
+/** Returns the indexes of values with a gap on both sides. No line passes through them, so they are drawn as points. */
 export function lonely(values: Column): number[] {
   const found: number[] = [];
   const isGap = (index: number) => Number.isNaN(values[index] ?? Number.NaN);

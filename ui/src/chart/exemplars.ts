@@ -1,4 +1,4 @@
-/** Exemplars over a graph: single measurements with the labels of their trace. */
+/** Draws exemplars on a graph. An exemplar is a single observation with the labels of its trace. */
 import type uPlot from "uplot";
 import { parseValue, type Labels } from "../lib/series";
 import { indexOf, type Grid } from "./data";
@@ -9,17 +9,17 @@ export interface Exemplar {
   labels: Labels;
 }
 
-/** As the API has them. */
+/** The format that the API returns. */
 export interface SeriesExemplars {
   seriesLabels: Labels;
   exemplars: { labels: Labels; value: string; timestamp: number }[];
 }
 
 const SIZE_PX = 4;
-/** So near has the pointer to be. */
+/** The maximum distance at which the pointer selects an exemplar. */
 const REACH_PX = 9;
 
-/** The highest of each step: there may be thousands, and what people look for is slow. */
+/** Keeps the highest exemplar of each step. There may be thousands, and users usually look for the slow requests. */
 export function highest(all: SeriesExemplars[], grid: Grid): Exemplar[] {
   const best = new Map<number, Exemplar>();
   for (const { exemplars } of all) {
@@ -32,7 +32,7 @@ export function highest(all: SeriesExemplars[], grid: Grid): Exemplar[] {
   return [...best.values()];
 }
 
-/** Where it is on the chart. What lies beyond the axis is at its end. */
+/** Returns the position of an exemplar on the chart, clamped to the range of the vertical axis. */
 function place(chart: uPlot, { at, value }: Exemplar, onCanvas = false): [x: number, y: number] {
   const { min = value, max = value } = chart.scales.y ?? {};
   const shown = Math.min(Math.max(value, min ?? value), max ?? value);

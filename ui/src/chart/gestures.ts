@@ -1,6 +1,6 @@
 /**
- * Moves through time on a chart: Shift and drag, or one finger, pans; Ctrl and the wheel, or two fingers, zoom; so do the keyboard's arrows,
- * plus and minus. A plain drag selects, which is the chart's own.
+ * Pans and zooms the time axis of a chart. Shift-drag, one finger and the arrow keys pan. Ctrl with the wheel, two fingers, and the plus
+ * and minus keys zoom. A plain drag selects a range, which uPlot handles.
  */
 
 export interface Span {
@@ -9,11 +9,11 @@ export interface Span {
 }
 
 export interface Moves {
-  /** What is shown now. */
+  /** Returns the visible time range. */
   span: () => Span;
-  /** Shown at once, without new data. */
+  /** Shows a range immediately, without fetching data. */
   preview: (span: Span) => void;
-  /** Where the move ended. */
+  /** Called with the final range when a gesture ends. */
   commit: (span: Span) => void;
 }
 
@@ -21,7 +21,7 @@ const WHEEL_PAUSE_MS = 250;
 
 const shifted = ({ start, end }: Span, seconds: number): Span => ({ start: start + seconds, end: end + seconds });
 
-/** Scales around the place that stays where it is, a share of the width. */
+/** Scales a range around a fixed point. `place` is the position of that point as a fraction of the width. */
 export function zoomed({ start, end }: Span, factor: number, place = 0.5): Span {
   const fixed = start + (end - start) * place;
   const width = Math.max(1, (end - start) * factor);
@@ -59,14 +59,14 @@ export function watchGestures(over: HTMLElement, focused: HTMLElement, { span, p
     from = now = undefined;
   };
   over.addEventListener("pointerup", lift, { signal });
-  // The browser takes a finger that scrolls the page, which also strays to the side.
+  // The browser cancels a touch that scrolls the page. Undo any sideways movement that it caused.
   over.addEventListener("pointercancel", () => {
     if (from && now) preview(from.span);
     fingers.clear();
     from = now = undefined;
   }, { signal });
 
-  // The chart's own selection begins with this event.
+  // This event starts uPlot's range selection, which must not run during a Shift-drag.
   over.addEventListener("mousedown", (event) => {
     if (event.shiftKey) event.stopImmediatePropagation();
   }, { signal, capture: true });
@@ -98,7 +98,7 @@ export function watchGestures(over: HTMLElement, focused: HTMLElement, { span, p
   return () => stop.abort();
 }
 
-/** Where a span goes when fingers that were at `before` are at `after`: both are shares of the width. */
+/** Returns the range after the fingers moved from `before` to `after`. Positions are fractions of the width. */
 export function moved(span: Span, before: number[], after: number[]): Span {
   const [a = 0, b] = before;
   const [c = 0, d] = after;

@@ -1,15 +1,15 @@
-/** Buckets over time: of native histograms, or of classic ones by their label `le`. */
+/** Computes heatmap cells from native histograms, or from classic histograms by their `le` label. */
 import { parseValue, type Bucket } from "../lib/series";
 import { indexOf, type Grid, type RangeSeries } from "./data";
 
 export interface Heat {
-  /** Where buckets begin and end, ascending. */
+  /** Bucket boundaries in ascending order. */
   bounds: number[];
   cells: Cell[];
 }
 
 export interface Cell {
-  /** The step. */
+  /** The index of the step. */
   at: number;
   lower: number;
   upper: number;
@@ -20,7 +20,7 @@ export function hasBuckets(result: RangeSeries[]): boolean {
   return result.some((series) => series.histograms?.length || series.metric.le !== undefined);
 }
 
-/** Several histograms are added up. */
+/** Sums all histograms in the result. */
 export function heat(result: RangeSeries[], grid: Grid): Heat {
   const sums = new Map<string, Cell>();
   const add = (cell: Cell) => {
@@ -33,7 +33,7 @@ export function heat(result: RangeSeries[], grid: Grid): Heat {
     for (const [at, { buckets = [] }] of histograms) buckets.forEach((bucket) => add(ofNative(indexOf(at, grid), bucket)));
   }
   ofClassic(result, grid).forEach(add);
-  // Empty buckets have no colour, and their place.
+  // Empty buckets are not painted, but they keep their row.
   const bounds = [...new Set([...sums.values()].flatMap((cell) => [cell.lower, cell.upper]))].sort((a, b) => a - b);
   return { bounds, cells: [...sums.values()].filter((cell) => cell.count > 0) };
 }
@@ -42,7 +42,7 @@ function ofNative(at: number, [, lower, upper, inside]: Bucket): Cell {
   return { at, lower: parseValue(lower), upper: parseValue(upper), count: parseValue(inside) };
 }
 
-/** Classic buckets count what the smaller ones have, too. */
+/** Classic buckets are cumulative, so each count is reduced by that of the previous bucket. */
 function ofClassic(result: RangeSeries[], grid: Grid): Cell[] {
   const counts = new Map<number, Map<number, number>>();
   for (const { metric, values = [] } of result) {

@@ -1,4 +1,4 @@
-/** A histogram over time: a row for each bucket, whose colour says how many are in it. */
+/** Draws a histogram over time. Each bucket is a row, and the colour shows its count. */
 import type uPlot from "uplot";
 import { short } from "../lib/numbers";
 import { drawChart, type Drawn } from "./base";
@@ -24,7 +24,7 @@ export function drawHeatmap(parent: HTMLElement, { grid, heat, onSpan }: HeatSpe
   const highest = cells.reduce((most, cell) => Math.max(most, cell.count), 0);
   const columns = new Map<number, Cell[]>();
   cells.forEach((cell) => columns.set(cell.at, [...(columns.get(cell.at) ?? []), cell]));
-  // Text in the theme's colour is light where the theme is dark.
+  // A light text colour indicates the dark theme.
   const isDark = Number(/\d+/.exec(themeColor("--ink"))?.[0]) > 128;
 
   const paint = (chart: uPlot) => {
@@ -74,7 +74,7 @@ export function drawHeatmap(parent: HTMLElement, { grid, heat, onSpan }: HeatSpe
   } };
 }
 
-/** What the colours stand for. */
+/** Creates the legend of the colour scale. */
 function scaleElement(highest: number, isDark: boolean): HTMLElement {
   const box = document.createElement("div");
   const bar = document.createElement("span");

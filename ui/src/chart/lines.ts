@@ -1,4 +1,4 @@
-/** Lines, each for itself or on top of the others. */
+/** Draws line charts, plain or stacked. */
 import uPlot from "uplot";
 import { drawChart, type ChartParts, type Drawn } from "./base";
 import { nearest, paint, type Exemplar } from "./exemplars";
@@ -18,17 +18,17 @@ export interface LinesSpec {
   grid: Grid;
   lines: Line[];
   isStacked: boolean;
-  /** Where the vertical axis begins; undefined fits the values. */
+  /** The minimum of the vertical axis. If undefined, the axis fits the values. */
   low: number | undefined;
   exemplars: Exemplar[];
   onSpan: (span: Span) => void;
 }
 
 const MARGIN = 0.05;
-/** So many values are stroked in a tenth of a second without a graphics card. */
+/** A canvas strokes this many points in about 100 ms without a GPU. */
 const STROKED_MAX = 50_000;
 
-/** Room above and below, and zero in sight if the values are near it. */
+/** Returns the range of the vertical axis with a margin on both sides. The range starts at zero if the values are close to it. */
 export function extent(low: number | null, high: number | null): [number, number] {
   if (low === null || high === null) return [0, 1];
   const margin = (high - low) * MARGIN || Math.abs(high) * 0.1 || 1;
@@ -71,19 +71,19 @@ export function drawLines(parent: HTMLElement, { grid, lines, isStacked, low: lo
   });
 }
 
-/** Lines that the chart draws itself, more smoothly. */
+/** Lets uPlot draw the lines, which looks smoother than rasterizing them. */
 function stroked(grid: Grid, lines: Line[], drawn: Column[], isStacked: boolean): Pick<ChartParts, "columns" | "series" | "bands" | "hooks"> {
   const series = lines.map((line, index): uPlot.Series => {
     const alone = lonely(drawn[index]!);
     return {
       stroke: line.color,
-      // Much quicker to draw.
+      // One-pixel lines are much faster to draw.
       width: isStacked ? 1 : 1.5,
       points: alone.length ? { show: true, size: 5, fill: line.color, filter: () => alone } : { show: false },
       ...(isStacked && { fill: `${line.color}66` }),
     };
   });
-  // Each is filled down to the one below it.
+  // Fills the area between each line and the one below it.
   const bands = isStacked ? lines.slice(1).map((_, index): uPlot.Band => ({ series: [index + 2, index + 1] })) : [];
   return { columns: [times(grid), ...drawn.map(withGaps)], series, bands };
 }

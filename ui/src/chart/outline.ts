@@ -1,4 +1,4 @@
-/** The line that the pointer is at, over all others: among a thousand its colour alone tells nothing. */
+/** Highlights the line under the pointer. Among a thousand lines, colour alone does not identify it. */
 import type uPlot from "uplot";
 import type { Column } from "./data";
 
@@ -11,7 +11,7 @@ export interface Outline {
 
 export function outlineOver(chart: uPlot): (line: Outline | undefined) => void {
   const picture = document.createElementNS(SVG, "svg");
-  // In the colour of the ground, so that the line stands out.
+  // A border in the background colour makes the line stand out.
   const edge = document.createElementNS(SVG, "path");
   const path = document.createElementNS(SVG, "path");
   picture.classList.add("outline");
@@ -29,7 +29,7 @@ function pathOf(values: Column, chart: uPlot): string {
   const [from, to] = chart.series[0]?.idxs ?? [0, values.length - 1];
   const parts: string[] = [];
   let isOpen = false;
-  // One more on each side, which the edge cuts off.
+  // Include one more point on each side, so that the line reaches the edges.
   for (let at = Math.max(0, from - 1); at <= Math.min(values.length - 1, to + 1); at++) {
     const value = values[at]!;
     if (Number.isNaN(value)) isOpen = false;

@@ -1,4 +1,4 @@
-/** Lines too many for the chart's own strokes, painted as pixels over its axes. */
+/** Rasterizes lines onto the chart when there are too many for uPlot to stroke. */
 import type uPlot from "uplot";
 import type { ChartParts } from "./base";
 import { times, type Column, type Grid } from "./data";
@@ -6,14 +6,14 @@ import { drawLine, fillDown, finish, newRaster, pixelOf, type Places } from "./r
 
 interface Painted {
   colors: string[];
-  /** Of stacked lines, where each ends at the top. */
+  /** For stacked lines, the upper edge of each. */
   columns: Column[];
   isStacked: boolean;
 }
 
 const FILL_OPACITY = 0.4;
 
-/** The chart itself knows only from where to where all of them go, which its axis needs. */
+/** uPlot receives only the minimum and maximum of each step, which it needs to scale the axis. */
 export function painted(grid: Grid, spec: Painted): Pick<ChartParts, "columns" | "series" | "hooks"> {
   const at = times(grid);
   const canvas = document.createElement("canvas");
@@ -25,7 +25,7 @@ export function painted(grid: Grid, spec: Painted): Pick<ChartParts, "columns" |
   };
 }
 
-/** The lowest and the highest value of each step. */
+/** Returns the lowest and the highest value of each step. */
 export function ends(columns: Column[], length: number): [lowest: (number | null)[], highest: (number | null)[]] {
   const lowest = new Float64Array(length).fill(Infinity);
   const highest = new Float64Array(length).fill(-Infinity);
@@ -53,7 +53,7 @@ function paint(chart: uPlot, canvas: HTMLCanvasElement, at: number[], { columns,
     if (isStacked) fillDown(raster, places, values, floors, pixelOf(color, FILL_OPACITY));
     else drawLine(raster, places, values, pixelOf(color), thickness);
   });
-  // Above the fills, which would cover half of each.
+  // Draw the lines last, because the fills would cover half of each line.
   if (isStacked) columns.forEach((values, index) => drawLine(raster, places, values, pixelOf(colors[index] ?? ""), thickness));
   Object.assign(canvas, { width, height });
   canvas.getContext("2d", { willReadFrequently: true })?.putImageData(finish(raster), 0, 0);

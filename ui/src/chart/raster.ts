@@ -1,26 +1,26 @@
 /**
- * Many lines, drawn into pixels by hand: a canvas takes a second for a million points where there is no graphics card.
- * In each column of pixels a line covers what is between its lowest and its highest place there. Leaves axes and few lines to the chart.
+ * Draws many lines directly into a pixel buffer, because a canvas takes a second to stroke a million points without a GPU. In each pixel
+ * column, a line covers the span between its lowest and highest position. uPlot draws the axes, and charts with few lines.
  */
 
-/** A picture with the colours multiplied by their opacity, until `finish`. */
+/** An image whose colours have premultiplied alpha until `finish` is called. */
 export interface Raster {
   width: number;
   height: number;
   pixels: Int32Array<ArrayBuffer>;
-  /** From where to where a line goes in each column; none where the first is above the second. */
+  /** The vertical span of the current line in each column. A column is empty if its low is greater than its high. */
   lows: Float64Array;
   highs: Float64Array;
 }
 
-/** Where values are in pixels: `x` of each step, and a value is at `zero - value * scale`. */
+/** Maps data to pixels. `x` holds the position of each step, and a value is drawn at `zero - value * scale`. */
 export interface Places {
   x: Float64Array;
   zero: number;
   scale: number;
 }
 
-/** The radius of a value between gaps, for lines of one pixel. */
+/** The radius of an isolated point, for a line thickness of one pixel. */
 const POINT_PX = 2.5;
 const EVEN = 0xff00ff;
 
@@ -28,20 +28,20 @@ export function newRaster(width: number, height: number): Raster {
   return { width, height, pixels: new Int32Array(width * height), lows: new Float64Array(width), highs: new Float64Array(width) };
 }
 
-/** `#rrggbb` as a pixel, with an opacity up to 1. */
+/** Converts `#rrggbb` and an opacity between 0 and 1 to a pixel. */
 export function pixelOf(color: string, opacity = 1): number {
   const rgb = Number.parseInt(color.slice(1), 16);
   return mix(0, (0xff000000 | ((rgb & 0xff) << 16) | (rgb & 0xff00) | (rgb >> 16)), opacity * 256);
 }
 
-/** Gaps are NaN; `thickness` is in whole pixels. */
+/** Draws one line. NaN values are gaps. `thickness` is in whole pixels. */
 export function drawLine(raster: Raster, places: Places, values: Float64Array, pixel: number, thickness: number) {
   const { width, lows, highs } = raster;
   trace(raster, places, values, POINT_PX * thickness);
   for (let column = 0; column < width; column++) {
     let low = lows[column]!;
     let high = highs[column]!;
-    // As thick where it is steep.
+    // Include neighbouring columns, so that steep segments have the same thickness.
     for (let near = Math.max(0, column - thickness + 1); near < column; near++) {
       low = Math.min(low, lows[near]!);
       high = Math.max(high, highs[near]!);
@@ -50,20 +50,20 @@ export function drawLine(raster: Raster, places: Places, values: Float64Array, p
   }
 }
 
-/** Fills from a line down to where the one below it was filled from, which `floors` has for each column. */
+/** Fills the area between a line and the previous one. `floors` holds the top of the previous fill in each column. */
 export function fillDown(raster: Raster, places: Places, values: Float64Array, floors: Int32Array, pixel: number) {
   const { width, height, pixels, lows, highs } = raster;
   trace(raster, places, values, 0);
   for (let column = 0; column < width; column++) {
     if (lows[column]! > highs[column]!) continue;
-    // Whole pixels: where one ends the next begins, without a seam.
+    // Round to whole pixels, so that adjacent fills meet without a seam.
     const top = Math.min(height, Math.max(0, Math.round((lows[column]! + highs[column]!) / 2)));
     for (let at = top * width + column, end = floors[column]! * width; at < end; at += width) pixels[at] = pixel;
     floors[column] = top;
   }
 }
 
-/** The picture as a canvas takes it. */
+/** Converts the raster to `ImageData`, which does not use premultiplied alpha. */
 export function finish({ width, height, pixels }: Raster): ImageData {
   for (let at = 0; at < pixels.length; at++) {
     const pixel = pixels[at]!;
@@ -75,7 +75,7 @@ export function finish({ width, height, pixels }: Raster): ImageData {
   return new ImageData(new Uint8ClampedArray(pixels.buffer), width, height);
 }
 
-/** Steps go from left to right, so that each column is written once: the whole takes a third of the time that way. */
+/** Computes the span of a line in each column. Steps run from left to right, so each column is written once, which is three times faster. */
 function trace({ width, lows, highs }: Raster, { x, zero, scale }: Places, values: Float64Array, radius: number) {
   lows.fill(Infinity);
   highs.fill(-Infinity);
@@ -87,7 +87,7 @@ function trace({ width, lows, highs }: Raster, { x, zero, scale }: Places, value
   for (let at = 0; at < values.length && fromX < width; at++) {
     const toX = x[at]!;
     const toY = zero - values[at]! * scale;
-    // Only what is none differs from itself.
+    // `x === x` is false only for NaN.
     if (fromY === fromY && toY === toY && toX >= 0) {
       const slope = (toY - fromY) / (toX - fromX);
       let next = fromX > 0 ? fromX | 0 : 0;
@@ -120,7 +120,7 @@ function trace({ width, lows, highs }: Raster, { x, zero, scale }: Places, value
   }
 }
 
-/** A value between gaps: no line goes through it. */
+/** Traces an isolated value as a round point. */
 function point(lows: Float64Array, highs: Float64Array, x: number, y: number, radius: number) {
   for (let column = Math.max(0, Math.ceil(x - radius)); column <= Math.min(lows.length - 1, x + radius); column++) {
     const half = Math.sqrt(radius ** 2 - (column - x) ** 2);
@@ -129,7 +129,7 @@ function point(lows: Float64Array, highs: Float64Array, x: number, y: number, ra
   }
 }
 
-/** A part of a column; the pixels at its ends are covered in part. */
+/** Paints a vertical span of one column. The pixels at its ends are blended by coverage. */
 function cover({ width, height, pixels }: Raster, column: number, from: number, to: number, pixel: number) {
   const start = from > 0 ? from : 0;
   const end = to < height ? to : height;
@@ -147,7 +147,7 @@ function cover({ width, height, pixels }: Raster, column: number, from: number, 
   if (last < height) pixels[final] = mix(pixels[final]!, pixel, (end - last) * 256);
 }
 
-/** A pixel over another, of which it covers so many of 256 parts: two channels at a time. */
+/** Blends `pixel` over `under` with a weight of `parts` / 256, two channels at a time. */
 function mix(under: number, pixel: number, parts: number): number {
   const share = parts | 0;
   const rest = 256 - share;

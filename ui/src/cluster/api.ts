@@ -1,4 +1,4 @@
-/** The cluster, as `/api/v1/status/cluster` has it. */
+/** The cluster status, as returned by `/api/v1/status/cluster`. */
 import { get } from "../api/client";
 
 export type PartitionState = "ok" | "degraded" | "no_leader" | "lost";
@@ -61,7 +61,7 @@ export interface Cluster {
 
 export const cluster = () => get<Cluster>("status/cluster").then(({ data }) => data);
 
-/** The first eight digits of an id, or as many as tell it from the others. */
+/** Returns a function that shortens a node ID to eight digits, or to as many as make it unique. */
 export function shortNames(nodes: Pick<Node, "id">[]): (id: string) => string {
   return (id) => {
     let digits = 8;

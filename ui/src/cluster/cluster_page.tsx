@@ -1,4 +1,4 @@
-/** Nodes, partitions, and what is under way. */
+/** The cluster page: problems, nodes, replica moves and partitions. */
 import { usePolled } from "../api/polled";
 import { many } from "../lib/numbers";
 import { Note } from "../parts/notes";
@@ -23,8 +23,8 @@ function Headline({ status }: { status: Cluster }) {
   const { cluster: about, metadata } = status;
   const short = shortNames(status.nodes);
   return <span class="soft grow">
-    {about ? <>{about.name} <span class="mono">{about.id}</span>, revision {status.revision}</> : "no cluster yet"}
-    , metadata {metadata.leader ? `led by ${short(metadata.leader)}` : "without a leader"}
+    {about ? <>{about.name} <span class="mono">{about.id}</span>, revision {status.revision}</> : "not bootstrapped yet"}
+    , metadata {metadata.leader ? `leader ${short(metadata.leader)}` : "has no leader"}
     {metadata.voters.length > 1 && <>, voters {metadata.voters.map(short).join(" ")}</>}
   </span>;
 }
@@ -40,7 +40,7 @@ function Shown({ status }: { status: Cluster }) {
       <Nodes status={status} short={short} />
       {status.nodes_removed > 0 && <p class="soft">{many(status.nodes_removed, "node")} removed.</p>}
     </section>
-    <section class="card"><h2>Moves</h2><UnderWay status={status} short={short} /></section>
+    <section class="card"><h2>Replica moves</h2><UnderWay status={status} short={short} /></section>
     <section class="card"><h2>{many(status.partitions.length, "partition")}</h2><Partitions partitions={status.partitions} silent={status.nodes.filter((node) => !node.alive).map((node) => node.id)} short={short} /></section>
   </>;
 }

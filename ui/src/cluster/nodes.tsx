@@ -16,13 +16,13 @@ function heard(ms: number | null | undefined): string {
   return ms < 7_200_000 ? `${Math.floor(ms / 60_000)} min ago` : `${Math.floor(ms / 3_600_000)} h ago`;
 }
 
-/** What the node that was asked hears of another in gossip. */
+/** Shows the gossip state of a node, as seen by the node that served the request. */
 function Gossip({ of }: { of: NonNullable<Node["gossip"]> }) {
   const title = [of.refused, of.version && `version ${of.version}`, of.config && `configuration ${of.config}`].filter(Boolean).join("\n");
-  return <span title={title}>{of.refused ? "refused" : heard(of.heard_ms)}</span>;
+  return <span title={title}>{of.refused ? "rejected" : heard(of.heard_ms)}</span>;
 }
 
-/** A node that is alone does not gossip. */
+/** A single node does not gossip, so its free disk space comes from its own metrics. */
 function OwnFreeDisk() {
   const { data } = usePolled(ownMetrics, OWN_EVERY_MS);
   return <>{data ? bytes(sumOf(data, "pharos_storage_disk_free_bytes")) : "–"}</>;
@@ -40,16 +40,16 @@ function State({ node }: { node: Node }) {
 interface Column {
   head: string;
   isNumber?: boolean;
-  /** Nothing where the node has no such thing. */
+  /** Returns a falsy value if the column does not apply to the node. */
   cell: (node: Node, isAlone: boolean) => ComponentChildren;
 }
 
 const COLUMNS: Column[] = [
   { head: "Zone", cell: (node) => node.zone },
   { head: "HTTP", cell: (node) => node.http },
-  { head: "Peers", cell: (node) => node.peer },
+  { head: "Peer address", cell: (node) => node.peer },
   { head: "Configuration", cell: (node) => configText(node.config) },
-  { head: "Last heard", cell: (node) => heard(node.silence_ms) },
+  { head: "Last contact", cell: (node) => heard(node.silence_ms) },
   { head: "Gossip", cell: ({ gossip }) => gossip && <Gossip of={gossip} /> },
   { head: "Leaders", isNumber: true, cell: (node) => String(node.leaders) },
   { head: "Replicas", isNumber: true, cell: (node) => String(node.replicas) },

@@ -1,16 +1,16 @@
 import type { Partition, PartitionState } from "./api";
 
 const STATES: Record<PartitionState, [shape: string, meaning: string]> = {
-  ok: ["●", "all replicas are there and have caught up"],
-  degraded: ["▲", "works, with fewer replicas than it should have"],
-  no_leader: ["✖", "takes no writes until it has one"],
-  lost: ["■", "its majority was removed by force"],
+  ok: ["●", "all replicas are up and in sync"],
+  degraded: ["▲", "available, but a replica is down or lagging"],
+  no_leader: ["✖", "rejects writes until a leader is elected"],
+  lost: ["■", "a quorum of its replicas was removed by force"],
 };
 
 const stateName = (state: PartitionState) => state.replace("_", " ");
 
 interface Properties {
-  /** Nodes that do not answer. */
+  /** The IDs of nodes that are down. */
   silent: string[];
   short: (id: string) => string;
 }
@@ -20,7 +20,7 @@ export function Partitions({ partitions, ...of }: Properties & { partitions: Par
   return <>
     <ul class="partition-legend soft">{states.map(([state, [shape, meaning]]) =>
       <li key={state}><span class={`state-${state}`} aria-hidden="true">{shape}</span> {stateName(state)}: {meaning}</li>)}
-      <li>★ leads, −8 lacks 8 entries, ✖ does not answer</li></ul>
+      <li>★ leader, −8 lags by 8 entries, ✖ down</li></ul>
     <ul class="partitions">{partitions.map((partition) => <PartitionBox key={partition.partition} partition={partition} {...of} />)}</ul>
   </>;
 }
@@ -33,7 +33,7 @@ function PartitionBox({ partition, silent, short }: Properties & { partition: Pa
     {partition.replicas.map(({ node, lag }) => {
       const leads = node === partition.leader;
       const isSilent = silent.includes(node);
-      const role = isSilent ? "does not answer" : leads ? "leads" : lag === null ? "not heard of" : lag ? `lacks ${lag}` : "has all";
+      const role = isSilent ? "is down" : leads ? "is the leader" : lag === null ? "has an unknown lag" : lag ? `lags by ${lag}` : "is in sync";
       return <div key={node} class={leads ? "leader" : ""} title={`${node} ${role}`}>
         {short(node)}{isSilent ? " ✖" : leads ? " ★" : lag === null ? " ?" : lag ? ` −${lag}` : ""}<span class="hidden"> {role}</span>
       </div>;

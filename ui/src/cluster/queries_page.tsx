@@ -1,4 +1,4 @@
-/** Queries that clients wait for, on all nodes, with a way to end one; and the last slow ones. */
+/** The queries page: running queries on all nodes, each with a Cancel button, and recent slow queries. */
 import { useState } from "preact/hooks";
 import { get, post } from "../api/client";
 import { usePolled } from "../api/polled";
@@ -19,16 +19,16 @@ interface ActiveQuery {
   node: string;
   tenant: string;
   query: string;
-  /** Milliseconds; a step of 0 is an instant query. */
+  /** In milliseconds. A step of 0 indicates an instant query. */
   start: number;
   end: number;
   step: number;
   duration: string;
   state: "running" | "queued" | "done" | "failed";
-  /** Of one that has ended; milliseconds. */
+  /** When the query finished, in milliseconds. */
   ended?: number;
   error?: string;
-  /** Not known of one that has failed. */
+  /** Unknown for a failed query. */
   samples?: number;
   httpRequest?: { clientIP: string; path: string };
   ruleGroup?: { file: string; name: string };
@@ -36,13 +36,13 @@ interface ActiveQuery {
 
 export function QueriesPage() {
   const polled = usePolled(() => get<ActiveQuery[]>("status/active_queries"), EVERY_MS);
-  // The one that has run longest is the one that is looked for.
+  // Show the longest-running query first.
   const queries = polled.data?.data.toSorted((a, b) => Number.parseFloat(b.duration) - Number.parseFloat(a.duration));
   return <>
     <PageHead title="Running queries" polled={polled} />
     <Warnings warnings={polled.data?.warnings} />
     {queries?.map((query) => <QueryCard key={query.id} query={query} onEnded={polled.refresh} />)}
-    {queries?.length === 0 && <Empty title="No query is running">Those of dashboards and rules are here while they run.</Empty>}
+    {queries?.length === 0 && <Empty title="No running queries">Queries from dashboards and rules appear here while they run.</Empty>}
     <SlowQueries />
   </>;
 }
@@ -51,11 +51,11 @@ function SlowQueries() {
   const { data, error } = usePolled(() => get<ActiveQuery[]>("status/slow_queries"), SLOW_EVERY_MS);
   const slow = data?.data;
   return <>
-    <div class="page-head"><h2>Slow queries</h2><span class="soft">the last 100 of each node that took a second or more</span></div>
+    <div class="page-head"><h2>Slow queries</h2><span class="soft">the last 100 queries on each node that took at least one second</span></div>
     {error && <Note kind="error">{error}</Note>}
     <Warnings warnings={data?.warnings} />
     {slow?.map((query) => <QueryCard key={query.id} query={query} />)}
-    {slow?.length === 0 && <Empty title="No slow query since the start" />}
+    {slow?.length === 0 && <Empty title="No slow queries since startup" />}
   </>;
 }
 
@@ -66,15 +66,15 @@ function QueryCard({ query, onEnded }: { query: ActiveQuery; onEnded?: () => voi
     <div class="card-head">
       <Pill tone={TONES[query.state]}>{query.state}</Pill>
       <b>{formatElapsed(Number.parseFloat(query.duration))}</b>
-      {query.ended !== undefined && <span class="soft">ended {ago(new Date(query.ended).toISOString())}</span>}
+      {query.ended !== undefined && <span class="soft">finished {ago(new Date(query.ended).toISOString())}</span>}
       <span class="grow" />
-      {onEnded && <button type="button" onClick={end}>End</button>}
+      {onEnded && <button type="button" onClick={end}>Cancel</button>}
     </div>
     <ExpressionLink expr={query.query} />
     <div class="soft">
       <Times query={query} />, {query.samples !== undefined && `${count(query.samples)} samples read, `}node <span class="mono">{query.node}</span>
-      {query.httpRequest && <>, asked by {query.httpRequest.clientIP}</>}
-      {query.ruleGroup && <>, for rules of <span title={query.ruleGroup.file}>{query.ruleGroup.name}</span></>}
+      {query.httpRequest && <>, client {query.httpRequest.clientIP}</>}
+      {query.ruleGroup && <>, rule group <span title={query.ruleGroup.file}>{query.ruleGroup.name}</span></>}
       {query.tenant !== "anonymous" && <>, tenant {query.tenant}</>}
     </div>
     {error && <Note kind="error">{error}</Note>}

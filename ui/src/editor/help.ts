@@ -1,11 +1,11 @@
-/** What functions and metrics are, where the pointer rests on their names. */
+/** Shows help for functions and metrics on hover. */
 import { hoverTooltip } from "@codemirror/view";
 import { aggregateOpTerms, binOpModifierTerms, functionIdentifierTerms } from "@prometheus-io/codemirror-promql/dist/esm/complete/promql.terms";
 import type { Names } from "./names";
 
 const TERMS = new Map([...functionIdentifierTerms, ...aggregateOpTerms, ...binOpModifierTerms].map((term) => [term.label, term.info]));
 
-/** What a function, an operator or a modifier does. */
+/** Returns the description of a function, operator or modifier. */
 export const about = (name: string): string | undefined => TERMS.get(name);
 
 export const help = (names: Names) => hoverTooltip(async (view, position) => {

@@ -1,4 +1,4 @@
-/** The editor in the colours of the pages. */
+/** Styles the editor with the colours of the web UI. */
 import { HighlightStyle } from "@codemirror/language";
 import { EditorView } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
@@ -23,7 +23,7 @@ export const look = EditorView.theme({
   ".cm-completionDetail": { color: "var(--soft)", fontStyle: "normal", marginLeft: "1.5em" },
   ".cm-tooltip.cm-completionInfo": { ...box, padding: "8px 12px", maxWidth: "320px", fontFamily: "system-ui, sans-serif", fontSize: "13px" },
   ".cm-help": { padding: "8px 12px", maxWidth: "min(440px, 80vw)", fontFamily: "system-ui, sans-serif", fontSize: "13px" },
-  // The library draws the line with an image, which the page's policy does not let in.
+  // CodeMirror draws the underline with an inline image, which the Content Security Policy blocks.
   ".cm-lintRange-error": { backgroundImage: "none", textDecoration: "underline wavy var(--bad)", textDecorationSkipInk: "none" },
   ".cm-diagnostic": { padding: "6px 12px", fontFamily: "system-ui, sans-serif", fontSize: "13px" },
   ".cm-diagnostic-error": { borderLeft: "4px solid var(--bad)" },

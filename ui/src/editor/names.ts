@@ -1,4 +1,4 @@
-/** Names of metrics and labels for completion. What was asked for is kept for a while, and shared by all editors of a page. */
+/** Fetches metric and label names for autocompletion. Responses are cached for a minute and shared by all editors on a page. */
 import { bestNames } from "../lib/best_names";
 import type { PrometheusClient } from "@prometheus-io/codemirror-promql/dist/esm/client/prometheus";
 import { labelMatchersToString } from "@prometheus-io/codemirror-promql/dist/esm/parser/matcher";
@@ -8,7 +8,7 @@ export type Get = <T>(path: string, parameters?: Record<string, string | number 
 
 const KEPT_MS = 60_000;
 const VALUES_MAX = 10_000;
-/** Series of a classic histogram or summary have their help under the name without it. */
+/** The metadata of a classic histogram or summary is stored under the name without this suffix. */
 const SUFFIX = /_(bucket|count|sum|total)$/;
 
 export class Names implements PrometheusClient {
@@ -16,7 +16,7 @@ export class Names implements PrometheusClient {
 
   constructor(private readonly get: Get) {}
 
-  /** Completion does without what cannot be had. */
+  /** Returns `otherwise` if the request fails, so that autocompletion keeps working. */
   private ask<T>(path: string, parameters: Record<string, string | number | undefined>, otherwise: T): Promise<T> {
     const key = `${path} ${JSON.stringify(parameters)}`;
     const known = this.kept.get(key);
@@ -47,7 +47,7 @@ export class Names implements PrometheusClient {
     return this.ask("metadata", {}, {});
   }
 
-  /** Type and help of a metric. */
+  /** Returns the type and help text of a metric. */
   async metricHelp(name: string): Promise<string | undefined> {
     const all = await this.metricMetadata();
     const [found] = all[name] ?? all[name.replace(SUFFIX, "")] ?? [];

@@ -1,18 +1,18 @@
-/** The expressions that an expression is made of. */
+/** Splits an expression into its subexpressions. */
 import { parser } from "@prometheus-io/lezer-promql";
 
 export interface Part {
   text: string;
-  /** How many others it is in. */
+  /** The nesting depth. */
   depth: number;
-  /** All samples of a range. */
+  /** Whether the part is a range selector. */
   isRange: boolean;
-  /** What is on the left and on the right of an operator. */
+  /** The left and right operands of a binary operator. */
   sides?: [string, string] | undefined;
 }
 
 const PARTS = new Set(["AggregateExpr", "BinaryExpr", "FunctionCall", "MatrixSelector", "OffsetExpr", "StepInvariantExpr", "SubqueryExpr", "UnaryExpr", "VectorSelector"]);
-/** What is in them is the same series. */
+/** These nodes are not split further, because their children select the same series. */
 const WHOLE = new Set(["MatrixSelector", "OffsetExpr", "StepInvariantExpr", "VectorSelector"]);
 
 export function partsOf(text: string): Part[] {
@@ -35,7 +35,7 @@ export function partsOf(text: string): Part[] {
   return parts;
 }
 
-/** `up` of `up[5m]`, with its offset and time. Undefined where the whole is no range selector. */
+/** Turns `up[5m]` into `up`, keeping `offset` and `@` modifiers. Returns undefined if the expression is not a range selector. */
 export function withoutRange(text: string): string | undefined {
   const top = parser.parse(text).topNode;
   let node = top.firstChild;

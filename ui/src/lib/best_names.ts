@@ -1,7 +1,7 @@
-/** A list that long is gone through by nobody; typing on shortens it. */
+/** Users do not read longer lists. Typing more narrows the list down. */
 const NAMES_MAX = 200;
 
-/** Whether a name has all letters of a text, in their order. */
+/** Returns whether the characters of `text` appear in `name` in order. */
 function hasLetters(name: string, text: string): boolean {
   let at = -1;
   for (const letter of text) {
@@ -11,7 +11,7 @@ function hasLetters(name: string, text: string): boolean {
   return true;
 }
 
-/** The best names first: those that begin with the text, then those that have it, then those that have its letters. */
+/** Ranks names by how they match the text: prefix matches first, then substring matches, then subsequence matches. */
 export function bestNames(names: string[], text: string, limit = NAMES_MAX): string[] {
   const wanted = text.toLowerCase();
   const first: string[] = [];

@@ -1,6 +1,6 @@
 import { useLayoutEffect, useRef } from "preact/hooks";
 
-/** A value for code that outlives a drawing of its component, such as handlers of a chart. */
+/** Returns a ref to the latest value, for code that outlives a render, such as the event handlers of a chart. */
 export function useLatest<T>(value: T) {
   const latest = useRef(value);
   useLayoutEffect(() => {

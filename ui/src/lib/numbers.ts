@@ -1,9 +1,9 @@
-/** Numbers as people read them. */
+/** Formats numbers for display. */
 
-/** 12345 as "12,345". */
+/** Formats 12345 as "12,345". */
 export const count = (value: number) => value.toLocaleString("en-US");
 
-/** 12345 as "12.35k", for axes and narrow columns. */
+/** Formats 12345 as "12.35k", for axes and narrow columns. */
 export function short(value: number): string {
   const size = Math.abs(value);
   for (const [limit, unit] of [[1e12, "T"], [1e9, "G"], [1e6, "M"], [1e3, "k"]] as const) {
@@ -19,7 +19,7 @@ export function bytes(value: number): string {
   return `${value} B`;
 }
 
-/** "1 series", "2 nodes": with the plural where it is not the word with an s. */
+/** Formats a count with its noun, such as "1 series" or "2 nodes". `more` is the plural if it is irregular. */
 export function many(number: number, one: string, more = `${one}s`): string {
   return `${count(number)} ${number === 1 ? one : more}`;
 }

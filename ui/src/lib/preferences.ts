@@ -1,4 +1,4 @@
-/** What the reader chose for all pages, kept in this browser. */
+/** User preferences for all pages, stored in the browser. */
 import { useEffect, useState } from "preact/hooks";
 
 const CHOICES = { completes: true, checks: true, highlights: true, remembers: true, warns: true, notes: true };

@@ -1,25 +1,25 @@
-/** Series and values as PromQL writes them. */
+/** Formats series and values in PromQL syntax. */
 
 export type Labels = Record<string, string>;
 
 const quoted = (name: string) => (/^[a-zA-Z_]\w*$/.test(name) ? name : JSON.stringify(name));
 
-/** The name where it can stand before the braces: `a.b` cannot. */
+/** Returns the metric name if it is valid in front of the braces. Returns "" for a name such as `a.b`. */
 export const bareName = ({ __name__: name = "" }: Labels) => (/^[a-zA-Z_:][\w:]*$/.test(name) ? name : "");
 
-/** `a="b"` of each label but a bare name. */
+/** Returns the labels as quoted pairs, omitting a metric name that can go in front of the braces. */
 export function labelPairs(metric: Labels): [name: string, value: string][] {
   return Object.entries(metric).filter(([name]) => name !== "__name__" || !bareName(metric)).map(([name, value]) => [quoted(name), JSON.stringify(value)]);
 }
 
-/** `name{a="b"}`. */
+/** Formats a series as `name{a="b"}`. */
 export function seriesName(metric: Labels): string {
   const pairs = labelPairs(metric).map(([name, value]) => `${name}=${value}`);
   const name = bareName(metric);
   return pairs.length || !name ? `${name}{${pairs.join(", ")}}` : name;
 }
 
-/** `{a="b"}`: a selector of these very labels. */
+/** Formats labels as a selector with equality matchers: `{a="b"}`. */
 export function selector(labels: Labels): string {
   return `{${Object.entries(labels).map(([name, value]) => `${quoted(name)}=${JSON.stringify(value)}`).join(", ")}}`;
 }
@@ -32,21 +32,21 @@ export interface Histogram {
   buckets?: Bucket[];
 }
 
-/** `(1,2]`: which bounds are in a bucket. */
+/** Formats a bucket as an interval, such as `(1,2]`. */
 export function bucketText([rule, lower, upper]: Bucket): string {
   const [open, close] = ["(]", "[)", "()", "[]"][rule] ?? "()";
   return `${open}${lower},${upper}${close}`;
 }
 
-/** `{count:3, sum:4.5, (1,2]:3}`. */
+/** Formats a histogram as `{count:3, sum:4.5, (1,2]:3}`. */
 export function histogramText({ count, sum, buckets = [] }: Histogram): string {
   const parts = buckets.map((bucket) => `${bucketText(bucket)}:${bucket[3]}`);
   return `{${[`count:${count}`, `sum:${sum}`, ...parts].join(", ")}}`;
 }
 
-/** As the API writes floats, infinities too. */
+/** Parses a float in the API's format, including infinities. */
 export function parseValue(text: string): number {
   const value = Number(text);
-  // Few are none to JavaScript, and a graph may have a million.
+  // Try the fast path first: a graph may have a million values, and JavaScript parses almost all of them directly.
   return Number.isNaN(value) ? Number(text.replace("Inf", "Infinity")) : value;
 }

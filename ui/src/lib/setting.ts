@@ -1,6 +1,6 @@
 import { useCallback, useState } from "preact/hooks";
 
-/** A choice on a page, such as a filter, that is kept in the address: a link shows the same. */
+/** Stores a page setting, such as a filter, in the URL, so that a link reproduces the view. */
 export function useSetting(name: string, otherwise = ""): [value: string, set: (value: string) => void] {
   const [value, setValue] = useState(() => new URLSearchParams(location.search).get(name) ?? otherwise);
   const set = useCallback((next: string) => {

@@ -1,10 +1,10 @@
-/** Whose series the pages show: the name that requests carry, or none where the node or a proxy before it decides. */
+/** The tenant whose series the web UI shows. If it is empty, requests carry no tenant header and the node or a proxy chooses. */
 const KEY = "tenant";
 const HEADER = "X-Scope-OrgID";
 
 export const tenant = (): string => (typeof localStorage === "undefined" ? "" : localStorage.getItem(KEY) ?? "");
 
-/** Pages are loaded anew: all that they show belongs to the other. */
+/** Reloads the page, because everything on it belongs to the previous tenant. */
 export function chooseTenant(name: string) {
   localStorage.setItem(KEY, name.trim());
   location.reload();

@@ -1,4 +1,4 @@
-/** Times as people read them. */
+/** Formats and parses times for display. */
 import { isUtc } from "./zone";
 
 const SPANS: [string, number][] = [["d", 86_400], ["h", 3600], ["min", 60], ["s", 1]];
@@ -8,7 +8,7 @@ function span(seconds: number): string {
   return `${Math.max(0, Math.floor(seconds / size))} ${unit}`;
 }
 
-/** Go's zero time stands for "never". */
+/** Formats a past time relative to now. Go's zero time means "never". */
 export function ago(time: string, now = Date.now()): string {
   if (time.startsWith("0001")) return "never";
   const passed = (now - Date.parse(time)) / 1000;
@@ -20,13 +20,13 @@ export function until(time: string, now = Date.now()): string {
   return left < 1 ? "now" : `in ${span(left)}`;
 }
 
-/** "2026-01-31 12:00:00" in the time zone that the reader chose. */
+/** Formats a time as "2026-01-31 12:00:00" in the selected time zone. */
 export function shownTime(seconds: number): string {
   const offset = isUtc() ? 0 : new Date(seconds * 1000).getTimezoneOffset() * 60;
   return formatUtc(seconds - offset);
 }
 
-/** The way back; RFC 3339 and Unix seconds say themselves what they mean. */
+/** The inverse of `shownTime`. RFC 3339 times and Unix seconds do not depend on the selected time zone. */
 export function parseShown(text: string): number | undefined {
   const seconds = parseUtc(text);
   const isPlain = /^\d{4}-\d\d-\d\d([ T][\d:.]+)?$/.test(text.trim());
@@ -34,7 +34,7 @@ export function parseShown(text: string): number | undefined {
   return seconds + new Date(seconds * 1000).getTimezoneOffset() * 60;
 }
 
-/** Unix seconds of "2026-01-31 12:00:00", which is UTC in Prometheus' links, of RFC 3339, or of Unix seconds. */
+/** Parses RFC 3339, Unix seconds, or the UTC format of Prometheus links ("2026-01-31 12:00:00"). Returns Unix seconds. */
 export function parseUtc(text: string): number | undefined {
   const trimmed = text.trim();
   if (/^\d+(\.\d+)?$/.test(trimmed)) return Number(trimmed);
@@ -43,7 +43,7 @@ export function parseUtc(text: string): number | undefined {
   return Number.isNaN(parsed) ? undefined : parsed / 1000;
 }
 
-/** The way back: as Prometheus' links have it. */
+/** Formats a time in the UTC format of Prometheus links. */
 export function formatUtc(seconds: number): string {
   return new Date(seconds * 1000).toISOString().slice(0, 19).replace("T", " ");
 }

@@ -1,4 +1,4 @@
-/** Metrics with what their targets say of them. */
+/** Metric names and the metadata that targets report for them. */
 import { get } from "../api/client";
 import type { Labels } from "../lib/series";
 
@@ -15,19 +15,19 @@ export async function allMetrics(): Promise<{ names: string[]; metadata: AllMeta
   return { names: names.data, metadata: metadata.data };
 }
 
-/** Series of histograms, summaries and counters may have their help under the name without the ending. */
+/** The metadata of histograms, summaries and counters may be stored under the name without its suffix. */
 export function metadataOf(name: string, metadata: AllMetadata): Metadata | undefined {
   return (metadata[name] ?? metadata[name.replace(/_(bucket|count|sum|total)$/, "")])?.[0];
 }
 
 export interface LabelUse {
   name: string;
-  /** How many values it has, and the most frequent of them. */
+  /** The number of distinct values. `examples` holds the most frequent ones. */
   values: number;
   examples: string[];
 }
 
-/** Labels of series, those with the most values first. */
+/** Summarizes the labels of the series, highest cardinality first. */
 export function labelUses(series: Labels[], examplesMax = 5): LabelUse[] {
   const counts = new Map<string, Map<string, number>>();
   for (const labels of series) {

@@ -1,4 +1,4 @@
-/** Which metrics and labels have the most series, and how to get rid of them. */
+/** The cardinality page: the metrics and labels with the most series, and how to drop them. */
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { bytes, count } from "../lib/numbers";
@@ -26,7 +26,7 @@ const LIMITS = ["10", "25", "100", "500"];
 
 const ofMetric = (name: string) => `explore?${new URLSearchParams({ metric: name })}`;
 
-/** `job=api` as a count of its series by metric. */
+/** Links a label pair such as `job=api` to a query that counts its series by metric. */
 function ofPair(pair: string): string {
   const at = pair.indexOf("=");
   const matcher = `${pair.slice(0, at)}=${JSON.stringify(pair.slice(at + 1))}`;
@@ -52,7 +52,7 @@ export function CardinalityPage() {
 
 function Shown({ tsdb }: { tsdb: Tsdb }) {
   const { numSeries, numLabelPairs, chunkCount, minTime, maxTime } = tsdb.headStats;
-  if (!numSeries) return <Empty title="No series yet">They come with the first scrape or write. <a href="targets">Targets</a> shows what is scraped.</Empty>;
+  if (!numSeries) return <Empty title="No series yet">Series appear after the first scrape or write. The <a href="targets">Targets</a> page shows what is being scraped.</Empty>;
   return <>
     <dl class="figures-row card">
       <div><dt>Series</dt><dd>{count(numSeries)}</dd></div>
@@ -64,9 +64,9 @@ function Shown({ tsdb }: { tsdb: Tsdb }) {
       <List title="Metrics with the most series" entries={tsdb.seriesCountByMetricName} address={ofMetric} all={numSeries} />
       <List title="Label pairs with the most series" entries={tsdb.seriesCountByLabelValuePair} address={ofPair} all={numSeries} />
       <List title="Labels with the most values" entries={tsdb.labelValueCountByLabelName} address={ofLabel} />
-      <List title="Labels that take the most memory" entries={tsdb.memoryInBytesByLabelName} address={ofLabel} text={bytes} />
+      <List title="Labels that use the most memory" entries={tsdb.memoryInBytesByLabelName} address={ofLabel} text={bytes} />
     </div>
-    <Note kind="info">Each combination of label values is a series of its own. What nobody asks for is dropped before it is stored, in the job of the configuration:
+    <Note kind="info">Each combination of label values is a separate series. To drop unused metrics or labels before they are stored, add this to the scrape job:
       <pre>{DROP}</pre>
     </Note>
   </>;
@@ -74,13 +74,13 @@ function Shown({ tsdb }: { tsdb: Tsdb }) {
 
 const DROP = `metric_relabel_configs:
   - {source_labels: [__name__], regex: "a_metric|another", action: drop}
-  - {regex: "a_label", action: labeldrop}   # series must differ without it`;
+  - {regex: "a_label", action: labeldrop}   # series must stay unique without it`;
 
 interface ListProperties {
   title: string;
   entries: Entry[];
   address: (name: string) => string;
-  /** What the whole bar stands for; else the longest entry. */
+  /** The value of a full bar. Defaults to the largest entry. */
   all?: number;
   text?: (value: number) => string;
 }

@@ -1,4 +1,4 @@
-/** Metrics by name, and what is known of each. */
+/** The metrics page: a searchable list of metrics, and details of the selected one. */
 import { useEffect, useRef } from "preact/hooks";
 import { usePolled } from "../api/polled";
 import { bestNames } from "../lib/best_names";
@@ -17,7 +17,7 @@ export function ExplorePage() {
   const [metric, setMetric] = useSetting("metric");
   const { names = [], metadata = {} } = polled.data ?? {};
   const best = bestNames(names, filter.trim());
-  // A link may name one that is not among the first.
+  // A link may select a metric that is beyond the truncated list.
   const found = filter || best.includes(metric) || !names.includes(metric) ? best : [metric, ...best];
   const list = useRef<HTMLUListElement>(null);
   const isThere = polled.data !== undefined;
@@ -33,10 +33,10 @@ export function ExplorePage() {
           <span class="mono">{name}</span> <span class="soft">{metadataOf(name, metadata)?.type}</span>
         </button>
       </li>)}
-      {!found.length && <li><Empty title={names.length ? "No metric has this name" : "No metrics yet"}>{!names.length && "They come with the first scrape or write."}</Empty></li>}
-      {found.length < names.length && !filter && <li class="soft more">The first {count(found.length)}; the filter finds the others.</li>}</ul>
+      {!found.length && <li><Empty title={names.length ? "No matching metrics" : "No metrics yet"}>{!names.length && "Metrics appear after the first scrape or write."}</Empty></li>}
+      {found.length < names.length && !filter && <li class="soft more">Showing the first {count(found.length)}. Use the filter to find the others.</li>}</ul>
       {metric ? <MetricDetails key={metric} name={metric} about={metadataOf(metric, metadata)} />
-        : <section class="card"><Empty title="Choose a metric">Here appear its help, its labels, and queries that suit it.</Empty></section>}
+        : <section class="card"><Empty title="Select a metric">Its help text, labels and suggested queries appear here.</Empty></section>}
     </div>}
   </>;
 }

@@ -1,4 +1,4 @@
-/** One metric: its type and help, labels, queries that suit it, the rules that need it and the clients that ask for it. */
+/** Details of one metric: its type, help text, labels, suggested queries, and the rules and clients that use it. */
 import { rules, type Rule } from "../alerts/api";
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
@@ -13,7 +13,7 @@ import { suggestions } from "./suggestions";
 const EVERY_MS = 60_000;
 const SERIES_MAX = 10_000;
 
-/** Whether an expression names a metric, and not only a longer name. */
+/** Returns whether an expression contains the metric name as a whole word. */
 export function uses(expr: string, metric: string): boolean {
   return expr.split(/[^\w:.]+/).includes(metric);
 }
@@ -30,8 +30,8 @@ export function MetricDetails({ name, about }: { name: string; about: Metadata |
   const { data, error } = usePolled(() => details(name), EVERY_MS);
   return <section class="card" aria-label={name}>
     <h2 class="mono">{name}</h2>
-    <p>{about ? <><b>{about.type}</b>{about.unit && ` in ${about.unit}`}. {about.help}</> : <span class="soft">No target says what it is.</span>}</p>
-    <h3>Queries</h3>
+    <p>{about ? <><b>{about.type}</b>{about.unit && ` in ${about.unit}`}. {about.help}</> : <span class="soft">No metadata is available for this metric.</span>}</p>
+    <h3>Suggested queries</h3>
     <ul class="plain-list suggested">{suggestions(name, about?.type ?? "").map(({ about: text, panel }) =>
       <li key={text}><span class="soft">{text}</span> <a class="mono expression" href={queryAddress(panel)}>{panel.expr}</a></li>)}</ul>
     {error && <Note kind="error">{error}</Note>}
@@ -53,7 +53,7 @@ function Uses({ name, series, needed }: { name: string; series: Labels[]; needed
           <a key={value} class="label mono" href={queryAddress({ expr: selector({ __name__: name, [label.name]: value }), tab: "table" })}>{value}</a>)}</td>
       </tr>)}</tbody>
     </table>}
-    <h3>{needed.length ? `Needed by ${many(needed.length, "rule")}` : "No rule needs it"}</h3>
+    <h3>{needed.length ? `Used by ${many(needed.length, "rule")}` : "Not used by any rule"}</h3>
     <ul class="plain-list">{needed.map((rule, index) => <li key={index}><b>{rule.name}</b> <ExpressionLink expr={rule.query} /></li>)}</ul>
   </>;
 }

@@ -1,4 +1,4 @@
-/** What people ask of a metric, by its type. */
+/** Suggests common queries for a metric, based on its type. */
 import type { Panel } from "../query/panel";
 
 export interface Suggestion {
@@ -19,7 +19,7 @@ export function suggestions(name: string, type: string): Suggestion[] {
     return [graph("heatmap", `sum(rate(${name}[5m]))`, "heatmap"), graph("99th percentile", `histogram_quantile(0.99, sum(rate(${name}[5m])))`)];
   }
   if (type === "counter" || /_(total|count|sum)$/.test(name)) {
-    return [graph("per second", `rate(${name}[5m])`), graph("per second, by job", `sum by (job) (rate(${name}[5m]))`), graph("in an hour", `increase(${name}[1h])`)];
+    return [graph("per second", `rate(${name}[5m])`), graph("per second, by job", `sum by (job) (rate(${name}[5m]))`), graph("increase per hour", `increase(${name}[1h])`)];
   }
-  return [graph("as it is", name), graph("average by job", `avg by (job) (${name})`), { about: "values now", panel: { expr: name } }];
+  return [graph("raw values", name), graph("average by job", `avg by (job) (${name})`), { about: "current values", panel: { expr: name } }];
 }

@@ -1,4 +1,4 @@
-/** One of a few, as buttons side by side. */
+/** A segmented control that selects one of a few options. */
 export function Choice<T extends string>({ label, all, value, onChoose, texts }: {
   label: string;
   all: readonly T[];

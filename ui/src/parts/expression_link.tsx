@@ -1,4 +1,4 @@
-/** An expression that leads to its graph. */
+/** An expression that links to its graph. */
 import { newPanel, searchOf, type Panel } from "../query/panel";
 
 export const queryAddress = (panel: Partial<Panel>) => `query${searchOf([newPanel(panel)])}`;

@@ -1,4 +1,4 @@
-/** Short texts about what went wrong or needs to be known. */
+/** Error, warning and info messages. */
 import type { ComponentChildren } from "preact";
 
 export function Note({ kind, children }: { kind: "error" | "warning" | "info"; children: ComponentChildren }) {
@@ -12,7 +12,7 @@ export function Warnings({ warnings = [], infos = [] }: { warnings?: string[] | 
   </>;
 }
 
-/** What stands where there is nothing to show, with what to do about it. */
+/** A placeholder for an empty list, with an optional hint on what to do. */
 export function Empty({ title, children }: { title: string; children?: ComponentChildren }) {
   return <div class="empty"><b>{title}</b>{children && <div>{children}</div>}</div>;
 }

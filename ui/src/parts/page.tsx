@@ -1,4 +1,4 @@
-/** What stands at the top of a page of lists: its name, what it filters by, and whether its data is fresh. */
+/** The header of a list page: its title, filters, and loading or error state. */
 import type { ComponentChildren } from "preact";
 import type { Polled } from "../api/polled";
 import { Note } from "./notes";
@@ -6,8 +6,8 @@ import { Note } from "./notes";
 export function PageHead({ title, polled, children }: { title: string; polled?: Pick<Polled<unknown>, "data" | "error">; children?: ComponentChildren }) {
   return <>
     <div class="page-head"><h1>{title}</h1>{children}</div>
-    {polled?.error && <Note kind="error">{polled.error}{polled.data !== undefined && ". What is shown is from before."}</Note>}
-    {polled && polled.data === undefined && !polled.error && <p class="soft">Asking…</p>}
+    {polled?.error && <Note kind="error">{polled.error}{polled.data !== undefined && ". The data below may be out of date."}</Note>}
+    {polled && polled.data === undefined && !polled.error && <p class="soft">Loading…</p>}
   </>;
 }
 
@@ -19,7 +19,7 @@ export function Toggle({ label, isOn, onChange }: { label: string; isOn: boolean
   return <label class="toggle"><input type="checkbox" checked={isOn} onChange={(event) => onChange(event.currentTarget.checked)} /> {label}</label>;
 }
 
-/** Words in any order; without any, everything fits. */
+/** Returns whether the texts contain all words of the filter, in any order. An empty filter matches everything. */
 export function fits(filter: string, ...texts: (string | undefined)[]): boolean {
   const text = texts.join(" ").toLowerCase();
   return filter.toLowerCase().split(/\s+/).every((word) => text.includes(word));

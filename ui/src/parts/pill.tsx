@@ -1,4 +1,4 @@
-/** A state, told by shape and word as well as colour. */
+/** A status badge. It uses a shape and a word, so that it does not rely on colour alone. */
 import type { ComponentChildren } from "preact";
 
 export type Tone = "good" | "warn" | "bad" | "quiet";

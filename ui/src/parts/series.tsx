@@ -1,7 +1,7 @@
-/** Series and labels, with names and values told apart. */
+/** Renders series and labels with distinct styles for names and values. */
 import { bareName, labelPairs, type Labels } from "../lib/series";
 
-/** The selection shows what was copied, and serves where a page without TLS has no clipboard. */
+/** Copies a matcher and selects it. The selection shows what was copied, and is a fallback on pages without TLS, which have no clipboard. */
 function copyMatcher({ currentTarget: matcher }: { currentTarget: HTMLElement }) {
   getSelection()?.selectAllChildren(matcher);
   navigator.clipboard?.writeText(matcher.textContent).catch(() => undefined);
@@ -13,13 +13,13 @@ export function SeriesName({ metric }: { metric: Labels }) {
     <b>{bareName(metric)}</b>
     {(pairs.length > 0 || !bareName(metric)) && <>{"{"}{pairs.map(([name, value], index) =>
       <span key={name}>{index > 0 && " "}<span class="pair">
-        <span title="A double click copies it" onDblClick={copyMatcher}><span class="label-name">{name}</span>=<span class="label-value">{value}</span></span>
+        <span title="Double-click to copy" onDblClick={copyMatcher}><span class="label-name">{name}</span>=<span class="label-value">{value}</span></span>
         {index < pairs.length - 1 ? "," : "}"}
       </span></span>)}{!pairs.length && "}"}</>}
   </span>;
 }
 
-/** Labels as small boxes. */
+/** Renders labels as badges. */
 export function LabelBoxes({ labels }: { labels: Labels | undefined }) {
   return <>{Object.entries(labels ?? {}).map(([name, value]) =>
     <span key={name} class="label mono"><span class="label-name">{name}</span>="{value}"</span>)}</>;

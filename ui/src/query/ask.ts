@@ -1,4 +1,4 @@
-/** Asks what a panel shows, again whenever that changes. */
+/** Runs the query of a panel, and runs it again when the panel changes. */
 import { useEffect, useState } from "preact/hooks";
 import { post, type Answer } from "../api/client";
 import type { Grid, RangeSeries } from "../chart/data";
@@ -21,12 +21,12 @@ export type InstantData =
 
 type SeriesData = Extract<InstantData, { result: InstantSeries[] }>;
 
-/** Whether an answer has series, and is no single value. */
+/** Returns whether a result consists of series, not of a scalar or string. */
 export function hasSeries(data: InstantData | { result: RangeSeries[] }): data is SeriesData {
   return !("resultType" in data) || (data.resultType !== "scalar" && data.resultType !== "string");
 }
 
-/** Series that an explanation asks for, of each part: enough to see what is wrong. */
+/** The series limit for each subexpression on the Explain tab. It is high enough to diagnose a problem. */
 export const EXPLAINED_MAX = 10_000;
 
 export interface Figures {
@@ -47,14 +47,14 @@ export interface Operator {
 
 export type Result =
   | { tab: "table"; answer: Answer<InstantData> }
-  | { tab: "graph"; answer: Answer<{ result: RangeSeries[] }>; grid: Grid; /** What was asked in place of the expression. */ instead: string | undefined }
+  | { tab: "graph"; answer: Answer<{ result: RangeSeries[] }>; grid: Grid; /** The query that ran in place of the expression. */ instead: string | undefined }
   | { tab: "plan"; answer: Answer<Operator> };
 
 export interface Asked {
   isRunning: boolean;
   result?: Result;
   error?: string;
-  /** Milliseconds until the whole answer was there. */
+  /** The time until the response was complete, in milliseconds. */
   took?: number;
 }
 
@@ -65,7 +65,7 @@ function gridOf(panel: Pick<Panel, "range" | "end" | "step">): Grid {
 
 type Question = Pick<Panel, "expr" | "tab" | "range" | "end" | "step">;
 
-/** A range query refuses a range selector. Other expressions do not wait for the editor's script. */
+/** Removes the range from a range selector, which a range query rejects. Other expressions do not wait for the editor script to load. */
 async function drawable(expr: string): Promise<string | undefined> {
   if (!/^[^(]*\[/.test(expr.replaceAll(/\{.*\}/gs, ""))) return undefined;
   return loadEditor().then(({ withoutRange }) => withoutRange(expr), () => undefined);
@@ -80,7 +80,10 @@ async function ask(panel: Question, signal: AbortSignal): Promise<Result> {
   return { tab: "graph", grid, instead, answer: await post("query_range", { query: instead ?? query, ...grid }, signal) };
 }
 
-/** How a graph is drawn needs no new answer. `run` is another number each time that the same is to be asked again. What was there stays until the new answer comes. */
+/**
+ * Returns the state of a panel's query. Changing the display mode does not send a request. The caller increments `run` to repeat the same
+ * query. The previous result stays until the new response arrives.
+ */
 export function useAsked(panel: Panel, run: number): Asked {
   const [asked, setAsked] = useState<Asked>({ isRunning: false });
   const { expr, tab, range, end, step } = panel;
@@ -105,7 +108,7 @@ export function useAsked(panel: Panel, run: number): Asked {
 
 const NONE: Exemplar[] = [];
 
-/** Those of the series that a graph is made of, where it is to show them. */
+/** Fetches the exemplars for a graph if they are enabled. */
 export function useExemplars({ expr, hasExemplars }: Panel, grid: Grid): { exemplars: Exemplar[]; error?: string } {
   const [found, setFound] = useState<{ exemplars: Exemplar[]; error?: string }>({ exemplars: NONE });
   useEffect(() => {

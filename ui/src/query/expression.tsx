@@ -1,4 +1,4 @@
-/** The field for the expression: the editor once its script is there, plain text without it. */
+/** The expression input. It uses the editor once its script has loaded, and a plain text area if loading fails. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { get, url } from "../api/client";
 import { useLatest } from "../lib/latest";
@@ -10,9 +10,9 @@ type Script = Pick<typeof EditorScript, "createEditor" | "partsOf" | "withoutRan
 
 let script: Promise<Script> | undefined;
 
-/** The script of the editor, which also knows the syntax. */
+/** Loads the editor script, which also contains the PromQL parser. */
 export function loadEditor(): Promise<Script> {
-  // A script of its own, which the bundler leaves where it is.
+  // The URL is computed at run time, so the bundler leaves this script separate.
   const address = url("assets/editor.js").href;
   script ??= import(address).then(({ createEditor, partsOf, withoutRange, about, Names }: typeof EditorScript) =>
     ({ createEditor, partsOf, withoutRange, about, names: new Names(get) }));
@@ -20,11 +20,14 @@ export function loadEditor(): Promise<Script> {
 }
 
 interface Properties {
-  /** Another object replaces what was typed. What is typed is told, and never comes back this way: it would overtake the keys. */
+  /**
+   * Passing a new object replaces the text. Typed text is reported through `onChange` and must not be passed back here, because it could
+   * overwrite newer keystrokes.
+   */
   given: { text: string };
   onChange: (value: string) => void;
   onRun: () => void;
-  /** How large the answer was, and how long it took. */
+  /** The size and duration of the last result. */
   figures: string;
 }
 
@@ -60,7 +63,7 @@ export function Expression({ given, onChange, onRun, figures }: Properties) {
     typed.current = given.text;
     editor.current?.setValue(given.text);
   }, [given]);
-  // Not before it is shown: what is hidden takes no focus.
+  // Wait until the editor is visible, because a hidden element cannot take the focus.
   useEffect(() => {
     if (state === "ready" && !typed.current) editor.current?.focus();
   }, [state]);

@@ -1,4 +1,4 @@
-/** The answer of a range query, drawn. */
+/** Draws the result of a range query. */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { seriesColor } from "../chart/colors";
 import { column, times, type Grid, type RangeSeries } from "../chart/data";
@@ -16,7 +16,7 @@ import { useExemplars } from "./ask";
 import type { Panel } from "./panel";
 
 const LEGEND_MAX = 100;
-/** So many are hard to find in the legend. */
+/** With more series than this, the legend gets a filter. */
 const FILTERED_MIN = 20;
 
 interface Properties {
@@ -27,18 +27,18 @@ interface Properties {
 }
 
 export function Graph({ result, grid, panel, onChange }: Properties) {
-  // The same until another answer comes: a million values are not read again to be drawn in another way.
+  // Memoized per result, so that changing the display mode does not parse up to a million values again.
   const withValues = useMemo(() => result.filter((series) => series.values?.length), [result]);
   const { display } = panel;
   const onSpan = ({ start, end }: Span) => onChange({ range: Math.max(1, Math.round(end - start)), end: Math.round(end) });
   if (!result.length || (display !== "heatmap" && withValues.length)) return <Lines series={withValues} left={result.length - withValues.length} {...{ grid, panel, onChange, onSpan }} />;
   if (hasBuckets(result)) return <Heatmap {...{ result, grid, onSpan }} />;
   return <Empty title="No buckets for a heatmap">
-    It takes a native histogram, or the buckets of a classic one: <code>sum by (le) (rate(…_bucket[5m]))</code>
+    A heatmap needs a native histogram, or the buckets of a classic histogram: <code>sum by (le) (rate(…_bucket[5m]))</code>
   </Empty>;
 }
 
-/** Draws, and again when the theme changes; `draw` returns how to take the chart away. `label` says what it shows to who cannot see it. */
+/** Calls `draw`, and calls it again when the theme changes. `draw` returns a cleanup function. `label` is for screen readers. */
 function Chart({ draw, label }: { draw: (parent: HTMLElement) => () => void; label: string }) {
   const place = useRef<HTMLDivElement>(null);
   const [theme, setTheme] = useState(0);
@@ -53,7 +53,7 @@ function Chart({ draw, label }: { draw: (parent: HTMLElement) => () => void; lab
     };
   }, []);
   useEffect(() => (place.current ? draw(place.current) : undefined), [draw, theme]);
-  // oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex -- arrows, plus and minus move through time
+  // oxlint-disable-next-line jsx-a11y/no-noninteractive-tabindex -- the arrow, plus and minus keys pan and zoom
   return <div ref={place} class="chart" role="img" aria-label={label} tabindex={0} />;
 }
 
@@ -97,28 +97,28 @@ function Lines({ series, left, grid, panel, onChange, onSpan }: Drawing & Omit<P
     return setHidden(next);
   };
   return <>
-    {left > 0 && <Note kind="info">{many(left, "series", "series")} of native histograms: see the heatmap.</Note>}
+    {left > 0 && <Note kind="info">Not shown: {many(left, "native histogram series", "native histogram series")}. Switch to the heatmap to see native histograms.</Note>}
     {error && <Note kind="error">{error}</Note>}
     <Chart draw={draw} label={`Graph of ${many(found.length, "series", "series")}`} />
     <div class="under-chart">
       {!isStacked && <label><input type="checkbox" checked={low !== undefined} onChange={(event) => onChange({ low: event.currentTarget.checked ? 0 : undefined })} /> Start at {low ?? 0}</label>}
-      <label title="Single measurements with the trace that they belong to"><input type="checkbox" checked={panel.hasExemplars}
+      <label title="Individual observations with the trace that they belong to"><input type="checkbox" checked={panel.hasExemplars}
         onChange={(event) => onChange({ hasExemplars: event.currentTarget.checked })} /> Exemplars{panel.hasExemplars && !exemplars.length && ": none"}</label>
-      {lines.length > FILTERED_MIN && <Filter value={filter} onChange={setFilter} placeholder="only series with" />}
+      {lines.length > FILTERED_MIN && <Filter value={filter} onChange={setFilter} placeholder="filter series" />}
       <Hints />
     </div>
     <ul class="legend">
       {found.slice(0, LEGEND_MAX).map((line) => <li key={line.name}>
-        <button type="button" aria-pressed={!hidden.has(line.name)} title="Shows only this one; with Ctrl hides it" onClick={(event) => toggle(line, !event.ctrlKey && !event.metaKey)}>
+        <button type="button" aria-pressed={!hidden.has(line.name)} title="Click to show only this series. Ctrl-click to hide it." onClick={(event) => toggle(line, !event.ctrlKey && !event.metaKey)}>
           <span class="swatch" style={{ background: line.color }} /> <span class="mono">{line.name}</span>
         </button>
       </li>)}
       {found.length > LEGEND_MAX && <li class="soft">{many(found.length - LEGEND_MAX, "more series", "more series")}</li>}
-      {!found.length && <li class="soft">{lines.length ? "No series has this in its name or labels." : "No series match at this time."}</li>}
+      {!found.length && <li class="soft">{lines.length ? "No series match the filter." : "No series match at this time."}</li>}
     </ul>
   </>;
 }
 
 function Hints() {
-  return <p class="soft hints">Drag to zoom in, double-click to zoom out, Shift and drag to pan.</p>;
+  return <p class="soft hints">Drag to zoom in, double-click to zoom out, Shift-drag to pan.</p>;
 }

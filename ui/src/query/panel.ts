@@ -1,4 +1,4 @@
-/** What one query on the page is and how it is shown. All of it is in the address, in the format of Prometheus' own links. */
+/** The state of one query panel. All of it is stored in the URL, in the same format as Prometheus uses. */
 import { formatDuration, parseDuration } from "../lib/duration";
 import { formatUtc, parseUtc } from "../lib/time";
 
@@ -14,13 +14,13 @@ export interface Panel {
   expr: string;
   tab: Tab;
   display: Display;
-  /** Seconds. */
+  /** In seconds. */
   range: number;
-  /** Unix seconds; undefined is now. */
+  /** In Unix seconds. Undefined means now. */
   end: number | undefined;
-  /** Seconds between points, or how many fit the range; undefined is between low and high. */
+  /** The seconds between points, or a density that depends on the range. Undefined means medium density. */
   step: number | Density | undefined;
-  /** Where the vertical axis of a graph begins; undefined fits the values. */
+  /** The minimum of the graph's vertical axis. If undefined, the axis fits the values. */
   low: number | undefined;
   hasExemplars: boolean;
 }
@@ -40,7 +40,10 @@ export function stepOf({ range, step }: Pick<Panel, "range" | "step">): number {
 
 const one = <T extends string>(known: readonly T[], text: string | null): T | undefined => known.find((name) => name === text);
 
-/** Reads new links of Prometheus, its old ones (`g0.tab=0`, `g0.stacked=1`, `g0.step_input=60`), and those of our first release (`expr=`). */
+/**
+ * Parses current Prometheus links, legacy ones (`g0.tab=0`, `g0.stacked=1`, `g0.step_input=60`), and links from the first Pharos version
+ * (`expr=`).
+ */
 export function panelsOf(search: string): Panel[] {
   const address = new URLSearchParams(search);
   const panels: Panel[] = [];
@@ -73,7 +76,7 @@ function parseLow(text: string | null): number | undefined {
   return text && Number.isFinite(Number(text)) ? Number(text) : undefined;
 }
 
-/** Only what differs from the defaults, which are Prometheus' too. */
+/** Encodes only the settings that differ from the defaults, which are the same as in Prometheus. */
 export function searchOf(panels: Panel[]): string {
   const address = new URLSearchParams();
   panels.forEach((panel, index) => {

@@ -1,4 +1,4 @@
-/** The operators of a query with what each gave and how long it took. */
+/** Shows the operators of a query plan with the output and duration of each. */
 import { bytes, count } from "../lib/numbers";
 import { formatElapsed } from "../lib/duration";
 import { Wide } from "../parts/wide";

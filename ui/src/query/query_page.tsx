@@ -1,4 +1,4 @@
-/** Queries below each other. The address holds all of it, so that a link shows the same, and Back undoes a zoom. */
+/** The query page: a list of panels. The URL holds all state, so a link reproduces the view and Back undoes a zoom. */
 import { useEffect, useState } from "preact/hooks";
 import { newPanel, panelsOf, searchOf, type Panel } from "./panel";
 import { QueryPanel } from "./query_panel";
@@ -6,7 +6,7 @@ import { QueryPanel } from "./query_panel";
 export function QueryPage() {
   const [panels, setPanels] = useState(() => panelsOf(location.search));
   useEffect(() => {
-    // The same panels as before, so that they keep the focus and what is being typed.
+    // Reuse the panel IDs, so that panels keep their focus and any text that is being typed.
     const back = () => setPanels((before) => panelsOf(location.search).map((panel, index) => ({ ...panel, id: before[index]?.id ?? panel.id })));
     window.addEventListener("popstate", back);
     return () => window.removeEventListener("popstate", back);

@@ -1,4 +1,4 @@
-/** One query: its expression, and the answer as table, graph or plan. */
+/** One query panel: the expression, and its result as a table, graph or plan. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { post } from "../api/client";
 import { many } from "../lib/numbers";
@@ -19,16 +19,16 @@ import { EndControl, RangeControls } from "./time_controls";
 interface Properties {
   panel: Panel;
   onChange: (change: Partial<Panel>) => void;
-  /** Missing for the only one. */
+  /** Undefined if this is the only panel. */
   onRemove?: (() => void) | undefined;
-  /** Another query below, with what differs from this one. */
+  /** Adds a copy of this panel below it, with the given changes. */
   onAdd: (change: Partial<Panel>) => void;
 }
 
 const EXAMPLES: { about: string; panel: Partial<Panel> }[] = [
-  { about: "which targets answer", panel: { expr: "up" } },
+  { about: "which targets are up", panel: { expr: "up" } },
   { about: "metrics with the most series", panel: { expr: 'topk(10, count by (__name__) ({__name__=~".+"}))' } },
-  { about: "requests a second, by handler", panel: { expr: "sum by (handler) (rate(prometheus_http_requests_total[5m]))", tab: "graph" } },
+  { about: "requests per second, by handler", panel: { expr: "sum by (handler) (rate(prometheus_http_requests_total[5m]))", tab: "graph" } },
 ];
 
 export function QueryPanel({ panel, onChange, onRemove, onAdd }: Properties) {
@@ -41,7 +41,7 @@ export function QueryPanel({ panel, onChange, onRemove, onAdd }: Properties) {
     draft.current = text;
     setGiven({ text });
   };
-  // An address that was gone back to has another expression.
+  // Navigating through the browser history can change the expression.
   useEffect(() => write(panel.expr), [panel.expr]);
 
   const execute = (expr = draft.current.trim()) => {
@@ -82,7 +82,7 @@ export function QueryPanel({ panel, onChange, onRemove, onAdd }: Properties) {
   </section>;
 }
 
-/** How many series came, and how long it took. */
+/** Formats the number of series in the result and the query's duration. */
 function figures({ result, error, took }: Asked, panel: Panel): string {
   if (!panel.expr || error || !result || took === undefined) return "";
   const size = result.tab !== "plan" && hasSeries(result.answer.data) ? `${many(result.answer.data.result.length, "series", "series")}, ` : "";
@@ -93,15 +93,15 @@ function Shown({ panel, asked, onChange, onAdd }: { asked: Asked } & Pick<Proper
   const { result, error } = asked;
   const { warns, notes } = usePreferences();
   const parts = panel.tab === "plan" && <Parts expr={panel.expr} end={panel.end} onOpen={(expr) => onAdd({ expr, tab: "table" })} />;
-  // An expression that fails needs its explanation most.
+  // The explanation is most useful when the expression fails.
   if (error) return <><Note kind="error">{error}</Note>{parts}</>;
-  // What is there belongs to another tab until the new answer comes.
-  if (!result || result.tab !== panel.tab) return <p class="soft">Asking…</p>;
-  // Who has moved to a time without samples needs the graph to move back.
+  // After a tab change, the result belongs to the previous tab until the new response arrives.
+  if (!result || result.tab !== panel.tab) return <p class="soft">Loading…</p>;
+  // Keep the graph when the user pans to a time without samples, so that they can pan back.
   const isMoved = result.tab === "graph" && panel.end !== undefined;
   return <>
     <Warnings warnings={warns ? result.answer.warnings : []} infos={notes ? result.answer.infos : []} />
-    {result.tab === "graph" && result.instead && <Note kind="info">A graph has one value for each step, so this is <code>{result.instead}</code>. The table has all samples of the range.</Note>}
+    {result.tab === "graph" && result.instead && <Note kind="info">A graph needs one value per step, so it shows <code>{result.instead}</code>. The table shows all samples in the range.</Note>}
     {isEmpty(result) && !isMoved && <NoSeries onExplain={() => onChange({ tab: "plan" })} />}
     {result.tab === "table" && !isEmpty(result) && <InstantTable data={result.answer.data} />}
     {result.tab === "graph" && (isMoved || !isEmpty(result)) && <Graph result={result.answer.data.result} grid={result.grid} panel={panel} onChange={onChange} />}
@@ -114,7 +114,7 @@ const isEmpty = (result: Result) => result.tab !== "plan" && hasSeries(result.an
 
 function NoSeries({ onExplain }: { onExplain: () => void }) {
   return <Empty title="No series match">
-    The expression is right, but nothing has these names and labels at this time.{" "}
-    <button type="button" class="plain" onClick={onExplain}>Explain</button> shows which part has no series, <a href="targets">Targets</a> what is scraped.
+    The expression is valid, but it returns no series at this time.{" "}
+    <button type="button" class="plain" onClick={onExplain}>Explain</button> shows which part is empty, and <a href="targets">Targets</a> shows what is being scraped.
   </Empty>;
 }

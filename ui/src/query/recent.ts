@@ -1,4 +1,4 @@
-/** Expressions that were run in this browser, the newest first; none where the reader does not want them kept. */
+/** The query history of this browser, newest first. It is empty if the user has turned the history off. */
 import { preferences } from "../lib/preferences";
 
 const KEY = "recent-expressions";

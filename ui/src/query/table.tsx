@@ -1,4 +1,4 @@
-/** The answer of an instant query. */
+/** Shows the result of an instant query. */
 import { useState } from "preact/hooks";
 import { SeriesName } from "../parts/series";
 import { Wide } from "../parts/wide";
@@ -7,9 +7,9 @@ import { bucketText, histogramText, parseValue, seriesName, type Histogram } fro
 import { hasSeries, type InstantData, type InstantSeries } from "./ask";
 
 const ROWS = 500;
-const ORDERS = ["as it came", "by value", "by name"] as const;
+const ORDERS = ["in result order", "by value", "by name"] as const;
 
-/** Four digits tell the finest buckets apart; bounds that somebody has chosen stay as they are. */
+/** Rounds long bounds to four digits, which distinguish even the finest buckets. Short, custom bounds stay unchanged. */
 const rounded = (bound: string) => (bound.length > 12 ? String(Number(Number(bound).toPrecision(4))) : bound);
 
 function Buckets({ histogram: { count, sum, buckets = [] } }: { histogram: Histogram }) {
@@ -34,30 +34,30 @@ function Samples({ series }: { series: InstantSeries }) {
 }
 
 const sorted: Record<(typeof ORDERS)[number], (all: InstantSeries[]) => InstantSeries[]> = {
-  "as it came": (all) => all,
+  "in result order": (all) => all,
   "by value": (all) => all.toSorted((a, b) => parseValue(b.value?.[1] ?? "NaN") - parseValue(a.value?.[1] ?? "NaN")),
   "by name": (all) => all.toSorted((a, b) => seriesName(a.metric).localeCompare(seriesName(b.metric))),
 };
 
 export function InstantTable({ data }: { data: InstantData }) {
-  const [order, setOrder] = useState<(typeof ORDERS)[number]>("as it came");
+  const [order, setOrder] = useState<(typeof ORDERS)[number]>("in result order");
   const [rows, setRows] = useState(ROWS);
   if (!hasSeries(data)) {
     return <table><tbody><tr><td class="soft">{data.resultType}</td><td class="value mono">{data.result[1]}</td></tr></tbody></table>;
   }
   const all = data.result;
-  const next = ORDERS[(ORDERS.indexOf(order) + 1) % ORDERS.length] ?? "as it came";
+  const next = ORDERS[(ORDERS.indexOf(order) + 1) % ORDERS.length] ?? "in result order";
   return <>
     <table class="result">
       <thead><tr>
         <th>Series</th>
-        <th class="value"><button type="button" class="plain" title={`Sorted ${order}; sort ${next}`} onClick={() => setOrder(next)}>Value {order === "by value" ? "↓" : "↕"}</button></th>
+        <th class="value"><button type="button" class="plain" title={`Sorted ${order}. Click to sort ${next}.`} onClick={() => setOrder(next)}>Value {order === "by value" ? "↓" : "↕"}</button></th>
       </tr></thead>
       <tbody>{sorted[order](all).slice(0, rows).map((series) => <tr key={seriesName(series.metric)}>
         <td><SeriesName metric={series.metric} /></td>
         <td class="value mono"><Samples series={series} /></td>
       </tr>)}</tbody>
     </table>
-    {all.length > rows && <p class="soft">The first {rows} of {many(all.length, "series", "series")}. <button type="button" onClick={() => setRows(rows * 4)}>Show more</button></p>}
+    {all.length > rows && <p class="soft">Showing the first {rows} of {many(all.length, "series", "series")}. <button type="button" onClick={() => setRows(rows * 4)}>Show more</button></p>}
   </>;
 }

@@ -1,4 +1,4 @@
-/** Which part of time a panel shows, and how finely. */
+/** Controls for the time range and resolution of a panel. */
 import { useEffect, useState } from "preact/hooks";
 import { formatDuration, parseDuration } from "../lib/duration";
 import { parseShown, shownTime } from "../lib/time";
@@ -9,16 +9,16 @@ type Change = (change: Partial<Panel>) => void;
 const RANGES = ["5m", "15m", "30m", "1h", "3h", "6h", "12h", "1d", "2d", "7d", "14d", "30d", "90d", "365d"];
 const STEPS = [...DENSITIES, "10s", "30s", "1m", "5m", "15m", "1h"];
 
-/** A text that takes effect when the field is left or Enter is pressed, and is marked while it says nothing. */
+/** A text input that applies its value on blur or Enter, and is marked while the value is invalid. */
 function Field<T>({ label, value, parse, onChange, ...more }: {
   label: string;
   value: string;
-  /** Undefined where the text means nothing. */
+  /** Returns undefined if the text is invalid. */
   parse: (text: string) => T | undefined;
   onChange: (value: T | undefined) => void;
   placeholder: string;
   size: number;
-  /** The id of what is offered. */
+  /** The ID of a `<datalist>` with suggestions. */
   list?: string;
 }) {
   const [text, setText] = useState(value);
@@ -44,7 +44,7 @@ export function EndControl({ panel, onChange }: { panel: Panel; onChange: Change
 const positive = (text: string) => parseDuration(text) || undefined;
 const parseStep = (text: string) => DENSITIES.find((density) => density === text.trim()) ?? positive(text);
 
-/** The next longer or shorter of the usual ranges. */
+/** Returns the next longer or shorter preset range. */
 function nextRange(range: number, isLonger: boolean): number {
   const all = RANGES.map((text) => parseDuration(text) ?? 0);
   return (isLonger ? all.find((one) => one > range) : all.findLast((one) => one < range)) ?? (isLonger ? range * 2 : Math.max(1, range / 2));

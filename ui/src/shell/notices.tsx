@@ -1,4 +1,4 @@
-/** What the node says of itself, such as a configuration that did not load: it concerns every page. */
+/** Shows the node's notices, such as a failed configuration reload, on every page. */
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { ago } from "../lib/time";

@@ -1,4 +1,4 @@
-/** Where links lead that the Alertmanager's mails and messages have: `#/alerts?receiver=…`, `#/silences/new?filter=…`. */
+/** Maps links in Alertmanager notifications, such as `#/alerts?receiver=…` and `#/silences/new?filter=…`, to pages of this web UI. */
 export function pageOfOldLink(hash: string): string | undefined {
   const found = /^#\/(alerts|silences|status)(?:\/([^?]*))?(?:\?(.*))?$/.exec(hash);
   if (!found) return undefined;
@@ -12,7 +12,7 @@ export function pageOfOldLink(hash: string): string | undefined {
 
 const ALERT_STATES = ["firing", "pending", "inactive", "unknown"];
 
-/** The filters in a link to one of Prometheus' lists (`search`, `pool`, `health`, `state`) as ours have them. Anything else stays. */
+/** Translates the filters in Prometheus links (`search`, `pool`, `health`, `state`) to those of this web UI. Keeps other parameters. */
 export function searchOfOldLink(page: string, search: string): string {
   const parameters = new URLSearchParams(search);
   const { size } = parameters;

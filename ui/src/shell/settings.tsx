@@ -1,4 +1,4 @@
-/** What concerns all pages and is kept in this browser. */
+/** The settings menu. The settings apply to all pages and are stored in the browser. */
 import { useEffect, useRef, useState } from "preact/hooks";
 import { prefer, usePreferences, type Preferences } from "../lib/preferences";
 import { chooseTenant, tenant } from "../lib/tenant";
@@ -6,7 +6,7 @@ import { Toggle } from "../parts/page";
 
 const TEXTS: Record<keyof Preferences, string> = {
   completes: "Autocompletion", checks: "Check syntax while typing", highlights: "Syntax highlighting", remembers: "Query history",
-  warns: "Show warnings of queries", notes: "Show notices of queries",
+  warns: "Show query warnings", notes: "Show query info notices",
 };
 
 export function Settings() {
@@ -36,9 +36,9 @@ export function Settings() {
         chooseTenant(name);
       }}>
         <input type="text" aria-label="Tenant" placeholder="anonymous" spellcheck={false} value={name} onInput={(event) => setName(event.currentTarget.value)} />
-        <button type="submit">Show</button>
+        <button type="submit">Apply</button>
       </form>
-      <p class="soft">Whose series the pages show; sent as <code>X-Scope-OrgID</code>.</p>
+      <p class="soft">The tenant whose series are shown. It is sent in the <code>X-Scope-OrgID</code> header.</p>
     </div>
   </details>;
 }

@@ -1,4 +1,4 @@
-/** What is around each page: sections, the pages of the section, the theme. */
+/** The layout around every page: section and page navigation, settings and the theme. */
 import { useEffect, useState } from "preact/hooks";
 import { PAGES, type Page } from "../pages";
 import { isUtc, toggleUtc } from "../lib/zone";
@@ -20,7 +20,7 @@ export function Shell({ title }: { title: string }) {
   const sections = [...new Set(PAGES.map((page) => page.section))];
   const siblings = PAGES.filter((page) => page.section === here.section);
   return <>
-    <a class="skip" href={`${location.pathname}${location.search}#page`}>Skip to the page</a>
+    <a class="skip" href={`${location.pathname}${location.search}#page`}>Skip to content</a>
     <header>
       <a class="brand" href="query"><img src="assets/icon.svg" alt="" width="22" height="22" /> Pharos</a>
       <nav aria-label="Sections">
@@ -56,7 +56,7 @@ function ThemeChoice() {
     chooseTheme(next);
     setTheme(next);
   };
-  return <button type="button" class="choose" onClick={choose} title={`Colours: ${theme}. Change to ${next}.`} aria-label={`Colours: ${theme}. Change to ${next}.`}>
+  return <button type="button" class="choose" onClick={choose} title={`Theme: ${theme}. Change to ${next}.`} aria-label={`Theme: ${theme}. Change to ${next}.`}>
     {ICONS[theme]}
   </button>;
 }

@@ -1,4 +1,4 @@
-/** Light, dark, or what the system has. The style sheet has both colours of everything and follows `color-scheme`. */
+/** The light, dark or system theme. The style sheet defines both variants of each colour and follows `color-scheme`. */
 export const THEMES = ["system", "light", "dark"] as const;
 export type Theme = (typeof THEMES)[number];
 
@@ -15,7 +15,7 @@ export function chooseTheme(theme: Theme) {
 
 export function applyTheme(theme: Theme) {
   document.documentElement.style.colorScheme = theme === "system" ? "" : theme;
-  // The chart has its colours from the style sheet, and has to be drawn again.
+  // Charts read their colours from the style sheet, so they have to be redrawn.
   window.dispatchEvent(new Event(THEME_CHANGED));
 }
 

@@ -1,4 +1,4 @@
-/** Configurations in force, without secrets, and the documents that nodes share. */
+/** The configuration page: the configuration in effect, without secrets, and the cluster-wide documents. */
 import { useState } from "preact/hooks";
 import { alertmanager, get } from "../api/client";
 import { usePolled } from "../api/polled";
@@ -20,7 +20,7 @@ async function configurations() {
   const [own, shared, ofAlerts] = await Promise.all([
     get<{ yaml: string }>("status/config"),
     get<{ documents: Document[] }>("config/documents"),
-    // A node need not have one.
+    // The Alertmanager is optional.
     alertmanager<{ config: { original: string } }>("status").catch(() => undefined),
   ]);
   return { own: own.data.yaml, documents: shared.data.documents, ofAlerts: ofAlerts?.config.original };
@@ -43,7 +43,7 @@ function Text({ title, text }: { title: string; text: string }) {
   return <details class="card fold" open>
     <summary><h2>{title}</h2></summary>
     <div class="text">
-      {/* Browsers have a clipboard only where the page came over TLS or from this machine. */}
+      {/* Browsers provide the clipboard only over TLS or on localhost. */}
       {navigator.clipboard && <button type="button" onClick={() => navigator.clipboard.writeText(text).then(() => setCopied(true))}>{isCopied ? "Copied" : "Copy"}</button>}
       <Wide label={title}><pre>{text}</pre></Wide>
     </div>
@@ -52,14 +52,14 @@ function Text({ title, text }: { title: string; text: string }) {
 
 function Documents({ documents }: { documents: Document[] }) {
   return <section class="card">
-    <h2>Shared by all nodes</h2>
+    <h2>Cluster-wide configuration</h2>
     <table class="stacked">
-      <thead><tr><th>Document</th><th>Version</th><th>Written</th><th class="value">Size</th></tr></thead>
+      <thead><tr><th>Document</th><th>Version</th><th>Updated</th><th class="value">Size</th></tr></thead>
       <tbody>{documents.map(({ name, version, versions }) => {
         const newest = versions.find((one) => one.version === version);
         return <tr key={name}>
           <td class="mono">{name}</td>
-          <td>{version}{newest?.rolled_back_to && <span class="soft"> (back to {newest.rolled_back_to})</span>}</td>
+          <td>{version}{newest?.rolled_back_to && <span class="soft"> (rolled back to {newest.rolled_back_to})</span>}</td>
           <td>{newest && ago(new Date(newest.at_ms).toISOString())}</td>
           <td class="value">{newest && bytes(newest.bytes)}</td>
         </tr>;

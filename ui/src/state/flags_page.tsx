@@ -1,4 +1,4 @@
-/** Flags in force. */
+/** The flags page: the command-line flags in effect. */
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { useSetting } from "../lib/setting";
@@ -17,11 +17,11 @@ export function FlagsPage() {
   if (order === "value") found.sort(([, a], [, b]) => a.localeCompare(b));
   return <>
     <PageHead title="Flags" polled={polled}>
-      <Toggle label="sorted by value" isOn={order === "value"} onChange={(isOn) => setOrder(isOn ? "value" : "")} />
+      <Toggle label="sort by value" isOn={order === "value"} onChange={(isOn) => setOrder(isOn ? "value" : "")} />
       <Filter value={filter} onChange={setFilter} placeholder="name or value" />
     </PageHead>
     <WithoutEffect of="flags" />
     {found.length > 0 && <section class="card"><Fields data={Object.fromEntries(found.map(([name, value]) => [`--${name}`, value]))} /></section>}
-    {polled.data && !found.length && <Empty title="No flag matches" />}
+    {polled.data && !found.length && <Empty title="No matching flags" />}
   </>;
 }

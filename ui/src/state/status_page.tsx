@@ -1,4 +1,4 @@
-/** What runs here, and since when. */
+/** The status page: runtime and build information. */
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { ago, shownTime } from "../lib/time";
@@ -10,7 +10,7 @@ type Values = Record<string, unknown>;
 
 const EVERY_MS = 10_000;
 
-/** The fields that mean something here, in words; others are of programs in Go. */
+/** Selects and labels the fields that apply to Pharos. The others describe the Go runtime. */
 function nodeFields(runtime: Values): Values {
   const time = (name: string) => `${shownTime(Date.parse(String(runtime[name])) / 1000)} (${ago(String(runtime[name]))})`;
   return {
@@ -20,12 +20,12 @@ function nodeFields(runtime: Values): Values {
     "Host name": runtime.hostname,
     "Working directory": runtime.CWD,
     Retention: runtime.storageRetention,
-    "Damaged files": runtime.corruptionCount,
+    "Corrupt files": runtime.corruptionCount,
   };
 }
 
 function buildFields({ branch, version, revision }: Values): Values {
-  return { Pharos: String(branch).replace("pharos-", ""), Revision: revision, "API of Prometheus": version };
+  return { Pharos: String(branch).replace("pharos-", ""), Revision: revision, "Prometheus API version": version };
 }
 
 async function status() {
@@ -43,7 +43,7 @@ export function StatusPage() {
 
 function Shown({ runtime, build }: Awaited<ReturnType<typeof status>>) {
   return <>
-    {runtime.reloadConfigSuccess === false && <Note kind="error">The configuration did not load at the last reload: the one before is in force. The log says why.</Note>}
+    {runtime.reloadConfigSuccess === false && <Note kind="error">The last configuration reload failed, so the previous configuration is still in effect. See the process log for the reason.</Note>}
     <div class="columns">
       <section class="card"><h2>This node</h2><Fields data={nodeFields(runtime)} /></section>
       <section class="card"><h2>Build</h2><Fields data={buildFields(build)} /></section>

@@ -1,4 +1,4 @@
-/** What was given and changes nothing, which else only the log says. */
+/** Warns about flags and settings that are accepted but have no effect. Otherwise only the process log reports them. */
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
 import { Warnings } from "../parts/notes";

@@ -1,8 +1,8 @@
-/** What the object store is paid for, by tenant: room, requests and traffic. */
+/** Object store usage by tenant: storage, requests and traffic. */
 import { get } from "../api/client";
 import type { Sample } from "./own_metrics";
 
-/** What one rule of retention has of a tenant's files. Together the rules have all. */
+/** The part of a tenant's data that one retention rule covers. Together, the rules cover all of it. */
 export interface RuleUsage {
   tenant: string;
   usage: { bytes: number };
@@ -12,19 +12,19 @@ export interface RuleUsage {
 export const usage = () => get<{ rules: RuleUsage[] }>("status/retention").then(({ data }) => data.rules);
 
 export interface Cost {
-  /** Empty for what belongs to the cluster. */
+  /** Empty for cluster-wide objects. */
   tenant: string;
   storedBytes: number;
   reads: number;
   readBytes: number;
-  /** All other requests: services charge for a listing as for a write. */
+  /** All other requests. Providers charge the same for a list request as for a write. */
   writes: number;
   writtenBytes: number;
 }
 
 const isRead = (operation = "") => operation.startsWith("get") || operation === "head";
 
-/** Those with the most room first, then those with the most traffic. */
+/** Sorts tenants by stored bytes, then by traffic. */
 export function costs(samples: Sample[], rules: RuleUsage[]): Cost[] {
   const all = new Map<string, Cost>();
   const of = (tenant = "") => {

@@ -1,4 +1,4 @@
-/** Data files: all together, by level, and by time. */
+/** Tables of data files: totals, by level and by time. */
 import { useState } from "preact/hooks";
 import { formatDuration } from "../lib/duration";
 import { bytes, count, many, short } from "../lib/numbers";
@@ -9,7 +9,7 @@ const ROWS = 20;
 
 const minute = (ms: number) => shownTime(ms / 1000).slice(0, 16);
 
-/** From the first to the last; of no time without any. */
+/** Returns the range from the first start to the last end, or an empty range if there are none. */
 const extent = (all: Stretch[]): Stretch => [all[0]?.[0] ?? 0, all.at(-1)?.[1] ?? 0];
 
 export function Summary({ blocks }: { blocks: Block[] }) {
@@ -18,14 +18,14 @@ export function Summary({ blocks }: { blocks: Block[] }) {
     <div><dt>Size</dt><dd>{bytes(all.bytes)}</dd></div>
     <div><dt>Data files</dt><dd>{count(all.files)}</dd></div>
     <div><dt>Samples</dt><dd>{short(all.samples)}</dd></div>
-    <div><dt>Bytes a sample</dt><dd>{all.samples ? (all.bytes / all.samples).toFixed(2) : "–"}</dd></div>
+    <div><dt>Bytes per sample</dt><dd>{all.samples ? (all.bytes / all.samples).toFixed(2) : "–"}</dd></div>
   </dl>;
 }
 
 export function Levels({ blocks }: { blocks: Block[] }) {
   const whole = extent(stretches(blocks));
   return <section class="card">
-    <div class="card-head"><h2>Levels</h2> <span class="soft">Files of level 0 are compacted into days, weeks and four weeks once these are complete.</span></div>
+    <div class="card-head"><h2>Levels</h2> <span class="soft">Level 0 files are compacted into files that cover a day, a week and four weeks, once each period is complete.</span></div>
     <table class="stacked levels">
       <thead><tr>
         <th>Level</th><th class="value">Files</th><th class="value">Samples</th><th class="value">Size</th>
@@ -54,7 +54,7 @@ export function Newest({ blocks }: { blocks: Block[] }) {
   const [rows, setRows] = useState(ROWS);
   const newest = blocks.toSorted((a, b) => b.maxTime - a.maxTime).slice(0, rows);
   return <section class="card">
-    <div class="card-head"><h2>Data files by time</h2> <span class="soft">Each partition has its own.</span></div>
+    <div class="card-head"><h2>Data files by time</h2> <span class="soft">Each partition has its own files.</span></div>
     <table class="stacked">
       <thead><tr><th>From</th>{["Length", "Level", "Files", "Series", "Samples", "Size"].map((head) => <th key={head} class="value">{head}</th>)}</tr></thead>
       <tbody>{newest.map((block) => <tr key={block.ulid}>
@@ -67,6 +67,6 @@ export function Newest({ blocks }: { blocks: Block[] }) {
         <td class="value" data-head="Size">{bytes(block.stats.numBytes)}</td>
       </tr>)}</tbody>
     </table>
-    {blocks.length > rows && <p class="soft">The newest {rows} of {many(blocks.length, "row")}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
+    {blocks.length > rows && <p class="soft">Showing the newest {rows} of {many(blocks.length, "row")}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
   </section>;
 }

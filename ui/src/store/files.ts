@@ -1,7 +1,7 @@
-/** A tenant's data files, summed up. */
+/** Summarizes a tenant's data files. */
 import { get } from "../api/client";
 
-/** The files of all partitions for one stretch of time. */
+/** The data files of all partitions for one time range. */
 export interface Block {
   ulid: string;
   minTime: number;
@@ -28,7 +28,7 @@ export function totals(all: Block[]): Totals {
 
 export type Stretch = [startMs: number, endMs: number];
 
-/** The times that blocks cover, oldest first; those that touch or overlap are one. */
+/** Returns the time ranges that the blocks cover, oldest first. Adjacent and overlapping ranges are merged. */
 export function stretches(all: Block[]): Stretch[] {
   const found: Stretch[] = [];
   for (const { minTime, maxTime } of all.toSorted((a, b) => a.minTime - b.minTime)) {
@@ -44,7 +44,7 @@ export interface Level extends Totals {
   stretches: Stretch[];
 }
 
-/** The levels that have files, lowest first. */
+/** Returns the levels that have files, lowest first. */
 export function levels(all: Block[]): Level[] {
   return [...new Set(all.map(levelOf))].sort((a, b) => a - b).map((level) => {
     const own = all.filter((block) => levelOf(block) === level);

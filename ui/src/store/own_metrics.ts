@@ -1,4 +1,4 @@
-/** The metrics of the node that served the page, from itself: they are there whether it is scraped or not. */
+/** Reads metrics directly from the node that served the page, so they are available even if the node is not scraped. */
 import { get } from "../api/client";
 import type { Labels } from "../lib/series";
 
@@ -22,7 +22,7 @@ const NAMES = "(pharos_storage|pharos_object_store|prometheus_tsdb_compaction).*
 
 export const ownMetrics = () => get<Family[]>("status/self_metrics", { metric_name_pattern: NAMES }).then(({ data }) => samplesOf(data));
 
-/** With the names that a scrape would give them. Of a histogram there are its count and its sum. */
+/** Flattens metric families to samples with the names that a scrape would produce. A histogram yields its count and its sum. */
 export function samplesOf(families: Family[]): Sample[] {
   return families.flatMap(({ name, metric }) => metric.flatMap(({ label = [], counter, gauge, histogram }) => {
     const labels = Object.fromEntries(label.map((one) => [one.name, one.value]));
@@ -31,7 +31,7 @@ export function samplesOf(families: Family[]): Sample[] {
   }));
 }
 
-/** The sum of a metric's series that have these labels; 0 without any. */
+/** Sums the series of a metric that have the given labels. Returns 0 if there are none. */
 export function sumOf(samples: Sample[], name: string, labels: Labels = {}): number {
   const wanted = Object.entries(labels);
   return samples

@@ -1,4 +1,4 @@
-/** The object store: a tenant's data files, how far they are compacted, and what each tenant costs. */
+/** The store page: a tenant's data files, compaction progress, and object store usage by tenant. */
 import { usePolled } from "../api/polled";
 import { tenant } from "../lib/tenant";
 import { Empty, Note, Warnings } from "../parts/notes";
@@ -14,15 +14,15 @@ const EVERY_MS = 10_000;
 
 export function StorePage() {
   const files = usePolled(blocks, EVERY_MS);
-  // Asked apart: while the store is away there is no list of files, and the node's figures tell the most.
+  // A separate request: while the object store is unreachable, listing files fails, but the node's metrics still help to diagnose it.
   const own = usePolled(ownMetrics, EVERY_MS);
   const all = files.data ?? [];
   return <>
-    <PageHead title="Store" polled={files}>{tenant() && <span class="soft grow">files of the tenant <span class="mono">{tenant()}</span></span>}</PageHead>
-    {own.error && !files.error && <Note kind="error">The node's metrics: {own.error}</Note>}
+    <PageHead title="Store" polled={files}>{tenant() && <span class="soft grow">data files of tenant <span class="mono">{tenant()}</span></span>}</PageHead>
+    {own.error && !files.error && <Note kind="error">Cannot load the node's metrics: {own.error}</Note>}
     <Warnings warnings={own.data && warnings(own.data)} />
     {all.length > 0 && <><Summary blocks={all} /><Levels blocks={all} /></>}
-    {files.data?.length === 0 && <div class="card"><Empty title="No data files yet">The newest two to three hours are in memory and in the write-ahead log.</Empty></div>}
+    {files.data?.length === 0 && <div class="card"><Empty title="No data files yet">The most recent two to three hours of samples are held in memory and in the WAL.</Empty></div>}
     {own.data && <>
       <div class="columns">
         <NodeCard title="Compaction" data={compactionFields(own.data)} />
@@ -36,7 +36,7 @@ export function StorePage() {
 
 function NodeCard({ title, data }: { title: string; data: Record<string, string> }) {
   return <section class="card">
-    <div class="card-head"><h2>{title}</h2> <span class="soft">of this node, since its start</span></div>
+    <div class="card-head"><h2>{title}</h2> <span class="soft">on this node, since startup</span></div>
     <Fields data={data} mono={false} />
   </section>;
 }

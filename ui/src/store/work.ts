@@ -1,4 +1,4 @@
-/** What this node has done to data files since it started, and what is wrong, in words. */
+/** Formats this node's compaction and cache statistics since startup, and its storage warnings. */
 import { formatElapsed } from "../lib/duration";
 import { bytes, count, many } from "../lib/numbers";
 import { sumOf, type Sample } from "./own_metrics";
@@ -9,12 +9,12 @@ export function compactionFields(samples: Sample[]): Record<string, string> {
   const took = formatElapsed(of("prometheus_tsdb_compaction_duration_seconds_sum"));
   const [read, written] = [of("pharos_storage_compaction_read_bytes_total"), of("pharos_storage_compaction_written_bytes_total")];
   return {
-    "Written to files": many(of("pharos_storage_samples_sealed_total"), "sample"),
+    "Written to data files": many(of("pharos_storage_samples_sealed_total"), "sample"),
     Compacted: merges ? `${many(merges, "time")} in ${took}, ${bytes(read)} into ${bytes(written)}` : "nothing yet",
     "Waiting to be compacted": many(of("pharos_storage_compaction_pending_files"), "file"),
     "Failed attempts": count(of("prometheus_tsdb_compactions_failed_total")),
-    "Still with deleted samples": many(of("pharos_storage_files_with_deleted_samples"), "file"),
-    "Dropped by retention": many(of("pharos_storage_files_expired_total"), "file"),
+    "Still containing deleted samples": many(of("pharos_storage_files_with_deleted_samples"), "file"),
+    "Deleted by retention": many(of("pharos_storage_files_expired_total"), "file"),
   };
 }
 
@@ -26,9 +26,9 @@ export function readingFields(samples: Sample[]): Record<string, string> {
   const requests = "pharos_object_store_operations_total";
   return {
     Requests: `${count(of(requests))}, ${count(of(requests, { outcome: "error" }))} failed`,
-    "Indexes in memory": bytes(of("pharos_storage_index_cache_bytes")) + share(of("pharos_storage_index_cache_hits_total"), of("pharos_storage_index_cache_misses_total")),
-    "Cache on disk": diskBytesMax ? `${bytes(of("pharos_storage_disk_cache_bytes"))} of ${bytes(diskBytesMax)}${share(onDisk("hit"), onDisk("miss"))}` : "none",
-    "Downsampled copies": `${many(of("pharos_storage_downsampled_files"), "file")}, ${bytes(of("pharos_storage_downsampled_bytes"))}`,
+    "Index cache": bytes(of("pharos_storage_index_cache_bytes")) + share(of("pharos_storage_index_cache_hits_total"), of("pharos_storage_index_cache_misses_total")),
+    "Disk cache": diskBytesMax ? `${bytes(of("pharos_storage_disk_cache_bytes"))} of ${bytes(diskBytesMax)}${share(onDisk("hit"), onDisk("miss"))}` : "none",
+    "Downsampled files": `${many(of("pharos_storage_downsampled_files"), "file")}, ${bytes(of("pharos_storage_downsampled_bytes"))}`,
   };
 }
 
@@ -37,8 +37,8 @@ export function warnings(samples: Sample[]): string[] {
   const bySize = sumOf(samples, "pharos_storage_retention_notice_bytes");
   const byRules = sumOf(samples, "pharos_storage_retention_rules_notice_bytes");
   return [
-    retries > 0 && `${many(retries, "object")} could not be deleted, listed or copied. The node tries again, and its log says why.`,
-    bySize > 0 && `${bytes(bySize)} are far beyond --storage.tsdb.retention.size, and are deleted within a day unless that is raised.`,
-    byRules > 0 && `${bytes(byRules)} are out of retention by retention.yml, and are deleted within a day unless that is changed.`,
+    retries > 0 && `${many(retries, "object")} could not be deleted, listed or copied. The node keeps retrying. See the process log for the reason.`,
+    bySize > 0 && `${bytes(bySize)} of data is far over --storage.tsdb.retention.size and will be deleted within a day unless you raise the limit.`,
+    byRules > 0 && `${bytes(byRules)} of data has expired under retention.yml and will be deleted within a day unless you change the rules.`,
   ].filter((text) => text !== false);
 }

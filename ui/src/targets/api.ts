@@ -1,4 +1,4 @@
-/** Targets, as `/api/v1/targets` has them. */
+/** Targets, as returned by `/api/v1/targets`. */
 import { get } from "../api/client";
 import type { Labels } from "../lib/series";
 

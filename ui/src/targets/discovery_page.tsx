@@ -1,4 +1,4 @@
-/** What discovery found, what relabelling made of it, and what it dropped. */
+/** The service discovery page: discovered targets, their labels after relabelling, and dropped targets. */
 import { useState } from "preact/hooks";
 import { usePolled } from "../api/polled";
 import { count, many } from "../lib/numbers";
@@ -13,19 +13,19 @@ import { RelabelSteps } from "./relabel_steps";
 
 interface Found {
   discovered: Labels;
-  /** Missing where relabelling dropped it. */
+  /** Undefined if relabelling dropped the target. */
   labels?: Labels;
 }
 
 interface Job {
   name: string;
   found: Found[];
-  /** More than are listed, if the configuration limits that. */
+  /** May exceed the number of listed targets if `keep_dropped_targets` is set. */
   dropped: number;
 }
 
 const ROWS = 50;
-/** Longer jobs are folded. */
+/** Jobs with more targets than this start collapsed. */
 const OPEN_MAX = 10;
 const EVERY_MS = 10_000;
 
@@ -55,7 +55,7 @@ export function DiscoveryPage() {
       <Filter value={filter} onChange={setFilter} placeholder="job or discovered label" />
     </PageHead>
     {shown?.map((job) => <JobCard key={job.name} job={job} isWanted={filter !== "" || dropped !== ""} />)}
-    {shown && !shown.length && <Empty title={jobs?.length ? "Nothing matches" : "No jobs"}>{!jobs?.length && "Name them under scrape_configs in the configuration."}</Empty>}
+    {shown && !shown.length && <Empty title={jobs?.length ? "No matching targets" : "No jobs"}>{!jobs?.length && "Add jobs to scrape_configs in the configuration."}</Empty>}
   </>;
 }
 
@@ -70,22 +70,22 @@ function JobCard({ job, isWanted }: { job: Job; isWanted: boolean }) {
         <thead><tr><th>Discovered</th><th>Target</th></tr></thead>
         <tbody>{job.found.slice(0, rows).map((found) => <FoundRow key={JSON.stringify(found)} job={job.name} found={found} />)}</tbody>
       </table>
-      : <p class="soft">Discovery has found nothing for this job.</p>}
-    {job.found.length > rows && <p class="soft">The first {rows} of {count(job.found.length)}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
-    {job.dropped > listed && <p class="soft">{count(job.dropped - listed)} more were dropped than are kept for this page: see keep_dropped_targets.</p>}
+      : <p class="soft">Service discovery found no targets for this job.</p>}
+    {job.found.length > rows && <p class="soft">Showing the first {rows} of {count(job.found.length)}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
+    {job.dropped > listed && <p class="soft">Not listed: {many(job.dropped - listed, "dropped target")}. See keep_dropped_targets.</p>}
   </details>;
 }
 
-/** Labels that every target has, and that say nothing of it. */
+/** Matches the labels that every target has, which are hidden by default. */
 const isPlain = (name: string) => /^__(scrape_|always_|convert_|metrics_path__|scheme__)/.test(name);
 
 function FoundRow({ job, found }: { job: string; found: Found }) {
   const [isOpen, setOpen] = useState(false);
-  const told = Object.fromEntries(Object.entries(found.discovered).filter(([name]) => isOpen || !isPlain(name)));
+  const visible = Object.fromEntries(Object.entries(found.discovered).filter(([name]) => isOpen || !isPlain(name)));
   return <tr>
     <td>
-      <LabelBoxes labels={told} />
-      <div><button type="button" class="plain" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>{isOpen ? "Hide the steps" : "Show each step"}</button></div>
+      <LabelBoxes labels={visible} />
+      <div><button type="button" class="plain" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>{isOpen ? "Hide relabelling steps" : "Show relabelling steps"}</button></div>
       {isOpen && <RelabelSteps job={job} labels={found.discovered} />}
     </td>
     <td data-head="Target">{found.labels ? <LabelBoxes labels={found.labels} /> : <Pill tone="quiet">dropped</Pill>}</td>

@@ -1,4 +1,4 @@
-/** What each relabelling rule of a job does to a target. */
+/** Shows the effect of each relabelling rule of a job on a target. */
 import { useEffect, useState } from "preact/hooks";
 import { get } from "../api/client";
 import type { Labels } from "../lib/series";
@@ -13,7 +13,7 @@ interface Step {
 
 type Steps = { steps: Step[] } | { error: string };
 
-/** Labels that a step added or changed, and those that it took away. */
+/** Returns the labels that a step added or changed, and those that it removed. */
 export function changes(before: Labels, after: Labels): { set: Labels; removed: string[] } {
   return {
     set: Object.fromEntries(Object.entries(after).filter(([name, value]) => before[name] !== value)),
@@ -30,7 +30,7 @@ export function RelabelSteps({ job, labels }: { job: string; labels: Labels }) {
       .then(({ data }) => setAnswer(data), (error: Error) => stop.signal.aborted || setAnswer({ error: error.message }));
     return () => stop.abort();
   }, [job, text]);
-  if (!answer) return <p class="soft">Asking…</p>;
+  if (!answer) return <p class="soft">Loading…</p>;
   if ("error" in answer) return <Note kind="error">{answer.error}</Note>;
   if (!answer.steps.length) return <p class="soft">The job has no relabel_configs.</p>;
   return <ol class="steps">{answer.steps.map((step, index) =>
@@ -47,7 +47,7 @@ function StepItem({ step, before }: { step: Step; before: Pick<Step, "output" | 
       : <>
         {Object.entries(set).map(([name, value]) => <span key={name} class="label mono set">+ {name}="{value}"</span>)}
         {removed.map((name) => <span key={name} class="label mono removed">− {name}</span>)}
-        {!removed.length && !Object.keys(set).length && <span class="soft">changes nothing</span>}
+        {!removed.length && !Object.keys(set).length && <span class="soft">no change</span>}
       </>}</div>
   </li>;
 }

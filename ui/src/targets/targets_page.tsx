@@ -1,4 +1,4 @@
-/** Targets by job, those that are down first, with the reason and what to do. */
+/** The targets page: targets by job, with those that are down first, their error and a suggested fix. */
 import { useState } from "preact/hooks";
 import { get } from "../api/client";
 import { usePolled } from "../api/polled";
@@ -18,7 +18,7 @@ import { targets, type Target } from "./api";
 const HEALTH: Record<Target["health"], Tone> = { down: "bad", unknown: "quiet", up: "good" };
 const ORDER = Object.keys(HEALTH);
 const ROWS = 100;
-/** Longer jobs are folded while all is well. */
+/** Jobs with more targets than this start collapsed if all targets are up. */
 const OPEN_MAX = 10;
 
 function byJob(all: Target[]): [job: string, targets: Target[]][] {
@@ -42,7 +42,7 @@ export function TargetsPage() {
     && fits(filter, target.scrapeUrl, target.scrapePool, JSON.stringify(target.labels)));
   return <>
     <PageHead title="Targets" polled={polled}>
-      <Toggle label={`not up only (${down})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
+      <Toggle label={`unhealthy only (${down})`} isOn={failing === "1"} onChange={(isOn) => setFailing(isOn ? "1" : "")} />
       {jobs.length > 1 && <select aria-label="Job" value={job} onChange={(event) => setJob(event.currentTarget.value)}>
         <option value="">All jobs</option>
         {jobs.map((name) => <option key={name}>{name}</option>)}
@@ -51,8 +51,8 @@ export function TargetsPage() {
     </PageHead>
     {byJob(shown).map(([name, members]) => <Job key={name} name={name} members={members} isWanted={job !== "" || filter !== ""} />)}
     {polled.data && !shown.length && (all.length
-      ? <Empty title="No target matches" />
-      : <Empty title="No targets">Name them under scrape_configs in the configuration. <a href="service-discovery">Discovery</a> shows what relabelling has dropped.</Empty>)}
+      ? <Empty title="No matching targets" />
+      : <Empty title="No targets">Add targets to scrape_configs in the configuration. The <a href="service-discovery">Discovery</a> page shows targets that relabelling dropped.</Empty>)}
   </>;
 }
 
@@ -66,17 +66,17 @@ function Job({ name, members, isWanted }: { name: string; members: Target[]; isW
       <tbody>{members.slice(0, rows).map((target) => <TargetRow key={`${target.scrapeUrl} ${JSON.stringify(target.labels)}`} target={target} />)}</tbody>
     </table>
     <JobConfig job={name} />
-    {members.length > rows && <p class="soft">The first {rows} of {many(members.length, "target")}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
+    {members.length > rows && <p class="soft">Showing the first {rows} of {many(members.length, "target")}. <button type="button" onClick={() => setRows(rows * 5)}>Show more</button></p>}
   </details>;
 }
 
-/** How the job is scraped, asked for once somebody wants to see it. */
+/** Shows the scrape configuration of a job. It is fetched when the user expands it. */
 function JobConfig({ job }: { job: string }) {
   const [text, setText] = useState<string>();
   const open = () => get<{ yaml: string }>("scrape_pools/config", { scrapePool: job }).then(({ data }) => setText(data.yaml), (error: Error) => setText(error.message));
   return <details class="job-config" onToggle={(event) => event.currentTarget.open && open()}>
     <summary class="soft">Configuration</summary>
-    <pre>{text ?? "Asking…"}</pre>
+    <pre>{text ?? "Loading…"}</pre>
   </details>;
 }
 

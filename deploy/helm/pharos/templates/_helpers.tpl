@@ -18,12 +18,12 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
-{{/* Below it each node has a name: NAME-0.DOMAIN */}}
+{{/* The DNS domain of the nodes. Each node has a name such as NAME-0.DOMAIN. */}}
 {{- define "pharos.domain" -}}
 {{ include "pharos.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* Those that begin the cluster, the first of which creates it. */}}
+{{/* The addresses of the initial members. The first one bootstraps the cluster. */}}
 {{- define "pharos.initialNodes" -}}
 {{- $nodes := list }}
 {{- range $at := until (min .Values.initialReplicas .Values.replicas | int) }}
@@ -32,7 +32,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- join "," $nodes }}
 {{- end }}
 
-{{/* How many nodes run, as far as the cluster can be asked. */}}
+{{/* The replica count of the existing StatefulSet, or 0 if there is none or Kubernetes cannot be queried. */}}
 {{- define "pharos.replicasBefore" -}}
 {{- $before := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "pharos.name" .) }}
 {{- if $before }}{{ $before.spec.replicas }}{{ else }}0{{ end }}
@@ -42,7 +42,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{ .Values.tls.existingSecret | default (printf "%s-tls" (include "pharos.name" .)) }}
 {{- end }}
 
-{{/* With the files that `pharos convert` makes of monitors and rules. */}}
+{{/* prometheus.yml, extended with the files that `pharos convert` generates from monitors and rules. */}}
 {{- define "pharos.config" -}}
 {{- $config := deepCopy .Values.config }}
 {{- if (.Values.monitors).enabled }}

@@ -1,4 +1,4 @@
-# A partition has three replicas: with two nodes away some would have no majority, however many nodes there are.
+# Each partition has three replicas. With two nodes down, some partitions would lose their quorum, regardless of the cluster size.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -13,7 +13,7 @@ spec:
       {{- with .Values.networkPolicy.from }}
       from:
         {{- toYaml . | nindent 8 }}
-        # The release's own: nodes, which scrape each other, and the jobs that shrink it.
+        # Always allow the pods of this release: the nodes, which scrape each other, and the scale-down jobs.
         - podSelector: {matchLabels: {app.kubernetes.io/instance: {{ $.Release.Name }}}}
       {{- end }}
     - ports: [{port: nodes}, {port: gossip, protocol: UDP}]

@@ -10,7 +10,7 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 ---
-# What kubernetes_sd_configs reads.
+# Read access for kubernetes_sd_configs.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}
 metadata:

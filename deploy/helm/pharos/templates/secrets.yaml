@@ -11,7 +11,7 @@ stringData:
   AWS_SECRET_ACCESS_KEY: {{ $store.secretAccessKey | quote }}
 {{- end }}
 {{- if not .Values.tls.existingSecret }}
-{{- /* Made once: nodes that know different authorities would not talk to each other. */}}
+{{- /* Generated only once, because nodes that trust different CAs cannot connect to each other. */}}
 {{- $data := dict }}
 {{- with lookup "v1" "Secret" .Release.Namespace (include "pharos.tlsSecret" .) }}
 {{- $data = .data }}
@@ -28,7 +28,7 @@ metadata:
   name: {{ include "pharos.tlsSecret" . }}
   labels: {{- include "pharos.labels" . | nindent 4 }}
   annotations:
-    # Volumes outlive the release, and so does what their nodes are known by.
+    # Volumes outlive the release, so the credentials of their nodes are kept too.
     helm.sh/resource-policy: keep
 data: {{- toYaml $data | nindent 2 }}
 {{- end }}

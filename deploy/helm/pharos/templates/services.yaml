@@ -1,5 +1,5 @@
 {{- $name := include "pharos.name" . }}
-# For Grafana, senders and people: any node answers.
+# The Service for Grafana, remote write clients and users. Any node can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,7 +14,7 @@ spec:
   ports:
     - {name: http, port: 9090, targetPort: http}
 ---
-# Names for nodes among themselves, which they need before they are ready.
+# A headless Service that gives each node a DNS name. Nodes need these names before they are ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-/** The series on both sides of an operator, side by side with those that they match. */
+/** Shows the operands of a binary operator side by side, grouped by matching labels. */
 import { useEffect, useState } from "preact/hooks";
 import { post } from "../../api/client";
 import { count, many } from "../../lib/numbers";
@@ -26,7 +26,7 @@ export function Matches({ matching, sides, end }: { matching: Matching; sides: [
     const stop = new AbortController();
     setGroups(undefined);
     Promise.all([seriesOf(left, end, stop.signal), seriesOf(right, end, stop.signal)])
-      // A side that fails says so in its own row.
+      // An operand that fails shows the failure in its own row.
       .then((both) => {
         setCut(both.some((series) => series.length === EXPLAINED_MAX));
         setGroups(groupsOf(matching, ...both));
@@ -34,26 +34,26 @@ export function Matches({ matching, sides, end }: { matching: Matching; sides: [
     return () => stop.abort();
   }, [matching, left, right, end]);
   if (!groups) return null;
-  // Half of the series would seem to lack a match.
-  if (isCut) return <p class="soft">More than {count(EXPLAINED_MAX)} series on one side: add matchers to see which belong together.</p>;
+  // With truncated results, series would wrongly appear to have no match.
+  if (isCut) return <p class="soft">One side has more than {count(EXPLAINED_MAX)} series. Add label matchers to see how the series match.</p>;
   const matched = groups.filter((group) => group.left.length && group.right.length).length;
   const only = (side: "left" | "right") => groups.filter((group) => group[side].length && !group[side === "left" ? "right" : "left"].length).length;
   return <>
-    <p><b>{many(matched, "match", "matches")}</b>, {only("left")} without a right side, {only("right")} without a left side.</p>
+    <p><b>{many(matched, "match", "matches")}</b>, {only("left")} only on the left, {only("right")} only on the right.</p>
     {groups.length > 0 && <table class="matches">
       <thead><tr><th>Left</th><th>Right</th></tr></thead>
-      <tbody>{groups.slice(0, shown).map((group, at) => <Pair key={at} group={group} isTold={group.trouble === groups[at - 1]?.trouble} />)}</tbody>
+      <tbody>{groups.slice(0, shown).map((group, at) => <Pair key={at} group={group} isRepeated={group.trouble === groups[at - 1]?.trouble} />)}</tbody>
     </table>}
     {groups.length > shown && <button type="button" onClick={() => setShown(shown * 5)}>Show more of {many(groups.length, "group")}</button>}
   </>;
 }
 
-/** What is wrong with several groups is told once. */
-function Pair({ group: { labels, left, right, trouble }, isTold }: { group: Group; isTold: boolean }) {
+/** If consecutive groups have the same error, only the first one shows its text. */
+function Pair({ group: { labels, left, right, trouble }, isRepeated }: { group: Group; isRepeated: boolean }) {
   return <>
     <tr class="common"><td colspan={2}>
       {Object.keys(labels).length ? <LabelBoxes labels={labels} /> : <span class="soft">no labels</span>}
-      {trouble && (isTold ? <Pill tone="bad">fails too</Pill> : <Note kind="error">{trouble}</Note>)}
+      {trouble && (isRepeated ? <Pill tone="bad">same error</Pill> : <Note kind="error">{trouble}</Note>)}
     </td></tr>
     <tr><Side series={left} /><Side series={right} /></tr>
   </>;

@@ -1,18 +1,18 @@
-/** Which series of two sides an operator brings together, and where it cannot. */
+/** Groups the operands of a binary operator by vector matching, and detects matching errors. */
 import type { Labels } from "../../lib/series";
 import type { InstantSeries } from "../ask";
 import type { Matching } from "./syntax";
 
 export interface Group {
-  /** What the series have in common. */
+  /** The labels that the series match on. */
   labels: Labels;
   left: InstantSeries[];
   right: InstantSeries[];
-  /** Why the whole expression fails. */
+  /** The matching error that makes the whole expression fail. */
   trouble?: string;
 }
 
-/** Groups in trouble come first, then those that lack a side, then the others. */
+/** Returns groups with errors first, then groups with an empty side, then the rest. */
 export function groupsOf(matching: Matching, left: InstantSeries[], right: InstantSeries[]): Group[] {
   const groups = new Map<string, Group>();
   const add = (side: "left" | "right") => (series: InstantSeries) => {
@@ -39,11 +39,11 @@ function troubleOf(card: Matching["card"], { left, right }: Group): string | und
   const [many, one, manySide, oneSide] = card === "one-to-many" ? [right, left, "right", "left"] : [left, right, "left", "right"];
   if (card === "many-to-many") return undefined;
   if (one.length > 1) {
-    const turn = many.length < 2 && card === "one-to-one" ? ` Or write group_${oneSide}(), which allows them.` : "";
-    return `Several series on the ${oneSide}, where only one may be. Match on a label that tells them apart, or aggregate them.${turn}`;
+    const turn = many.length < 2 && card === "one-to-one" ? ` Alternatively, allow them with group_${oneSide}().` : "";
+    return `The ${oneSide} side has several series, but only one is allowed. Match on a label that distinguishes them, or aggregate them.${turn}`;
   }
   if (card === "one-to-one" && many.length > 1 && one.length) {
-    return `Several series on the ${manySide} for one on the ${oneSide}: write group_${manySide}() after on() or ignoring(), or aggregate them.`;
+    return `Several series on the ${manySide} match one on the ${oneSide}. Add group_${manySide}() after on() or ignoring(), or aggregate them.`;
   }
   return undefined;
 }

@@ -1,4 +1,4 @@
-/** The parts of an expression, each with what it does and the series that it has, to find the one that is not what was meant. */
+/** Lists the subexpressions of a query with a description and a series count, so that users can find the one that misbehaves. */
 import { Fragment } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { get, post } from "../../api/client";
@@ -16,13 +16,13 @@ const LABELS_MAX = 6;
 const FAILS = "fails";
 
 interface Size {
-  /** How many series, or what it is instead. */
+  /** The number of series, or the result type if the result has no series. */
   text: string;
   labels: LabelUse[];
 }
 
 async function sizeOf({ text, isRange }: Part, time: number | undefined, signal: AbortSignal): Promise<Size> {
-  // The same series, without all of their samples.
+  // `last_over_time` returns the same series without transferring all of their samples.
   const query = isRange ? `last_over_time(${text})` : text;
   const { data } = await post<InstantData>("query", { query, time, limit: EXPLAINED_MAX }, signal);
   const isCut = hasSeries(data) && data.result.length === EXPLAINED_MAX;
@@ -37,7 +37,7 @@ export function Parts({ expr, end, onOpen }: { expr: string; end: number | undef
     const look = async () => {
       const found: (Part & { size?: Size })[] = (await loadEditor()).partsOf(expr).slice(0, PARTS_MAX);
       if (!stop.signal.aborted) setParts([...found]);
-      // One after the other: the whole is asked for at the same time.
+      // Evaluate the parts sequentially, because the whole query is running at the same time.
       for (const [at, part] of found.entries()) {
         if (stop.signal.aborted) return;
         found[at] = { ...part, size: await sizeOf(part, end, stop.signal).catch(() => ({ text: FAILS, labels: [] })) };
@@ -49,10 +49,10 @@ export function Parts({ expr, end, onOpen }: { expr: string; end: number | undef
     return () => stop.abort();
   }, [expr, end]);
   if (!parts.length) return null;
-  // The innermost that fails is what makes the others fail.
+  // Expand the innermost failing part by default, because it causes the other failures.
   const chosen = clicked ?? Math.max(0, parts.findLastIndex((part) => part.size?.text === FAILS));
   return <table class="parts">
-    <thead><tr><th>Expression</th><th class="value">Series now</th></tr></thead>
+    <thead><tr><th>Expression</th><th class="value">Result series</th></tr></thead>
     <tbody>{parts.map((part, at) => <Fragment key={at}>
       <tr>
         <td style={{ paddingLeft: `${8 + part.depth * 18}px` }}>
@@ -64,7 +64,7 @@ export function Parts({ expr, end, onOpen }: { expr: string; end: number | undef
         <Explanation part={part} end={end} />
         {part.size && part.size.labels.length > 0 && <p class="soft">Labels: {part.size.labels.slice(0, LABELS_MAX).map(({ name, values, examples }) =>
           <span key={name} class="label mono" title={examples.join("\n")}>{name}: {count(values)}</span>)}</p>}
-        {parts.length > 1 && at > 0 && <button type="button" onClick={() => onOpen(part.text)}>Show as a query of its own</button>}
+        {parts.length > 1 && at > 0 && <button type="button" onClick={() => onOpen(part.text)}>Open as a new query</button>}
       </td></tr>}
     </Fragment>)}</tbody>
   </table>;
@@ -83,7 +83,7 @@ function Explanation({ part, end }: { part: Part; end: number | undefined }) {
       if (help && "matchers" in node) sentences.push(`${node.name}: ${help}`);
       if (!isOld) setFound({ node, sentences });
     };
-    // What is wrong with it stands above.
+    // The panel already shows the error above the table.
     look().catch(() => {});
     return () => {
       isOld = true;
@@ -94,7 +94,7 @@ function Explanation({ part, end }: { part: Part; end: number | undefined }) {
   const whole = node.type === "parenExpr" ? node.expr : node;
   return <>
     {sentences.map((sentence) => <p key={sentence}>{sentence}</p>)}
-    {whole.type === "call" && <p><a href={`https://prometheus.io/docs/prometheus/latest/querying/functions/#${whole.func.name}`}>{whole.func.name} in Prometheus' documentation</a></p>}
+    {whole.type === "call" && <p><a href={`https://prometheus.io/docs/prometheus/latest/querying/functions/#${whole.func.name}`}>{whole.func.name} in the Prometheus documentation</a></p>}
     {whole.type === "binaryExpr" && whole.matching && part.sides && <Matches matching={whole.matching} sides={part.sides} end={end} />}
   </>;
 }

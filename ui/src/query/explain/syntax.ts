@@ -1,7 +1,7 @@
-/** An expression taken apart, as `/api/v1/parse_query` has it. */
+/** The syntax tree that `/api/v1/parse_query` returns. */
 
 interface When {
-  /** Milliseconds. */
+  /** In milliseconds. */
   offset: number;
   timestamp: number | null;
   startOrEnd: "start" | "end" | null;
@@ -34,7 +34,7 @@ export interface Binary {
   lhs: Node;
   rhs: Node;
   bool: boolean;
-  /** Null where a side is a single value. */
+  /** Null if either operand is a scalar. */
   matching: Matching | null;
 }
 

@@ -1,19 +1,20 @@
-//! What this binary is.
+//! Version and build information of this binary.
 
 /// Version of Pharos itself.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The version that the API reports: Grafana decides by it which parts of Prometheus' API it may use.
+/// The Prometheus version that the API reports. Grafana uses it to decide which parts of the Prometheus API it may
+/// call.
 pub const PROMETHEUS_VERSION: &str = "3.16.0";
-/// The version whose API v2 this is: clients decide by it what they may ask.
+/// The Alertmanager version whose API v2 this binary implements. Clients use it to decide which requests they may send.
 pub const ALERTMANAGER_VERSION: &str = "0.34.0";
-/// The commit it was built from, where the build knew it.
+/// The commit that the binary was built from, if it was known at build time.
 pub const REVISION: &str = match option_env!("PHAROS_REVISION") {
     Some(revision) => revision,
     None => "unknown",
 };
-/// What stands for a branch where Prometheus names its own.
+/// The value reported in the fields where Prometheus reports its branch.
 pub const BRANCH: &str = concat!("pharos-", env!("CARGO_PKG_VERSION"));
-/// What targets see of who scrapes them.
+/// The `User-Agent` that scrape targets see.
 pub const USER_AGENT: &str = concat!("Pharos/", env!("CARGO_PKG_VERSION"));
-/// For `--version`.
+/// The text that `--version` prints.
 pub const LONG_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (speaks Prometheus 3.16.0's API)");

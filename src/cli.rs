@@ -1,7 +1,10 @@
-//! The command line: which personality and which subcommand, and the exit codes.
+//! The command line: selects the personality and the subcommand, and defines the exit codes.
 //!
-//! Exit codes are Prometheus': 0 done, 1 failed, 2 wrong use of the command line or a configuration that does not load,
-//! 3 flags of a mode that the server is not in, and what `check config --lint-fatal` finds.
+//! The exit codes are those of Prometheus:
+//! - 0: success.
+//! - 1: failure.
+//! - 2: invalid usage, or a configuration that does not load.
+//! - 3: flags that belong to another server mode, or findings of `check config --lint-fatal`.
 
 mod client;
 mod features;
@@ -27,12 +30,12 @@ use std::process::ExitCode;
 use anyhow::bail;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
-/// Exit code for wrong flags and for a configuration that does not load at start.
+/// Exit code for invalid flags and for a configuration that does not load at startup.
 pub const EXIT_USAGE: u8 = 2;
 /// Exit code for flags that belong to another mode of the server.
 pub const EXIT_WRONG_MODE: u8 = 3;
 
-/// Parses the arguments and runs what they ask for.
+/// Parses the arguments and runs the selected command.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
     if called(&args) == Some("amtool") {
@@ -44,7 +47,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let matches = match command().try_get_matches_from(with_personality(args)) {
         Ok(matches) => matches,
         Err(error) => {
-            // Help and version come this way too, and are no failure.
+            // clap also reports `--help` and `--version` as errors, but they are not failures.
             let _ = error.print();
             return if error.use_stderr() { ExitCode::from(EXIT_USAGE) } else { ExitCode::SUCCESS };
         }
@@ -75,12 +78,12 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Writes a line to standard output. That nobody reads on, as behind `| head`, is no failure.
+/// Writes a line to standard output. A broken pipe, as with `| head`, is not an error.
 fn print_line(line: impl Display) -> io::Result<()> {
     print_text(format_args!("{line}\n"))
 }
 
-/// The same without a line's end.
+/// Writes text to standard output without a trailing newline. A broken pipe is not an error.
 fn print_text(text: impl Display) -> io::Result<()> {
     match write!(io::stdout().lock(), "{text}") {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -88,22 +91,23 @@ fn print_text(text: impl Display) -> io::Result<()> {
     }
 }
 
-/// Writes a line to standard error, where it is no failure that nobody reads.
+/// Writes a line to standard error and ignores write errors.
 fn eprint_line(line: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{line}");
 }
 
-/// Files to work on, at least one.
+/// Returns the positional argument that takes one or more files.
 fn files_arg() -> Arg {
     Arg::new("file").value_name("FILE").required(true).action(ArgAction::Append).value_parser(value_parser!(PathBuf))
 }
 
-/// Those that were given as [`files_arg`].
+/// Returns the files that were passed as [`files_arg`].
 fn files(matches: &ArgMatches) -> impl Iterator<Item = &PathBuf> {
     matches.get_many("file").into_iter().flatten()
 }
 
-/// Fails before anything is checked if a file is missing, most likely by a wrong command line.
+/// Fails if a path is missing or is a directory. This runs before any check, because the likely cause is a mistyped
+/// command line.
 fn want_files(files: &[PathBuf]) -> anyhow::Result<()> {
     for file in files {
         match file.metadata() {
@@ -115,17 +119,18 @@ fn want_files(files: &[PathBuf]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The name that the binary was called by.
+/// Returns the name under which the binary was invoked.
 fn called(args: &[OsString]) -> Option<&str> {
     args.first().and_then(|arg| Path::new(arg).file_name()).and_then(|name| name.to_str())
 }
 
-/// Whether a command is one that amtool has by the same name.
+/// Returns whether the subcommand is one that amtool has under the same name.
 fn is_amtools(args: &[OsString]) -> bool {
     amtool::COMMANDS_OF_PHAROS.iter().any(|command| args.get(1).is_some_and(|arg| arg == command().get_name()))
 }
 
-/// Called as `prometheus` or `alertmanager`, the binary is a server: flags come without a subcommand.
+/// Inserts the server subcommand if the binary was invoked as `prometheus` or `alertmanager`, which take flags without
+/// a subcommand.
 fn with_personality(mut args: Vec<OsString>) -> Vec<OsString> {
     match called(&args) {
         Some("prometheus") => args.insert(1, "server".into()),

@@ -1,7 +1,9 @@
-//! The server's command-line flags: one table, from which the parser, the help and `/api/v1/status/flags` are made.
+//! The server's command line flags. The parser, the help text and `/api/v1/status/flags` are all generated from one
+//! table.
 //!
-//! Names and defaults are Prometheus' wherever it has the flag. Conventions are kingpin's, which Prometheus uses: `--flag=value` or
-//! `--flag value`, booleans as `--flag` and `--no-flag`, repeatable where said.
+//! Flags that Prometheus also has use its names and defaults. The syntax is that of kingpin, which Prometheus uses:
+//! `--flag=value` or `--flag value`, and `--flag` or `--no-flag` for booleans. A flag can be repeated only if its help
+//! says so.
 
 mod alertmanager;
 mod as_alertmanager;
@@ -37,37 +39,37 @@ pub use limits::ReadLimits;
 use reader::FlagReader;
 use table::{AGENT, Effect, FLAGS, Flag, Kind};
 
-/// Why a command line does not start a server.
+/// The reason why a command line cannot start a server.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum FlagError {
-    /// A text that does not read, or reads to something that makes no sense.
+    /// A value that does not parse or is not allowed.
     #[error("--{flag}={value}: {reason}")]
     Value { flag: &'static str, value: String, reason: String },
-    #[error("--agent: there is no agent mode here; a node keeps what it scrapes")]
+    #[error("--agent: Pharos has no agent mode; a node stores what it scrapes")]
     Agent,
     #[error("The following flag(s) can only be used in agent mode: {0:?}")]
     AgentOnly(Vec<String>),
 }
 
-/// The flags of one server, read and checked.
+/// The parsed and validated flags of a server.
 #[derive(Clone, Debug)]
 pub struct ServerFlags {
     pub config_file: PathBuf,
-    /// How often to look whether the configuration has changed, if at all.
+    /// The interval at which the configuration is checked for changes. `None` disables automatic reloads.
     pub config_auto_reload: Option<Duration>,
     pub listen_addresses: Vec<String>,
-    /// TLS, passwords and more for the web endpoint.
+    /// The file that configures TLS, authentication and other settings of the HTTP server.
     pub web_config_file: Option<PathBuf>,
-    /// Health checks need no password.
+    /// Whether health checks are exempt from authentication.
     pub web_open_health_checks: bool,
     pub web_read_timeout: Duration,
     pub web_connections_max: u32,
-    /// How long a node that ends still answers.
+    /// How long a node keeps serving requests after it has started to shut down.
     pub web_shutdown_delay: Option<Duration>,
     pub web_external_url: String,
-    /// Before every path of the pages as users see them; a proxy in front may take it away.
+    /// The path prefix of the web UI as browsers see it. A reverse proxy may strip it.
     pub web_external_prefix: String,
-    /// Before every path as requests have it.
+    /// The path prefix of requests as they arrive at this server.
     pub web_route_prefix: String,
     pub web_lifecycle: bool,
     pub web_admin_api: bool,
@@ -84,35 +86,35 @@ pub struct ServerFlags {
     pub query_concurrency_max: usize,
     pub query_samples_max: u64,
     pub query_memory_bytes_max: usize,
-    /// Missing where it follows from the machine.
+    /// `None` if the limit is derived from the machine's memory.
     pub query_total_memory_bytes: Option<usize>,
     pub query_results_cache_bytes: usize,
     pub rules_outage: OutageOptions,
-    /// Missing where rules of a group are evaluated one after the other.
+    /// `None` if the rules of a group are evaluated sequentially.
     pub rules_side_by_side_max: Option<usize>,
-    /// How alerts are sent to Alertmanagers.
+    /// Options for sending alerts to external Alertmanagers.
     pub notifications: remote_alertmanagers::Options,
-    /// The Alertmanager in this process.
+    /// The flags of the built-in Alertmanager.
     pub alertmanager: AlertmanagerFlags,
     pub features: Vec<String>,
     pub log_level: String,
     pub log_format: crate::log::Format,
-    /// Every flag with the text in force, for the API.
+    /// The effective value of every flag, for the API.
     pub texts: BTreeMap<String, String>,
-    /// What the user should be told once the log works.
+    /// Warnings to log once logging is initialized.
     pub warnings: Vec<String>,
     pub unknown_features: Vec<String>,
 }
 
-/// Where `--help` lists what changes nothing.
-const WITHOUT_EFFECT: &str = "Flags of Prometheus that are accepted and have no effect";
+/// The `--help` heading for flags that have no effect.
+const WITHOUT_EFFECT: &str = "Prometheus flags that are accepted but have no effect";
 
-/// The `server` command for the parser.
+/// Returns the clap definition of the `server` command.
 pub fn command() -> Command {
     FLAGS
         .iter()
         .fold(Command::new("server"), |command, flag| command.args(args_of(flag)))
-        .about("Run a node: scrape, take remote write, keep, answer queries")
+        .about("Run a node that scrapes targets, accepts remote write, stores samples and serves queries")
         .after_help(
             "Examples:\n  \
              pharos server --config.file=prometheus.yml --storage.path=./data\n  \
@@ -149,7 +151,7 @@ fn args_of(flag: &'static Flag) -> Vec<Arg> {
 }
 
 impl ServerFlags {
-    /// Reads what the parser matched.
+    /// Builds the flags from the parsed command line.
     pub fn from_matches(matches: &ArgMatches) -> Result<Self, FlagError> {
         reject_agent(matches)?;
         let mut texts: BTreeMap<String, String> = FLAGS
@@ -170,7 +172,7 @@ impl ServerFlags {
     }
 
     fn from_texts(mut texts: BTreeMap<String, String>, mut warnings: Vec<String>) -> Result<Self, FlagError> {
-        // Tools look for the names that Prometheus has.
+        // Also list the flags under their Prometheus names, which tools look up.
         for (alias, name) in FLAGS.iter().filter_map(|flag| Some((flag.alias?, flag.name))) {
             texts.insert(alias.to_owned(), texts[name].clone());
         }
@@ -193,7 +195,7 @@ impl ServerFlags {
             web_read_timeout: read.duration("web.read-timeout")?,
             web_connections_max: u32::try_from(read.number("web.max-connections", 1)?).unwrap_or(u32::MAX),
             web_shutdown_delay: read.duration_unless_zero("web.shutdown-delay")?,
-            // Without an external URL nobody changes the path on its way here.
+            // Without an external URL, no proxy is assumed to rewrite the path.
             web_external_prefix: if external_url.is_empty() { route_prefix.clone() } else { external_prefix },
             web_route_prefix: route_prefix,
             web_external_url: external_url,
@@ -254,7 +256,7 @@ impl ServerFlags {
         self.features.iter().any(|feature| feature == name)
     }
 
-    /// Whether start timestamps are read at all.
+    /// Returns whether start timestamps are read at all.
     pub fn reads_starts(&self) -> bool {
         self.node.start_timestamps != StartTimestampMode::default()
     }
@@ -289,7 +291,7 @@ fn warning(matches: &ArgMatches, flag: &Flag) -> Option<String> {
     is_given(matches, flag).then_some(text)
 }
 
-/// An old name counts where the new one is not given.
+/// Copies the value of each deprecated flag to its replacement, unless the replacement is set.
 fn take_old_names(texts: &mut BTreeMap<String, String>) {
     for flag in FLAGS {
         let Effect::OldNameOf(new) = flag.effect else { continue };
@@ -308,7 +310,7 @@ fn reject_agent(matches: &ArgMatches) -> Result<(), FlagError> {
     if given.is_empty() { Ok(()) } else { Err(FlagError::AgentOnly(given)) }
 }
 
-/// The path of the external URL as a prefix.
+/// Returns the path of the external URL as a prefix.
 fn external_prefix(external_url: &str) -> Result<String, FlagError> {
     if external_url.is_empty() {
         return Ok(String::new());
@@ -321,7 +323,7 @@ fn external_prefix(external_url: &str) -> Result<String, FlagError> {
     Ok(prefix(uri.path()))
 }
 
-/// A path as a prefix of others: empty, or `/a/b` with one slash in front and none behind.
+/// Normalizes a path for use as a prefix: either empty, or like `/a/b` with a leading slash and no trailing slash.
 fn prefix(path: &str) -> String {
     match path.trim_matches('/') {
         "" => String::new(),

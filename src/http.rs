@@ -1,4 +1,4 @@
-//! Everything that speaks HTTP to users: the API, the pages, telemetry, the write endpoint.
+//! The user-facing HTTP server: the API, the web UI, telemetry and the write endpoints.
 
 pub mod alertmanager;
 pub mod api;
@@ -42,7 +42,7 @@ use tower_http::compression::CompressionLayer;
 use crate::node::App;
 pub use state::HttpState;
 
-/// Every route, below the route prefix and, for the API, below Mimir's `/prometheus` too.
+/// Builds the router. All routes are below the route prefix, and the API is also served below Mimir's `/prometheus`.
 pub fn router(state: HttpState) -> Router {
     let api = api::routes()
         .route("/write", post(write::remote_write))
@@ -76,7 +76,7 @@ pub fn router(state: HttpState) -> Router {
     let prefixed = if prefix.is_empty() {
         root
     } else {
-        // Nesting alone leaves out the prefix with a slash behind it.
+        // `nest` alone does not match the prefix with a trailing slash.
         Router::new()
             .nest(&prefix, root)
             .route(&format!("{prefix}/"), get(pages::to_query_page))
@@ -90,14 +90,13 @@ pub fn router(state: HttpState) -> Router {
         .with_state(state)
 }
 
-/// What Go's router answers for a path that it does not know; Grafana looks for the text.
+/// Responds to an unknown path with the text of Go's router, which Grafana checks for.
 async fn not_found(State(app): State<Arc<App>>, method: Method, uri: Uri) -> Response {
     let corrected = paths::corrected(&method, &uri, &app.flags.web_route_prefix, &app.flags.web_external_prefix);
     corrected.unwrap_or_else(|| (StatusCode::NOT_FOUND, "404 page not found\n").into_response())
 }
 
-/// Lets pages of allowed origins read the answers, with the headers that Prometheus sends. A browser's question whether it may
-/// is answered here, whatever the path.
+/// Adds the CORS headers that Prometheus sends for allowed origins. Also responds to preflight requests for any path.
 async fn cors(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let origin = request.headers().get(header::ORIGIN).cloned();
     let mut response = if request.method() == Method::OPTIONS {
@@ -116,7 +115,7 @@ fn allow_origin(allowed: &regex::Regex, origin: &HeaderValue, headers: &mut Head
     headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, fixed("Accept, Authorization, Content-Type, Origin"));
     headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, fixed("GET, POST, OPTIONS"));
     headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, fixed("Date"));
-    // A cache in between must not give one origin's answer to another.
+    // An intermediate cache must not serve one origin's response to another origin.
     headers.append(header::VARY, fixed("Origin"));
     if allowed.as_str() == "^(?:.*)$" {
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, fixed("*"));

@@ -1,11 +1,11 @@
-//! Pieces of JSON text that answers and the query log share.
+//! JSON fragments that API responses and the query log share.
 
 use std::io::Write as _;
 
 use pharos_model::{TimestampMs, number};
 use pharos_query::QueryStats;
 
-/// What the `stats` parameter asks for.
+/// The level of detail that the `stats` parameter requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StatsDetail {
     None,
@@ -58,7 +58,7 @@ pub fn write_comma(out: &mut Vec<u8>, at: usize) {
     }
 }
 
-/// Seconds, with three decimals where there is a fraction.
+/// Writes a timestamp in seconds, with three decimals if it has a fraction.
 pub fn write_timestamp(out: &mut Vec<u8>, ts: TimestampMs) {
     if ts < 0 {
         out.push(b'-');

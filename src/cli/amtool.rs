@@ -1,5 +1,6 @@
-//! `amtool`: everything that the Alertmanager's command line does, with its flags, output and exit status. The binary is it when called
-//! by this name; `pharos alert` and `pharos silence` are the same.
+//! An implementation of `amtool`, the Alertmanager's command line tool, with the same commands, flags, output and exit
+//! codes. The binary acts as `amtool` when it is invoked under that name. `pharos alert` and `pharos silence` run the
+//! same code.
 
 mod api;
 mod arguments;
@@ -29,23 +30,23 @@ use pharos_fs::{Disk, read_text};
 use self::session::{Session, wait_for};
 use super::{EXIT_USAGE, eprint_line, print_text};
 
-/// What `pharos` does as well, by the same names.
+/// The amtool commands that `pharos` also offers, under the same names.
 pub const COMMANDS_OF_PHAROS: [fn() -> Command; 2] = [alert::command, silence::command];
 
-/// What differs by the name that the binary was called by.
+/// Settings that depend on the name under which the binary was invoked.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller {
     name: &'static str,
-    /// Exit code for wrong arguments.
+    /// Exit code for invalid arguments.
     usage: u8,
-    /// The Alertmanager to ask where nothing names one.
+    /// The Alertmanager URL to use if neither a flag nor a configuration file gives one.
     url: Option<&'static str>,
 }
 
 pub const AMTOOL: Caller = Caller { name: "amtool", usage: 1, url: None };
 pub const PHAROS: Caller = Caller { name: "pharos", usage: EXIT_USAGE, url: Some("http://localhost:9090") };
 
-/// Runs the arguments, the first of which is the program's name.
+/// Runs the command in `args`. The first argument is the program name.
 pub fn run(args: Vec<OsString>, caller: Caller) -> ExitCode {
     let fail = |error: &anyhow::Error| {
         eprint_line(format_args!("{}: error: {error:#}", caller.name));
@@ -98,7 +99,7 @@ fn dispatch(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
 
 fn command() -> Command {
     Command::new("amtool")
-        .about("Ask an Alertmanager for alerts and silences, change them, and check its configuration")
+        .about("View and modify the alerts and silences of an Alertmanager, and check its configuration")
         .version(crate::build_info::LONG_VERSION)
         .subcommand_required(true)
         .arg_required_else_help(true)
@@ -110,18 +111,18 @@ fn command() -> Command {
             Command::new("cluster")
                 .about("Show the Alertmanager's cluster")
                 .subcommand_required(true)
-                .subcommand(Command::new("show").about("Show its state; with -o extended its nodes, too")),
+                .subcommand(Command::new("show").about("Show the cluster status; -o extended also lists the nodes")),
         )
         .subcommand(
             Command::new("config")
-                .about("See the configuration in force, and where alerts go")
+                .about("Show the running configuration and how alerts are routed")
                 .subcommand_required(true)
-                .subcommand(Command::new("show").about("Print it; with -o extended the version, too"))
+                .subcommand(Command::new("show").about("Print the running configuration; -o extended also prints version information"))
                 .subcommand(routes::command()),
         )
         .subcommand(render::command())
         .after_help(
-            "Flags that are not given are read from $HOME/.config/amtool/config.yml, then /etc/amtool/config.yml, such as\n  \
+            "Flags that are not given are read from $HOME/.config/amtool/config.yml, then /etc/amtool/config.yml, for example:\n  \
              alertmanager.url: http://localhost:9093\n  \
              author: ann\n\n\
              Examples:\n  \
@@ -135,7 +136,7 @@ fn command() -> Command {
         )
 }
 
-/// `--enable-feature`, of which only the grammars of matchers mean something here.
+/// Returns the `--enable-feature` flag. Only the features that select the matcher grammar have an effect here.
 fn features() -> Arg {
     Arg::new("enable-feature")
         .long("enable-feature")
@@ -143,7 +144,7 @@ fn features() -> Arg {
         .value_delimiter(',')
         .action(ArgAction::Append)
         .global(true)
-        .help("The Alertmanager's features, separated by commas; utf8-strict-mode and classic-mode change how matchers are read")
+        .help("Comma-separated Alertmanager features; utf8-strict-mode and classic-mode change how matchers are parsed")
 }
 
 fn grammar(matches: &ArgMatches) -> anyhow::Result<Grammar> {
@@ -158,7 +159,7 @@ fn config_file() -> Arg {
         .value_name("FILE")
         .value_parser(value_parser!(PathBuf))
         .global(true)
-        .help("The alertmanager.yml to look at")
+        .help("Path of the alertmanager.yml to use")
 }
 
 fn load(file: &Path, grammar: Grammar) -> anyhow::Result<Config> {

@@ -1,5 +1,5 @@
-//! `pharos check config FILE…`: what `promtool check config` says, with its flags and exit codes. [`rules`],
-//! [`server`], [`service_discovery`] and [`web_config`] are beside it.
+//! `pharos check config FILE…`, with the output, flags and exit codes of `promtool check config`. The other checks are
+//! in [`rules`], [`server`], [`service_discovery`] and [`web_config`].
 
 pub mod rules;
 mod server;
@@ -24,14 +24,14 @@ use rules::{Checks, Outcome};
 
 use super::{amtool, features, files, files_arg, print_line};
 
-/// Exit code where nothing is wrong but what `--lint-fatal` makes an error.
+/// Exit code when the only problems are lint findings and `--lint-fatal` is set.
 const EXIT_LINT: u8 = 3;
-/// How far queries look back by default: a series that is scraped less often has gaps.
+/// The default lookback delta of queries. A series that is scraped less often has gaps.
 const LOOKBACK: PromDuration = PromDuration::from_secs(5 * 60);
 
 pub fn command() -> Command {
     Command::new("check")
-        .about("Check files before they are used, and whether a server works")
+        .about("Validate files, or check the health of a server")
         .subcommand_required(true)
         .subcommand(rules::command())
         .subcommand(service_discovery::command())
@@ -40,9 +40,9 @@ pub fn command() -> Command {
         .subcommands(server::commands())
         .subcommand(
             Command::new("config")
-                .about("Check configuration files, and the files they name")
+                .about("Check configuration files and the files they reference")
                 .arg(files_arg())
-                .arg(flag("syntax-only", "Leave out the files that the configuration names"))
+                .arg(flag("syntax-only", "Do not check the files that the configuration references"))
                 .arg(
                     Arg::new("lint")
                         .long("lint")
@@ -54,9 +54,9 @@ pub fn command() -> Command {
                             "too-long-scrape-interval",
                         ]))
                         .default_value("duplicate-rules")
-                        .help("Checks beyond errors"),
+                        .help("Lint checks to run, separated by commas"),
                 )
-                .arg(flag("lint-fatal", "End with exit code 3 for what --lint finds"))
+                .arg(flag("lint-fatal", "Exit with code 3 if --lint finds a problem"))
                 .arg(rules::ignore_unknown_fields())
                 .arg(features::argument())
                 .after_help("Example: pharos check config prometheus.yml"),
@@ -119,7 +119,8 @@ fn check_configs(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     Ok(worst.exit_code(matches.get_flag("lint-fatal")))
 }
 
-/// Loads the file and those it names, certificates and credentials too, or the file alone.
+/// Loads a configuration file and the files that it references, including certificates and credentials. With `alone`,
+/// loads only the file itself.
 fn check(file: &Path, alone: bool) -> anyhow::Result<Loaded> {
     let environment = |name: &str| std::env::var(name).ok();
     if alone {
@@ -132,7 +133,7 @@ fn check(file: &Path, alone: bool) -> anyhow::Result<Loaded> {
     Ok(loaded)
 }
 
-/// A disk on which patterns find nothing: what a configuration names is not looked at.
+/// A disk on which glob patterns match nothing, so that the files a configuration references are not read.
 #[derive(Debug)]
 struct DiskWithoutGlobs;
 

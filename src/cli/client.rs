@@ -1,4 +1,4 @@
-//! Asks a server's API.
+//! A client for the HTTP API of a server.
 
 mod transport;
 
@@ -13,7 +13,7 @@ use serde_json::Value;
 pub use self::transport::{CONFIG_FILE, NoAnswer, Transport, config_file_arg};
 use crate::http::api::TENANT_HEADER;
 
-/// A server that is asked.
+/// A client for one server.
 #[derive(Debug)]
 pub struct Client {
     base: String,
@@ -22,23 +22,23 @@ pub struct Client {
     timeout: Option<Duration>,
 }
 
-/// Why there is no answer.
+/// The reason why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error("cannot reach {url}")]
     Unreachable { url: String, source: NoAnswer },
     #[error(
-        "{url} answers 401 Unauthorized: --{CONFIG_FILE}=FILE gives the user and password, as basic_auth of a job does"
+        "{url} returned 401 Unauthorized: pass --{CONFIG_FILE}=FILE with the user and password in basic_auth, as in a scrape job"
     )]
     Unauthorized { url: String },
-    #[error("{url} did not answer JSON: {status} {text}")]
+    #[error("{url} did not return JSON: {status} {text}")]
     NotJson { url: String, status: StatusCode, text: String },
     #[error("{kind}: {text}")]
     Refused { status: StatusCode, kind: String, text: String },
 }
 
 impl ClientError {
-    /// Whether it may be otherwise when it is asked again: a server that starts, or a group without a leader.
+    /// Returns whether a retry may succeed, for example because the server is starting or a Raft group has no leader.
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Unreachable { .. } => true,
@@ -49,7 +49,8 @@ impl ClientError {
 }
 
 impl Client {
-    /// A server by its URL, such as `http://localhost:9090`, or its address alone, and [`config_file_arg`].
+    /// Creates a client from a URL such as `http://localhost:9090`, or from a bare address, with the settings of
+    /// [`config_file_arg`].
     pub fn new(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
         let http = Transport::new(matches)?;
         let base = format!("{}/api/v1", base(url));
@@ -61,12 +62,12 @@ impl Client {
         Ok(Self { tenant, ..self })
     }
 
-    /// Gives up each request after so long.
+    /// Sets the timeout of each request.
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout: Some(timeout), ..self }
     }
 
-    /// The whole answer of a path below `/api/v1`.
+    /// Sends a GET request for a path below `/api/v1` and returns the whole JSON response.
     pub async fn get(&self, path: &str) -> Result<Value, ClientError> {
         self.send(Method::GET, path, None, Bytes::new()).await
     }
@@ -115,7 +116,8 @@ impl Client {
     }
 }
 
-/// The URL of a server that may be given as its address alone, such as `localhost:9090`, without a slash at its end.
+/// Returns the base URL of a server without a trailing slash. A bare address such as `localhost:9090` gets the scheme
+/// `http`.
 pub fn base(url: &str) -> String {
     let scheme = if url.contains("://") { "" } else { "http://" };
     format!("{scheme}{}", url.trim_end_matches('/'))

@@ -1,7 +1,7 @@
-//! `pharos cluster …`: what a cluster looks like, and nodes that are to leave it.
+//! `pharos cluster …`: shows the status of a cluster, and drains and removes nodes.
 //!
-//! Every change is the cluster's own to carry out; a command asks for it and then looks on until it is done. So it may be interrupted at any
-//! time, and asked for again.
+//! The cluster carries out every change by itself. A command only requests the change and then polls until it is
+//! complete, so it can be interrupted at any time and run again.
 
 mod config;
 mod progress;
@@ -22,12 +22,12 @@ use super::print_line;
 use crate::node::config::Difference;
 use progress::Wait;
 
-/// Longest wait for one answer: longer than the metadata group takes to give up.
+/// Timeout of one request. It is longer than the metadata group's own timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
 pub fn command() -> Command {
     let node = || {
-        let help = "The node: its id, the first digits of it (four or more), or its peer or HTTP address.";
+        let help = "The node's id, a prefix of the id (at least four digits), or its peer or HTTP address.";
         Arg::new("node").value_name("NODE").required(true).help(help)
     };
     let timeout = || {
@@ -38,7 +38,7 @@ pub fn command() -> Command {
             .help("Maximum time to wait, such as 30m; the cluster continues by itself. Default: no limit.")
     };
     Command::new("cluster")
-        .about("Show a cluster, remove nodes from it, and configure all of its nodes")
+        .about("Show the cluster status, remove nodes, and manage the shared configuration")
         .subcommand_required(true)
         .arg(
             Arg::new("url")
@@ -46,7 +46,7 @@ pub fn command() -> Command {
                 .value_name("URL")
                 .global(true)
                 .default_value("http://localhost:9090")
-                .help("Any node of the cluster."),
+                .help("URL of any node of the cluster."),
         )
         .arg(config_file_arg())
         .subcommand(
@@ -73,7 +73,7 @@ pub fn command() -> Command {
                 .about("Move all leaders and replicas off a node, and wait until it has none")
                 .arg(node())
                 .arg(timeout())
-                .after_help("The node keeps working meanwhile. Afterwards it can be stopped and removed. `undrain` reverts it."),
+                .after_help("The node keeps working during the drain. Afterwards it can be stopped and removed. `undrain` reverts the drain."),
         )
         .subcommand(Command::new("undrain").about("Revert a drain: the node gets replicas again").arg(node()))
         .subcommand(
@@ -84,23 +84,22 @@ pub fn command() -> Command {
                     Arg::new("force")
                         .long("force")
                         .action(ArgAction::SetTrue)
-                        .help("Remove it even if partitions lose their majority: THEIR SAMPLES THAT ARE IN NO DATA FILE YET ARE LOST."),
+                        .help("Remove the node even if partitions lose their quorum. THEIR SAMPLES THAT ARE NOT YET IN A DATA FILE ARE LOST."),
                 )
                 .arg(timeout())
-                .after_help("Its id is never admitted again. To use the machine again, start it with another, empty --storage.path: it joins as a new node."),
+                .after_help("The node's id is never admitted again. To reuse the machine, start it with a new, empty --storage.path, and it joins as a new node."),
         )
         .subcommand(
             Command::new("rebalance")
                 .about("Wait until replicas and leaders are balanced")
                 .arg(timeout())
                 .after_help(
-                    "A cluster balances itself when a node joins, is drained or is removed; there is nothing to start. This shows what is \
-                     left to do, and ends when it is done.",
+                    "A cluster balances itself when a node joins, is drained or is removed, so this command starts nothing. It shows the remaining work and exits when that is done.",
                 ),
         )
         .subcommand(config::command())
         .after_help(
-            "Exit codes: 0 done, 1 rejected, failed or not finished within --timeout, 2 wrong use.\n\n\
+            "Exit codes: 0 success; 1 rejected, failed or not finished within --timeout; 2 invalid usage.\n\n\
              Examples:\n  \
              pharos cluster status --url http://node-1:9090\n  \
              pharos cluster drain 4f2a\n  \
@@ -112,7 +111,7 @@ pub fn command() -> Command {
 fn duration(text: &str) -> Result<Duration, String> {
     match pharos_model::duration::parse_ms(text) {
         Ok(ms) => Ok(Duration::from_millis(ms.unsigned_abs())),
-        Err(_) => Err(format!("{text:?} is no duration, write it as 90s, 30m or 2h")),
+        Err(_) => Err(format!("{text:?} is not a valid duration, use a value such as 90s, 30m or 2h")),
     }
 }
 
@@ -139,7 +138,7 @@ async fn status(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCod
         print_line(serde_json::to_string_pretty(&data)?)?;
     } else {
         let all = matches.get_flag("partitions");
-        // Servers from before nodes told it say nothing of it.
+        // Older servers do not report this field.
         let differences: Vec<Difference> =
             serde_json::from_value(data["config_differences"].clone()).unwrap_or_default();
         print_line(table::show(&read(data)?, &differences, all))?;
@@ -181,7 +180,7 @@ async fn rebalance(client: &Client, matches: &ArgMatches) -> anyhow::Result<Exit
     wait(client, matches, 0, after, wait_state::rebalance).await
 }
 
-/// What was changed, and the first revision of the status that has it.
+/// The node that was changed, and the first status revision that includes the change.
 struct Changed {
     node: NodeName,
     revision: u64,
@@ -193,7 +192,7 @@ async fn change(client: &Client, what: &str, matches: &ArgMatches) -> anyhow::Re
         form.push(("force", matches.get_flag("force").to_string()));
     }
     let answer = client.post(&format!("admin/cluster/{what}"), &form).await?;
-    let node = serde_json::from_value(answer["data"]["node"].clone()).context("the server does not say which node")?;
+    let node = serde_json::from_value(answer["data"]["node"].clone()).context("the response does not name the node")?;
     Ok(Changed { node, revision: answer["data"]["revision"].as_u64().unwrap_or_default() })
 }
 
@@ -209,5 +208,5 @@ async fn wait(
 }
 
 fn read(data: Value) -> anyhow::Result<ClusterStatus> {
-    serde_json::from_value(data).context("the server's status is of another version of this program")
+    serde_json::from_value(data).context("cannot parse the status, the server runs a different version of Pharos")
 }

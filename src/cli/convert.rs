@@ -1,4 +1,5 @@
-//! `pharos convert`: objects of the Prometheus operator as files that `prometheus.yml` names, once or again and again.
+//! `pharos convert`: converts Prometheus Operator objects into files that `prometheus.yml` can reference, either once
+//! or periodically.
 
 mod folder;
 
@@ -29,20 +30,20 @@ pub fn command() -> Command {
     };
     Command::new("convert")
         .about("Turn ServiceMonitor, PodMonitor, Probe and PrometheusRule objects into files for prometheus.yml")
-        .arg(files_arg().required(false).help("Objects in YAML or JSON; without one those of a cluster are read"))
+        .arg(files_arg().required(false).help("Files with objects in YAML or JSON. Default: read the objects from a Kubernetes cluster"))
         .arg(
             Arg::new("output")
                 .long("output")
                 .value_name("FOLDER")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("Gets scrape_configs.yml, and a rule file for each PrometheusRule in rules/"),
+                .help("Output directory for scrape_configs.yml and for rules/, which gets one file per PrometheusRule"),
         )
-        .arg(text("kubeconfig", "FILE", "Which cluster; without it that of the pod this runs in"))
-        .arg(text("namespace", "NAME", "Only objects of this namespace; repeatable").action(ArgAction::Append))
-        .arg(text("selector", "LABELS", "Only objects with these labels, as of kubectl get --selector"))
+        .arg(text("kubeconfig", "FILE", "Kubeconfig of the cluster to read. Default: the cluster that this pod runs in"))
+        .arg(text("namespace", "NAME", "Convert only objects in this namespace. Repeatable").action(ArgAction::Append))
+        .arg(text("selector", "LABELS", "Convert only objects that match this label selector, as in kubectl get --selector"))
         .arg(
-            text("every", "DURATION", "Goes on, and looks so often for changes")
+            text("every", "DURATION", "Keep running, and check for changes at this interval")
                 .value_parser(|text: &str| duration::parse_ms(text).map(|ms| Duration::from_millis(ms.max(1000) as u64))),
         )
         .arg(features::argument())
@@ -71,7 +72,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        // The first process of a container is not ended by a signal that it does not listen to.
+        // PID 1 of a container ignores signals for which it has no handler.
         let mut terminated = signal(SignalKind::terminate())?;
         tokio::select! {
             ended = follow(matches, &folder, &parser) => ended,
@@ -89,7 +90,7 @@ async fn follow(matches: &ArgMatches, folder: &Folder, parser: &ParserOptions) -
     let every: Option<&Duration> = matches.get_one("every");
     let mut known = Vec::new();
     loop {
-        // What is there stays while a cluster cannot be asked.
+        // The existing files are kept while the Kubernetes cluster is unreachable.
         match (cluster.objects().await, every) {
             (Ok(objects), None) => return Ok(write(folder, checked(&objects, parser), &mut known)?),
             (Ok(objects), Some(_)) => drop(write(folder, checked(&objects, parser), &mut known)?),
@@ -100,7 +101,8 @@ async fn follow(matches: &ArgMatches, folder: &Folder, parser: &ParserOptions) -
     }
 }
 
-/// A rule file that is refused would keep a server from loading all of them.
+/// Converts the objects and drops invalid rule files, because one invalid file would stop a server from loading any of
+/// them.
 fn checked(objects: &MonitorObjects, parser: &ParserOptions) -> Converted {
     let mut converted = convert(objects);
     let problems = &mut converted.problems;
@@ -114,14 +116,14 @@ fn checked(objects: &MonitorObjects, parser: &ParserOptions) -> Converted {
     converted
 }
 
-/// Tells what has changed, and what is left out if that is not `known`.
+/// Writes the files and reports how many changed. Also reports the skipped objects if they differ from `known`.
 fn write(folder: &Folder, converted: Converted, known: &mut Vec<String>) -> std::io::Result<ExitCode> {
     let changes = folder.write(&converted)?;
     if changes > 0 {
         print_line(format_args!("{changes} files changed; {} rule files are there", converted.rule_files.len()))?;
     }
     if *known != converted.problems {
-        converted.problems.iter().for_each(|problem| eprint_line(format_args!("left out: {problem}")));
+        converted.problems.iter().for_each(|problem| eprint_line(format_args!("skipped: {problem}")));
     }
     *known = converted.problems;
     Ok(if known.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -1,4 +1,4 @@
-//! `--enable-feature` of commands that read expressions themselves, as `promtool` has it.
+//! The `--enable-feature` flag of commands that parse PromQL themselves, as in `promtool`.
 
 use std::io;
 
@@ -11,7 +11,7 @@ const FEATURES: [&str; 5] = [
     "promql-experimental-functions",
     "promql-binop-fill-modifiers",
     "promql-delayed-name-removal",
-    // Part of the language by now.
+    // These two are always enabled.
     "promql-duration-expr",
     "promql-extended-range-selectors",
 ];
@@ -22,10 +22,10 @@ pub fn argument() -> Arg {
         .value_name("FEATURES")
         .action(ArgAction::Append)
         .value_delimiter(',')
-        .help("Features of PromQL, separated by commas, as of the server")
+        .help("Comma-separated PromQL features, with the same names as for the server")
 }
 
-/// Warns of features that do not exist.
+/// Returns the parser options for the enabled features, and warns about unknown features.
 pub fn parser_options(matches: &ArgMatches) -> io::Result<ParserOptions> {
     for unknown in given(matches).filter(|name| !name.is_empty() && !FEATURES.contains(name)) {
         print_line(format_args!("  WARNING: Unknown feature passed to --enable-feature: {unknown}"))?;

@@ -1,7 +1,7 @@
-//! `pharos import FOLDER`: takes blocks of Prometheus, Thanos or Mimir into a running cluster.
+//! `pharos import FOLDER`: imports Prometheus, Thanos or Mimir blocks into a running cluster.
 //!
-//! The command reads the blocks and sends their chunks in parts; the cluster notes how far each block has come. So it may be interrupted at
-//! any time, and goes on where it was when it is run again.
+//! The command reads the blocks and sends their chunks in parts, and the cluster records the progress of each block.
+//! The import can therefore be interrupted at any time, and it resumes when it is run again.
 
 mod parts;
 mod progress;
@@ -23,14 +23,14 @@ use progress::Progress;
 use source::BlockSource;
 use transfer::{BlockOutcome, Transfer, TransferError};
 
-/// Longest wait for one answer: a node gives up sooner.
+/// Timeout of one request. It is longer than the node's own timeout.
 const ANSWER_MAX: Duration = Duration::from_secs(360);
 
 pub fn command() -> Command {
     Command::new("import")
-        .about("Take the history of a Prometheus, Thanos or Mimir into a running cluster")
+        .about("Import Prometheus, Thanos or Mimir blocks into a running cluster")
         .arg(Arg::new("folder").value_name("FOLDER").required(true).value_parser(value_parser!(PathBuf)).help(
-            "A block, or a folder with blocks: the data folder of a Prometheus, or s3://, gs:// or az:// with a Thanos bucket or a Mimir tenant's folder.",
+            "A block or a directory of blocks: a Prometheus data directory, or the s3://, gs:// or az:// URL of a Thanos bucket or of a Mimir tenant's directory.",
         ))
         .arg(
             Arg::new("download-dir")
@@ -38,27 +38,26 @@ pub fn command() -> Command {
                 .value_name("DIR")
                 .default_value(".")
                 .value_parser(value_parser!(PathBuf))
-                .help("Where blocks of a bucket are downloaded to, one at a time."),
+                .help("Directory to which blocks from a bucket are downloaded, one at a time."),
         )
         .arg(
             Arg::new("url")
                 .long("url")
                 .value_name("URL")
                 .default_value("http://localhost:9090")
-                .help("Any node of the cluster."),
+                .help("URL of any node of the cluster."),
         )
-        .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant that gets the samples."))
+        .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to import the samples into."))
         .arg(
             Arg::new("dry-run")
                 .long("dry-run")
                 .action(ArgAction::SetTrue)
-                .help("List the blocks with their times, series and samples, and ask no server."),
+                .help("List the blocks with their time ranges, series and samples, without contacting a server."),
         )
         .arg(config_file_arg())
         .after_help(
-            "Queries are answered meanwhile. When it is interrupted or fails, run it again: it goes on where it stopped, and no sample is there \
-             twice.\n\n\
-             Exit codes: 0 done, 1 something was not imported, 2 wrong use.\n\n\
+            "The cluster keeps serving queries during the import. If the import is interrupted or fails, run it again. It resumes where it stopped and does not duplicate samples.\n\n\
+             Exit codes: 0 success; 1 some data was not imported; 2 invalid usage.\n\n\
              Examples:\n  \
              pharos import /var/lib/prometheus --dry-run\n  \
              pharos import /var/lib/prometheus --url=http://node-1:9090\n  \
@@ -73,7 +72,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (source, found) = runtime.block_on(BlockSource::open(folder, download_dir))?;
     if found.is_empty() {
         anyhow::bail!(
-            "{} has no blocks: give the folder that has folders such as 01HV8Z2J4T0000000000000000 with a meta.json in them",
+            "{} has no blocks: pass the directory that contains block directories such as 01HV8Z2J4T0000000000000000, each with a meta.json",
             folder.display()
         );
     }
@@ -109,7 +108,7 @@ async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize) -> anyh
                 failed += 1;
                 print_line(format_args!("{name}: not imported: {reason}"))?;
             }
-            // The others may be whole.
+            // Continue, because the other blocks may be intact.
             Err(TransferError::Block(error)) => {
                 failed += 1;
                 let error = pharos_model::causes::with_causes(&error);
@@ -121,7 +120,7 @@ async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize) -> anyh
             }
             Err(error @ (TransferError::Server(_) | TransferError::Download(_))) => {
                 return Err(anyhow::Error::from(error).context(format!(
-                    "block {} is not complete; run the same command again, it goes on where it stopped",
+                    "block {} is not complete; run the same command again to resume the import",
                     block.meta.ulid
                 )));
             }
@@ -130,7 +129,7 @@ async fn import(blocks: &[Block], transfer: Transfer, mut failed: usize) -> anyh
     }
     print_line(progress.summary())?;
     if failed > 0 {
-        eprint_line(format_args!("{failed} of the blocks are not imported, or not as a whole"));
+        eprint_line(format_args!("{failed} of the blocks were not imported, or only in part"));
     }
     Ok(ExitCode::from(u8::from(failed > 0)))
 }

@@ -1,4 +1,5 @@
-//! `pharos completion SHELL` and `pharos man DIR`: what packages install beside the program, made from the same table as the parser.
+//! `pharos completion SHELL` and `pharos man DIR`: generate the shell completions and manual pages that packages
+//! install. Both come from the same definitions as the parser.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,17 +11,17 @@ use clap_complete::Shell;
 pub fn commands() -> [Command; 2] {
     [
         Command::new("completion")
-            .about("Print the completions of a shell")
+            .about("Print the completion script for a shell")
             .arg(Arg::new("shell").value_name("SHELL").required(true).value_parser(value_parser!(Shell)))
             .after_help("Example: pharos completion bash > /etc/bash_completion.d/pharos"),
         Command::new("man")
-            .about("Write the manual pages of all commands to a folder")
+            .about("Write the manual pages of all commands to a directory")
             .arg(Arg::new("dir").value_name("DIR").required(true).value_parser(value_parser!(PathBuf)))
             .after_help("Example: pharos man /usr/local/share/man/man1"),
     ]
 }
 
-/// Prints what the shell reads to complete commands and flags of `program`.
+/// Prints the shell completion script for `program`.
 pub fn complete(matches: &ArgMatches, mut program: Command) -> anyhow::Result<ExitCode> {
     let shell = *matches.get_one::<Shell>("shell").expect("clap requires the shell");
     let mut script = Vec::new();

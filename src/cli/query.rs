@@ -1,4 +1,4 @@
-//! `pharos query instant|range|explain URL EXPR`: asks a server, prints a table or JSON.
+//! `pharos query instant|range|explain URL EXPR`: queries a server and prints the result as a table or as JSON.
 
 mod explain;
 
@@ -13,16 +13,16 @@ use serde_json::Value;
 use super::client::{Client, config_file_arg};
 use super::print_line;
 
-/// Labels other than the metric name, then the values: columns of both tables.
+/// The column headers of the tables for instant and range results.
 const INSTANT_COLUMNS: [&str; 2] = ["series", "value"];
 const RANGE_COLUMNS: [&str; 3] = ["series", "time", "value"];
-/// Arguments that make a range of times.
+/// The arguments that select a time range.
 const RANGE_ARGS: [&str; 3] = ["start", "end", "step"];
 
 pub fn command() -> Command {
     let common = |name: &'static str| {
         Command::new(name)
-            .arg(Arg::new("url").value_name("URL").required(true).help("Server, such as http://localhost:9090."))
+            .arg(Arg::new("url").value_name("URL").required(true).help("URL of the server, such as http://localhost:9090."))
             .arg(Arg::new("expr").value_name("EXPR").required(true).help("PromQL expression."))
             .arg(
                 Arg::new("output")
@@ -32,33 +32,33 @@ pub fn command() -> Command {
                     .value_parser(["table", "json"])
                     .help("table (default) or json."),
             )
-            .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to ask for."))
+            .arg(Arg::new("tenant").long("tenant").value_name("ID").help("Tenant to query."))
     };
-    let time = || Arg::new("time").long("time").value_name("TIME").help("RFC 3339 or Unix seconds. Default now.");
+    let time = || Arg::new("time").long("time").value_name("TIME").help("RFC 3339 or Unix seconds. Default: now.");
     let range = || {
         [
             Arg::new("start")
                 .long("start")
                 .value_name("TIME")
-                .help("RFC 3339 or Unix seconds. Default one hour before the end."),
-            Arg::new("end").long("end").value_name("TIME").help("RFC 3339 or Unix seconds. Default now."),
-            Arg::new("step").long("step").value_name("DURATION").help("Default a 250th of the range."),
+                .help("RFC 3339 or Unix seconds. Default: one hour before the end."),
+            Arg::new("end").long("end").value_name("TIME").help("RFC 3339 or Unix seconds. Default: now."),
+            Arg::new("step").long("step").value_name("DURATION").help("Query resolution step. Default: 1/250 of the range."),
         ]
     };
     Command::new("query")
         .about("Run a PromQL query against a server")
         .subcommand_required(true)
         .arg(config_file_arg())
-        .subcommand(common("instant").about("Evaluate at one time").arg(time()))
-        .subcommand(common("range").about("Evaluate over a range of time").args(range()))
+        .subcommand(common("instant").about("Run an instant query").arg(time()))
+        .subcommand(common("range").about("Run a range query").args(range()))
         .subcommand(
             common("explain")
-                .about("Show how an expression is evaluated, at one time or over a range, and what that takes")
+                .about("Show the plan and the estimated cost of an instant or range query")
                 .arg(
                     Arg::new("analyze")
                         .long("analyze")
                         .action(ArgAction::SetTrue)
-                        .help("Run it too, and show what was measured beside what was reckoned."),
+                        .help("Also run the query, and show the measured values next to the estimates."),
                 )
                 .arg(time().conflicts_with_all(RANGE_ARGS))
                 .args(range()),
@@ -113,7 +113,7 @@ fn text(matches: &ArgMatches, name: &str) -> Option<String> {
     matches.get_one::<String>(name).cloned()
 }
 
-/// `start`, `end` and `step`, with defaults relative to now.
+/// Returns the `start`, `end` and `step` parameters, with defaults relative to the current time.
 fn range_form(matches: &ArgMatches) -> anyhow::Result<Vec<(&'static str, String)>> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs_f64();
     let given = |name| text(matches, name).map(|text| seconds(name, &text)).transpose();
@@ -123,13 +123,13 @@ fn range_form(matches: &ArgMatches) -> anyhow::Result<Vec<(&'static str, String)
     Ok(vec![("start", start.to_string()), ("end", end.to_string()), ("step", step)])
 }
 
-/// Unix seconds of a time as people give it.
+/// Parses a time, given as Unix seconds or in RFC 3339, into Unix seconds.
 fn seconds(name: &str, text: &str) -> anyhow::Result<f64> {
     if let Ok(seconds) = text.parse() {
         return Ok(seconds);
     }
     let time = chrono::DateTime::parse_from_rfc3339(text);
-    let time = time.with_context(|| format!("--{name}={text}: neither Unix seconds nor a time as RFC 3339 has it"))?;
+    let time = time.with_context(|| format!("--{name}={text}: neither Unix seconds nor an RFC 3339 time"))?;
     Ok(time.timestamp_millis() as f64 / 1000.0)
 }
 
@@ -140,7 +140,8 @@ fn ask(matches: &ArgMatches, path: &str, form: &[(&str, String)]) -> anyhow::Res
     Ok(runtime.block_on(client.post(path, form))?)
 }
 
-/// The answer's `data` as a table; borders only on a terminal, so that a pipe gets plain columns.
+/// Formats the `data` of a response as a table. Borders are drawn only on a terminal, so that a pipe gets plain
+/// columns.
 fn table(data: &Value) -> Table {
     let mut table = Table::new();
     table.load_preset(if std::io::stdout().is_terminal() { presets::UTF8_FULL_CONDENSED } else { presets::NOTHING });
@@ -169,7 +170,7 @@ fn table(data: &Value) -> Table {
     table
 }
 
-/// `name{a="b"}`, as PromQL writes it.
+/// Formats a series in PromQL syntax: `name{a="b"}`.
 fn series_name(metric: &Value) -> String {
     let labels = metric
         .as_object()

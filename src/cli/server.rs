@@ -15,7 +15,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     serve(ServerFlags::from_matches(matches))
 }
 
-/// As [`run`] with the Alertmanager's flags.
+/// Like [`run`], but takes the Alertmanager's flags.
 pub fn run_alertmanager(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let system = rustix::system::uname();
     serve(ServerFlags::from_alertmanagers(matches, &system.nodename().to_string_lossy()))
@@ -54,14 +54,14 @@ fn serve(flags: Result<ServerFlags, FlagError>) -> anyhow::Result<ExitCode> {
             ExitCode::from(EXIT_USAGE)
         }
         Err(error) => {
-            error!(error = &error as &dyn std::error::Error, "this node stops");
+            error!(error = &error as &dyn std::error::Error, "node is exiting because of an error");
             ExitCode::FAILURE
         }
     })
 }
 
-/// Chooses ring for every TLS connection of the process.
+/// Installs ring as the crypto provider for all TLS connections of the process.
 pub fn install_crypto() {
-    // Fails only when it was chosen before, which is as good.
+    // This fails only if a provider is already installed, which is fine.
     let _ = rustls::crypto::ring::default_provider().install_default();
 }

@@ -1,4 +1,5 @@
-//! `pharos store …`: looks at the data files of a cluster where they lie, in a bucket or a folder. No node has to run.
+//! `pharos store …`: inspects the data files of a cluster directly in their bucket or directory. No node has to be
+//! running, except for `repair` and `retention`.
 
 mod check;
 mod export;
@@ -20,7 +21,7 @@ use opened::OpenedStore;
 pub fn command() -> Command {
     let store = || {
         Arg::new("store").value_name("STORE").required(true).help(
-            "s3://BUCKET/PREFIX, as --object-store has it, or a folder: the store's own, or the --storage.path of a node.",
+            "The object store: s3://BUCKET/PREFIX as in --object-store, the store's directory, or the --storage.path of a node.",
         )
     };
     let json = || Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON.");
@@ -46,7 +47,7 @@ pub fn command() -> Command {
                     Arg::new("files")
                         .long("files")
                         .action(ArgAction::SetTrue)
-                        .help("A line for each file, with its name. Default: one for the files of all partitions that cover the same time."),
+                        .help("Print one line per file, with its name. Default: one line per time range, summed over all partitions."),
                 )
                 .arg(
                     Arg::new("sql")
@@ -60,29 +61,29 @@ pub fn command() -> Command {
                         .long("paths")
                         .action(ArgAction::SetTrue)
                         .conflicts_with_all(["files", "json", "sql"])
-                        .help("Print where the files with all samples are, a line each: for pandas and Spark."),
+                        .help("Print the paths of the raw data files, one per line, for tools such as pandas and Spark."),
                 ),
         )
         .subcommand(
             of_store("check")
-                .about("Check that all data files and indexes are there and as they were written")
+                .about("Check that all data files and indexes exist and are intact")
                 .arg(
                     Arg::new("deep")
                         .long("deep")
                         .action(ArgAction::SetTrue)
-                        .help("Read all data, and compare it with its checksums."),
+                        .help("Read all data and verify its checksums."),
                 )
-                .after_help("Exit codes: 0 all is whole, 1 something is missing, damaged or could not be read, 2 wrong use."),
+                .after_help("Exit codes: 0 everything is intact; 1 something is missing, corrupt or unreadable; 2 invalid usage."),
         )
         .subcommand(
             of_store("usage")
-                .about("Show what takes the room: bytes by tenant and by metric name")
+                .about("Show storage usage in bytes, by tenant and by metric name")
                 .arg(
                     Arg::new("by")
                         .long("by")
                         .value_name("LABEL")
                         .default_value("__name__")
-                        .help("Bytes by the values of this label."),
+                        .help("Group the usage by the values of this label."),
                 )
                 .arg(
                     Arg::new("limit")
@@ -90,14 +91,14 @@ pub fn command() -> Command {
                         .value_name("N")
                         .value_parser(clap::value_parser!(usize))
                         .default_value("20")
-                        .help("Show so many of the largest; 0 shows all."),
+                        .help("Show only the N largest values; 0 shows all."),
                 ),
         )
         .subcommand(export::command(chosen("export", "samples")))
         .subcommand(repair::command())
         .subcommand(retention::command())
         .after_help(
-            "A bucket's credentials and endpoint come from the same variables as those of a node.\n\n\
+            "A bucket's credentials and endpoint come from the same environment variables that a node uses.\n\n\
              Examples:\n  \
              pharos store ls ./data\n  \
              pharos store ls s3://bucket/pharos --tenant=team-a --sql | duckdb\n  \
@@ -108,7 +109,7 @@ pub fn command() -> Command {
         )
 }
 
-/// A time as people give it.
+/// Parses a time given as Unix seconds or in RFC 3339.
 fn time(text: &str) -> Result<TimestampMs, String> {
     if let Ok(seconds) = text.parse::<f64>() {
         return Ok((seconds * 1000.0) as TimestampMs);
@@ -131,7 +132,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let tenant = matches.get_one::<String>("tenant").map(String::as_str);
     runtime.block_on(async {
         let location = matches.get_one::<String>("store").expect("clap requires the store");
-        let opened = OpenedStore::open(location, tenant, range).await.with_context(|| format!("look at {location}"))?;
+        let opened = OpenedStore::open(location, tenant, range).await.with_context(|| format!("open {location}"))?;
         match command {
             "ls" => ls::run(&opened, matches),
             "check" => check::run(&opened, matches).await,

@@ -1,9 +1,9 @@
-//! Tables without borders, and how figures are written in them.
+//! Borderless tables, and the formatting of values in them.
 
 use comfy_table::{CellAlignment, Table, presets};
 use pharos_model::TimestampMs;
 
-/// Columns with two spaces between them.
+/// Creates a borderless table with two spaces between columns.
 pub fn plain(columns: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_header(columns.iter().copied());
@@ -13,7 +13,7 @@ pub fn plain(columns: &[&str]) -> Table {
     table
 }
 
-/// Has numbers end below each other.
+/// Right-aligns the given columns.
 pub fn right(table: &mut Table, columns: &[usize]) {
     for column in columns {
         if let Some(column) = table.column_mut(*column) {
@@ -22,18 +22,18 @@ pub fn right(table: &mut Table, columns: &[usize]) {
     }
 }
 
-/// Without spaces at the ends of lines.
+/// Renders the table without trailing spaces.
 pub fn shown(table: &Table) -> String {
     table.lines().map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
 }
 
-/// As RFC 3339 has it, to the second.
+/// Formats a time in RFC 3339, to the second.
 pub fn time(ms: TimestampMs) -> String {
     let time = chrono::DateTime::from_timestamp_millis(ms);
     time.map_or_else(|| ms.to_string(), |time| time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true))
 }
 
-/// With a unit once there are more than four digits.
+/// Formats a size, using binary units from 10,000 bytes on.
 pub fn bytes(bytes: u64) -> String {
     let mut rest = bytes as f64;
     if rest < 10_000.0 {

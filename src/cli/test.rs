@@ -1,4 +1,4 @@
-//! `pharos test promql FILE…`: runs PromQL test scripts. [`rules`] is beside it.
+//! `pharos test promql FILE…`: runs PromQL test scripts. `pharos test rules` is in [`rules`].
 
 mod dump;
 mod junit;
@@ -17,7 +17,7 @@ use super::{files, files_arg, print_line};
 
 pub fn command() -> Command {
     let promql = Command::new("promql")
-        .about("Run PromQL test scripts: one line `FILE passed/total` each, then the evals that failed")
+        .about("Run PromQL test scripts. Prints `FILE passed/total` for each file, followed by the evals that failed")
         .arg(files_arg())
         .after_help("Example: pharos test promql my.test");
     Command::new("test").about("Run tests").subcommand_required(true).subcommand(rules::command()).subcommand(promql)
@@ -31,7 +31,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Its threads have the stack that queries need.
+/// Builds a runtime whose threads have the stack size that queries need.
 fn runtime() -> io::Result<Runtime> {
     Builder::new_multi_thread().enable_all().thread_stack_size(pharos_query::THREAD_STACK_BYTES).build()
 }
@@ -40,7 +40,7 @@ fn run_scripts(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (runtime, mut failed) = (runtime()?, false);
     for file in files(matches) {
         let text = std::fs::read_to_string(file).with_context(|| format!("read {}", file.display()))?;
-        // On a thread of the runtime: the stack of this one is not ours to choose.
+        // Run on a runtime thread, because the stack size of the main thread cannot be set.
         let run = runtime.spawn(async move { script::run(&text, script::engine_options()).await });
         match runtime.block_on(run)? {
             Ok(report) => {

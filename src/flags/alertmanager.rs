@@ -1,4 +1,5 @@
-//! The flags of the Alertmanager in this process. Names are the Alertmanager's, but where they could be taken for something of samples.
+//! The flags of the built-in Alertmanager. They have the Alertmanager's names, except where a name could be mistaken
+//! for a setting of the TSDB.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,21 +10,21 @@ use pharos_alertmanager::mute::silence::SilenceLimits;
 
 use super::{FlagError, FlagReader};
 
-/// What notifications, silences and posted alerts go by.
+/// The settings for notifications, silences and posted alerts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlertmanagerFlags {
-    /// Without it this cluster notifies nobody itself.
+    /// The `alertmanager.yml`. Without one, the cluster sends no notifications itself.
     pub config_file: Option<PathBuf>,
-    /// How matchers are read, in the file and from people.
+    /// The grammar for matchers, both in the configuration file and in requests.
     pub grammar: Grammar,
     pub alerts: store::Limits,
-    /// How often alerts that are over are forgotten.
+    /// The interval at which resolved alerts are garbage-collected.
     pub alerts_gc_interval: Duration,
-    /// The retention here is that of the notification log, too.
+    /// The limits of silences. Their retention also applies to the notification log.
     pub silences: SilenceLimits,
-    /// Changes of silences are logged.
+    /// Whether changes to silences are logged.
     pub silences_logged: bool,
-    /// How long a node that starts waits for others before it notifies alone.
+    /// How long a starting node waits for its peers before it sends notifications on its own.
     pub settle_timeout: Duration,
 }
 
@@ -35,7 +36,7 @@ pub(super) const SILENCES_MAX: &str = "silences.max-silences";
 pub(super) const SILENCE_BYTES_MAX: &str = "silences.max-silence-size-bytes";
 pub(super) const SILENCES_LOGGED: &str = "log.silences";
 pub(super) const SETTLE_TIMEOUT: &str = "cluster.settle-timeout";
-/// Features that say how matchers are read.
+/// The features that select the matcher grammar.
 pub(super) const UTF8_MATCHERS: &str = "utf8-strict-mode";
 pub(super) const CLASSIC_MATCHERS: &str = "classic-mode";
 
@@ -58,7 +59,7 @@ impl AlertmanagerFlags {
     }
 }
 
-/// How matchers are read with these features.
+/// Returns the matcher grammar that these features select.
 pub fn grammar(features: &[impl AsRef<str>]) -> Result<Grammar, &'static str> {
     let has = |name| features.iter().any(|feature| feature.as_ref() == name);
     match (has(UTF8_MATCHERS), has(CLASSIC_MATCHERS)) {

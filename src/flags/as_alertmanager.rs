@@ -1,6 +1,8 @@
-//! The flags of a server that was started as the Alertmanager: its own names and defaults, read into the same [`ServerFlags`].
+//! The flags of a server that was started as the Alertmanager. They have the Alertmanager's names and defaults, and are
+//! read into the same [`ServerFlags`].
 //!
-//! Such a node scrapes nothing and takes no samples. What of the flags has no meaning here is taken, and said once.
+//! Such a node scrapes nothing and accepts no samples. Flags that have no meaning here are accepted with one warning
+//! each.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -17,52 +19,52 @@ use super::table::{Effect, FLAGS, Flag, GO_ONLY, Kind, ignored, ignored_switch, 
 use super::{FlagError, ServerFlags, args_of, text_in_force, warning};
 use crate::flags::node_config::NodeConfig;
 
-/// A configuration of Prometheus that says nothing.
+/// The path of an empty Prometheus configuration.
 const NOTHING: &str = "/dev/null";
-/// Flags that have another name here than the server has for them.
+/// Alertmanager flags that have a different name in `pharos server`, each paired with that name.
 const RENAMED: [(&str, &str); 2] = [("config.file", CONFIG_FILE), ("data.retention", RETENTION)];
-/// They are written in Go's way: `1.5h`.
+/// The flags that take Go durations such as `1.5h`.
 const DURATIONS: [&str; 3] = ["data.retention", ALERTS_GC_INTERVAL, SETTLE_TIMEOUT];
 const PEERS: &str = "cluster.peer";
 const LISTEN: &str = "cluster.listen-address";
 const TLS_CERT: &str = "cluster.tls-cert-file";
 const TLS_CONFIG: &str = "cluster.tls-config";
 
-const AT_ONCE: &str = "silences and what was told are on disk at once";
-const OWN_CLUSTER: &str = "nodes find and hear each other in their own way";
+const AT_ONCE: &str = "silences and the notification log are written to disk immediately";
+const OWN_CLUSTER: &str = "Pharos nodes use their own membership and gossip protocol";
 
-/// All flags of Alertmanager 0.34, then those of ours that a cluster with TLS needs.
+/// All flags of Alertmanager 0.34, and the Pharos flags that a cluster with TLS needs.
 pub(super) const ALERTMANAGER: &[Flag] = &[
     text("config.file", "FILE", "alertmanager.yml", "Alertmanager configuration file."),
-    text("storage.path", "DIR", "data/", "Folder for silences, alerts and the log of notifications."),
+    text("storage.path", "DIR", "data/", "Directory for silences, alerts and the notification log."),
     text(
         "data.retention",
         "DURATION",
         "120h",
-        "How long silences are kept after their end, and the log of notifications.",
+        "How long to keep expired silences and notification log entries.",
     ),
-    text(ALERTS_GC_INTERVAL, "DURATION", "30m", "How often alerts that are over are removed."),
-    text(ALERTS_PER_NAME, "N", "0", "Maximum number of firing alerts with one alertname; 0 is no limit."),
+    text(ALERTS_GC_INTERVAL, "DURATION", "30m", "Interval at which resolved alerts are removed."),
+    text(ALERTS_PER_NAME, "N", "0", "Maximum number of firing alerts per alertname; 0 is no limit."),
     text(SILENCES_MAX, "N", "0", "Maximum number of silences, including expired ones; 0 is no limit."),
     text(SILENCE_BYTES_MAX, "N", "0", "Maximum size of one silence in bytes; 0 is no limit."),
     switch(SILENCES_LOGGED, "Log each change of a silence."),
     Flag {
         kind: Kind::Repeated("HOST:PORT"),
-        ..text("web.listen-address", "", ":9093", "Address to serve the API, the pages and telemetry on. Repeatable.")
+        ..text("web.listen-address", "", ":9093", "Address to listen on for the API, the web UI and telemetry. Repeatable.")
     },
-    text("web.config.file", "FILE", "", "File with TLS, passwords and headers for everything that is served here."),
+    text("web.config.file", "FILE", "", "File that configures TLS, passwords and headers for all HTTP endpoints."),
     text(
         "web.external-url",
         "URL",
         "",
-        "The URL under which it is reachable from outside; links in notifications begin with it.",
+        "URL under which the Alertmanager is externally reachable. Links in notifications start with it.",
     ),
     text("web.route-prefix", "PATH", "", "Prefix of all internal routes. Defaults to the path of --web.external-url."),
     text(
         LISTEN,
         "HOST:PORT",
         "0.0.0.0:9094",
-        "Address to listen on for other nodes, if there is a --cluster.peer; empty: alone.",
+        "Address to listen on for other nodes if there is a --cluster.peer. An empty value disables clustering.",
     ),
     text("cluster.advertise-address", "HOST:PORT", "", "Address at which other nodes reach this one."),
     Flag {
@@ -71,7 +73,7 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
             PEERS,
             "",
             "",
-            "A node of the cluster. Repeatable; they make the same list on all nodes, each with or without itself.",
+            "Address of a node of the cluster. Repeatable. All nodes must list the same peers, but each may omit itself.",
         )
     },
     text("cluster.label", "NAME", "alertmanager", "Name of the cluster, the same on all of its nodes."),
@@ -81,14 +83,14 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
         "1m",
         "Maximum time that a starting node waits for other nodes before it sends notifications.",
     ),
-    text(TLS_CERT, "FILE", "", "Certificate (PEM) for connections between nodes; names the advertised host."),
-    text("cluster.tls-key-file", "FILE", "", "Key (PEM) of the certificate."),
-    text("cluster.tls-ca-file", "FILE", "", "Authorities (PEM) that sign the certificates of the cluster's nodes."),
+    text(TLS_CERT, "FILE", "", "Certificate (PEM) for connections between nodes. It must be valid for the advertised host."),
+    text("cluster.tls-key-file", "FILE", "", "Private key (PEM) of the certificate."),
+    text("cluster.tls-ca-file", "FILE", "", "Certificate authorities (PEM) that sign the certificates of the cluster's nodes."),
     text(
         "cluster.gossip-secret-file",
         "FILE",
         "",
-        "File with keys that encrypt gossip between nodes; needed with TLS.",
+        "File with keys that encrypt gossip between nodes. Required with TLS.",
     ),
     Flag {
         kind: Kind::Repeated("FEATURE,..."),
@@ -96,13 +98,13 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
     },
     text("log.level", "LEVEL", "info", "Only log messages of this severity or above: debug, info, warn, error."),
     text("log.format", "FORMAT", "logfmt", "Output format of log messages: logfmt, json."),
-    text(TLS_CONFIG, "FILE", "", "Not read: --cluster.tls-cert-file and the flags beside it say the same."),
+    text(TLS_CONFIG, "FILE", "", "Not supported. Use --cluster.tls-cert-file and the related flags instead."),
     ignored("data.maintenance-interval", "15m", AT_ONCE),
-    ignored("dispatch.maintenance-interval", "30s", "a group of alerts ends with its last alert"),
-    ignored("dispatch.start-delay", "0s", "alerts are on disk, so a start does not wait for them"),
-    ignored("web.get-concurrency", "0", "requests wait for their turn"),
+    ignored("dispatch.maintenance-interval", "30s", "an alert group is removed together with its last alert"),
+    ignored("dispatch.start-delay", "0s", "alerts are persisted, so a starting node need not wait for them to be resent"),
+    ignored("web.get-concurrency", "0", "concurrent requests are queued"),
     ignored("web.timeout", "0", "each request has its own limit"),
-    ignored_switch("web.systemd-socket", "false", "addresses are those of --web.listen-address"),
+    ignored_switch("web.systemd-socket", "false", "the server always listens on --web.listen-address"),
     ignored("auto-gomemlimit.ratio", "0.9", GO_ONLY),
     ignored("cluster.peer-name", "", OWN_CLUSTER),
     ignored("cluster.peer-timeout", "15s", OWN_CLUSTER),
@@ -117,22 +119,23 @@ pub(super) const ALERTMANAGER: &[Flag] = &[
     ignored_switch("cluster.allow-insecure-public-advertise-address-discovery", "false", OWN_CLUSTER),
 ];
 
-/// The `alertmanager` command for the parser.
+/// Returns the clap definition of the `alertmanager` command.
 pub fn alertmanager_command() -> Command {
     ALERTMANAGER
         .iter()
         .fold(Command::new("alertmanager"), |command, flag| command.args(args_of(flag)))
-        .about("Run a node that scrapes nothing and is the Alertmanager, with its flags")
+        .about("Run a node that acts only as an Alertmanager and takes the Alertmanager's flags")
         .after_help("Example: pharos alertmanager --config.file=alertmanager.yml --storage.path=./data")
 }
 
 impl ServerFlags {
-    /// Reads what the parser matched by [`alertmanager_command`]. The host name tells which of the peers this node is.
+    /// Builds the flags from a command line parsed by [`alertmanager_command`]. `host_name` identifies this node among
+    /// the peers.
     pub fn from_alertmanagers(matches: &ArgMatches, host_name: &str) -> Result<Self, FlagError> {
         let given: BTreeMap<&str, String> =
             ALERTMANAGER.iter().map(|flag| (flag.name, text_in_force(matches, flag))).collect();
         if !given[TLS_CONFIG].is_empty() {
-            let reason = "is not read here: give --cluster.tls-cert-file, --cluster.tls-key-file, --cluster.tls-ca-file and \
+            let reason = "is not supported: use --cluster.tls-cert-file, --cluster.tls-key-file, --cluster.tls-ca-file and \
                           --cluster.gossip-secret-file";
             return Err(FlagError::Value { flag: TLS_CONFIG, value: given[TLS_CONFIG].clone(), reason: reason.into() });
         }
@@ -163,7 +166,7 @@ impl ServerFlags {
         let (listens, has_tls) = (matches.contains_id(LISTEN), !given[TLS_CERT].is_empty());
         let cluster = peers::cluster(&own, &given[PEERS], listens, &given["cluster.label"], has_tls);
         texts.extend(cluster.into_iter().map(|(name, text)| (name.to_owned(), text)));
-        // There is no data that the nodes would have to share.
+        // The nodes have no data files to share, so each uses a local store.
         texts.insert("object-store".to_owned(), own_store(&texts["storage.path"]));
         let warnings = ALERTMANAGER.iter().filter_map(|flag| warning(matches, flag)).collect();
         let flags = Self::from_texts(texts, warnings)?;
@@ -171,15 +174,15 @@ impl ServerFlags {
     }
 }
 
-/// Where a server keeps data files by default.
+/// Returns the URL of a server's default object store.
 fn own_store(storage_path: &str) -> String {
     let folder = Path::new(storage_path).join("objects");
-    // It fails only without a current folder, where the store will not open either.
+    // This fails only without a current directory, in which case the store cannot be opened either.
     let folder = std::path::absolute(&folder).unwrap_or(folder);
     format!("file://{}", folder.display())
 }
 
-/// A duration of Go as Prometheus writes it.
+/// Converts a Go duration to Prometheus syntax.
 fn span(flag: &'static str, text: &str) -> Result<String, FlagError> {
     if duration::parse_ms(text).is_ok() {
         return Ok(text.to_owned());
@@ -197,7 +200,7 @@ mod tests {
 
     use super::*;
 
-    /// Every flag that `--help` of Alertmanager 0.34 lists, with a value; switches without one.
+    /// Every flag that `--help` of Alertmanager 0.34 lists. All but the switches have a value.
     const OF_THE_ALERTMANAGER: &str = "config.file=x storage.path=x data.retention=120h data.maintenance-interval=15m \
         silences.max-silences=0 silences.max-silence-size-bytes=0 log.silences alerts.gc-interval=30m alerts.per-alertname-limit=0 \
         dispatch.maintenance-interval=30s dispatch.start-delay=0s web.systemd-socket web.listen-address=:9093 web.config.file=x \

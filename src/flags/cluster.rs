@@ -1,4 +1,4 @@
-//! The flags of a node among others.
+//! Parses the flags that make a node part of a multi-node cluster.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -13,7 +13,7 @@ const LISTEN: &str = "cluster.listen-address";
 const SNAPSHOT_RATE: &str = "cluster.snapshot-rate";
 const TLS: [&str; 3] = ["cluster.tls-cert-file", "cluster.tls-key-file", "cluster.tls-ca-file"];
 const GOSSIP_SECRET: &str = "cluster.gossip-secret-file";
-/// Flags that mean nothing without an address for others.
+/// The flags that require `--cluster.listen-address`.
 pub(super) const OF_MEMBERS: [&str; 10] = [
     "cluster.name",
     "cluster.advertise-address",
@@ -27,13 +27,13 @@ pub(super) const OF_MEMBERS: [&str; 10] = [
     GOSSIP_SECRET,
 ];
 
-/// `None` for a node that stays alone.
+/// Parses the cluster flags. Returns `None` for a standalone node.
 pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<ClusterConfig>, FlagError> {
     let flags = Texts(texts);
     if flags.text(LISTEN).is_empty() {
         let set = |flag: &&&str| !matches!(flags.text(flag), "" | "false");
         return match OF_MEMBERS.iter().find(set) {
-            Some(flag) => Err(flags.error(flag, format!("needs --{LISTEN}, where other nodes reach this one"))),
+            Some(flag) => Err(flags.error(flag, format!("needs --{LISTEN}, the address on which this node listens for other nodes"))),
             None => Ok(None),
         };
     }
@@ -44,27 +44,24 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
     let advertise = match flags.text("cluster.advertise-address") {
         "" if names_a_host(&listen) => listen.clone(),
         "" => {
-            let reason = "names no host that others could reach: give --cluster.advertise-address=HOST:PORT too";
+            let reason = "has no host that other nodes could reach: also set --cluster.advertise-address=HOST:PORT";
             return Err(flags.error(LISTEN, reason));
         }
         given => given.to_owned(),
     };
     let name = flags.text("cluster.name");
     if name.is_empty() {
-        return Err(flags.error("cluster.name", "is needed among other nodes: the same on all of them"));
+        return Err(flags.error("cluster.name", "is required in a multi-node cluster and must be the same on all nodes"));
     }
     if flags.text("object-store").is_empty() {
-        let reason = "is needed among other nodes: data files are in one place that all of them reach, \
-                          s3://BUCKET/PREFIX or file:///DIR on a shared file system; what a node that was alone has in \
-                          objects/ below its storage path has to be there";
+        let reason = "is required in a multi-node cluster: all nodes must reach the same data files, at s3://BUCKET/PREFIX or at file:///DIR on a shared file system; if this node ran standalone before, the store must contain the contents of objects/ from its storage path";
         return Err(flags.error("object-store", reason));
     }
     let tls = flags.tls()?;
     let (initial_nodes, join) = one_list(&advertise, flags.list("cluster.initial-nodes"), flags.list("cluster.join"));
     let gossip_secret = Some(flags.text(GOSSIP_SECRET)).filter(|path| !path.is_empty()).map(PathBuf::from);
     if tls.is_some() && gossip_secret.is_none() {
-        let reason = "is needed with TLS, which does not seal the datagrams of gossip: a file with a secret, the same on all nodes; \
-                          make one with `openssl rand -hex 32`";
+        let reason = "is required with TLS, which does not encrypt gossip datagrams: use a file with the same secret on all nodes; generate one with `openssl rand -hex 32`";
         return Err(flags.error(GOSSIP_SECRET, reason));
     }
     Ok(Some(ClusterConfig {
@@ -81,7 +78,8 @@ pub(super) fn read_cluster(texts: &BTreeMap<String, String>) -> Result<Option<Cl
     }))
 }
 
-/// The list that counts where both are given, as on a command line that all nodes share: those of the first begin the cluster, others join.
+/// Picks one list if both are given, as on a command line that all nodes share. Nodes in `initial_nodes` bootstrap the
+/// cluster, and all others join it.
 fn one_list(own: &str, initial_nodes: Vec<String>, join: Vec<String>) -> (Vec<String>, Vec<String>) {
     match (initial_nodes.is_empty(), join.is_empty()) {
         (false, false) if initial_nodes.iter().any(|node| node == own) => (initial_nodes, Vec::new()),
@@ -90,7 +88,7 @@ fn one_list(own: &str, initial_nodes: Vec<String>, join: Vec<String>) -> (Vec<St
     }
 }
 
-/// Whether an address can be told to others: it has a port, and a host that is not "all of this machine's".
+/// Returns whether an address can be advertised: it has a port, and its host is not a wildcard.
 fn names_a_host(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or("", |(host, _)| host);
     !matches!(host, "" | "0.0.0.0" | "[::]" | "::")
@@ -128,7 +126,7 @@ impl<'a> Texts<'a> {
             given => {
                 let missing =
                     TLS.into_iter().zip(given).find(|(_, path)| path.is_empty()).map_or(TLS[0], |(flag, _)| flag);
-                Err(self.error(missing, "certificate, key and authority are given together or not at all"))
+                Err(self.error(missing, "the certificate, key and CA files must be given together"))
             }
         }
     }
@@ -189,13 +187,13 @@ mod tests {
         for (given, expected) in [
             (vec![name], "--cluster.name=a: needs --cluster.listen-address"),
             (vec![("cluster.allow-plaintext", "true")], "--cluster.allow-plaintext=true: needs"),
-            (vec![(LISTEN, ":1"), name, store], "--cluster.listen-address=:1: names no host"),
-            (vec![(LISTEN, "a:1"), store], "--cluster.name=: is needed"),
-            (vec![(LISTEN, "a:1"), name], "--object-store=: is needed"),
-            (vec![(LISTEN, "a:1"), name, store, (TLS[0], "c")], "--cluster.tls-key-file=: certificate, key"),
+            (vec![(LISTEN, ":1"), name, store], "--cluster.listen-address=:1: has no host"),
+            (vec![(LISTEN, "a:1"), store], "--cluster.name=: is required"),
+            (vec![(LISTEN, "a:1"), name], "--object-store=: is required"),
+            (vec![(LISTEN, "a:1"), name, store, (TLS[0], "c")], "--cluster.tls-key-file=: the certificate, key"),
             (
                 vec![(LISTEN, "a:1"), name, store, (TLS[0], "c"), (TLS[1], "k"), (TLS[2], "a")],
-                "--cluster.gossip-secret-file=: is needed with TLS",
+                "--cluster.gossip-secret-file=: is required with TLS",
             ),
             (vec![(GOSSIP_SECRET, "s")], "--cluster.gossip-secret-file=s: needs --cluster.listen-address"),
             (vec![(LISTEN, "a:1"), name, store, (SNAPSHOT_RATE, "x")], "--cluster.snapshot-rate=x: "),

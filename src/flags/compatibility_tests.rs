@@ -1,8 +1,9 @@
-//! Whether every flag of Prometheus 3.16 starts a server here. Left out are `agent`, and `write-documentation`, which prints its manual.
+//! Tests that a server starts with every flag of Prometheus 3.16, except `agent` and `write-documentation`, which
+//! prints the Prometheus manual.
 
 use super::tests::parse;
 
-/// Names with a value; none for switches.
+/// Flag names with an example value, or `None` for switches.
 const SERVER: &[(&str, Option<&str>)] = &[
     ("config.file", Some("prometheus.yml")),
     ("config.auto-reload", None),

@@ -1,9 +1,10 @@
-//! `--enable-feature`: what this version knows, what is always on, and what exists in Prometheus alone.
+//! Parses `--enable-feature` into features that Pharos implements, features that are always on, and features that exist
+//! only in Prometheus.
 
 use super::alertmanager::{CLASSIC_MATCHERS, UTF8_MATCHERS};
 use super::table::{GO_ONLY, NO_SEARCH, OWN_STORAGE};
 
-/// Features that change something here.
+/// The features that have an effect.
 pub const FEATURES: &[&str] = &[
     "promql-experimental-functions",
     "promql-binop-fill-modifiers",
@@ -20,12 +21,12 @@ pub const FEATURES: &[&str] = &[
     UTF8_MATCHERS,
     CLASSIC_MATCHERS,
 ];
-/// Rules of a group that read nothing of each other are evaluated side by side.
+/// The feature that evaluates independent rules of a group concurrently.
 pub(super) const CONCURRENT_RULES: &str = "concurrent-rule-eval";
 /// The older name of `--config.auto-reload`.
 pub(super) const AUTO_RELOAD: &str = "auto-reload-config";
 
-/// Part of the product, whatever the flag says.
+/// The features that are always enabled, regardless of the flag.
 const ALWAYS_ON: &[&str] = &[
     "promql-at-modifier",
     "promql-negative-offset",
@@ -43,19 +44,19 @@ const ALWAYS_ON: &[&str] = &[
     "utf8-names",
 ];
 
-/// Features of Prometheus that change nothing here, and why.
+/// The Prometheus and Alertmanager features that have no effect here, each with the reason.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("memory-snapshot-on-shutdown", "the head is always on disk"),
     ("metadata-wal-records", OWN_STORAGE),
-    ("promql-unquoted-utf8-names", "names outside [a-zA-Z0-9_:] are written in quotes"),
+    ("promql-unquoted-utf8-names", "names with characters outside [a-zA-Z0-9_:] must be quoted"),
     ("xor2-encoding", OWN_STORAGE),
     ("histograms-st-encoding", OWN_STORAGE),
     ("st-synthesis", "start timestamps are kept as they are exposed"),
     ("delayed-compaction", OWN_STORAGE),
-    ("old-ui", "there is one set of pages"),
-    ("new-ui", "there is one set of pages"),
-    ("otlp-deltatocumulative", "differences are added up unless otlp-native-delta-ingestion is on"),
-    ("zstd-scrape", "targets are asked for gzip"),
+    ("old-ui", "there is only one web UI"),
+    ("new-ui", "there is only one web UI"),
+    ("otlp-deltatocumulative", "deltas are converted to cumulative values unless otlp-native-delta-ingestion is on"),
+    ("zstd-scrape", "scrapes request gzip compression"),
     ("use-uncached-io", OWN_STORAGE),
     ("fast-startup", OWN_STORAGE),
     ("search-api", NO_SEARCH),
@@ -67,19 +68,19 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("group-key-in-metrics", NO_SUCH_LABEL),
     ("event-recorder", "events are not recorded"),
 ];
-const NO_SUCH_LABEL: &str = "metrics of notifications have no such label";
+const NO_SUCH_LABEL: &str = "the notification metrics have no such label";
 
-/// What a list of names comes to.
+/// The result of parsing a list of feature names.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ParsedFeatures {
     pub(super) features: Vec<String>,
-    /// Nobody knows them.
+    /// The names that are not recognized.
     pub(super) unknown: Vec<String>,
-    /// One sentence for each name that changes nothing.
+    /// One warning for each name that has no effect.
     pub(super) warnings: Vec<String>,
 }
 
-/// Reads names with commas between.
+/// Parses a comma-separated list of feature names.
 pub(super) fn choose(text: &str) -> ParsedFeatures {
     let mut chosen = ParsedFeatures::default();
     for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
@@ -125,7 +126,7 @@ mod tests {
     #[test]
     fn the_help_names_every_feature() {
         let help = FLAGS.iter().find(|flag| flag.name == "enable-feature").unwrap().help;
-        // The flag in whose place that one was has help of its own.
+        // This feature was replaced by a flag, which has its own help.
         let missing: Vec<_> = FEATURES.iter().filter(|name| **name != AUTO_RELOAD && !help.contains(**name)).collect();
         assert!(missing.is_empty(), "{missing:?}");
     }
@@ -136,7 +137,7 @@ mod tests {
         assert_eq!((chosen.unknown, chosen.features), (vec!["nope".to_owned()], vec!["st-storage".to_owned()]));
         let warnings = [
             "--enable-feature=promql-extended-range-selectors has no effect: it is always on",
-            "--enable-feature=old-ui has no effect: there is one set of pages",
+            "--enable-feature=old-ui has no effect: there is only one web UI",
         ];
         assert_eq!(chosen.warnings, warnings);
     }

@@ -1,11 +1,11 @@
-//! What several flags say together, for the parts that keep to it.
+//! Limits that combine several flags, for the components that enforce them.
 
-/// How much may be read (`--storage.remote.read-*`).
+/// The limits of remote read requests (`--storage.remote.read-*`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// Samples of a query that is answered in one message. `None`: no limit but the memory of queries.
+    /// Maximum number of samples in a non-streamed response. With `None`, only the query memory limit applies.
     pub samples_max: Option<usize>,
-    /// Requests that are answered at one time; others wait.
+    /// Maximum number of concurrent requests. Further requests wait.
     pub concurrent_max: Option<usize>,
     pub frame_bytes_max: usize,
 }

@@ -1,4 +1,4 @@
-//! The flags of a node's stores.
+//! Parses the flags that configure a node's storage.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::reader::FlagReader;
 use super::table::{DELETE_DELAY, DOWNSAMPLING, RETENTION_TIME};
 use crate::flags::node_config::{Downsampling, NodeConfig};
 
-/// What a query may take besides its timeout: its way to other nodes, and clocks that differ.
+/// The allowance on top of the query timeout for transit between nodes and for clock skew.
 const QUERY_MARGIN: Duration = Duration::from_secs(5 * 60);
 const DELETE_DELAY_MIN: Duration = Duration::from_secs(15 * 60);
 
@@ -55,6 +55,6 @@ fn delete_delay(read: &FlagReader<'_>) -> Result<Duration, FlagError> {
     match read.duration_unless_zero(DELETE_DELAY)? {
         None => Ok(DELETE_DELAY_MIN.max(query_timeout.saturating_add(QUERY_MARGIN))),
         Some(given) if given > query_timeout => Ok(given),
-        Some(_) => Err(read.error(DELETE_DELAY, "must be above --query.timeout: queries may still read the files")),
+        Some(_) => Err(read.error(DELETE_DELAY, "must be above --query.timeout, because running queries may still read the files")),
     }
 }

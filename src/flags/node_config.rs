@@ -1,4 +1,4 @@
-//! What a node is started with. The program fills it in from its flags, whose help says more.
+//! The startup configuration of a node. It is built from the flags, whose help texts have the details.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
@@ -8,15 +8,15 @@ use std::time::Duration;
 use pharos_storage::downsample::RESOLUTIONS_MS;
 use pharos_storage::record::StartTimestampMode;
 
-/// What does not change while a node runs.
+/// The settings that do not change while a node runs.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub storage_path: PathBuf,
-    /// A URL; without it, a folder below the storage path.
+    /// The URL of the object store. `None` means a directory in the storage path.
     pub object_store: Option<String>,
-    /// How long objects stay that no manifest names any more.
+    /// How long an object is kept after no manifest references it any more.
     pub object_delete_delay: Duration,
-    /// `None` goes by the free disk.
+    /// The size of the disk cache. `None` derives it from the free disk space.
     pub cache_bytes: Option<u64>,
     pub retention_time: Option<Duration>,
     pub retention_bytes: Option<u64>,
@@ -26,27 +26,28 @@ pub struct NodeConfig {
     pub series_limit: Option<u32>,
     pub start_timestamps: StartTimestampMode,
     pub partitions: u16,
-    /// Missing for a node that stays alone.
+    /// `None` for a standalone node.
     pub cluster: Option<ClusterConfig>,
-    /// What a query may read from the object store, on each node.
+    /// Maximum number of bytes that a query may read from the object store on each node.
     pub query_store_bytes_max: Option<u64>,
-    /// It scrapes nothing and takes no samples.
+    /// Whether the node runs only the Alertmanager, and neither scrapes nor accepts samples.
     pub is_only_alertmanager: bool,
 }
 
 impl NodeConfig {
-    /// Whether data files are in a bucket, not in a folder.
+    /// Returns whether data files are stored in a bucket rather than in a directory.
     pub fn has_bucket(&self) -> bool {
         self.object_store.as_ref().is_some_and(|url| url.contains("://") && !url.starts_with("file:"))
     }
 }
 
-/// What becomes of copies with fewer samples.
+/// The settings for downsampled files.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Downsampling {
-    /// Whether compacted files get them.
+    /// Whether downsampled files are created for compacted files.
     pub is_on: bool,
-    /// But not under a retention by size, where they would take the place of samples: nobody has asked for them.
+    /// Whether size-based retention disables downsampling. This is set if the operator did not ask for downsampling,
+    /// because downsampled files would displace raw samples.
     pub yields_to_size: bool,
     /// See [`pharos_storage::retention::Keep::downsampled_ms`].
     pub keep_ms: [Option<i64>; RESOLUTIONS_MS.len()],
@@ -58,27 +59,27 @@ impl Downsampling {
     }
 }
 
-/// How a node takes part in a cluster of several. There is one as soon as it has an address for others.
+/// The settings of a node in a multi-node cluster. They exist whenever `--cluster.listen-address` is set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
     pub name: String,
-    /// Where it listens for other nodes.
+    /// The address on which the node listens for peers.
     pub listen: String,
-    /// Where they reach it, `host:port`.
+    /// The `host:port` at which peers reach the node.
     pub advertise: String,
     pub initial_nodes: Vec<String>,
     pub join: Vec<String>,
     pub zone: String,
-    /// Talks without TLS to nodes on other machines.
+    /// Whether connections to nodes on other machines may be unencrypted.
     pub allow_plaintext: bool,
     pub tls: Option<TlsFiles>,
-    /// The file with the secret that seals gossip.
+    /// The file with the secret that encrypts gossip.
     pub gossip_secret: Option<PathBuf>,
-    /// Most bytes a second of all snapshots that it sends to other nodes; none is no limit.
+    /// The total rate, in bytes per second, at which the node may send Raft snapshots. `None` means no limit.
     pub snapshot_rate: Option<NonZeroU64>,
 }
 
-/// PEM files.
+/// The paths of the PEM files for TLS between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
     pub cert: PathBuf,
@@ -87,7 +88,8 @@ pub struct TlsFiles {
 }
 
 impl ClusterConfig {
-    /// Where the web interface is reached that listens at `web`: with the host that others know where it listens on all of this machine's.
+    /// Returns the address at which the HTTP server listening on `web` can be reached. A wildcard host is replaced by
+    /// the advertised host.
     pub fn http(&self, web: SocketAddr) -> String {
         if !web.ip().is_unspecified() {
             return web.to_string();

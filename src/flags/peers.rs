@@ -1,11 +1,12 @@
-//! `--cluster.peer` of the Alertmanager as the flags of a cluster here.
+//! Translates the Alertmanager's `--cluster.peer` into the cluster flags of Pharos.
 //!
-//! There each node is given whichever others it may ask. Here those that begin a cluster have one list, so it is made of what all of them
-//! are given: the peers and the node itself, sorted. A node whose list names one that is in a cluster joins it.
+//! In the Alertmanager, each node may be given any set of peers. In Pharos, all nodes that bootstrap a cluster need the
+//! same list, so the list is built from the peers plus the node itself, sorted. If the list names a node that is
+//! already in a cluster, this node joins that cluster.
 
 use super::cluster::OF_MEMBERS;
 
-/// What a node knows of its own address.
+/// The information that a node has about its own address.
 #[derive(Clone, Copy, Debug)]
 pub struct OwnAddress<'a> {
     /// `--cluster.listen-address`.
@@ -15,7 +16,8 @@ pub struct OwnAddress<'a> {
 }
 
 impl OwnAddress<'_> {
-    /// Where others reach it: as it says, as the list calls it, where it listens, or by the machine's name.
+    /// Returns the address at which peers reach this node. In order of preference, this is the advertised address, the
+    /// peer entry that matches the host name, the listen address, or the host name.
     fn address(&self, peers: &[&str]) -> String {
         let (host, port) = self.listen.rsplit_once(':').unwrap_or((self.listen, ""));
         let is_own = |peer: &&&str| {
@@ -31,7 +33,8 @@ impl OwnAddress<'_> {
     }
 }
 
-/// The texts of the cluster's flags. Without peers a node is alone, unless it was told where to listen for them.
+/// Returns the values of the cluster flags. A node without peers is standalone, unless its listen address was set
+/// explicitly.
 pub fn cluster(
     own: &OwnAddress<'_>,
     peers: &str,
@@ -52,7 +55,7 @@ pub fn cluster(
         ("cluster.name", name.to_owned()),
         ("cluster.initial-nodes", peers.join(",")),
         ("cluster.advertise-address", address.clone()),
-        // As there: whoever sets up a cluster without certificates has said so by that.
+        // As in the Alertmanager, a cluster that is set up without certificates opts in to plaintext.
         ("cluster.allow-plaintext", (!has_tls).to_string()),
     ]
 }
@@ -61,7 +64,7 @@ pub fn cluster(
 mod tests {
     use super::*;
 
-    /// The own address and the list.
+    /// Returns the advertised address and the list of initial nodes.
     fn check(own: (&str, &str, &str), peers: &str) -> (String, String) {
         let own = OwnAddress { listen: own.0, advertise: own.1, host_name: own.2 };
         let texts = cluster(&own, peers, true, "alertmanager", false);
@@ -76,7 +79,7 @@ mod tests {
             let found = check(("0.0.0.0:9094", "", own), peers);
             assert_eq!(found, (format!("{own}:9094"), both.to_owned()));
         }
-        // As Kubernetes names the pods of a set.
+        // These are the names that Kubernetes gives to the pods of a StatefulSet.
         let pods = "am-0.am.monitoring:9094,am-1.am.monitoring:9094";
         assert_eq!(check(("[10.0.0.7]:9094", "", "am-1"), pods), ("am-1.am.monitoring:9094".into(), pods.into()));
         assert_eq!(check(("[10.0.0.7]:9094", "", "am"), "am-1:9094").0, "[10.0.0.7]:9094");

@@ -1,4 +1,4 @@
-//! Reads typed values out of the texts of flags, or says what is wrong with them.
+//! Parses flag values into typed values, and reports invalid ones.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use pharos_query::resolution::{Resolution, UnknownResolution};
 
 use super::FlagError;
 
-/// Reads typed values out of the texts.
+/// A typed view of the flag values, which are keyed by flag name.
 pub(super) struct FlagReader<'a>(pub(super) &'a BTreeMap<String, String>);
 
 impl FlagReader<'_> {
@@ -27,7 +27,7 @@ impl FlagReader<'_> {
         }
     }
 
-    /// `None` for the empty text and for zero, which both mean "not set".
+    /// Parses a duration. Returns `None` for an empty value and for zero, which both mean "not set".
     pub(super) fn duration_unless_zero(&self, flag: &'static str) -> Result<Option<Duration>, FlagError> {
         if self.0[flag].is_empty() {
             return Ok(None);
@@ -41,13 +41,13 @@ impl FlagReader<'_> {
         u64::try_from(ms).map_err(|_| self.error(flag, "must not be negative"))
     }
 
-    // As in Prometheus: `1e8` is a number, and `2.5` is 2.
+    // As in Prometheus, integer flags accept floats: `1e8` is valid, and `2.5` means 2.
     pub(super) fn float(&self, flag: &'static str) -> Result<f64, FlagError> {
         let float = number::parse_float(&self.0[flag]).filter(|float| !float.is_nan());
         float.ok_or_else(|| self.error(flag, "not a number"))
     }
 
-    /// 0 for none, which negative numbers mean too.
+    /// Parses a limit. Returns 0, meaning no limit, for zero and for negative numbers.
     pub(super) fn limit(&self, flag: &'static str) -> Result<usize, FlagError> {
         Ok(self.float(flag)?.max(0.0) as usize)
     }
@@ -69,7 +69,7 @@ impl FlagReader<'_> {
         u64::try_from(bytes).map_err(|_| self.error(flag, "must not be negative"))
     }
 
-    /// `None` for the empty text and for zero, which both mean "no limit".
+    /// Parses a size. Returns `None` for an empty value and for zero, which both mean "no limit".
     pub(super) fn bytes_unless_zero(&self, flag: &'static str) -> Result<Option<u64>, FlagError> {
         if self.0[flag].is_empty() { Ok(None) } else { Ok(Some(self.bytes(flag)?).filter(|bytes| *bytes > 0)) }
     }

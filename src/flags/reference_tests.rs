@@ -1,4 +1,4 @@
-//! The manual's page of flags, made from their tables: `make reference` writes it.
+//! Generates the manual's flags page from the flag tables. `make reference` writes the page.
 
 #[path = "../../tests/docs/page.rs"]
 mod page;
@@ -8,7 +8,7 @@ use super::table::{Effect, FLAGS, Flag, Kind};
 
 const HEAD: &str = "# Flags
 
-A flag is written `--name=value` or `--name value`; a switch `--name` or `--no-name`. `pharos server --help` prints the same.
+Write a flag as `--name=value` or `--name value`, and a switch as `--name` or `--no-name`. `pharos server --help` prints the same information.
 
 ## pharos server
 ";
@@ -40,7 +40,7 @@ fn tables(flags: &[Flag]) -> String {
     let used: String = flags.iter().filter_map(used).collect();
     let others: String = flags.iter().filter_map(without_effect).collect();
     format!(
-        "\n| flag | default | |\n|---|---|---|\n{used}\nTaken so that existing command lines work, with a warning:\n\n\
+        "\n| flag | default | |\n|---|---|---|\n{used}\nThese flags are accepted so that existing command lines work. Each logs a warning.\n\n\
          | flag | why it has no effect |\n|---|---|\n{others}"
     )
 }
@@ -50,7 +50,7 @@ fn reference_of_flags_is_what_the_tables_say() {
     let agent: Vec<String> =
         FLAGS.iter().filter(|flag| flag.effect == Effect::Agent).map(|flag| format!("`--{}`", flag.name)).collect();
     let expected = format!(
-        "{HEAD}{}\nThere is no agent mode: {} end the start with exit code 3.\n\n## pharos alertmanager\n{}",
+        "{HEAD}{}\nThere is no agent mode. The server exits with code 3 if it is given any of these flags: {}.\n\n## pharos alertmanager\n{}",
         tables(FLAGS),
         agent.join(", "),
         tables(ALERTMANAGER)

@@ -1,29 +1,29 @@
-//! The table of flags: names, kinds, defaults, help, and what each means to this version.
+//! The table of flags, with the name, kind, default, help text and effect of each.
 
 use super::alertmanager;
 
-/// How a flag's text is read.
+/// The kind of value that a flag takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Any text; `&str` names it in the help.
+    /// A single value. The string is its placeholder in the help.
     Text(&'static str),
     Repeated(&'static str),
     Bool,
 }
 
-/// What the flag means to this version.
+/// The effect of a flag in this version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
     Used,
-    /// Taken so that an existing command line starts, with a warning that it does nothing here.
+    /// Accepted so that existing command lines work, but only logs a warning with this reason.
     Ignored(&'static str),
-    /// The old name of another flag: counts where that one is not given.
+    /// The deprecated name of another flag. It applies if that flag is not given.
     OldNameOf(&'static str),
-    /// Belongs to Prometheus' agent, which this is not.
+    /// A flag of the Prometheus agent mode, which Pharos does not have.
     Agent,
 }
 
-/// One row of the table.
+/// The definition of one flag.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Flag {
     pub(super) name: &'static str,
@@ -35,7 +35,8 @@ pub(super) struct Flag {
 }
 
 impl Flag {
-    /// For the help and the manual. Empty where it depends on other flags: the flag's own help says how.
+    /// Returns the default for the help and the manual. It is empty if the default depends on other flags, which the
+    /// help text then explains.
     pub(super) fn shown_default(&self) -> &'static str {
         if self.name == DOWNSAMPLING { "" } else { self.default }
     }
@@ -72,9 +73,9 @@ pub(super) const fn ignored_switch(name: &'static str, default: &'static str, re
 pub(super) const DELETE_DELAY: &str = "object-store.delete-delay";
 pub(super) const DOWNSAMPLING: &str = "storage.downsampling";
 pub(super) const RETENTION_TIME: &str = "storage.tsdb.retention.time";
-/// Turns Prometheus into an agent.
+/// The flag that enables agent mode in Prometheus.
 pub(super) const AGENT: &str = "agent";
-pub(super) const GO_ONLY: &str = "it tunes the Go runtime, and there is none here";
+pub(super) const GO_ONLY: &str = "it tunes the Go runtime, which Pharos does not use";
 pub(super) const NO_SEARCH: &str = "the search API is not served";
 const NO_UI_SETTING: &str = "console templates are not served";
 pub(super) const OWN_STORAGE: &str = "the storage engine has no such setting";
@@ -84,47 +85,46 @@ pub(super) const FLAGS: &[Flag] = &[
     text("config.file", "FILE", "prometheus.yml", "Prometheus configuration file."),
     switch(
         "config.auto-reload",
-        "Reload the configuration when it has changed, or files that it takes jobs and rules from.",
+        "Reload the configuration when the file changes, or when a scrape config file or rule file that it references changes.",
     ),
-    text("config.auto-reload-interval", "DURATION", "30s", "How often --config.auto-reload looks."),
+    text("config.auto-reload-interval", "DURATION", "30s", "Interval at which --config.auto-reload checks for changes."),
     Flag {
         kind: Kind::Repeated("HOST:PORT"),
         ..text(
             "web.listen-address",
             "",
             "0.0.0.0:9090",
-            "Address to serve the API, the pages and telemetry on. Repeatable.",
+            "Address to listen on for the API, the web UI and telemetry. Repeatable.",
         )
     },
     text(
         "web.config.file",
         "FILE",
         "",
-        "File with TLS, passwords (bcrypt), headers and a rate limit for everything that is served here, in the format of Prometheus; \
-         read again for each connection and request.",
+        "File that configures TLS, passwords (bcrypt), headers and a rate limit for all HTTP endpoints, in the format of Prometheus. It is read again for each connection and request.",
     ),
     switch(
         "web.open-health-checks",
-        "Answer /-/healthy and /-/ready without the password of --web.config.file, for load balancers that have none.",
+        "Serve /-/healthy and /-/ready without the authentication of --web.config.file, for load balancers that have no credentials.",
     ),
     text(
         "web.read-timeout",
         "DURATION",
         "5m",
-        "Maximum time to read a request, maximum idle time of a connection, and maximum time in which a client reads nothing of its answer.",
+        "Maximum time to read a request. It also limits how long a connection may be idle, and how long a client may stall while reading a response.",
     ),
     text("web.max-connections", "N", "512", "Maximum number of simultaneous connections over all listeners."),
     text(
         "web.shutdown-delay",
         "DURATION",
         "0s",
-        "How long a node that is told to stop still answers, while /-/ready says that it is not ready: the time that load balancers need to notice. A second signal stops it at once.",
+        "How long a node keeps serving requests after a shutdown signal while /-/ready reports that it is not ready. Set it to the time that load balancers need to notice. A second signal stops the node immediately.",
     ),
     text(
         "web.external-url",
         "URL",
         "",
-        "The URL under which the node is reachable from outside, if it is not its own address.",
+        "URL under which the node is externally reachable, if that differs from its own address.",
     ),
     text("web.route-prefix", "PATH", "", "Prefix of all internal routes. Defaults to the path of --web.external-url."),
     switch("web.enable-lifecycle", "Enable reload and shutdown by HTTP request."),
@@ -140,78 +140,78 @@ pub(super) const FLAGS: &[Flag] = &[
         default: "true",
         ..switch(
             "web.enable-otlp-receiver",
-            "Accept OpenTelemetry's metrics. On unless --no-web.enable-otlp-receiver is given.",
+            "Accept OpenTelemetry (OTLP) metrics. On unless --no-web.enable-otlp-receiver is given.",
         )
     },
-    switch("web.enable-pushgateway", "Accept metrics that batch jobs push, below /pushgateway."),
-    text("web.page-title", "TITLE", "Pharos", "Document title of the pages."),
-    text("web.cors.origin", "REGEX", ".*", "Origins allowed to read answers from a browser, fully anchored."),
+    switch("web.enable-pushgateway", "Serve the Pushgateway API at /pushgateway, to which batch jobs can push metrics."),
+    text("web.page-title", "TITLE", "Pharos", "Page title of the web UI."),
+    text("web.cors.origin", "REGEX", ".*", "Regular expression for the allowed CORS origins. It is fully anchored."),
     Flag {
         alias: Some("storage.tsdb.path"),
         ..text(
             "storage.path",
             "DIR",
             "data/",
-            "Folder for the write-ahead log, the newest hours of samples and, by default, the data files.",
+            "Directory for the write-ahead log (WAL), the most recent hours of samples and, by default, the data files.",
         )
     },
     text(
         "object-store",
         "URL",
         "",
-        "Where data files live: file:///DIR, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX with the usual AWS_*, GOOGLE_* or AZURE_* environment. Default: inside --storage.path.",
+        "Location of the data files: file:///DIR, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. Buckets are configured by the usual AWS_*, GOOGLE_* or AZURE_* environment variables. Default: inside --storage.path.",
     ),
     text(
         "storage.cache.size",
         "BYTES",
         "",
-        "Disk inside --storage.path for indexes and pages of a bucket; 0 turns that off. Default: a tenth of what is free, at most 10GB.",
+        "Size of the disk cache in --storage.path for indexes and data pages read from a bucket; 0 disables the cache. Default: a tenth of the free disk space, at most 10GB.",
     ),
     text(
         DELETE_DELAY,
         "DURATION",
         "",
-        "How long data files stay after they were compacted, deleted or fell out of retention. More than --query.timeout, for queries may still read them. Default: 15m, or 5m more than --query.timeout where that is longer.",
+        "How long data files stay in the store after they were compacted, deleted or expired. It must exceed --query.timeout, because running queries may still read them. Default: 15m, or --query.timeout plus 5m if that is longer.",
     ),
     text(
         RETENTION_TIME,
         "DURATION",
         "",
-        "How long to keep samples, such as 90d. Default 15d unless a size is given; 0 counts as not given. Not used beside storage.tsdb.retention of the configuration.",
+        "How long to keep samples, such as 90d. Default: 15d, unless a retention size is set; 0 counts as not set. Ignored if the configuration file sets storage.tsdb.retention.",
     ),
     text(
         "storage.tsdb.retention.size",
         "BYTES",
         "",
-        "Maximum size of data files, heads and log together, such as 512GB; units B, KB, MB, GB, TB, PB, EB, base 1024; 0 is no limit. Not used beside storage.tsdb.retention of the configuration.",
+        "Maximum total size of data files, heads and the WAL, such as 512GB; 0 is no limit. The units are B, KB, MB, GB, TB, PB and EB, in powers of 1024. Ignored if the configuration file sets storage.tsdb.retention.",
     ),
     text(
         "storage.seal-interval",
         "DURATION",
         "2h",
-        "Time range of a data file when samples move there from memory, as of Prometheus' blocks.",
+        "Time range of the data files that are written from the head, like the block duration of Prometheus.",
     ),
     switch(
         DOWNSAMPLING,
-        "Make copies of compacted data files with a sample for each 5 minutes and for each hour, for queries of long times. On with a bucket, unless there is a retention by size.",
+        "Downsample compacted data files to 5-minute and 1-hour resolution, for queries over long time ranges. On by default if the object store is a bucket and no retention size is set.",
     ),
     text(
         "storage.retention.resolution-5m",
         "DURATION",
         "",
-        "How long to keep the copies with a sample for each 5 minutes. Default, and at least: as long as all samples.",
+        "How long to keep downsampled files with 5-minute resolution. The default and the minimum is the retention of raw samples.",
     ),
     text(
         "storage.retention.resolution-1h",
         "DURATION",
         "",
-        "How long to keep the copies with a sample for each hour. Default, and at least: as long as all samples.",
+        "How long to keep downsampled files with 1-hour resolution. The default and the minimum is the retention of raw samples.",
     ),
     text(
         "storage.checkpoint-interval",
         "DURATION",
         "2m",
-        "Maximum time of samples to replay from the write-ahead log after a crash.",
+        "Maximum time between checkpoints, which bounds how much of the WAL is replayed after a crash.",
     ),
     text(
         "storage.series-limit",
@@ -223,7 +223,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "cluster.partitions",
         "N",
         "24",
-        "Number of partitions of a new cluster, about 8 for each node that it may grow to. Cannot be changed later.",
+        "Number of partitions of a new cluster. Use about 8 per node at the largest expected cluster size. It cannot be changed later.",
     ),
     text("cluster.name", "NAME", "", "Name of the cluster, the same on all of its nodes."),
     text(
@@ -236,7 +236,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "cluster.advertise-address",
         "HOST:PORT",
         "",
-        "Address at which other nodes reach this one. Default: --cluster.listen-address, if that names a host.",
+        "Address at which other nodes reach this one. Default: --cluster.listen-address, unless its host is empty or a wildcard.",
     ),
     Flag {
         kind: Kind::Repeated("HOST:PORT,..."),
@@ -244,7 +244,7 @@ pub(super) const FLAGS: &[Flag] = &[
             "cluster.initial-nodes",
             "",
             "",
-            "Advertised addresses of the nodes that create a cluster together: the same list, in the same order, on each of them.",
+            "Advertised addresses of the nodes that bootstrap a cluster together. Each of them needs the same list in the same order.",
         )
     },
     Flag {
@@ -253,8 +253,7 @@ pub(super) const FLAGS: &[Flag] = &[
             "cluster.join",
             "",
             "",
-            "Advertised addresses of nodes of a running cluster that this one is to join. \
-             Given beside --cluster.initial-nodes, it is for nodes that are not on that list.",
+            "Advertised addresses of nodes of a running cluster to join. If --cluster.initial-nodes is also set, this flag applies only to nodes that are not in that list.",
         )
     },
     text("cluster.zone", "ZONE", "", "Zone of the node; replicas of a partition are kept in different zones."),
@@ -262,52 +261,52 @@ pub(super) const FLAGS: &[Flag] = &[
         "cluster.tls-cert-file",
         "FILE",
         "",
-        "Certificate (PEM) for connections between nodes; names the advertised host.",
+        "Certificate (PEM) for connections between nodes. It must be valid for the advertised host.",
     ),
-    text("cluster.tls-key-file", "FILE", "", "Key (PEM) of the certificate."),
-    text("cluster.tls-ca-file", "FILE", "", "Authorities (PEM) that sign the certificates of the cluster's nodes."),
+    text("cluster.tls-key-file", "FILE", "", "Private key (PEM) of the certificate."),
+    text("cluster.tls-ca-file", "FILE", "", "Certificate authorities (PEM) that sign the certificates of the cluster's nodes."),
     text(
         "cluster.gossip-secret-file",
         "FILE",
         "",
-        "File with keys that encrypt gossip between nodes, one per line, 32 characters or more. The first one encrypts, all of them decrypt. The same file on all nodes, needed with TLS; read again with the configuration.",
+        "File with keys that encrypt gossip between nodes, one per line, each at least 32 characters long. The first key encrypts, and all keys decrypt. The file must be the same on all nodes and is required with TLS. It is reloaded with the configuration.",
     ),
     text(
         "cluster.snapshot-rate",
         "BYTES",
         "100MB",
-        "Maximum bytes per second of all copies of replicas that the node sends to others; units as retention.size; 0 is no limit.",
+        "Maximum total rate, in bytes per second, of the Raft snapshots that the node sends; 0 is no limit. Units as for --storage.tsdb.retention.size.",
     ),
     switch(
         "cluster.allow-plaintext",
-        "Talk to nodes on other machines without TLS: whoever reaches the port can read and write everything.",
+        "Allow connections without TLS to nodes on other machines. Anyone who can reach the port can then read and write all data.",
     ),
     text(
         "storage.remote.read-sample-limit",
         "N",
         "50000000",
-        "Most samples that a remote read query may return in one message; streamed answers have no such limit. 0 means no limit.",
+        "Maximum number of samples that a remote read query may return in one message. The limit does not apply to streamed responses. 0 means no limit.",
     ),
     text(
         "storage.remote.read-concurrent-limit",
         "N",
         "10",
-        "Most remote read requests answered concurrently; others wait. 0 means no limit.",
+        "Maximum number of concurrent remote read requests. Further requests wait. 0 means no limit.",
     ),
     text(
         "storage.remote.read-max-bytes-in-frame",
         "BYTES",
         "1048576",
-        "Size at which a frame of a streamed remote read answer is closed.",
+        "Size at which a frame of a streamed remote read response is closed.",
     ),
     text("query.lookback-delta", "DURATION", "5m", "How far back an instant selector looks for a sample."),
     text(
         "query.resolution",
         "RESOLUTION",
         "auto",
-        "Which data files queries of the API read that do not say it: raw ones with all samples; auto, downsampled ones where the answer is the same; step, those that fit the step and the ranges, with answers that are near; 5m or 1h, up to this resolution.",
+        "Resolution for API queries that do not specify one. raw reads only raw data files. auto reads downsampled files where the result is the same. step reads the files that fit the query's step and ranges, with approximate results. 5m and 1h read files up to that resolution.",
     ),
-    text("query.timeout", "DURATION", "2m", "Maximum time of a query before it is aborted."),
+    text("query.timeout", "DURATION", "2m", "Maximum time that a query may take before it is aborted."),
     text("query.max-concurrency", "N", "20", "Maximum number of queries executed concurrently."),
     text(
         "query.max-store-bytes",
@@ -320,32 +319,32 @@ pub(super) const FLAGS: &[Flag] = &[
         "query.results-cache.bytes",
         "BYTES",
         "32MB",
-        "Memory for cached results of range queries, so that a refreshed dashboard computes only its newest steps; units as retention.size; 0 turns the cache off.",
+        "Memory for cached results of range queries, so that a refreshed dashboard computes only its newest steps; 0 disables the results cache. Units as for --storage.tsdb.retention.size.",
     ),
-    text("query.max-memory", "BYTES", "1GB", "Maximum memory of one query; units as retention.size."),
+    text("query.max-memory", "BYTES", "1GB", "Maximum memory of one query. Units as for --storage.tsdb.retention.size."),
     text(
         "query.max-total-memory",
         "BYTES",
         "",
-        "Maximum memory of all queries, lookups of labels and series, and cached results together, such as 4GB. One of them may use half of it; if it is in use, others wait up to 15 s. Default: half of the memory of the machine or its control group, up to three quarters if --query.max-memory asks for it.",
+        "Maximum total memory of all queries, label and series lookups, and the results cache, such as 4GB. A single one may use half of it. When the memory is in use, requests wait for up to 15 s. Default: half of the memory of the machine or cgroup, or up to three quarters if --query.max-memory requires it.",
     ),
     text(
         "rules.alert.for-outage-tolerance",
         "DURATION",
         "1h",
-        "Maximum time without evaluations after which pending and firing alerts keep their state.",
+        "Longest gap in evaluations across which pending and firing alerts keep their state.",
     ),
     text(
         "rules.alert.for-grace-period",
         "DURATION",
         "10m",
-        "Minimum time that an alert is pending after an outage; one that was pending with a shorter `for` starts again.",
+        "Minimum time that an alert stays pending after an outage. A pending alert with a shorter `for` restarts its `for` period.",
     ),
     text(
         "rules.max-concurrent-evals",
         "N",
         "4",
-        "Maximum number of rules that are evaluated beside others of their groups with --enable-feature=concurrent-rule-eval; each takes one of --query.max-concurrency.",
+        "Maximum number of rules that are evaluated concurrently with other rules of their group, with --enable-feature=concurrent-rule-eval. Each counts towards --query.max-concurrency.",
     ),
     text(
         "rules.alert.resend-delay",
@@ -357,7 +356,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "alertmanager.notification-queue-capacity",
         "N",
         "10000",
-        "Maximum number of alerts that wait for one Alertmanager; the oldest are dropped for newer ones.",
+        "Maximum number of alerts queued for one Alertmanager. When the queue is full, the oldest are dropped.",
     ),
     text(
         "alertmanager.notification-batch-size",
@@ -369,7 +368,7 @@ pub(super) const FLAGS: &[Flag] = &[
         default: "true",
         ..switch(
             "alertmanager.drain-notification-queue-on-shutdown",
-            "Send waiting alerts before the node stops, for 10 s at most. On unless the --no- form is given.",
+            "Send queued alerts on shutdown, for at most 10 s. On unless the --no- form is given.",
         )
     },
     text(
@@ -382,14 +381,14 @@ pub(super) const FLAGS: &[Flag] = &[
         alertmanager::RETENTION,
         "DURATION",
         "120h",
-        "How long silences are kept after their end, and the log of notifications; samples have --storage.tsdb.retention.time.",
+        "How long to keep expired silences and notification log entries. For samples, see --storage.tsdb.retention.time.",
     ),
-    text(alertmanager::ALERTS_GC_INTERVAL, "DURATION", "30m", "How often alerts that are over are removed."),
+    text(alertmanager::ALERTS_GC_INTERVAL, "DURATION", "30m", "Interval at which resolved alerts are removed."),
     text(
         alertmanager::ALERTS_PER_NAME,
         "N",
         "0",
-        "Maximum number of alerts with one alertname that may be posted and fire; 0 is no limit.",
+        "Maximum number of posted alerts that may be firing per alertname; 0 is no limit.",
     ),
     text(alertmanager::SILENCES_MAX, "N", "0", "Maximum number of silences, including expired ones; 0 is no limit."),
     text(alertmanager::SILENCE_BYTES_MAX, "N", "0", "Maximum size of one silence in bytes; 0 is no limit."),
@@ -408,15 +407,14 @@ pub(super) const FLAGS: &[Flag] = &[
             "",
             "Comma separated feature names: promql-experimental-functions, promql-binop-fill-modifiers, \
              promql-delayed-name-removal, type-and-unit-labels, use-start-timestamps, st-storage, \
-             created-timestamp-zero-ingestion, extra-scrape-metrics, openmetrics2, otlp-native-delta-ingestion, concurrent-rule-eval; \
-             of the Alertmanager utf8-strict-mode, classic-mode.",
+             created-timestamp-zero-ingestion, extra-scrape-metrics, openmetrics2, otlp-native-delta-ingestion, concurrent-rule-eval. Alertmanager features: utf8-strict-mode, classic-mode.",
         )
     },
     text(
         "log.level",
         "LEVEL",
         "info",
-        "Only log messages of this severity or above: debug, info, warn, error. runtime.log_level of the configuration wins.",
+        "Only log messages of this severity or above: debug, info, warn, error. runtime.log_level in the configuration file overrides this flag.",
     ),
     text("log.format", "FORMAT", "logfmt", "Output format of log messages: logfmt, json."),
     ignored_switch("auto-gomaxprocs", "true", GO_ONLY),
@@ -428,19 +426,19 @@ pub(super) const FLAGS: &[Flag] = &[
     ignored("web.console.templates", "consoles", NO_UI_SETTING),
     ignored("web.console.libraries", "console_libraries", NO_UI_SETTING),
     ignored("web.search.max-limit", "10000", NO_SEARCH),
-    ignored("scrape.timestamp-tolerance", "2ms", "timestamps are aligned to the interval within 2 ms, always"),
-    ignored_switch("scrape.adjust-timestamps", "true", "timestamps are aligned to the interval within 2 ms, always"),
-    ignored("scrape.discovery-reload-interval", "5s", "discovery is followed at once, bounded by a fixed pause"),
+    ignored("scrape.timestamp-tolerance", "2ms", "timestamps are always aligned to the interval, with a tolerance of 2 ms"),
+    ignored_switch("scrape.adjust-timestamps", "true", "timestamps are always aligned to the interval, with a tolerance of 2 ms"),
+    ignored("scrape.discovery-reload-interval", "5s", "discovery updates are applied immediately, with a fixed minimum interval between them"),
     ignored("scrape.name-escaping-scheme", "", "use metric_name_escaping_scheme in the configuration file"),
     Flag {
         kind: Kind::Repeated("MESSAGE"),
         ..ignored(
             "web.remote-write-receiver.accepted-protobuf-messages",
             "prometheus.WriteRequest, io.prometheus.write.v2.Request",
-            "both messages are accepted, always",
+            "both messages are always accepted",
         )
     },
-    ignored_switch("storage.tsdb.no-lockfile", "false", "the data folder is always locked"),
+    ignored_switch("storage.tsdb.no-lockfile", "false", "the data directory is always locked"),
     ignored_switch("storage.tsdb.allow-overlapping-blocks", "true", OWN_STORAGE),
     ignored_switch("storage.tsdb.allow-overlapping-compaction", "true", OWN_STORAGE),
     ignored("storage.tsdb.delayed-compaction.max-percent", "10", OWN_STORAGE),
@@ -462,7 +460,7 @@ pub(super) const FLAGS: &[Flag] = &[
     ignored(
         "storage.remote.flush-deadline",
         "1m",
-        "what remote write has not sent when the node ends is on disk, and sent later",
+        "samples that remote write has not sent at shutdown stay on disk and are sent later",
     ),
     ignored("alertmanager.timeout", "10s", "each entry of alertmanagers in the configuration has its own timeout"),
     agent_switch(AGENT),

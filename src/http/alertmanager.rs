@@ -1,4 +1,5 @@
-//! `/api/v2`: the Alertmanager's API, for its clients, `amtool` and Grafana. Paths, fields and errors are its own, but for `silences/import`.
+//! The Alertmanager API at `/api/v2`, for its clients, `amtool` and Grafana. Paths, fields and errors are those of the
+//! Alertmanager, except for `silences/import`.
 
 mod alerts;
 mod answer;
@@ -22,7 +23,7 @@ use crate::http::{HttpState, metrics};
 use crate::node::App;
 use answer::Rejection;
 
-/// Routes below `/api/v2`.
+/// Returns the routes below `/api/v2`.
 pub fn routes(state: &HttpState) -> Router<HttpState> {
     let routes = [
         ("/status", "GET", get(status::status)),
@@ -36,17 +37,18 @@ pub fn routes(state: &HttpState) -> Router<HttpState> {
     let mut router = Router::new();
     for (path, allowed, methods) in routes {
         let methods = methods.fallback(move |method: Method| async move { answer::wrong_method(&method, allowed) });
-        // Clients put a slash behind a path, too.
+        // Clients also send paths with a trailing slash.
         router = router.route(path, methods.clone()).route(&format!("{path}/"), methods);
     }
     router
         .route_layer(middleware::from_fn_with_state(state.clone(), metrics::alertmanager::count))
-        // Not a fallback: below a route prefix that of the whole server would answer.
+        // This is a wildcard route, because below a route prefix the server's own fallback would win over a fallback
+        // here.
         .route("/{*path}", any(answer::unknown_path))
         .layer(middleware::from_fn_with_state(state.clone(), guard))
 }
 
-/// Answers in place of an Alertmanager that is not there.
+/// Rejects requests if no Alertmanager is configured, and marks all responses as not cacheable.
 async fn guard(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let mut response = match app.alertmanager.get() {
         Some(_) => next.run(request).await,

@@ -1,4 +1,4 @@
-//! `/api/v1`: one file for each family of endpoints.
+//! The `/api/v1` routes, with one module for each family of endpoints.
 
 mod active_queries;
 pub mod admin;
@@ -35,7 +35,7 @@ use crate::http::HttpState;
 /// The header that names the tenant.
 pub const TENANT_HEADER: &str = "x-scope-orgid";
 
-/// Routes below `/api/v1`.
+/// Returns the routes below `/api/v1`.
 pub fn routes() -> Router<HttpState> {
     Router::new()
         .route("/query", get(query::instant).post(query::instant))
@@ -90,12 +90,12 @@ pub fn routes() -> Router<HttpState> {
         .route("/admin/tsdb/snapshot", post(admin::snapshot).put(admin::snapshot))
 }
 
-/// A successful answer around any data.
+/// Wraps `data` in a success response.
 pub fn success(data: &impl serde::Serialize) -> Response {
     json_response(json::data_body(data, &[], &[]))
 }
 
-/// [`success`] with something that its user should know.
+/// Like [`success`], but with warnings.
 pub fn warned(data: &impl serde::Serialize, warnings: &[String]) -> Response {
     json_response(json::data_body(data, warnings, &[]))
 }
@@ -106,7 +106,7 @@ pub fn json_response(body: impl Into<Body>) -> Response {
     response
 }
 
-/// The tenant that a request names.
+/// Returns the tenant of a request.
 pub fn tenant_of(headers: &HeaderMap) -> Result<TenantId, ApiError> {
     match headers.get(TENANT_HEADER) {
         None => Ok(TenantId::anonymous()),
@@ -118,7 +118,7 @@ pub fn tenant_of(headers: &HeaderMap) -> Result<TenantId, ApiError> {
     }
 }
 
-/// Cuts a list of `len` entries to `limit`, and says so.
+/// Calls `cut` if a list of `len` entries exceeds `limit`, and returns the warning for the truncation.
 pub fn truncate(len: usize, limit: Option<usize>, cut: impl FnOnce(usize)) -> Vec<String> {
     match limit {
         Some(limit) if len > limit => {

@@ -1,5 +1,4 @@
-//! Request bodies, read whole: none larger than its limit, none for longer than a client may take, and never more bytes at
-//! once than memory is set aside for.
+//! Reads request bodies into memory. Each body has a size limit and a timeout, and all bodies share one memory budget.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,28 +12,28 @@ use pharos_model::metrics;
 use prometheus::{IntCounter, Registry};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Memory for the bodies of all requests together.
+/// The memory budget for the bodies of all requests together.
 const BUFFERED_BYTES_MAX: usize = 256 << 20;
-/// How long a client should wait when that is full, or its request was too slow.
+/// How long a client should wait before it retries, if the budget is exhausted or its request was too slow.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Reads the bodies of all requests.
+/// The body reader that all requests share.
 #[derive(Debug)]
 pub struct BodyReader {
-    /// A permit is a byte.
+    /// One permit per byte.
     budget: Arc<Semaphore>,
     timeout: Duration,
     refused: IntCounter,
 }
 
-/// A body in memory. Its room is given back when it is dropped.
+/// A body in memory. Its bytes are returned to the budget on drop.
 #[derive(Debug)]
 pub struct Buffered {
     pub bytes: Bytes,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Why a body was not read.
+/// The reason why a body could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
     #[error("the request is larger than {max} bytes")]
@@ -51,7 +50,7 @@ impl BodyError {
     pub fn status(&self) -> StatusCode {
         match self {
             Self::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
-            // Not 429 and 408: for these, senders of samples throw them away.
+            // 429 and 408 are avoided, because remote-write senders drop their samples on those statuses.
             Self::Full { .. } | Self::TimedOut { .. } => StatusCode::SERVICE_UNAVAILABLE,
             Self::Broken(_) => StatusCode::BAD_REQUEST,
         }
@@ -63,7 +62,7 @@ impl BodyError {
 }
 
 impl BodyReader {
-    /// `timeout` is for one whole body.
+    /// Creates a reader. `timeout` applies to reading one whole body.
     pub fn new(timeout: Duration, registry: &Registry) -> Result<Self, prometheus::Error> {
         let refused = metrics::counter(
             registry,
@@ -92,7 +91,8 @@ impl BodyReader {
             if bytes.len() + data.len() > bytes_max {
                 return Err(too_large);
             }
-            // For bytes that are here, not for those that are announced: nobody gets room for a promise.
+            // Charge only the bytes that have arrived, so that a client cannot reserve memory by announcing a large
+            // body.
             self.reserve(data.len(), &mut permit)?;
             bytes.extend_from_slice(&data);
         }
@@ -121,7 +121,7 @@ mod tests {
         BodyReader::new(timeout, &Registry::new()).unwrap()
     }
 
-    /// A body in pieces, without a declared length.
+    /// Returns a streamed body with chunks of the given sizes and no declared length.
     fn pieces(sizes: &[usize]) -> Body {
         let pieces: Vec<_> = sizes.iter().map(|&size| Ok::<_, std::io::Error>(Bytes::from(vec![b'x'; size]))).collect();
         Body::from_stream(futures::stream::iter(pieces))

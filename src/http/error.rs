@@ -1,4 +1,4 @@
-//! The one place where errors become HTTP answers, in the shape of Prometheus' API.
+//! The single place where errors are converted to HTTP responses in the format of the Prometheus API.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use serde_json::json;
 
 use super::body::BodyError;
 
-/// How long to wait before something that is missing for the moment is asked for again: about what an election takes.
+/// The `Retry-After` of temporary errors, which is about the duration of an election.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
-/// `errorType` of an API answer.
+/// The `errorType` of an API response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorType {
     BadData,
@@ -28,7 +28,7 @@ pub enum ErrorType {
     Internal,
     Unavailable,
     NotFound,
-    /// Somebody else was faster.
+    /// A concurrent write won.
     Conflict,
 }
 
@@ -51,7 +51,7 @@ impl ErrorType {
             Self::BadData => StatusCode::BAD_REQUEST,
             Self::Execution => StatusCode::UNPROCESSABLE_ENTITY,
             Self::Timeout | Self::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-            // nginx' "client closed request", which Prometheus uses too.
+            // This is nginx's "client closed request" status, which Prometheus also uses.
             Self::Canceled => StatusCode::from_u16(499).expect("three digits"),
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
             Self::NotFound => StatusCode::NOT_FOUND,
@@ -65,7 +65,7 @@ impl ErrorType {
 pub struct ApiError {
     pub kind: ErrorType,
     pub message: String,
-    /// How long the client should wait before it asks again; `None` where that does not help.
+    /// How long the client should wait before it retries. `None` if a retry would not help.
     pub retry_after: Option<Duration>,
 }
 
@@ -74,7 +74,7 @@ impl ApiError {
         Self { kind, message: message.into(), retry_after: None }
     }
 
-    /// What may succeed when the same is asked again.
+    /// Creates an error for a request that may succeed when it is retried.
     pub fn temporary(message: impl Into<String>) -> Self {
         Self { retry_after: Some(RETRY_AFTER), ..Self::new(ErrorType::Unavailable, message) }
     }
@@ -87,19 +87,19 @@ impl ApiError {
         self.kind.status()
     }
 
-    /// `invalid parameter "start": …`
+    /// Creates an error of the form `invalid parameter "start": …`.
     pub fn invalid_parameter(name: &str, reason: impl std::fmt::Display) -> Self {
         Self::bad_data(format!("invalid parameter \"{name}\": {reason}"))
     }
 
-    /// As a text, for people who look at a scraper's log.
+    /// Converts the error to a plain text response, which is easier to read in a scraper's log.
     pub fn into_plain(self) -> Response {
         let response = (self.status(), format!("{}\n", self.message)).into_response();
         with_retry_after(response, self.retry_after)
     }
 }
 
-/// The answer with the time after which it may be another one, if it may.
+/// Adds a `Retry-After` header if `wait` is set.
 pub fn with_retry_after(mut response: Response, wait: Option<Duration>) -> Response {
     if let Some(wait) = wait {
         response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(wait.as_secs()));
@@ -161,8 +161,7 @@ impl From<MetaError> for ApiError {
             MetaError::Propose(ProposeError::TooLarge { .. }) => ErrorType::BadData,
             MetaError::Read(_) | MetaError::Propose(_) => {
                 let text = format!(
-                    "{}. Members and configuration can be changed while more than half of the voters of the metadata group \
-                     work: `pharos cluster status` shows them",
+                    "{}. Changing members or configuration requires a quorum of the metadata group: `pharos cluster status` shows its voters",
                     with_causes(&error)
                 );
                 return Self::temporary(text);
@@ -180,7 +179,7 @@ impl From<DocumentError> for ApiError {
         match error {
             DocumentError::Conflict { .. } => Self::new(
                 ErrorType::Conflict,
-                format!("{error}: read it again, and write with that version as the expected one"),
+                format!("{error}: read it again, and pass its current version as the expected version"),
             ),
             DocumentError::Overtaken { .. } => Self::temporary(format!("{error}: read it again")),
             DocumentError::Meta(error) => error.into(),

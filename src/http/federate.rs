@@ -1,5 +1,5 @@
-//! `/federate`: the newest sample of every selected series, as an exposition for another server's scraper: text, or
-//! protobuf, which has native histograms too.
+//! `/federate`: exposes the newest sample of every selected series for another server to scrape. The format is text, or
+//! protobuf, which also carries native histograms.
 
 mod protobuf;
 
@@ -23,7 +23,7 @@ use super::guarded_body::until_sent;
 use super::params::Params;
 use crate::node::{App, look_up};
 
-/// Errors are plain texts here, for people who look at a scraper's log.
+/// Serves `/federate`. Errors are plain text, which is easier to read in a scraper's log.
 pub async fn federate(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Response {
     exposed(&app, &headers, &params).await.unwrap_or_else(ApiError::into_plain)
 }
@@ -51,17 +51,17 @@ async fn exposed(app: &App, headers: &HeaderMap, params: &Params) -> Result<Resp
     Ok(until_sent(response, memory))
 }
 
-/// What becomes of names that scrapers of before Prometheus 3 cannot read.
+/// The escaping of names that scrapers older than Prometheus 3 cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Names {
-    /// Written in quotes.
+    /// Such names are quoted.
     Utf8,
-    /// Every character that was not allowed becomes an underscore.
+    /// Every character that is not allowed in a legacy name becomes an underscore.
     Underscores,
 }
 
 impl Names {
-    /// A scraper says so when it reads the names as they are.
+    /// Returns the escaping that the `Accept` header requests. A scraper must opt in to UTF-8 names.
     fn asked_for(headers: &HeaderMap) -> Self {
         let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let mut parameters = accepted.flat_map(|value| value.split([',', ';'])).map(str::trim);
@@ -75,7 +75,7 @@ impl Names {
         }
     }
 
-    /// A metric's name, or a label's by Prometheus' escaping, which is the same for both.
+    /// Escapes a metric or label name. Prometheus uses the same escaping for both.
     fn written(self, name: &str) -> Cow<'_, str> {
         if self == Self::Utf8 || is_legacy_metric_name(name) {
             return Cow::Borrowed(name);
@@ -86,8 +86,11 @@ impl Names {
     }
 }
 
-/// The text format 0.0.4, which has no native histograms but for those with bounds of their own: they go as classic ones. External labels are
-/// added where a series lacks them; a series without an instance gets an empty one, so that the scraping server does not add its own.
+/// Writes the text format 0.0.4. It has no native histograms, so those with custom buckets are written as classic
+/// histograms and the others are skipped.
+///
+/// External labels are added to series that lack them. A series without an `instance` label gets an empty one, so that
+/// the scraping server does not add its own.
 fn exposition(found: BTreeMap<LabelSet, Newest>, external: &LabelSet, names: Names) -> String {
     let mut found: Vec<_> = found.into_iter().collect();
     found.sort_by(|(a, _), (b, _)| (a.metric_name(), a).cmp(&(b.metric_name(), b)));
@@ -114,13 +117,13 @@ fn exposition(found: BTreeMap<LabelSet, Newest>, external: &LabelSet, names: Nam
     out
 }
 
-/// The samples of a classic histogram: what is behind the name, the value of `le`, and the sample's.
+/// Returns the samples of a classic histogram, each as its name suffix, `le` bound and value.
 fn classic(histogram: &FloatHistogram) -> Vec<(&'static str, Option<f64>, f64)> {
     let buckets = classic_buckets(histogram).into_iter().map(|(bound, count)| ("_bucket", Some(bound), count));
     buckets.chain([("_sum", None, histogram.sum), ("_count", None, histogram.count)]).collect()
 }
 
-/// Bounds and cumulative counts of a histogram with custom buckets, the infinite bound last.
+/// Returns the bounds and cumulative counts of a histogram with custom buckets, ending with the infinite bound.
 fn classic_buckets(histogram: &FloatHistogram) -> Vec<(f64, f64)> {
     let mut buckets = histogram.buckets().peekable();
     let mut count = 0.0;
@@ -149,7 +152,7 @@ fn write_series(out: &mut String, name: &str, bound: Option<f64>, mut merged: BT
     let _ = write!(out, "{}{{{}}}", if legacy { name } else { "" }, parts.join(","));
 }
 
-/// The labels of a series, external ones where it lacks them, and an instance.
+/// Returns the labels of a series, plus the external labels and the `instance` label if it lacks them.
 fn merged_labels<'a>(labels: &'a LabelSet, external: &'a LabelSet) -> BTreeMap<&'a str, &'a str> {
     let mut merged = BTreeMap::from([("instance", "")]);
     merged.extend(external.iter().chain(labels.iter()).map(|label| (label.name, label.value)));
@@ -160,7 +163,7 @@ fn name_text(name: &str) -> String {
     if is_legacy_metric_name(name) { name.to_owned() } else { quoted(name) }
 }
 
-/// A text with the escapes of the exposition format.
+/// Quotes a string with the escapes of the exposition format.
 fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('\n', "\\n").replace('"', "\\\""))
 }

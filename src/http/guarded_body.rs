@@ -1,4 +1,5 @@
-//! Answers that something else has to live as long as: the memory that they take is given back when they are sent.
+//! Response bodies that keep a guard alive, so that the memory charged for a response is released only after it is
+//! sent.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -8,12 +9,12 @@ use axum::response::Response;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 
-/// Keeps something until an answer is sent, or given up.
+/// Keeps `kept` alive until the response is sent or abandoned.
 pub fn until_sent(response: Response, kept: impl Send + Unpin + 'static) -> Response {
     observed_until_sent(response, kept, |_, _| ())
 }
 
-/// The same, and tells it how many bytes each piece has that is sent.
+/// Like `until_sent`, but also calls `observe` with the size of each frame that is sent.
 pub fn observed_until_sent<T: Send + Unpin + 'static>(
     response: Response,
     kept: T,

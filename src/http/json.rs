@@ -1,5 +1,5 @@
-//! Query answers as JSON text, written straight into the response's buffers: a range query's answer is mostly numbers, and
-//! a tree of values would cost more than the query.
+//! Serializes query results as JSON directly into the response buffers. A range query's result is mostly numbers, and
+//! building a tree of JSON values would cost more than the query.
 
 mod histogram;
 mod list;
@@ -15,14 +15,14 @@ use self::histogram::write_histogram;
 pub use self::list::{List, list_answer};
 use crate::json::{StatsDetail, write_comma, write_list, write_stats, write_timestamp};
 
-/// Most warnings, and most infos, that an answer shows.
+/// Maximum number of warnings, and of infos, in a response.
 const ANNOTATIONS_MAX: usize = 10;
 
-/// Size at which a piece of a long answer is handed over; an answer that stays below is sent whole.
+/// The size at which a piece of a long response is sent. A smaller response is sent whole.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The answer of a successful query. A long one is written while it is sent, a piece at a time: neither a second copy of it
-/// in memory, nor a thread that is busy with it for long.
+/// Returns the response body of a successful query. A long body is serialized piece by piece while it is sent, so that
+/// it neither needs a second copy in memory nor occupies a thread for long.
 pub fn query_answer(outcome: QueryOutcome, stats: StatsDetail) -> Body {
     let mut pieces = Pieces::new(outcome, stats);
     let first = pieces.next().expect("an answer has a beginning");
@@ -33,14 +33,14 @@ pub fn query_answer(outcome: QueryOutcome, stats: StatsDetail) -> Body {
     Body::from_stream(futures::stream::iter(pieces.map(Ok::<_, Infallible>)))
 }
 
-/// An answer in pieces of about [`PIECE_BYTES`].
+/// An iterator over a response in pieces of about [`PIECE_BYTES`].
 struct Pieces {
     outcome: QueryOutcome,
     stats: StatsDetail,
     next: JsonCursor,
 }
 
-/// What of the answer comes next.
+/// The part of the response that is written next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum JsonCursor {
     Beginning,
@@ -57,7 +57,7 @@ impl Pieces {
         Self { outcome, stats, next: JsonCursor::Beginning }
     }
 
-    /// Writes the next part and says which one follows.
+    /// Writes the next part and returns the position after it.
     fn write(&self, out: &mut Vec<u8>) -> JsonCursor {
         match (self.next, &self.outcome.value) {
             (JsonCursor::Beginning, value) => write_beginning(out, value),
@@ -111,7 +111,7 @@ impl Iterator for Pieces {
     }
 }
 
-/// Everything before the first element, or all of a value that has none.
+/// Writes everything before the first element. A scalar or string is written completely.
 fn write_beginning(out: &mut Vec<u8>, value: &Value) -> JsonCursor {
     let (kind, next) = match value {
         Value::Scalar(_) => ("scalar", JsonCursor::End),
@@ -150,8 +150,8 @@ fn write_element(out: &mut Vec<u8>, element: &VectorElement) {
     out.push(b'}');
 }
 
-/// Writes the samples from `from` on, as many as a piece takes: floats first, then native histograms, each kind in a list of
-/// its own.
+/// Writes samples from index `from` until the piece is full. Floats come first and native histograms second, each in
+/// their own list.
 fn write_samples(out: &mut Vec<u8>, series: &Series, at: usize, from: usize) -> JsonCursor {
     let (floats, histograms) = (series.samples.len(), series.histograms.len());
     if from == 0 {
@@ -174,7 +174,7 @@ fn write_samples(out: &mut Vec<u8>, series: &Series, at: usize, from: usize) -> 
         if i + 1 == floats || i + 1 == floats + histograms {
             out.push(b']');
         }
-        // Never before the first one, because that is how the beginning of a series is told from its middle.
+        // Never stop before the first sample, because index 0 means that the series header is not written yet.
         if out.len() >= PIECE_BYTES && i + 1 < floats + histograms {
             return JsonCursor::Sample(at, i + 1);
         }
@@ -183,7 +183,7 @@ fn write_samples(out: &mut Vec<u8>, series: &Series, at: usize, from: usize) -> 
     JsonCursor::Sample(at + 1, 0)
 }
 
-/// The body of `query_exemplars`: exemplars by series.
+/// Returns the body of a `query_exemplars` response, with exemplars grouped by series.
 pub fn exemplars_body(found: &[(LabelSet, Vec<Exemplar>)], infos: &[String]) -> Vec<u8> {
     let mut out = br#"{"status":"success","data":"#.to_vec();
     write_list(&mut out, found, |out, (series, exemplars)| {
@@ -206,7 +206,7 @@ pub fn exemplars_body(found: &[(LabelSet, Vec<Exemplar>)], infos: &[String]) -> 
     out
 }
 
-/// The body of a success that carries any other data.
+/// Returns the body of a success response with arbitrary data.
 pub fn data_body(data: &impl serde::Serialize, warnings: &[String], infos: &[String]) -> Vec<u8> {
     let mut out = br#"{"status":"success","data":"#.to_vec();
     serde_json::to_writer(&mut out, data).expect("data without maps of non-string keys");
@@ -236,7 +236,7 @@ fn write_sample(out: &mut Vec<u8>, sample: &Sample) {
 }
 
 fn write_string(out: &mut Vec<u8>, text: &str) {
-    // Nearly all: looked at without a branch for each byte.
+    // Almost no string needs escaping, so check for that without a branch per byte.
     let is_plain = |byte: u8| (byte >= b' ') & (byte != b'"') & (byte != b'\\');
     if text.bytes().fold(true, |plain, byte| plain & is_plain(byte)) {
         out.push(b'"');

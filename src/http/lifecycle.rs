@@ -1,4 +1,4 @@
-//! `/-/healthy`, `/-/ready`, `/-/reload`, `/-/quit`.
+//! The `/-/healthy`, `/-/ready`, `/-/reload` and `/-/quit` endpoints.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ pub async fn healthy() -> &'static str {
     "Prometheus Server is Healthy.\n"
 }
 
-/// Before the store is open, [`super::startup_service`] answers instead.
+/// Serves `/-/ready`. Until the storage is open, [`super::startup_service`] responds instead.
 pub async fn ready(State(app): State<Arc<App>>) -> Response {
     if app.stop.is_cancelled() {
         return (StatusCode::SERVICE_UNAVAILABLE, [(STOPPING, "true")], "Service Unavailable").into_response();
@@ -27,12 +27,12 @@ pub async fn ready(State(app): State<Arc<App>>) -> Response {
     "Prometheus Server is Ready.\n".into_response()
 }
 
-/// Links are followed by whoever looks at a page, and must not do that.
+/// Rejects GET, so that following a link cannot reload or stop the server.
 pub async fn only_post() -> (StatusCode, &'static str) {
     (StatusCode::METHOD_NOT_ALLOWED, "Only POST or PUT requests allowed")
 }
 
-/// Why the node is of no use although it runs: a task that it cannot do without keeps failing.
+/// Returns the reason why a running node is not ready, which is that a vital task keeps failing.
 fn unfit(failing: &[Failing]) -> Option<String> {
     let vital = failing.iter().find(|failing| failing.need == Need::Vital)?;
     Some(format!("Service Unavailable: task {} keeps failing: {}\n", vital.task, vital.reason))
@@ -51,7 +51,7 @@ pub async fn reload(State(app): State<Arc<App>>) -> Response {
 }
 
 pub async fn quit(State(app): State<Arc<App>>) -> Response {
-    // The Alertmanager reloads for everybody and ends for nobody.
+    // The Alertmanager always allows a reload over HTTP, but never a shutdown.
     if !app.flags.web_lifecycle || app.flags.node.is_only_alertmanager {
         return (StatusCode::FORBIDDEN, LIFECYCLE_OFF).into_response();
     }

@@ -1,4 +1,4 @@
-//! Listening sockets. As in Go, an address that names no host is all of this machine's, IPv6 and IPv4 alike.
+//! Listening sockets. As in Go, an address without a host listens on all interfaces, on both IPv6 and IPv4.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -6,10 +6,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tracing::info;
 
-/// Connections that may wait to be accepted.
+/// Maximum number of connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
 
-/// Binds every address, or none.
+/// Binds all addresses, or fails without binding any.
 pub async fn bind(addresses: &[String]) -> io::Result<Vec<TcpListener>> {
     let mut listeners = Vec::with_capacity(addresses.len());
     for text in addresses {
@@ -25,13 +25,13 @@ async fn bind_one(text: &str) -> io::Result<TcpListener> {
     let address = resolve(text).await?;
     let Some(both) = of_both_families(address) else { return listen(address) };
     match listen(both) {
-        // A machine without IPv6.
+        // Fall back to IPv4 on a machine without IPv6.
         Err(error) if !is_taken(&error) => listen(address),
         listener => listener,
     }
 }
 
-/// The address by which all of this machine's are listened on, if that is what is asked for.
+/// Returns the dual-stack wildcard address if `address` is the IPv4 wildcard.
 fn of_both_families(address: SocketAddr) -> Option<SocketAddr> {
     let is_any = address.ip() == IpAddr::V4(Ipv4Addr::UNSPECIFIED);
     is_any.then(|| (Ipv6Addr::UNSPECIFIED, address.port()).into())
@@ -41,7 +41,8 @@ fn is_taken(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::AddrInUse | io::ErrorKind::PermissionDenied)
 }
 
-/// `:9090` is every address; of a name's addresses the first one of IPv4 counts, or else the first.
+/// Resolves a listen address. `:9090` means all interfaces. For a host name, the first IPv4 address is preferred, and
+/// otherwise the first address is used.
 async fn resolve(text: &str) -> io::Result<SocketAddr> {
     let full = if text.starts_with(':') { format!("0.0.0.0{text}") } else { text.to_owned() };
     let found: Vec<SocketAddr> = lookup_host(full).await?.collect();
@@ -52,10 +53,10 @@ async fn resolve(text: &str) -> io::Result<SocketAddr> {
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     if address.is_ipv6() {
-        // Whether it takes IPv4 too is a setting of the machine otherwise.
+        // Otherwise a system setting decides whether the socket also accepts IPv4.
         socket2::SockRef::from(&socket).set_only_v6(false)?;
     }
-    // What a process before this one left half closed is no reason to wait.
+    // Do not wait for half-closed connections of a previous process.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)

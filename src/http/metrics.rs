@@ -1,4 +1,4 @@
-//! `/metrics`, and the counters of HTTP requests themselves.
+//! The `/metrics` endpoint and the HTTP request metrics.
 
 pub mod alertmanager;
 
@@ -14,13 +14,13 @@ use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounterVec, Registry
 use super::guarded_body::observed_until_sent;
 use crate::node::App;
 
-/// Request counters with the names that Prometheus has for its own.
+/// HTTP request metrics, with the names that Prometheus uses.
 #[derive(Clone, Debug)]
 pub struct HttpMetrics {
     requests: IntCounterVec,
     duration: HistogramVec,
     size: HistogramVec,
-    /// Of the Alertmanager's API.
+    /// The metrics of the Alertmanager API.
     pub alertmanager: alertmanager::Metrics,
 }
 
@@ -58,7 +58,7 @@ impl HttpMetrics {
     }
 }
 
-/// Counts every request under its route, so that the label stays bounded.
+/// Records each request under its route pattern, so that the cardinality of the label stays bounded.
 pub async fn count(
     State(app): State<Arc<App>>,
     State(metrics): State<Arc<HttpMetrics>>,
@@ -76,7 +76,7 @@ pub async fn count(
     observed_until_sent(response, sent, |sent, bytes| sent.bytes += bytes)
 }
 
-/// The size of an answer before compression. Observed when the answer is dropped: sent whole, or given up.
+/// The size of a response before compression. It is observed on drop, when the response has been sent or abandoned.
 struct ResponseSize {
     size: Histogram,
     bytes: usize,
@@ -88,7 +88,7 @@ impl Drop for ResponseSize {
     }
 }
 
-/// The node's own metrics in the text format 0.0.4.
+/// Serves the node's own metrics in the text format 0.0.4.
 pub async fn exposition(State(app): State<Arc<App>>) -> Response {
     match TextEncoder::new().encode_to_string(&app.registry.gather()) {
         Ok(text) => {

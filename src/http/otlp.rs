@@ -1,4 +1,4 @@
-//! OpenTelemetry's metrics: `/api/v1/otlp/v1/metrics`, and `/otlp/v1/metrics` as Mimir has it.
+//! The OTLP receiver, at `/api/v1/otlp/v1/metrics` and at Mimir's `/otlp/v1/metrics`.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -22,7 +22,7 @@ pub async fn export(State(state): State<HttpState>, headers: HeaderMap, body: Bo
     }
 }
 
-/// An empty `ExportMetricsServiceResponse`.
+/// Returns an empty `ExportMetricsServiceResponse`.
 fn success(format: Format) -> Response {
     let (media_type, body) = match format {
         Format::Protobuf => ("application/x-protobuf", ""),
@@ -31,14 +31,14 @@ fn success(format: Format) -> Response {
     ([(header::CONTENT_TYPE, HeaderValue::from_static(media_type))], body).into_response()
 }
 
-/// Why an export is not answered with 200.
+/// The reason why an export was rejected.
 enum Rejection {
     Tenant(ApiError),
     Body(BodyError),
     Export(ExportError),
 }
 
-/// Whatever can be said without the body is said before it is read.
+/// Stores an export. All checks that do not need the body run before it is read.
 async fn store(
     HttpState { app, bodies, .. }: &HttpState,
     headers: &HeaderMap,

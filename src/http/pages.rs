@@ -1,4 +1,4 @@
-//! The web pages: what `npm run build` makes of `ui/src`, embedded in the binary.
+//! The web UI, which `npm run build` builds from `ui/src` and which is embedded in the binary.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use twox_hash::XxHash3_64;
 use crate::http::HttpState;
 use crate::node::App;
 
-/// Paths of the pages, one a line, from the table in `ui/src/pages.ts`.
+/// The paths of the UI pages, one per line, generated from the table in `ui/src/pages.ts`.
 const PAGES: &str = include_str!("../../ui/dist/pages.txt");
 const INDEX: &str = include_str!("../../ui/dist/index.html");
 
@@ -26,16 +26,16 @@ const ASSETS: &[(&str, &str, &str)] = &[
 ];
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// Pages load nothing from elsewhere, and no text in them can become a script or a style.
+/// The content security policy. The UI loads nothing from other origins, and inline scripts and styles are forbidden.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     base-uri 'self'; form-action 'none'";
 
-/// A route for each page.
+/// Returns a route for each page.
 pub fn routes() -> Router<HttpState> {
     PAGES.lines().fold(Router::new(), |router, name| router.route(&format!("/{name}"), get(page)))
 }
 
-/// The same document for each page: its script shows what the path names.
+/// Serves the same HTML document for every page. Its script renders the page that the path names.
 async fn page(State(app): State<Arc<App>>) -> impl IntoResponse {
     let title = escape(&app.flags.web_page_title);
     let base = escape(&format!("{}/", app.flags.web_external_prefix));
@@ -43,18 +43,18 @@ async fn page(State(app): State<Arc<App>>) -> impl IntoResponse {
     ([(header::CONTENT_SECURITY_POLICY, POLICY)], Html(page))
 }
 
-/// `/` and `/graph`, with the query kept so that old links work.
+/// Redirects `/` and `/graph` to the query page. The query string is preserved so that old links work.
 pub async fn to_query_page(State(app): State<Arc<App>>, uri: http::Uri) -> Response {
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     found(&format!("{}/query{query}", app.flags.web_external_prefix))
 }
 
-/// `/alertmanager-discovery`, which Prometheus has a page of its own for.
+/// Redirects `/alertmanager-discovery`, which is a separate page in Prometheus, to the notifications page.
 pub async fn to_notifications_page(State(app): State<Arc<App>>) -> Response {
     found(&format!("{}/notifications", app.flags.web_external_prefix))
 }
 
-/// `/` where all routes have a prefix.
+/// Redirects `/` to the route prefix.
 pub async fn to_prefix(State(app): State<Arc<App>>) -> Response {
     found(&format!("{}/", app.flags.web_route_prefix))
 }
@@ -66,17 +66,18 @@ fn found(location: &str) -> Response {
     }
 }
 
-/// Where browsers look for it unasked.
+/// Serves the icon at the paths that browsers request by default.
 pub async fn icon(headers: HeaderMap) -> Response {
     asset(Path("icon.svg".to_owned()), headers).await
 }
 
-/// A browser keeps the files, and asks each time whether they are still the same: another release has others of the same names.
+/// Serves an asset. Browsers cache it but revalidate it on every use, because other releases have different files with
+/// the same names.
 pub async fn asset(Path(name): Path<String>, headers: HeaderMap) -> Response {
     let Some((_, content_type, content)) = ASSETS.iter().find(|(known, _, _)| *known == name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    // The same where a proxy or a client took the mark for a weak tag away.
+    // Compare only the opaque part, because a proxy or client may have removed the weak tag prefix.
     let opaque = format!("\"{:016x}\"", XxHash3_64::oneshot(content.as_bytes()));
     let tag = format!("W/{opaque}");
     let known = headers.get(header::IF_NONE_MATCH).and_then(|tags| tags.to_str().ok());

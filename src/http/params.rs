@@ -1,4 +1,4 @@
-//! Parameters of an API call: the form body of a POST and the URL's query together, as Go's `Request.Form` merges them.
+//! The parameters of an API request. The form body of a POST and the URL query are merged as in Go's `Request.Form`.
 
 use std::convert::Infallible;
 
@@ -12,13 +12,15 @@ use pharos_promql::{ParseErrors, ParserOptions};
 use super::error::ApiError;
 use crate::http::HttpState;
 
-/// Largest form body. Go's default is the same.
+/// Maximum size of a form body, the same as Go's default.
 const FORM_BYTES_MAX: usize = 10 << 20;
-/// What Prometheus prints and reads as its oldest and newest time: the ends of Go's i64 nanoseconds, rounded.
+/// The strings that Prometheus prints and parses as its minimum and maximum time. They are the rounded limits of Go's
+/// i64 time.
 const GO_MIN_TIME: &str = "-292273086-05-16T16:47:06Z";
 const GO_MAX_TIME: &str = "292277025-08-18T07:12:54.999999999Z";
 
-/// Names and values in the order in which Go has them: of a plain form the body's first, of one in parts the URL's.
+/// Names and values in Go's order. The body comes first for a URL-encoded form, and the URL comes first for a multipart
+/// form.
 #[derive(Clone, Debug, Default)]
 pub struct Params(Vec<(String, String)>);
 
@@ -48,7 +50,7 @@ impl FromRequest<HttpState> for Params {
     }
 }
 
-/// The fields of a form as `curl -F` sends it; files are left out.
+/// Parses the fields of a multipart form, as `curl -F` sends it. File fields are skipped.
 async fn multipart(content_type: &str, body: Bytes) -> Result<Vec<(String, String)>, multer::Error> {
     let body = futures::stream::iter([Ok::<_, Infallible>(body)]);
     let mut form = multer::Multipart::new(body, multer::parse_boundary(content_type)?);
@@ -62,12 +64,12 @@ async fn multipart(content_type: &str, body: Bytes) -> Result<Vec<(String, Strin
 }
 
 impl Params {
-    /// Those of a URL's query alone, where the body is something else.
+    /// Parses only the URL query, for requests whose body is not a form.
     pub fn of(query: &str) -> Self {
         Self(form_urlencoded::parse(query.as_bytes()).into_owned().collect())
     }
 
-    /// The first non-empty value of a parameter.
+    /// Returns the first non-empty value of a parameter.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.all(name).find(|value| !value.is_empty())
     }
@@ -76,19 +78,19 @@ impl Params {
         self.0.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    /// A time that may be left out, worded as Prometheus words such parameters.
+    /// Parses an optional time, with the error message that Prometheus has for optional times.
     pub fn time_or(&self, name: &str, default: TimestampMs) -> Result<TimestampMs, ApiError> {
         let Some(text) = self.get(name) else { return Ok(default) };
         parse_time(text)
             .map_err(|reason| ApiError::invalid_parameter(name, format!("invalid time value for '{name}': {reason}")))
     }
 
-    /// A time that must be there; absent reads as the empty text does.
+    /// Parses a required time. A missing parameter gives the same error as an empty one.
     pub fn required_time(&self, name: &str) -> Result<TimestampMs, ApiError> {
         parse_time(self.get(name).unwrap_or_default()).map_err(|reason| ApiError::invalid_parameter(name, reason))
     }
 
-    /// `start` and `end`, each open where absent. An end before the start is a range without samples.
+    /// Parses `start` and `end`. A missing bound is unbounded. An end before the start gives an empty range.
     pub fn range(&self) -> Result<TimeRange, ApiError> {
         Ok(TimeRange::new(self.time_or("start", TimestampMs::MIN)?, self.time_or("end", TimestampMs::MAX)?))
     }
@@ -99,7 +101,7 @@ impl Params {
             .transpose()
     }
 
-    /// `limit`; `None` for absent and for 0, which mean no limit.
+    /// Parses `limit`. Returns `None`, meaning no limit, if it is absent or 0.
     pub fn limit(&self) -> Result<Option<usize>, ApiError> {
         let Some(text) = self.get("limit") else { return Ok(None) };
         match text.parse::<i64>() {
@@ -112,7 +114,7 @@ impl Params {
         }
     }
 
-    /// `true` or `false` as Go reads them; absent is `false`.
+    /// Parses a boolean as Go does. An absent parameter is `false`.
     pub fn flag(&self, name: &str) -> Result<bool, ApiError> {
         match self.get(name) {
             None | Some("0" | "f" | "F" | "false" | "FALSE" | "False") => Ok(false),
@@ -121,19 +123,19 @@ impl Params {
         }
     }
 
-    /// A limit of the metadata endpoints: negative and absent mean no limit, zero is one.
+    /// Parses a limit of the metadata endpoints. A negative or absent value means no limit, but zero is a real limit.
     pub fn count(&self, name: &str) -> Result<Option<usize>, ApiError> {
         let Some(text) = self.get(name) else { return Ok(None) };
         let count: i64 = text.parse().map_err(|_| ApiError::bad_data(format!("{name} must be a number")))?;
         Ok(usize::try_from(count).ok())
     }
 
-    /// Every `match[]` selector.
+    /// Parses every `match[]` selector.
     pub fn matcher_sets(&self, options: &ParserOptions) -> Result<Vec<Vec<Matcher>>, ParseErrors> {
         self.all("match[]").map(|selector| pharos_promql::parse_metric_selector(selector, options)).collect()
     }
 
-    /// Every `match[]` selector, none of which may let every series through.
+    /// Parses every `match[]` selector, and rejects selectors that have no non-empty matcher.
     pub fn selective_matcher_sets(&self, options: &ParserOptions) -> Result<Vec<Vec<Matcher>>, ApiError> {
         let sets = self.matcher_sets(options).map_err(|error| ApiError::invalid_parameter("match[]", error))?;
         if sets.iter().any(|matchers| matchers.iter().all(Matcher::matches_empty)) {
@@ -144,7 +146,8 @@ impl Params {
     }
 }
 
-/// Unix seconds with a fraction, RFC 3339, or the texts of Go's extreme times. Milliseconds, saturated at the ends.
+/// Parses fractional Unix seconds, RFC 3339, or Go's minimum or maximum time into milliseconds. Values out of range
+/// saturate.
 fn parse_time(text: &str) -> Result<TimestampMs, String> {
     match (number::parse_float(text), text) {
         (Some(seconds), _) if seconds.is_finite() => return Ok((seconds * 1000.0).round() as TimestampMs),
@@ -158,7 +161,7 @@ fn parse_time(text: &str) -> Result<TimestampMs, String> {
     }
 }
 
-/// Seconds as a float, or Prometheus' duration syntax.
+/// Parses a duration, given as float seconds or in Prometheus syntax, into milliseconds.
 fn parse_duration_ms(text: &str) -> Result<i64, String> {
     let quoted = pharos_model::labels::quote(text);
     if let Some(seconds) = number::parse_float(text) {

@@ -1,10 +1,10 @@
-//! Paths that are nearly right: a slash too many in between or at the end, as people put them together. Such a request is sent on to the
-//! path that was meant, with the statuses that Go's servers have for it.
+//! Redirects paths with a doubled or trailing slash, which are common when URLs are concatenated. The redirect leads to
+//! the intended path and has the status that Go's servers use.
 
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, Uri, header};
 
-/// The answer to a path that no route has: where it should go, if it can be put right.
+/// Returns a redirect for a path that matches no route, if the path can be corrected.
 pub fn corrected(method: &Method, uri: &Uri, route_prefix: &str, external_prefix: &str) -> Option<Response> {
     let clean = clean(uri.path());
     let path = if clean == "/" { "/" } else { clean.trim_end_matches('/') };
@@ -12,24 +12,24 @@ pub fn corrected(method: &Method, uri: &Uri, route_prefix: &str, external_prefix
         return None;
     }
     let is_read = matches!(*method, Method::GET | Method::HEAD);
-    // A slash at the end is never right, so browsers may remember that.
+    // A trailing slash is never valid, so browsers may cache that redirect.
     let status = match is_read && clean == uri.path() {
         true => StatusCode::MOVED_PERMANENTLY,
         false => StatusCode::TEMPORARY_REDIRECT,
     };
-    // A proxy may have taken away part of the path, or put it there.
+    // A proxy may have removed or added a prefix, so redirect to the external path.
     let below = path.strip_prefix(route_prefix).filter(|rest| rest.is_empty() || rest.starts_with('/'));
     let outside = match below {
         Some(rest) => format!("{external_prefix}{rest}"),
         None => path.to_owned(),
     };
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    // Browsers take a backslash for a slash, and two of them for another host.
+    // Browsers treat a backslash as a slash, and two leading slashes as the start of another host.
     let location = format!("{}{query}", outside.replace('\\', "%5C"));
     Some((status, [(header::LOCATION, HeaderValue::try_from(location).ok()?)]).into_response())
 }
 
-/// Without empty parts, `.` and `..`; a slash at the end stays.
+/// Removes empty, `.` and `..` segments from a path. A trailing slash is kept.
 fn clean(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {

@@ -1,4 +1,5 @@
-//! The routes of Prometheus' Pushgateway, below `/pushgateway`: batch jobs push and delete groups of metrics, and scrapers read all of them.
+//! The routes of the Prometheus Pushgateway, below `/pushgateway`. Batch jobs push and delete groups of metrics, and
+//! scrapers read all groups.
 
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -23,9 +24,10 @@ use super::federate::prefers_protobuf;
 use crate::http::HttpState;
 use crate::node::{App, PushError};
 
-/// Before every path.
+/// The prefix of all Pushgateway paths.
 pub const PREFIX: &str = "/pushgateway";
-/// Longest body, compressed and not. As text metrics take several times of what they take in a group.
+/// Maximum size of a body, before and after decompression. Metrics are several times larger as text than when stored in
+/// a group.
 const BODY_BYTES_MAX: usize = 8 << 20;
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const PROTOBUF: &str = "application/vnd.google.protobuf; proto=io.prometheus.client.MetricFamily; encoding=delimited";
@@ -44,7 +46,7 @@ async fn healthy(State(app): State<Arc<App>>) -> Result<&'static str, Rejection>
     check_enabled(&app).map(|()| "OK")
 }
 
-/// Why a request is not answered with 2xx.
+/// The reason why a request was rejected.
 enum Rejection {
     Off,
     Request(RequestError),
@@ -77,7 +79,7 @@ async fn read(app: &App) -> Result<Arc<Groups>, Rejection> {
     app.node.pushed().await.map_err(Rejection::Push)
 }
 
-/// For scrapers, which are to take the labels as they are (`honor_labels`).
+/// Serves the pushed metrics. Scrapers should use `honor_labels`.
 async fn metrics(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, Rejection> {
     let groups = read(&app).await?;
     let (content_type, body) = match prefers_protobuf(&headers) {
@@ -110,10 +112,10 @@ async fn change(
     body: Body,
 ) -> Result<Response, Rejection> {
     check_enabled(&app)?;
-    // As it was asked for: an encoded slash divides as any other does.
+    // Decode the raw path before splitting it, so that an encoded slash also separates segments.
     let path = uri.path().split_once("/metrics").map_or("", |(_, path)| path);
     let mut path = decoded(path)?;
-    // The Pushgateway sends clients from there to the path with one.
+    // The Pushgateway redirects a path with a doubled slash to the one with a single slash.
     while path.contains("//") {
         path = path.replace("//", "/");
     }
@@ -127,7 +129,7 @@ async fn change(
         families(&headers, &body.bytes).map_err(Rejection::Invalid)?
     };
     if let Err(reason) = check_readable(&group, &families) {
-        // Its own refusal is no news.
+        // Recording the failure is best effort. The client gets the validation error either way.
         let _ = apply(&app, Change::failure(group)).await;
         return Err(invalid(reason));
     }
@@ -164,7 +166,7 @@ fn decoded(path: &str) -> Result<String, Rejection> {
     String::from_utf8(bytes).map_err(|_| Rejection::Invalid("the path is not UTF-8".into()))
 }
 
-/// The metrics of a body, whatever its format and compression.
+/// Decompresses and parses the metrics in a body.
 fn families(headers: &HeaderMap, body: &[u8]) -> Result<BTreeMap<String, MetricFamily>, String> {
     let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok()).unwrap_or_default();
     let unpacked = match text(header::CONTENT_ENCODING).to_ascii_lowercase().as_str() {
@@ -187,7 +189,7 @@ fn families(headers: &HeaderMap, body: &[u8]) -> Result<BTreeMap<String, MetricF
     if is_protobuf(text(header::CONTENT_TYPE)) { parse_protobuf(&unpacked) } else { parse_text(&unpacked) }
 }
 
-/// Whether a body begins as gzip does, in the Pushgateway's words.
+/// Checks that a body starts with a gzip header, with the Pushgateway's error messages.
 fn check_gzip(body: &[u8]) -> Result<(), String> {
     const HEADER_BYTES: usize = 10;
     match body.len() {
@@ -198,7 +200,7 @@ fn check_gzip(body: &[u8]) -> Result<(), String> {
     }
 }
 
-/// Whatever else is said of a body, it is read as text.
+/// Returns whether the content type is delimited protobuf. Any other body is parsed as text.
 fn is_protobuf(content_type: &str) -> bool {
     let mut parts = content_type.split(';').map(str::trim);
     let media = parts.next().unwrap_or_default();

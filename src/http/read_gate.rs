@@ -1,4 +1,4 @@
-//! The limit of remote read requests that are answered at a time.
+//! Limits the number of concurrent remote read requests.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::flags::ReadLimits;
 
-/// Lets so many requests read at a time.
+/// A semaphore for remote read requests, with a gauge of the running and queued ones.
 #[derive(Debug)]
 pub struct ReadGate {
     turns: Arc<Semaphore>,
@@ -34,7 +34,7 @@ impl ReadGate {
     }
 }
 
-/// Until the answer is sent.
+/// A permit, which is held until the response is sent.
 pub(super) struct ReadPermit {
     _permit: OwnedSemaphorePermit,
     _counted: Counted,

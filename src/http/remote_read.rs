@@ -1,6 +1,8 @@
-//! Remote read, `/api/v1/read`: raw samples for other stores and tools, staleness markers included.
+//! The remote read endpoint, `/api/v1/read`. It serves raw samples, including staleness markers, to other stores and
+//! tools.
 //!
-//! All queries of a request are answered before the first byte is sent, so that an error has a status of its own; nothing is cut short.
+//! All queries of a request are executed before the first byte is sent, so that an error gets its own HTTP status and
+//! no response is truncated.
 
 mod frames;
 mod request;
@@ -27,7 +29,7 @@ use crate::http::HttpState;
 use crate::node::{App, look_up};
 use request::{AnswerType, BODY_BYTES_MAX, Request, RequestError, Selection};
 
-/// Why nothing is read.
+/// The reason why a read was rejected.
 enum Rejection {
     Api(ApiError),
     Body(BodyError),
@@ -83,7 +85,7 @@ async fn answer(
     }
 }
 
-/// Series, and what pays for them.
+/// Selected series, and the memory reservation that they are charged to.
 struct Selected {
     series: Vec<Series>,
     memory: Box<dyn Send>,
@@ -131,7 +133,7 @@ fn in_one_message(app: &App, outcomes: Vec<Selected>, external: &LabelSet) -> Re
     Ok(until_sent((headers, compressed).into_response(), memory))
 }
 
-/// Chunks are encoded as the reader takes them.
+/// Builds a streamed response. Chunks are encoded as the client reads them.
 fn in_frames(app: &App, outcomes: Vec<Selected>, external: LabelSet) -> Response {
     let bytes_max = app.flags.remote_read.frame_bytes_max;
     let (mut all, mut memory) = (Vec::new(), Vec::new());

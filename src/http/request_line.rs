@@ -1,8 +1,10 @@
-//! Requests as people type them: `curl -g 'http://localhost:9090/api/v1/series?match[]=up{job="a"}'`. Some characters of PromQL have to be
-//! escaped in a URL; Prometheus takes them as they are, and hyper refuses the request. So they are escaped before hyper reads them.
+//! Escapes request lines that users type by hand, such as `curl -g
+//! 'http://localhost:9090/api/v1/series?match[]=up{job="a"}'`. Some PromQL characters must be escaped in a URL.
+//! Prometheus accepts them unescaped but hyper rejects the request, so this module escapes them before hyper reads
+//! them.
 //!
-//! Invariant: nothing but request lines of HTTP/1 is changed. Where they are is known from `Content-Length`; behind a request whose length is
-//! said otherwise, or is in doubt, nothing is changed any more.
+//! Invariant: only HTTP/1 request lines are changed. They are located by means of `Content-Length`. After a request
+//! whose length is ambiguous or is given in another way, nothing more on the connection is changed.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,14 +13,14 @@ use std::task::{Context, Poll, ready};
 use bytes::{Buf as _, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// What is looked at of a header; those that matter are shorter.
+/// Number of bytes of each header line that are inspected. The relevant headers are shorter.
 const HEADER_BYTES_MAX: usize = 64;
 
-/// A stream whose request lines are such that hyper takes them.
+/// A stream that escapes request lines so that hyper accepts them.
 pub struct Escaping<S> {
     stream: S,
     state: ParseState,
-    /// Has been read from the stream, and not from here.
+    /// Escaped bytes that were read from the inner stream and have not been returned yet.
     escaped: Bytes,
 }
 
@@ -60,7 +62,7 @@ fn escape(bytes: &[u8], positions: &[usize]) -> Vec<u8> {
     out
 }
 
-/// What the next byte of a connection belongs to.
+/// The part of a request that the next byte of the connection belongs to.
 #[derive(Debug)]
 enum ParseState {
     RequestLine(RequestLine),
@@ -68,7 +70,7 @@ enum ParseState {
     Body {
         left: u64,
     },
-    /// Something that is not known well enough to change it.
+    /// The framing is no longer known, so nothing more is changed.
     Unknown,
 }
 
@@ -79,7 +81,7 @@ impl Default for ParseState {
 }
 
 impl ParseState {
-    /// Goes on behind `bytes`, and says which of them have to be escaped.
+    /// Advances the state past `bytes` and returns the positions of the bytes that must be escaped.
     fn pass(&mut self, bytes: &[u8]) -> Vec<usize> {
         let mut unescaped = Vec::new();
         let mut at = 0;
@@ -101,7 +103,7 @@ impl ParseState {
         unescaped
     }
 
-    /// Returns how much of `rest` was part of the line.
+    /// Consumes input up to the end of the current line and returns the number of bytes consumed.
     fn pass_line(&mut self, rest: &[u8], escape: impl FnMut(usize)) -> usize {
         let end = rest.iter().position(|&byte| byte == b'\n');
         let line = &rest[..end.unwrap_or(rest.len())];
@@ -146,9 +148,9 @@ impl RequestLine {
 
     fn next(self) -> ParseState {
         match self {
-            // Empty lines before a request are passed over.
+            // Empty lines before a request are skipped.
             Self { has_text: false, .. } => ParseState::default(),
-            // HTTP/2 begins with a line that is no request.
+            // The HTTP/2 preface contains a line that is not a request line.
             Self { has_space: false, .. } => ParseState::Unknown,
             _ => ParseState::Headers(Headers::default()),
         }
@@ -157,7 +159,7 @@ impl RequestLine {
 
 #[derive(Debug, Default)]
 struct Headers {
-    /// The current one, as far as it is looked at.
+    /// The inspected prefix of the current header line.
     line: Vec<u8>,
     body_bytes: Option<u64>,
 }
@@ -186,7 +188,7 @@ impl Headers {
             }
             self.body_bytes = length;
         } else if is("transfer-encoding") || is("upgrade") || is("expect") {
-            // With the last one it is open whether the body comes at all.
+            // With `Expect`, the body may never be sent at all.
             return ParseState::Unknown;
         }
         self.line.clear();
@@ -232,7 +234,7 @@ mod tests {
 
     use super::*;
 
-    /// What hyper reads of a connection that sends `sent` in pieces of `size` bytes.
+    /// Returns what hyper reads from a connection that delivers `sent` in pieces of `size` bytes.
     async fn read(sent: &str, size: usize) -> String {
         let mut stream = Escaping::new(Slowly { sent: sent.as_bytes(), size });
         let mut out = String::new();

@@ -1,4 +1,4 @@
-//! Who asks, for the list of queries under way and the query log.
+//! Identifies the origin of a request, for the list of active queries and for the query log.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -8,11 +8,11 @@ use axum::extract::{FromRequestParts, MatchedPath};
 use http::request::Parts;
 use pharos_query::engine::QueryOrigin;
 
-/// The other end of a request's connection.
+/// The remote address of a request's connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientAddress(pub SocketAddr);
 
-/// The request that a query came with.
+/// An extractor for the origin of a query.
 #[derive(Clone, Debug)]
 pub struct RequestOrigin(pub Arc<QueryOrigin>);
 
@@ -21,7 +21,7 @@ impl<S: Sync> FromRequestParts<S> for RequestOrigin {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
         let client = parts.extensions.get::<ClientAddress>();
-        // The address of a request lacks what the router has taken off.
+        // The request URI lacks the prefixes that the router has stripped.
         let path = parts.extensions.get::<MatchedPath>();
         Ok(Self(Arc::new(QueryOrigin::HttpRequest {
             client_ip: client.map(|ClientAddress(address)| address.ip().to_string()).unwrap_or_default(),

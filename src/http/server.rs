@@ -1,5 +1,5 @@
-//! Accepts connections up to a limit, with TLS if `--web.config.file` says so, serves HTTP/1 and HTTP/2 on them, and ends without
-//! cutting answers short.
+//! The HTTP server. It accepts a limited number of connections, with TLS if `--web.config.file` configures it, serves
+//! HTTP/1 and HTTP/2, and shuts down gracefully.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -27,24 +27,24 @@ use super::timed_writes::TimedWrites;
 use super::unread::{SendTimeout, Watch, watched};
 use super::web_config::access::ProtectedService;
 
-/// Longest wait for running requests when the node stops.
+/// Maximum time to wait for requests in flight on shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Wait after a failed accept (out of file descriptors, mostly) before the next try.
+/// Delay before retrying a failed accept, which usually means that file descriptors ran out.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 
-/// Requests at one time on one HTTP/2 connection; Go's default.
+/// Maximum number of concurrent requests on one HTTP/2 connection. This is Go's default.
 const STREAMS_MAX: u32 = 250;
-/// Longest wait for the answer to an HTTP/2 ping.
+/// Timeout for the response to an HTTP/2 ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What bounds the connections.
+/// The limits of connections.
 #[derive(Clone, Debug)]
 pub struct ConnectionLimits {
-    /// Simultaneous connections over all listeners; further ones wait in the kernel's backlog.
+    /// Maximum number of simultaneous connections over all listeners. Further connections wait in the kernel's backlog.
     pub connections_max: u32,
-    /// Longest time to read a request's head, and longest time without the begin of a request.
+    /// Maximum time to read the headers of a request, and maximum time without a new request.
     pub read_timeout: Duration,
-    /// Longest time in which a client takes nothing of an answer.
+    /// Maximum time for which a client may stall while reading a response.
     pub send_timeout: SendTimeout,
 }
 
@@ -61,13 +61,13 @@ pub async fn serve(
     let acceptors = listeners.iter().map(|listener| acceptor.run(listener));
     futures::future::join_all(acceptors).await;
     drop(listeners);
-    // Every connection has a slot, so all slots are free when all connections have ended.
+    // Every connection holds a slot, so acquiring all slots waits until all connections have closed.
     if tokio::time::timeout(DRAIN_TIMEOUT, slots.acquire_many(connections_max)).await.is_err() {
         warn!(timeout = ?DRAIN_TIMEOUT, "some requests did not finish in time and were cut off");
     }
 }
 
-/// What the accept loops share.
+/// The state that the accept loops share.
 struct Acceptor {
     guarded: ProtectedService,
     limits: ConnectionLimits,
@@ -113,7 +113,7 @@ async fn connection(
     limits: ConnectionLimits,
     stop: CancellationToken,
 ) -> Result<(), axum::BoxError> {
-    // Answers are written whole, so waiting to fill packets only delays them.
+    // Responses are written in large pieces, so Nagle's algorithm would only delay them.
     let _ = stream.set_nodelay(true);
     let watch = limits.send_timeout.clone().with(peer);
     let builder = builder(limits.read_timeout, watch.clone());
@@ -128,8 +128,8 @@ async fn connection(
     serve_one(TimedWrites::new(stream, watch), peer, guarded, builder, limits.read_timeout, stop).await
 }
 
-/// Serves one connection until the client leaves, begins no request for too long, or the node stops. In the last two cases
-/// what runs is still answered.
+/// Serves one connection until the client disconnects, the connection is idle for too long, or the node shuts down. In
+/// the last two cases, requests in flight are completed.
 async fn serve_one(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     peer: SocketAddr,
@@ -157,14 +157,14 @@ fn builder(read_timeout: Duration, watch: Watch) -> auto::Builder<Watch> {
         .http2()
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_MAX)
-        // Finds out that a client is gone without having said so, and that one never confirms the end.
+        // Pings detect a client that vanished without closing the connection, or that never acknowledges the shutdown.
         .keep_alive_interval(read_timeout)
         .keep_alive_timeout(PING_TIMEOUT);
     builder
 }
 
-/// Returns once no request has begun for `limit`. Neither a client that says nothing, nor one that stops within its first
-/// bytes, nor one that only answers pings has a slot for longer.
+/// Returns once no request has started for `limit`. This frees the slot of a client that sends nothing, stalls within
+/// its first bytes, or only responds to pings.
 async fn idle(last_request: &Mutex<Instant>, limit: Duration) {
     loop {
         let until = *last_request.lock() + limit;
@@ -175,7 +175,7 @@ async fn idle(last_request: &Mutex<Instant>, limit: Duration) {
     }
 }
 
-/// Notes when the last request of a connection began, and in each whose connection it is.
+/// Records when the last request of a connection started, and attaches the client's address to each request.
 #[derive(Clone)]
 struct IdleTracker {
     guarded: ProtectedService,
@@ -218,11 +218,11 @@ mod tests {
     use crate::http::startup_service::StartupService;
 
     const LIMIT: Duration = Duration::from_secs(60);
-    /// What the client takes of an answer before it has read anything.
+    /// The flow control window: the number of response bytes that the client accepts before it reads any.
     const WINDOW_BYTES: u32 = 1 << 10;
     const ANSWER_BYTES: usize = 100 << 10;
 
-    /// Says when an answer is given up or sent.
+    /// A guard that sets its flag when the response has been sent or abandoned.
     struct Memory(Arc<AtomicBool>);
 
     impl Drop for Memory {
@@ -231,7 +231,8 @@ mod tests {
         }
     }
 
-    /// The answer of a node whose client takes a kilobyte until it reads on, and whether the node has given back the answer's memory.
+    /// Sends a request from a client with a window of one kilobyte. Returns the response, and a flag that is set once
+    /// the server has released the response's memory.
     async fn asked(registry: &Registry) -> (http::Response<Incoming>, Arc<AtomicBool>) {
         let is_free = Arc::new(AtomicBool::new(false));
         let told = is_free.clone();

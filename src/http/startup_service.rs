@@ -1,4 +1,5 @@
-//! What the node answers before its store is open: alive, not ready, and how far the log has been read.
+//! Serves requests before the node's storage is open. It reports that the node is healthy but not ready, and the
+//! progress of WAL replay.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,16 +20,17 @@ use tower::Service;
 
 use super::error::with_retry_after;
 
-/// Says whether a node that is not ready ends, as in Prometheus.
+/// The header that says whether a node is unready because it is shutting down, as in Prometheus.
 pub const STOPPING: &str = "x-prometheus-stopping";
-/// How long a client should wait for the start.
+/// The `Retry-After` of responses during startup.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The service that listens from the first moment on: a stand-in until [`Gate::open`], the real router from then on.
+/// The service that handles requests from process start. It responds by itself until `open` is called, and forwards to
+/// the real router afterwards.
 #[derive(Clone, Debug)]
 pub struct StartupService {
     router: Arc<ArcSwapOption<Router>>,
-    /// How far a start among others is.
+    /// The progress of bootstrapping or joining a cluster.
     phase: watch::Receiver<Phase>,
 }
 
@@ -37,7 +39,7 @@ impl StartupService {
         Self { router: Arc::default(), phase }
     }
 
-    /// Lets requests through to the router from now on.
+    /// Forwards all further requests to `router`.
     pub fn open(&self, router: Router) {
         self.router.store(Some(Arc::new(router)));
     }
@@ -81,7 +83,7 @@ fn before_ready(path: &str, phase: &Phase) -> Response {
     }
 }
 
-/// Prometheus' words, and what is waited for if others are.
+/// Returns Prometheus' text for an unready server, followed by the phase if the node is waiting for other nodes.
 fn unavailable(phase: &Phase) -> String {
     match phase {
         Phase::Waiting { .. } | Phase::Joining { .. } => format!("Service Unavailable: {phase}"),

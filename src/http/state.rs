@@ -1,4 +1,4 @@
-//! What handlers share. Most need the [`App`] alone, and take just that.
+//! The state that handlers share. Most handlers need only the [`App`] and extract just that.
 
 use std::sync::Arc;
 

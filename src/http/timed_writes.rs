@@ -1,5 +1,5 @@
-//! Clients that take nothing of their answers: a connection ends when what is written to it has not moved for too long. Until then the
-//! answer holds memory that others wait for.
+//! A write timeout for clients that stop reading. The connection is closed when a write makes no progress for too long,
+//! because the response holds memory that other requests wait for.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -10,11 +10,11 @@ use tokio::time::{Sleep, sleep};
 
 use super::unread::Watch;
 
-/// A stream whose writes fail when the other side takes nothing for too long.
+/// A stream whose writes fail if the peer reads nothing for too long.
 pub struct TimedWrites<S> {
     stream: S,
     watch: Watch,
-    /// Since a write waits.
+    /// The timer of the write that is currently blocked.
     gives_up: Option<Pin<Box<Sleep>>>,
     has_given_up: bool,
 }
@@ -35,7 +35,7 @@ impl<S> TimedWrites<S> {
         if !std::mem::replace(&mut self.has_given_up, true) {
             self.watch.give_up();
         }
-        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client takes no answer")))
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client stopped reading the response")))
     }
 }
 

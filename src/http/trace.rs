@@ -1,4 +1,5 @@
-//! A span around each API request, which says what Grafana says about its origin: dashboard, panel, alert rule, user.
+//! A tracing span around each API request. It records the origin that Grafana reports: dashboard, panel, alert rule and
+//! user.
 
 use axum::extract::Request;
 use axum::middleware::Next;
@@ -6,9 +7,9 @@ use axum::response::Response;
 use http::HeaderMap;
 use tracing::{Instrument, debug, debug_span};
 
-/// Beginnings of the headers by which Grafana names where a query comes from.
+/// Prefixes of the headers in which Grafana reports the origin of a query.
 const ORIGIN_HEADERS: [&str; 5] = ["x-dashboard-", "x-panel-", "x-rule-", "x-grafana-", "fromalert"];
-/// Longest text of all of them together.
+/// Maximum total length of the recorded origin headers.
 const ORIGIN_BYTES_MAX: usize = 512;
 
 pub async fn request(request: Request, next: Next) -> Response {
@@ -20,14 +21,14 @@ pub async fn request(request: Request, next: Next) -> Response {
     );
     async {
         let response = next.run(request).await;
-        debug!(status = response.status().as_u16(), "request answered");
+        debug!(status = response.status().as_u16(), "request completed");
         response
     }
     .instrument(span)
     .await
 }
 
-/// `x-panel-id=2 x-dashboard-uid=abc`, cut to [`ORIGIN_BYTES_MAX`].
+/// Formats the origin headers as `x-panel-id=2 x-dashboard-uid=abc`, up to [`ORIGIN_BYTES_MAX`].
 fn origin(headers: &HeaderMap) -> String {
     let mut out = String::new();
     for (name, value) in headers {

@@ -1,7 +1,9 @@
-//! Answers of which a client takes nothing, though it is there. Until one is given up it holds memory that others wait for.
+//! Aborts responses that a connected client does not read. Until it is aborted, such a response holds memory that other
+//! requests wait for.
 //!
-//! Over HTTP/1 the connection stands still and ends ([`super::timed_writes`]). Over HTTP/2 the client says how much it takes of each answer, so
-//! each is watched by itself. Invariant: once an answer's task has ended, the client has made room for all of it.
+//! With HTTP/1 the whole connection stalls and is closed ([`super::timed_writes`]). HTTP/2 has flow control per stream,
+//! so each response is watched separately. Invariant: when the task of a response completes, the client has granted
+//! flow control window for all of it.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -20,15 +22,16 @@ use prometheus::{IntCounter, Registry};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
-/// Largest piece that is handed over at once: a client lives if it takes one within the limit. The largest frame that every client takes.
+/// Maximum size of a piece that is passed to hyper at once. A client counts as alive if it reads one piece within the
+/// timeout. This is the largest frame size that every client accepts.
 const PIECE_BYTES: usize = 16 << 10;
 
 tokio::task_local! {
-    /// Of the answer that the current task sends.
+    /// The blocked state of the response that the current task sends.
     static BLOCKED_SINCE: Arc<BlockedSince>;
 }
 
-/// When a client that takes nothing is given up, and what counts that.
+/// The timeout for clients that stop reading, and the counter of aborted responses.
 #[derive(Clone, Debug)]
 pub struct SendTimeout {
     pub limit: Duration,
@@ -40,18 +43,18 @@ impl SendTimeout {
         let given_up = metrics::counter(
             registry,
             "pharos_http_unread_answers_total",
-            "Answers that were given up because the client read nothing of them for --web.read-timeout.",
+            "Responses that were aborted because the client read nothing for --web.read-timeout.",
         )?;
         Ok(Self { limit, given_up })
     }
 
-    /// The same of one client's connection.
+    /// Binds the timeout to one client's connection.
     pub fn with(self, peer: SocketAddr) -> Watch {
         Watch { send_timeout: self, peer }
     }
 }
 
-/// Runs the answers of one connection, each as a task of its own.
+/// An executor that runs each response of one connection as its own task, subject to the send timeout.
 #[derive(Clone, Debug)]
 pub struct Watch {
     send_timeout: SendTimeout,
@@ -65,7 +68,7 @@ impl Watch {
 
     pub fn give_up(&self) {
         self.send_timeout.given_up.inc();
-        warn!(peer = %self.peer, after = ?self.limit(), "gave up an answer: the client reads nothing of it (--web.read-timeout)");
+        warn!(peer = %self.peer, after = ?self.limit(), "aborted a response because the client stopped reading (--web.read-timeout)");
     }
 }
 
@@ -82,7 +85,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Watch {
     }
 }
 
-/// Since when a piece waits for the client to make room.
+/// The time since which a piece has been waiting for flow control window.
 #[derive(Debug, Default)]
 struct BlockedSince(Mutex<Option<Instant>>);
 
@@ -98,7 +101,7 @@ impl BlockedSince {
     }
 }
 
-/// The response in pieces that are watched, if it is sent by a [`Watch`].
+/// Splits the response into pieces whose progress is watched, if it is sent by a [`Watch`].
 pub fn watched(response: Response) -> Response {
     match BLOCKED_SINCE.try_with(Arc::clone) {
         Ok(blocked_since) => response.map(|body| Body::new(Pieces { body, rest: Bytes::new(), blocked_since })),
@@ -120,7 +123,7 @@ impl http_body::Body for Pieces {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        // Who asks for more has got rid of what it had.
+        // hyper polls for the next piece only after it has sent the previous one.
         *self.blocked_since.0.lock() = None;
         if self.rest.is_empty() {
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {
@@ -150,8 +153,8 @@ impl http_body::Body for Pieces {
     }
 }
 
-/// The last byte comes by itself: a piece is handed over as soon as there is room for a part of it, so that there is room for this one only
-/// when the client took all before it.
+/// Splits off the next piece. The last byte is a piece of its own: hyper takes a piece as soon as there is window for
+/// part of it, so there is window for the last byte only after the client has accepted everything before it.
 fn next_piece(rest: &mut Bytes) -> Bytes {
     let before_last = rest.len().saturating_sub(1).min(PIECE_BYTES);
     rest.split_to(before_last.max(1).min(rest.len()))

@@ -1,7 +1,7 @@
-//! `--web.config.file`: TLS, passwords, response headers and a rate limit for everything that is served to users, in the format
-//! of Prometheus' exporter toolkit.
+//! `--web.config.file`: TLS, passwords, response headers and a rate limit for all user-facing endpoints, in the format
+//! of the Prometheus exporter toolkit.
 //!
-//! Reads and checks the file. [`access`] puts it into force.
+//! This module reads and validates the file. [`access`] enforces it.
 
 pub mod access;
 
@@ -27,7 +27,7 @@ use serde::Deserialize;
 use rate_limit::RateLimit;
 pub use tls::{TlsError, TlsServerConfig};
 
-/// Headers that may be set, and the values of those that have a fixed set of them.
+/// The headers that may be configured, each with its allowed values. An empty list allows any value.
 const HEADERS: [(&str, &[&str]); 5] = [
     ("Strict-Transport-Security", &[]),
     ("X-Content-Type-Options", &["nosniff"]),
@@ -36,7 +36,7 @@ const HEADERS: [(&str, &[&str]); 5] = [
     ("Content-Security-Policy", &[]),
 ];
 
-/// The file as written. A key without a value has its default.
+/// The file as it is written. A key without a value gets its default.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct File {
@@ -60,21 +60,21 @@ struct RateLimitConfig {
     burst: Option<u32>,
 }
 
-/// A checked file.
+/// A validated web configuration.
 #[derive(Debug)]
 pub struct WebConfig {
-    /// What is not as the file says.
+    /// Warnings about settings that are not applied.
     warnings: Vec<String>,
-    /// Missing where the endpoint speaks plain HTTP.
+    /// `None` if the server uses plain HTTP.
     tls: Option<TlsServerConfig>,
     http2: bool,
     headers: HeaderMap,
     rate_limit: Option<RateLimit>,
-    /// Names with bcrypt hashes. Without any no password is asked for.
+    /// User names and their bcrypt hashes. If there are none, no password is required.
     users: BTreeMap<String, Secret>,
 }
 
-/// Why a file cannot be used. No text has a secret in it.
+/// The reason why a file cannot be used. No message contains a secret.
 #[derive(Debug, thiserror::Error)]
 pub enum WebConfigError {
     #[error("open {}: {source}", path.display())]
@@ -93,7 +93,8 @@ pub enum WebConfigError {
     Tls(#[from] TlsError),
 }
 
-/// Whether a node would start with a file: it and the certificates that it names are read. Returns warnings.
+/// Checks that a node would start with this file, by reading it and the certificates that it references. Returns
+/// warnings.
 pub fn check(path: &Path, fs: &dyn ConfigFiles) -> Result<Vec<String>, WebConfigError> {
     let config = WebConfig::parse(path, &read(fs, path)?)?;
     if let Some(tls) = &config.tls {
@@ -107,7 +108,7 @@ fn read(fs: &dyn ConfigFiles, path: &Path) -> Result<String, WebConfigError> {
 }
 
 impl WebConfig {
-    /// Checks a text. Files that it names are not read.
+    /// Parses and validates the file's content, without reading the files that it references.
     fn parse(path: &Path, text: &str) -> Result<Self, WebConfigError> {
         let file: Option<File> =
             parse(text).map_err(|source| WebConfigError::Parse { path: path.to_owned(), source })?;
@@ -148,7 +149,7 @@ fn headers(given: &BTreeMap<String, String>) -> Result<HeaderMap, WebConfigError
     Ok(headers)
 }
 
-/// An interval of zero is no limit.
+/// Converts the `rate_limit` section. An interval of zero means no limit.
 fn rate_limit_of(config: RateLimitConfig) -> Result<Option<RateLimit>, WebConfigError> {
     let text = config.interval.unwrap_or_default();
     let interval_ns = match text.parse::<i64>() {

@@ -1,4 +1,4 @@
-//! Remote write: `/api/v1/write` and `/api/v1/push`.
+//! The remote-write receiver, at `/api/v1/write` and `/api/v1/push`.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -38,7 +38,7 @@ pub async fn remote_write(State(state): State<HttpState>, headers: HeaderMap, bo
     response
 }
 
-/// What version 2.0 wants to know of every request.
+/// Adds the counts of written data, which remote write 2.0 requires in every response.
 fn put_counts(headers: &mut HeaderMap, stored: WriteSummary) {
     for (name, count) in [
         ("x-prometheus-remote-write-samples-written", stored.samples - stored.histograms),
@@ -49,14 +49,14 @@ fn put_counts(headers: &mut HeaderMap, stored: WriteSummary) {
     }
 }
 
-/// Why a request is not answered with 204.
+/// The reason why a write was rejected.
 enum WriteRejection {
     Tenant(ApiError),
     Body(BodyError),
     Write(WriteError),
 }
 
-/// Also the version of a request that was let in.
+/// Handles a write. Also returns the protocol version if the request was admitted.
 async fn write(
     state: &HttpState,
     headers: &HeaderMap,
@@ -68,10 +68,11 @@ async fn write(
     }
 }
 
-/// Whatever can be said without the body is said before it is read.
+/// Runs all checks that do not need the body, before it is read.
 fn admit(app: &App, headers: &HeaderMap) -> Result<(TenantId, Admission), WriteRejection> {
     let tenant = tenant_of(headers).map_err(WriteRejection::Tenant)?;
-    // Other tenants' samples are not sent: a cluster may have its own ones once more under another name.
+    // Only the default tenant is sent by remote write, so a cluster may write to itself under another tenant without a
+    // loop.
     if tenant == TenantId::anonymous() && headers.get(CLUSTER_HEADER).is_some_and(|from| from == app.node.cluster_id())
     {
         app.receiver.count_refused(&WriteError::OwnSender);

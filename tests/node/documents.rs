@@ -68,7 +68,7 @@ fn a_document_is_in_force_instead_of_the_file_until_it_is_empty() {
 fn nothing_is_written_that_does_not_load_or_that_somebody_else_has_changed() {
     let node = Node::start(&interval(31), &[ADMIN]);
     let (status, error) = put(&node, 0, "global: {scrape_intervall: 1s}\n").unwrap_err();
-    assert!(status == 400 && error.contains("scrape_intervall") && error.contains("is not written"), "{error}");
+    assert!(status == 400 && error.contains("scrape_intervall") && error.contains("was not written"), "{error}");
     let (status, error) =
         put(&node, 0, "scrape_configs: [{job_name: a, tls_config: {ca_file: no-such-ca.pem}}]\n").unwrap_err();
     assert!(status == 400 && error.contains("no-such-ca.pem"), "{error}");

@@ -71,7 +71,7 @@ pub fn checks(node: &Node, start: i64) {
     let selected = [("match[]", "shared"), ("start", &from), ("end", &until)];
     assert_eq!(ask(node, "/api/v1/series", &selected)["data"].as_array().unwrap().len(), 9);
     let labels = ask(node, "/api/v1/labels", &selected);
-    assert_eq!(labels["warnings"], json!(["labels of other stores (remote_read) are not among these"]));
+    assert_eq!(labels["warnings"], json!(["the result does not include labels from remote_read endpoints"]));
 }
 
 #[test]

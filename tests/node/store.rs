@@ -88,7 +88,7 @@ fn what_is_no_store_is_said() {
     assert!(output.status.code() == Some(1) && text(&output.stderr).contains("has no folder v1"), "{output:?}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0);
     let output = store(&["check", "/no/such/folder"]);
-    assert!(output.status.code() == Some(1) && text(&output.stderr).contains("no such folder"), "{output:?}");
+    assert!(output.status.code() == Some(1) && text(&output.stderr).contains("no such directory"), "{output:?}");
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn exported_blocks_are_imported_again() {
     let (code, said) = export(&["--match={job"]);
     assert!(code == Some(2) && said.contains("'{job' for '--match"), "{said}");
     let (code, said) = export(&["--tenant=nobody"]);
-    assert!(code == Some(1) && said.contains("no data file of this tenant"), "{said}");
+    assert!(code == Some(1) && said.contains("no data file matches this tenant"), "{said}");
 }
 
 #[test]

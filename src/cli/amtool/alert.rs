@@ -1,4 +1,4 @@
-//! `amtool alert`: alerts that there are, and new ones.
+//! `amtool alert`: lists and adds alerts.
 
 use std::process::ExitCode;
 
@@ -8,7 +8,8 @@ use super::super::print_text;
 use super::model::PostableAlert;
 use super::{Session, values};
 
-/// States of alerts that `query` can be asked for: flag, its letter, the parameter of the API.
+/// The alert states that `query` can filter by, each with its short flag. The name is both the long flag and the API
+/// parameter.
 const STATES: [(&str, char); 4] = [("inhibited", 'i'), ("silenced", 's'), ("active", 'a'), ("unprocessed", 'u')];
 
 pub fn command() -> Command {
@@ -19,9 +20,9 @@ pub fn command() -> Command {
         .subcommand_required(true)
         .subcommand(
             Command::new("query")
-                .about("Show alerts. Default of `alert`")
+                .about("Show alerts. This is the default subcommand of `alert`")
                 .args(STATES.map(|(state, short)| {
-                    let help = format!("Show {state} alerts; without any of these flags active ones are shown");
+                    let help = format!("Show {state} alerts; if no state flag is given, active alerts are shown");
                     Arg::new(state).long(state).short(short).action(ArgAction::SetTrue).help(help)
                 }))
                 .arg(
@@ -29,7 +30,7 @@ pub fn command() -> Command {
                         .long("receiver")
                         .short('r')
                         .value_name("REGEX")
-                        .help("Only alerts of these receivers"),
+                        .help("Show only alerts whose receiver matches this regular expression"),
                 )
                 .arg(matchers())
                 .after_help(
@@ -39,26 +40,26 @@ pub fn command() -> Command {
         .subcommand(
             Command::new("add")
                 .about("Add an alert")
-                .arg(Arg::new("generator-url").long("generator-url").value_name("URL").help("Where it comes from"))
-                .arg(time("start", "When it starts, in RFC 3339. Default now"))
-                .arg(time("end", "When it ends, in RFC 3339. Default: after resolve_timeout of the configuration"))
+                .arg(Arg::new("generator-url").long("generator-url").value_name("URL").help("URL of the source that generated the alert"))
+                .arg(time("start", "Start time, in RFC 3339. Default: now"))
+                .arg(time("end", "End time, in RFC 3339. Default: after the configured resolve_timeout"))
                 .arg(repeated("annotation").help("An annotation. Repeatable"))
                 .arg(
                     Arg::new("labels")
                         .value_name("NAME=VALUE")
                         .action(ArgAction::Append)
-                        .help("Its labels; a first word without `=` is the alertname"),
+                        .help("Labels of the alert; a first argument without `=` is the alertname"),
                 )
                 .after_help("Example: amtool alert add HighLatency instance=db-1 --annotation=summary='a test'"),
         )
 }
 
-/// What alerts or silences are chosen by.
+/// Returns the positional argument for the matchers that select alerts or silences.
 pub fn matchers() -> Arg {
     Arg::new("matchers")
         .value_name("MATCHER")
         .action(ArgAction::Append)
-        .help("Such as node=a, node!=a, node=~a.* or node!~a.*; a first word that is none is the alertname")
+        .help("Matchers such as node=a, node!=a, node=~a.* or node!~a.*; a first argument that is not a matcher is the alertname")
 }
 
 pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<ExitCode> {

@@ -1,4 +1,4 @@
-//! Asks an Alertmanager by its API v2.
+//! A client for the Alertmanager's API v2.
 
 use bytes::Bytes;
 use clap::ArgMatches;
@@ -20,14 +20,14 @@ pub struct Api {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ApiError {
-    #[error("ask {url}")]
+    #[error("cannot reach {url}")]
     Unreachable { url: String, source: NoAnswer },
-    #[error("{url} answers 401 Unauthorized: give user and password by --{CONFIG_FILE}=FILE or in --alertmanager.url")]
+    #[error("{url} returned 401 Unauthorized: pass a user and password with --{CONFIG_FILE}=FILE or in --alertmanager.url")]
     Unauthorized { url: String },
-    /// The answer begins with its status.
+    /// The server rejected the request. `answer` starts with the HTTP status.
     #[error("{method} {url}: {answer}")]
     Refused { method: Method, url: String, status: StatusCode, answer: String },
-    #[error("{url} does not answer as an Alertmanager does")]
+    #[error("{url} did not return a valid Alertmanager response")]
     Foreign { url: String, source: serde_json::Error },
 }
 
@@ -38,7 +38,7 @@ impl ApiError {
 }
 
 impl Api {
-    /// The Alertmanager at a URL, and how `--http.config.file` says that it is reached.
+    /// Creates a client for the Alertmanager at `url`, with the HTTP settings of `--http.config.file`.
     pub fn new(url: &str, matches: &ArgMatches) -> anyhow::Result<Self> {
         let base = format!("{}/api/v2", client::base(url));
         let has_user = reqwest::Url::parse(&base).is_ok_and(|url| !url.username().is_empty());
@@ -56,7 +56,7 @@ impl Api {
         self.send(Method::POST, "alerts", Some(&[alert])).await.map(drop)
     }
 
-    /// Those that have each of the matchers.
+    /// Returns the silences that have all of the given matchers.
     pub async fn silences(&self, filter: &[String]) -> Result<Vec<KnownSilence>, ApiError> {
         let query: Vec<_> = filter.iter().map(|matcher| ("filter", matcher.as_str())).collect();
         self.get("silences", &query).await
@@ -66,7 +66,7 @@ impl Api {
         self.get(&silence_path(id), &[]).await
     }
 
-    /// Answers the silence's id, which may be another than the one that was given.
+    /// Posts a silence and returns its id, which may differ from the id that was sent.
     pub async fn post_silence(&self, silence: &impl Serialize) -> Result<String, ApiError> {
         #[derive(serde::Deserialize)]
         struct Posted {
@@ -77,7 +77,7 @@ impl Api {
         read::<Posted>(url, &text).map(|posted| posted.id)
     }
 
-    /// Only a Pharos takes them.
+    /// Imports silences with their ids and times. Only Pharos has this endpoint.
     pub async fn take_over_silences(&self, silences: &[GettableSilence]) -> Result<ImportedSilences, ApiError> {
         let (url, text) = self.send(Method::POST, "silences/import", Some(silences)).await?;
         read(url, &text)
@@ -98,7 +98,7 @@ impl Api {
         read(url, &text)
     }
 
-    /// The URL without what is secret in it, and the answer.
+    /// Sends a request. Returns the URL without credentials, and the response body.
     async fn send(
         &self,
         method: Method,
@@ -137,7 +137,7 @@ fn read<T: DeserializeOwned>(url: String, text: &str) -> Result<T, ApiError> {
 }
 
 fn silence_path(id: &str) -> String {
-    // An id is one part of the path, whatever was typed.
+    // Escape the id so that it stays a single path segment, whatever the user typed.
     let id: String = form_urlencoded::byte_serialize(id.as_bytes()).collect();
     format!("silence/{id}")
 }
@@ -148,7 +148,7 @@ fn without_user(url: &str) -> String {
     if hidden.is_ok() { parsed.into() } else { url.to_owned() }
 }
 
-/// Errors are a JSON text, or an object with a message.
+/// Extracts the reason from an error response, which is a JSON string or an object with a `message`.
 fn reason(text: &str) -> String {
     match serde_json::from_str(text) {
         Ok(Value::String(reason)) => reason,

@@ -1,4 +1,4 @@
-//! What amtool's command lines leave out: the names of default subcommands, and flags that its configuration files give.
+//! Completes an amtool command line with default subcommands and with flag values from amtool's configuration files.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -9,12 +9,12 @@ use clap::{Arg, ArgAction, Command};
 use pharos_config::load::parse;
 use pharos_fs::{Disk, read_text};
 
-/// `amtool alert foo` is `amtool alert query foo`.
+/// The default subcommand of each command. For example, `amtool alert foo` means `amtool alert query foo`.
 const DEFAULTS: [(&str, &str); 4] = [("alert", "query"), ("silence", "query"), ("cluster", "show"), ("config", "show")];
-/// A key of old files, and the flag that it stands for.
+/// A legacy key of the configuration file, and the flag that it sets.
 const OLD_KEY: (&str, &str) = ("comment_required", "require-comment");
 
-/// Adds the name of a default subcommand where there is no other.
+/// Inserts the default subcommand if the arguments name no subcommand.
 pub fn with_default_subcommand(root: &Command, mut args: Vec<OsString>) -> Vec<OsString> {
     let (mut commands, mut begin) = (vec![root], 1);
     loop {
@@ -38,7 +38,7 @@ pub fn with_default_subcommand(root: &Command, mut args: Vec<OsString>) -> Vec<O
     }
 }
 
-/// Where the first argument is that is neither a flag nor the value of one.
+/// Returns the index of the first argument from `begin` on that is neither a flag nor a flag's value.
 fn first_word(known: &[&Arg], args: &[OsString], begin: usize) -> Option<usize> {
     let mut at = begin;
     while let Some(text) = args.get(at) {
@@ -48,7 +48,7 @@ fn first_word(known: &[&Arg], args: &[OsString], begin: usize) -> Option<usize> 
             Some(long) => known.iter().any(|arg| arg.get_long() == Some(long) && has_value_behind_it(arg)),
             None => match text.strip_prefix('-') {
                 Some("") | None => return Some(at),
-                // In `-sr team` the value of `r` comes behind, in `-rteam` it is there.
+                // In `-sr team` the value of `r` is the next argument. In `-rteam` it is part of this one.
                 Some(shorts) => {
                     let valued = |c| known.iter().any(|arg| arg.get_short() == Some(c) && takes_value(arg));
                     shorts.find(valued).is_some_and(|i| shorts[i..].chars().count() == 1)
@@ -60,7 +60,7 @@ fn first_word(known: &[&Arg], args: &[OsString], begin: usize) -> Option<usize> 
     None
 }
 
-/// `--flag VALUE`, not just `--flag=VALUE`.
+/// Returns whether the flag accepts `--flag VALUE` in addition to `--flag=VALUE`.
 fn has_value_behind_it(arg: &Arg) -> bool {
     takes_value(arg) && !arg.is_require_equals_set()
 }
@@ -73,23 +73,23 @@ fn asks_for_help(args: &[OsString]) -> bool {
     args.iter().any(|arg| arg == "--help" || arg == "-h")
 }
 
-/// Flags with the defaults that the user's and then the system's configuration file give.
+/// Sets the defaults of flags to the values from the user's and the system's configuration files.
 pub fn with_settings(command: Command, settings: &BTreeMap<String, String>) -> Command {
     let command = command.mut_args(|arg| match arg.get_long().and_then(|name| settings.get(name)) {
-        // Switches are off unless they are given.
+        // Switches take no default: they are off unless they are on the command line.
         Some(value) if takes_value(&arg) => arg.default_value(value.clone()).required(false),
         _ => arg,
     });
     command.mut_subcommands(|subcommand| with_settings(subcommand, settings))
 }
 
-/// The files, those first that win.
+/// Returns the paths of the configuration files, highest precedence first.
 pub fn files() -> Vec<PathBuf> {
     let home = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".config/amtool/config.yml"));
     home.into_iter().chain([PathBuf::from("/etc/amtool/config.yml")]).collect()
 }
 
-/// Flags by their names, from the files that exist.
+/// Reads flag values, keyed by flag name, from those files that exist.
 pub fn settings(files: &[PathBuf]) -> anyhow::Result<BTreeMap<String, String>> {
     let mut settings = BTreeMap::new();
     for file in files.iter().filter(|file| file.exists()) {
@@ -127,7 +127,7 @@ mod tests {
             ("amtool silence --within 2h x", "amtool silence query --within 2h x"),
             ("amtool cluster", "amtool cluster show"),
             ("amtool config -ojson", "amtool config show -ojson"),
-            // A value is no subcommand, and a subcommand behind flags is one.
+            // A flag's value is not a subcommand, but a subcommand is still recognized after flags.
             ("amtool alert -r add", "amtool alert query -r add"),
             ("amtool alert -sr add", "amtool alert query -sr add"),
             ("amtool alert --alertmanager.url x add y", "amtool alert --alertmanager.url x add y"),

@@ -1,4 +1,4 @@
-//! `amtool check-config [FILE…]`, which is `pharos check alertmanager` too.
+//! `amtool check-config [FILE…]`, which is also available as `pharos check alertmanager`.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -12,16 +12,16 @@ use pharos_fs::Disk;
 use super::super::{eprint_line, files, files_arg, print_line, print_text, want_files};
 use super::{features, grammar, load};
 
-/// Read where no file is named.
+/// The path that is read if no file is given.
 const STANDARD_INPUT: &str = "/dev/stdin";
 
 pub fn command(name: &'static str) -> Command {
     Command::new(name)
-        .about("Check alertmanager.yml files, and the templates they name")
-        .arg(files_arg().required(false).help("Files; without one standard input is read"))
+        .about("Check alertmanager.yml files and the templates they reference")
+        .arg(files_arg().required(false).help("Files to check. Default: standard input"))
 }
 
-/// The same as a subcommand of `pharos check`.
+/// Returns the command as a subcommand of `pharos check`.
 pub fn command_of_pharos() -> Command {
     command("alertmanager").arg(features()).after_help("Example: pharos check alertmanager alertmanager.yml")
 }
@@ -43,7 +43,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// Whether all is well with a file and its templates.
+/// Checks a configuration file and its templates, prints the result, and returns whether both are valid.
 fn check(file: &Path, grammar: Grammar) -> anyhow::Result<bool> {
     print_text(format_args!("Checking '{}'", file.display()))?;
     let config = match load(file, grammar) {

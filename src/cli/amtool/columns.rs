@@ -1,19 +1,19 @@
-//! Lines with tabs, drawn in columns as Go's `tabwriter` does for amtool: two spaces between columns.
+//! Aligns tab-separated lines in columns, as Go's `tabwriter` does for amtool, with two spaces between columns.
 
 const SPACE: usize = 2;
 
-/// A column is what stands before a tab in lines that follow one another, as wide as the widest of them. Texts after the last tab
-/// of a line belong to none.
+/// Aligns the cells of `text`. A column consists of the tab-terminated cells of consecutive lines and is as wide as its
+/// widest cell. Text after the last tab of a line belongs to no column.
 pub fn align(text: &str) -> String {
     let lines: Vec<Vec<&str>> = text.split('\n').map(|line| line.split('\t').collect()).collect();
     let mut out = String::with_capacity(text.len() * 2);
     write(&lines, &mut Vec::new(), &mut out);
-    // Each line was ended, the last too, which is no line but what follows the last line's end.
+    // Every element of `lines` got a newline, but the last one is only the remainder after the final newline.
     out.pop();
     out
 }
 
-/// Writes lines whose first columns have these widths.
+/// Writes lines whose leading columns have the given widths.
 fn write(lines: &[Vec<&str>], widths: &mut Vec<usize>, out: &mut String) {
     let column = widths.len();
     let has_cell = |line: &Vec<&str>| line.len() > column + 1;

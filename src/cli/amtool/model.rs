@@ -1,4 +1,5 @@
-//! What the Alertmanager's API v2 says and takes, each with its keys in the order in which `amtool -o json` prints them.
+//! The request and response types of the Alertmanager's API v2. Fields are declared in the order in which
+//! `amtool -o json` prints them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 pub type Labels = BTreeMap<String, String>;
 
-/// RFC 3339 with milliseconds.
+/// A time, formatted as RFC 3339 with milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Time(pub DateTime<FixedOffset>);
 
@@ -55,7 +56,7 @@ pub struct Receiver {
 #[serde(rename_all = "camelCase")]
 pub struct AlertStatus {
     pub inhibited_by: Vec<String>,
-    /// Servers before 0.28 do not tell it.
+    /// Servers older than 0.28 do not report this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub muted_by: Option<Vec<String>>,
     pub silenced_by: Vec<String>,
@@ -91,7 +92,7 @@ pub struct Silence {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Matcher {
-    /// Servers before 0.22 have no others.
+    /// Servers older than 0.22 omit this field, because they have no negative matchers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub is_equal: Option<bool>,
     pub is_regex: bool,
@@ -114,7 +115,7 @@ pub struct SilenceStatus {
     pub state: String,
 }
 
-/// Without an id it is a new one.
+/// A silence to post. An empty id creates a new silence.
 #[derive(Clone, Debug, Serialize)]
 pub struct PostableSilence {
     #[serde(skip_serializing_if = "String::is_empty")]

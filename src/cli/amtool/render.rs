@@ -1,4 +1,4 @@
-//! `amtool template render`: what a template of notifications prints.
+//! `amtool template render`: renders a notification template.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -20,18 +20,18 @@ const DATA: &str = "template.data";
 
 pub fn command() -> Command {
     let arg = |name, value| Arg::new(name).long(name).value_name(value);
-    Command::new("template").about("Try templates of notifications").subcommand_required(true).subcommand(
+    Command::new("template").about("Test notification templates").subcommand_required(true).subcommand(
         Command::new("render")
-            .about("Print what a template prints of some alerts")
+            .about("Render a template for a set of alerts")
             .arg(
                 arg(GLOB, "PATTERN")
                     .required(true)
                     .action(ArgAction::Append)
-                    .help("Files with templates, which are known besides the defaults. Repeatable"),
+                    .help("Template files to load in addition to the default templates. Repeatable"),
             )
-            .arg(arg(TEXT, "TEMPLATE").required(true).help("What is printed, such as '{{ template \"mine\" . }}'"))
+            .arg(arg(TEXT, "TEMPLATE").required(true).help("The template to render, such as '{{ template \"mine\" . }}'"))
             .arg(arg(TYPE, "TYPE").value_parser(["text", "html"]).help("text (default) or html, which escapes values"))
-            .arg(arg(DATA, "FILE").help("The alerts in JSON, as webhooks get them. Default: two made-up ones")),
+            .arg(arg(DATA, "FILE").help("JSON file with the alerts, in the webhook payload format. Default: two example alerts")),
     )
 }
 
@@ -51,7 +51,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The alerts that amtool makes up: they started 5 and 10 minutes ago, and end now.
+/// Returns amtool's example alerts, which started 5 and 10 minutes ago and end at `now`.
 fn example(now: DateTime<Utc>) -> Value {
     let mut data: Value = serde_json::from_str(include_str!("example.json")).expect("the file is JSON");
     let ago = |minutes| (now - TimeDelta::minutes(minutes)).to_rfc3339().into();

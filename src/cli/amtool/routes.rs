@@ -1,4 +1,4 @@
-//! `amtool config routes`: the tree of routes, and who is told of an alert.
+//! `amtool config routes`: prints the routing tree, or the receivers that an alert is routed to.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -18,19 +18,19 @@ use super::{config_file, grammar, load};
 
 pub fn command() -> Command {
     Command::new("routes")
-        .about("Print the tree of routes")
+        .about("Print the routing tree")
         .arg(config_file())
-        .subcommand(Command::new("show").about("Print the tree of routes"))
+        .subcommand(Command::new("show").about("Print the routing tree"))
         .subcommand(
             Command::new("test")
-                .about("Print who is told of an alert with these labels")
+                .about("Print the receivers of an alert with these labels")
                 .arg(
                     Arg::new("verify.receivers")
                         .long("verify.receivers")
                         .value_name("NAMES")
-                        .help("End with exit code 1 unless it is these receivers, separated by commas"),
+                        .help("Exit with code 1 unless the receivers equal this comma-separated list"),
                 )
-                .arg(Arg::new("tree").long("tree").action(ArgAction::SetTrue).help("Print the routes on the way, too"))
+                .arg(Arg::new("tree").long("tree").action(ArgAction::SetTrue).help("Also print the matching routes"))
                 .arg(Arg::new("labels").value_name("NAME=VALUE").action(ArgAction::Append)),
         )
 }
@@ -49,7 +49,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     }
 }
 
-/// That of a file, or what an Alertmanager goes by.
+/// Loads the configuration from `--config.file`, or else fetches it from the Alertmanager.
 fn config(flags: &ArgMatches, grammar: Grammar) -> anyhow::Result<Config> {
     match (flags.get_one::<PathBuf>("config.file"), session::url(flags)) {
         (Some(file), url) => {
@@ -106,7 +106,7 @@ fn whole(node: &Node) -> Branch {
     Branch { text, below: node.children.iter().map(whole).collect() }
 }
 
-/// The routes that an alert comes by; those that take it have their receivers.
+/// Returns the subtree of routes that an alert passes through. Only the routes where it ends up show their receiver.
 fn taken(node: &Node, alert: &LabelSet) -> Branch {
     let mut below = Vec::new();
     for child in node.children.iter().filter(|child| all_match(&child.matchers, alert)) {

@@ -1,4 +1,4 @@
-//! The Alertmanager that a command asks, and how its answers are shown.
+//! The connection to the Alertmanager that a command uses, and the output settings.
 
 use std::future::Future;
 use std::time::Duration;
@@ -28,28 +28,28 @@ pub struct Session {
     checks_version: bool,
 }
 
-/// The flags that all commands take.
+/// Returns the flags that all commands accept.
 pub fn flags() -> Vec<Arg> {
     let text = |name, value| Arg::new(name).long(name).value_name(value).global(true);
     let switch = |name| Arg::new(name).long(name).action(ArgAction::SetTrue).global(true);
     let unused = |name| switch(name).hide(true);
     vec![
-        text(URL, "URL").help("The Alertmanager to ask, such as http://localhost:9093"),
+        text(URL, "URL").help("URL of the Alertmanager, such as http://localhost:9093"),
         text("output", "FORMAT").short('o').default_value("simple").help("simple, extended or json"),
         text(DATE_FORMAT, "LAYOUT")
             .default_value("2006-01-02 15:04:05 MST")
-            .help("How times are shown: as the second of January 2006, 15:04:05, is to be written"),
-        text(TIMEOUT, "DURATION").default_value("30s").help("Longest time that the command may take"),
+            .help("Format of times, as a Go layout for the reference time 2006-01-02 15:04:05"),
+        text(TIMEOUT, "DURATION").default_value("30s").help("Timeout for the whole command"),
         config_file_arg(),
-        // On unless a configuration file says otherwise.
+        // Enabled unless a configuration file disables it.
         text(VERSION_CHECK, "").hide(true).num_args(0..=1).require_equals(true).default_missing_value("true"),
-        switch(NO_VERSION_CHECK).help("Say nothing if the Alertmanager is of another release than this amtool"),
+        switch(NO_VERSION_CHECK).help("Do not warn if the Alertmanager's version differs from that of this amtool"),
         unused("verbose").short('v'),
         features(),
     ]
 }
 
-/// The URL that was given.
+/// Returns the Alertmanager URL, if one was given.
 pub fn url(matches: &ArgMatches) -> Option<&str> {
     values::one(matches, URL)
 }
@@ -69,7 +69,8 @@ impl Session {
         Ok(Self { api: Api::new(url, matches)?, show, grammar: grammar(matches)?, checks_version })
     }
 
-    /// Warns if the Alertmanager is of another release than the one whose amtool this is. One that does not say is asked all the same.
+    /// Warns if the Alertmanager's release differs from the release that this amtool implements. If the status request
+    /// fails, the command runs without a warning.
     pub async fn compare_versions(&self) {
         if !self.checks_version {
             return;
@@ -84,12 +85,12 @@ impl Session {
     }
 }
 
-/// `0.34` of `0.34.1`.
+/// Returns the major and minor version, for example `0.34` for `0.34.1`.
 fn release(version: &str) -> Vec<&str> {
     version.split('.').take(2).collect()
 }
 
-/// Waits for what a command does, as long as `--timeout` allows.
+/// Runs `work` to completion, or fails when `--timeout` expires.
 pub fn wait_for<T>(matches: &ArgMatches, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let text = values::one(matches, TIMEOUT).unwrap_or_default();
     let limit: Duration =
@@ -98,7 +99,7 @@ pub fn wait_for<T>(matches: &ArgMatches, work: impl Future<Output = anyhow::Resu
     runtime.block_on(async {
         match tokio::time::timeout(limit, work).await {
             Ok(done) => done,
-            Err(_) => bail!("not done within --{TIMEOUT}={text}"),
+            Err(_) => bail!("the command did not finish within --{TIMEOUT}={text}"),
         }
     })
 }

@@ -1,4 +1,4 @@
-//! What the Alertmanager answers, as `--output` wants it: byte for byte as amtool prints it.
+//! Formats Alertmanager responses as `--output` selects, byte for byte as amtool prints them.
 
 use std::fmt::Write as _;
 
@@ -18,11 +18,11 @@ pub enum Output {
     Json,
 }
 
-/// How everything is shown.
+/// Output settings.
 #[derive(Clone, Debug)]
 pub struct Show {
     pub output: Output,
-    /// A layout of Go: the second of January 2006, 15:04:05, as it is to be written.
+    /// A Go time layout, which shows how the reference time 2006-01-02 15:04:05 is written.
     pub date_format: String,
 }
 
@@ -118,12 +118,12 @@ impl Show {
     }
 }
 
-/// As Go writes it: what could end a script in a page is escaped.
+/// Serializes to JSON as Go does, escaping the characters that could terminate a script in an HTML page.
 fn json(value: &(impl Serialize + ?Sized)) -> String {
     let text = serde_json::to_string(value).expect("texts and lists are JSON");
     let mut out = String::with_capacity(text.len() + 1);
     for c in text.chars() {
-        // Outside of texts JSON has none of them.
+        // In JSON these characters occur only inside strings, so they can be escaped everywhere.
         match c {
             '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
                 let _ = write!(out, "\\u{:04x}", c as u32);
@@ -150,7 +150,7 @@ fn shown(api_matcher: &Matcher) -> String {
     };
     match matcher(op, &api_matcher.name, &api_matcher.value) {
         Ok(matcher) => DisplayMatcher(&matcher).to_string(),
-        // Another server may know expressions that do not compile here.
+        // Another server may accept regular expressions that do not compile here.
         Err(_) => format!("{}{}{}", api_matcher.name, op.as_str(), quote(&api_matcher.value)),
     }
 }

@@ -1,6 +1,6 @@
-//! Trees of lines, drawn as the Alertmanager's tool does.
+//! Draws trees of lines as amtool does.
 
-/// A line and what hangs from it.
+/// A line of text and its children.
 #[derive(Debug, Default)]
 pub struct Branch {
     pub text: String,
@@ -8,7 +8,7 @@ pub struct Branch {
 }
 
 impl Branch {
-    /// The tree under a dot, each line with its end.
+    /// Draws the tree below a `.` root. Every line ends with a newline.
     pub fn draw(&self) -> String {
         let mut out = ".\n".to_owned();
         draw(std::slice::from_ref(self), "", &mut out);

@@ -1,4 +1,4 @@
-//! What people give on the command line: labels, times and durations.
+//! Parses command line values: labels, times and durations.
 
 use chrono::{DateTime, TimeDelta};
 use clap::ArgMatches;
@@ -9,17 +9,17 @@ use pharos_model::{duration, go_duration};
 
 use super::model::{Labels, Time};
 
-/// The texts of a repeated argument.
+/// Returns all values of a repeated argument.
 pub fn all(matches: &ArgMatches, name: &str) -> Vec<String> {
     matches.get_many::<String>(name).into_iter().flatten().cloned().collect()
 }
 
-/// The text of an argument; none where it is empty, as it is in scripts that leave a variable unset.
+/// Returns the value of an argument. An empty value counts as absent, because scripts pass one for an unset variable.
 pub fn one<'m>(matches: &'m ArgMatches, name: &str) -> Option<&'m str> {
     matches.get_one::<String>(name).map(String::as_str).filter(|text| !text.is_empty())
 }
 
-/// Matchers as they were typed, but for a first one that is just the name of an alert.
+/// Returns the matchers as they were typed. If the first one does not parse, it is taken to be an alert name.
 pub fn matcher_texts(matches: &ArgMatches, name: &str, grammar: Grammar) -> Vec<String> {
     let mut texts = all(matches, name);
     if let Some(first) = texts.first_mut().filter(|first| parse_matcher(first, grammar).is_err()) {
@@ -32,7 +32,7 @@ pub fn matchers(texts: &[String], grammar: Grammar) -> anyhow::Result<Vec<Matche
     texts.iter().map(|text| Ok(parse_matcher(text, grammar)?.value)).collect()
 }
 
-/// `what` names them in an error.
+/// Parses `name=value` pairs. `what` names them in the error message.
 pub fn labels(what: &str, texts: &[String], grammar: Grammar) -> anyhow::Result<Labels> {
     let pairs = matchers(texts, grammar)?;
     if pairs.iter().any(|pair| pair.op != MatchOp::Equal) {
@@ -48,7 +48,7 @@ pub fn time(matches: &ArgMatches, name: &str) -> anyhow::Result<Option<Time>> {
     Ok(Some(Time(time)))
 }
 
-/// As Prometheus writes it (`1d`), or Go (`1.5h`).
+/// Parses a duration in the syntax of Prometheus (`1d`) or Go (`1.5h`).
 pub fn span(text: &str) -> anyhow::Result<TimeDelta> {
     match (duration::parse_ms(text), go_duration::parse_ns(text)) {
         (Ok(ms), _) => Ok(TimeDelta::milliseconds(ms)),
@@ -57,12 +57,12 @@ pub fn span(text: &str) -> anyhow::Result<TimeDelta> {
     }
 }
 
-/// The time so long after another.
+/// Returns `start` plus the duration in `text`.
 pub fn after(start: Time, text: &str) -> anyhow::Result<Time> {
     let span = span(text)?;
     if span.is_zero() {
         anyhow::bail!("silence duration must be greater than 0");
     }
-    let end = start.0.checked_add_signed(span).ok_or_else(|| anyhow::anyhow!("{text}: the calendar ends before"))?;
+    let end = start.0.checked_add_signed(span).ok_or_else(|| anyhow::anyhow!("{text}: the end time is out of range"))?;
     Ok(Time(end))
 }

@@ -1,4 +1,4 @@
-//! `pharos check rules [FILE…]`: whether rule files hold, in `promtool`'s words and with its exit codes.
+//! `pharos check rules [FILE…]`: validates rule files, with the output and exit codes of `promtool`.
 
 use std::fmt::Display;
 use std::io::{self, Read as _};
@@ -18,15 +18,15 @@ use super::{EXIT_LINT, flag};
 pub fn command() -> Command {
     Command::new("rules")
         .about("Check rule files")
-        .arg(files_arg().required(false).help("Rule files; without one standard input is read"))
+        .arg(files_arg().required(false).help("Rule files. Default: standard input"))
         .arg(
             Arg::new("lint")
                 .long("lint")
                 .value_name("CHECKS")
                 .default_value("duplicate-rules")
-                .help("Checks beyond errors, separated by commas: all, duplicate-rules, none"),
+                .help("Lint checks to run, separated by commas: all, duplicate-rules, none"),
         )
-        .arg(flag("lint-fatal", "End with exit code 3 for what --lint finds"))
+        .arg(flag("lint-fatal", "Exit with code 3 if --lint finds a problem"))
         .arg(ignore_unknown_fields())
         .arg(features::argument())
         .after_help("Example: pharos check rules rules/*.yml")
@@ -40,12 +40,12 @@ pub fn unknown_keys(matches: &ArgMatches) -> UnknownKeys {
     if matches.get_flag("ignore-unknown-fields") { UnknownKeys::Ignored } else { UnknownKeys::Rejected }
 }
 
-/// What became of files, the worse the larger.
+/// The result of a check, ordered from best to worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
     #[default]
     Holds,
-    /// A server would take it.
+    /// The file has lint findings, but a server would accept it.
     Lint,
     Fails,
 }
@@ -77,7 +77,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     Ok(outcome.exit_code(matches.get_flag("lint-fatal")))
 }
 
-/// How rule files are checked.
+/// Options for checking rule files.
 #[derive(Clone, Copy, Debug)]
 pub struct Checks {
     pub lints_duplicates: bool,
@@ -86,7 +86,7 @@ pub struct Checks {
 }
 
 impl Checks {
-    /// Checks files and tells what they are like; the worst of it.
+    /// Checks the files, prints the result for each, and returns the worst outcome.
     pub fn files(&self, files: &[PathBuf]) -> io::Result<Outcome> {
         let mut worst = Outcome::Holds;
         for file in files {
@@ -115,7 +115,7 @@ impl Checks {
             }
         };
         if checked.has_more_documents {
-            eprint_line("  WARNING: the file has more than one YAML document: what follows the first is not read");
+            eprint_line("  WARNING: the file has more than one YAML document: only the first is read");
         }
         let outcome = match found_twice(&checked).filter(|_| self.lints_duplicates) {
             Some(found) => {

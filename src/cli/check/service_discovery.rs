@@ -1,4 +1,5 @@
-//! `pharos check service-discovery FILE JOB`: what a job's discovery finds and what relabelling makes of it, as `promtool` prints it.
+//! `pharos check service-discovery FILE JOB`: prints the targets that a job discovers, before and after relabelling, in
+//! the format of `promtool`.
 
 use std::io;
 use std::path::PathBuf;
@@ -28,7 +29,7 @@ pub fn command() -> Command {
                 .value_name("FILE")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("Configuration"),
+                .help("Configuration file"),
         )
         .arg(Arg::new("job").value_name("JOB").required(true).help("The job's name"))
         .arg(
@@ -36,7 +37,7 @@ pub fn command() -> Command {
                 .long("timeout")
                 .default_value("30s")
                 .value_parser(|text: &str| duration::parse_ms(text).map(|ms| Duration::from_millis(ms.max(0) as u64)))
-                .help("How long targets are looked for"),
+                .help("How long to wait for targets to be discovered"),
         )
         .after_help("Example: pharos check service-discovery prometheus.yml node --timeout=5s")
 }
@@ -67,7 +68,8 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// What there is when the time is over: nobody can say that a mechanism has found everything.
+/// Returns the targets that are known when `timeout` expires. Discovery mechanisms do not signal that they have found
+/// everything.
 async fn find(job: &Arc<ScrapeConfig>, timeout: Duration) -> io::Result<Vec<Relabelled>> {
     let metrics = DiscoveryMetrics::new(&Registry::new()).map_err(io::Error::other)?;
     let discovery = Discovery::start(discovery_options(client_context(Arc::new(SystemClock::default())), metrics));
@@ -77,7 +79,7 @@ async fn find(job: &Arc<ScrapeConfig>, timeout: Duration) -> io::Result<Vec<Rela
     Ok(targets.values().flatten().flat_map(|group| relabelled(group, job)).collect())
 }
 
-/// JSON as Go writes it, in which `<`, `>` and `&` are escaped.
+/// Formats the targets as JSON the way Go does, with `<`, `>` and `&` escaped.
 fn printed(found: &[Relabelled]) -> String {
     let labels = |labels: &LabelSet| -> Map<String, Value> {
         labels.iter().map(|label| (label.name.to_owned(), label.value.into())).collect()

@@ -10,7 +10,7 @@ use crate::http::web_config;
 
 pub fn command() -> Command {
     Command::new("web-config")
-        .about("Check files for --web.config.file, and the certificates they name")
+        .about("Check files for --web.config.file and the certificates they reference")
         .arg(files_arg())
         .after_help("Example: pharos check web-config web.yml")
 }

@@ -1,4 +1,4 @@
-//! Requests as the user's configuration wants them, and their answers as texts.
+//! Sends HTTP requests with the user's client configuration and returns the response bodies as strings.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,37 +17,37 @@ use pharos_model::clock::SystemClock;
 
 pub const CONFIG_FILE: &str = "http.config.file";
 
-/// How servers are reached.
+/// The HTTP client that is used to reach servers.
 #[derive(Debug)]
 pub enum Transport {
-    /// With the proxies that the environment names.
+    /// The default client, which uses the proxies from the environment.
     Plain(reqwest::Client),
-    /// As a file says.
+    /// A client with the settings of `--http.config.file`.
     Configured(HttpClient),
 }
 
-/// Why there is no answer.
+/// The reason why no response was received.
 #[derive(Debug, thiserror::Error)]
 pub enum NoAnswer {
     #[error(transparent)]
     Plain(#[from] reqwest::Error),
     #[error(transparent)]
     Configured(#[from] RequestError),
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Late(Duration),
     #[error("not a URL: {0}")]
     Url(String),
 }
 
-/// The flag by which commands are told how to reach a protected server.
+/// Returns the flag that gives commands the credentials and TLS settings for a protected server.
 pub fn config_file_arg() -> Arg {
     Arg::new(CONFIG_FILE).long(CONFIG_FILE).value_name("FILE").global(true).value_parser(value_parser!(PathBuf)).help(
-        "File that says how to reach the server: basic_auth, authorization, tls_config and more, as a job of prometheus.yml has them.",
+        "HTTP client configuration file with basic_auth, authorization, tls_config and more, as in a scrape job of prometheus.yml.",
     )
 }
 
 impl Transport {
-    /// As [`config_file_arg`] says.
+    /// Creates the transport that [`config_file_arg`] configures.
     pub fn new(matches: &ArgMatches) -> anyhow::Result<Self> {
         super::super::server::install_crypto();
         Ok(match matches.get_one::<PathBuf>(CONFIG_FILE) {

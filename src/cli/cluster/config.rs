@@ -1,4 +1,4 @@
-//! `pharos cluster config …`: configuration that all nodes have, in versions.
+//! `pharos cluster config …`: manages the versioned configuration that all nodes share.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -25,11 +25,11 @@ pub fn command() -> Command {
         Arg::new(name).long(name).value_name("N").value_parser(value_parser!(u64)).help(help)
     };
     let timeout = || {
-        let help = "Maximum time to wait; the nodes apply it all the same.";
+        let help = "Maximum time to wait; the nodes apply the change even after the timeout.";
         Arg::new("timeout").long("timeout").value_name("DURATION").value_parser(duration).default_value("1m").help(help)
     };
     let expected = || {
-        let help = "Write only if the document is at this version, 0 for none. Default: the version that it is at when the command begins.";
+        let help = "Write only if the document is at this version; 0 means that it must not exist. Default: its version when the command starts.";
         number("expected", help)
     };
     Command::new("config")
@@ -40,39 +40,37 @@ pub fn command() -> Command {
             Command::new("get")
                 .about("Print a document")
                 .arg(name())
-                .arg(number("version", "Default: the newest.")),
+                .arg(number("version", "Version number. Default: the newest.")),
         )
-        .subcommand(Command::new("history").about("Show the versions of a document that are kept").arg(name()))
+        .subcommand(Command::new("history").about("Show the retained versions of a document").arg(name()))
         .subcommand(
             Command::new("push")
                 .about("Check a file, make it the newest version of a document, and wait until all nodes use it")
                 .arg(name())
-                .arg(Arg::new("file").value_name("FILE").required(true).help("The file, - for standard input."))
+                .arg(Arg::new("file").value_name("FILE").required(true).help("The file to push, or - for standard input."))
                 .arg(expected())
                 .arg(timeout())
                 .after_help(
-                    "Document prometheus.yml is the configuration of every node, in place of its --config.file; the node that is asked \
-                     checks it first. Relative paths in it mean the folder of each node's --config.file. An empty file removes the \
-                     document: each node uses its own file again.",
+                    "The document prometheus.yml replaces the --config.file of every node. The node that receives the request validates it first. Relative paths in it are resolved against the directory of each node's --config.file. Pushing an empty file removes the document, and each node uses its own file again.",
                 ),
         )
         .subcommand(
             Command::new("diff")
                 .about("Show what changed between two versions")
                 .arg(name())
-                .arg(number("from", "Default: the one before --to. 0 is nothing."))
-                .arg(number("to", "Default: the newest.")),
+                .arg(number("from", "Old version; 0 is the empty document. Default: the version before --to."))
+                .arg(number("to", "Version number. Default: the newest.")),
         )
         .subcommand(
             Command::new("rollback")
                 .about("Make an old version the newest again, and wait until all nodes use it")
                 .arg(name())
-                .arg(number("to", "Back to this version.").required(true))
+                .arg(number("to", "Version to roll back to.").required(true))
                 .arg(expected())
                 .arg(timeout()),
         )
         .after_help(
-            "Contents are shown and written only by nodes with --web.enable-admin-api.\n\n\
+            "Reading and writing the content of documents requires a node with --web.enable-admin-api.\n\n\
              Examples:\n  \
              pharos cluster config push prometheus.yml ./prometheus.yml\n  \
              pharos cluster config diff prometheus.yml\n  \
@@ -110,8 +108,8 @@ async fn list(client: &Client) -> anyhow::Result<ExitCode> {
 
 async fn get(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let answer = client.get(&path(matches, "", &["version"])).await?;
-    // As it is, without another line end.
-    print_text(answer["data"]["content"].as_str().context("the server does not say what is in it")?)?;
+    // Print the content verbatim, without an extra newline.
+    print_text(answer["data"]["content"].as_str().context("the response does not contain the document")?)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -158,13 +156,13 @@ async fn roll_back(client: &Client, matches: &ArgMatches) -> anyhow::Result<Exit
     written(client, &answer, matches).await
 }
 
-/// Says what was written, and waits for the nodes.
+/// Prints the version that was written and waits until the nodes apply it.
 async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     for warning in answer["warnings"].as_array().into_iter().flatten() {
         eprintln!("warning: {}", warning.as_str().unwrap_or_default());
     }
     print_line(format_args!("document {} is at version {} now", name(matches), text(&answer["data"]["version"])))?;
-    // Nodes do not tell of others.
+    // Nodes do not report whether they have applied other documents.
     if name(matches) != CONFIG_DOCUMENT {
         return Ok(ExitCode::SUCCESS);
     }
@@ -172,7 +170,7 @@ async fn written(client: &Client, answer: &Value, matches: &ArgMatches) -> anyho
         Some((version, _)) => ExpectedConfig::Document(version),
         None => ExpectedConfig::Files,
     };
-    let after = "the nodes apply it all the same: pharos cluster status shows which use another one".to_owned();
+    let after = "the nodes still apply the change: pharos cluster status shows which nodes use a different configuration".to_owned();
     let timeout = matches.get_one::<Duration>("timeout").copied();
     Wait { client, timeout, revision: 0, after }
         .until_done(|status, status_json| uptake(status, status_json, wanted))
@@ -189,12 +187,12 @@ async fn diff(client: &Client, matches: &ArgMatches) -> anyhow::Result<ExitCode>
     Ok(ExitCode::SUCCESS)
 }
 
-/// The newest version with its content; none where there is no such document.
+/// Returns the newest version of the document and its content, or `None` if the document does not exist.
 async fn current(client: &Client, matches: &ArgMatches) -> anyhow::Result<Option<(u64, String)>> {
     match client.get(&path(matches, "", &[])).await {
         Ok(answer) => {
             let (version, content) = (answer["data"]["version"].as_u64(), answer["data"]["content"].as_str());
-            let (version, content) = version.zip(content).context("the server does not say what the document is at")?;
+            let (version, content) = version.zip(content).context("the response lacks the version or content of the document")?;
             Ok(Some((version, content.to_owned())))
         }
         Err(ClientError::Refused { status, .. }) if status == http::StatusCode::NOT_FOUND => Ok(None),
@@ -221,7 +219,7 @@ fn name(matches: &ArgMatches) -> &str {
     matches.get_one::<String>("name").map_or("", String::as_str)
 }
 
-/// A document's path, with those of the numbers that were given.
+/// Returns the API path of a document. Those of the `numbers` flags that were given become query parameters.
 fn path(matches: &ArgMatches, below: &str, numbers: &[&str]) -> String {
     let name: String = form_urlencoded::byte_serialize(name(matches).as_bytes()).collect();
     let given: Vec<String> =

@@ -1,4 +1,5 @@
-//! Looks at the cluster again and again, and says what changed: on a terminal in one line that is rewritten, else in a line for each change.
+//! Polls the cluster status and prints the progress. A terminal gets one line that is rewritten in place, and any other
+//! output gets one line per change.
 
 use std::io::{self, IsTerminal, Write as _};
 use std::process::ExitCode;
@@ -15,23 +16,24 @@ use super::read;
 use super::wait_state::WaitState;
 use pharos_cluster::status::ClusterStatus;
 
-/// Pause between two looks.
+/// Interval between polls.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
-/// Columns of a terminal that does not say how many it has, or says none.
+/// The width, in columns, of a terminal that reports no width or a width of zero.
 const WIDTH_DEFAULT: usize = 80;
 
-/// How something is waited for.
+/// The parameters of a wait for a cluster change.
 pub struct Wait<'a> {
     pub client: &'a Client,
     pub timeout: Option<Duration>,
-    /// A status from before this revision does not have the change yet.
+    /// The first status revision that includes the change.
     pub revision: u64,
-    /// What is true after an interruption.
+    /// The text that describes the state of the change if the wait is interrupted or times out.
     pub after: String,
 }
 
 impl Wait<'_> {
-    /// Returns when `look` says how it ended, on Ctrl-C, or when it took too long. It is given the status, also as the server said it.
+    /// Polls until `look` reports success or failure, the user presses Ctrl-C, or the timeout expires. `look` receives
+    /// the status both parsed and as raw JSON.
     pub async fn until_done(self, look: impl Fn(&ClusterStatus, &Value) -> WaitState) -> anyhow::Result<ExitCode> {
         let mut line = Line::default();
         let interrupted = tokio::signal::ctrl_c();
@@ -44,7 +46,7 @@ impl Wait<'_> {
         let ended = tokio::select! {
             ended = self.poll_status(&mut line, look) => ended?,
             _ = interrupted => Err(format!("interrupted; {}", self.after)),
-            () = given_up => Err(format!("not done in time; {}", self.after)),
+            () = given_up => Err(format!("timed out; {}", self.after)),
         };
         line.end()?;
         match ended {
@@ -90,7 +92,7 @@ fn passing(error: &ClientError) -> String {
     format!("the server does not answer, retrying: {}", with_causes(error))
 }
 
-/// The line that says how far something is.
+/// The progress line.
 #[derive(Default)]
 struct Line {
     last: String,
@@ -123,7 +125,7 @@ fn terminal_width() -> usize {
     Table::new().width().map(usize::from).filter(|width| *width > 0).unwrap_or(WIDTH_DEFAULT)
 }
 
-/// As much as a line of a terminal has room for: one that is broken cannot be rewritten.
+/// Truncates `text` to the terminal width, because a line that wraps cannot be rewritten in place.
 fn fit(text: &str, width: usize) -> String {
     if text.chars().count() < width {
         return text.to_owned();

@@ -1,4 +1,4 @@
-//! A cluster's status as text that fits 80 columns: what is amiss, nodes, partitions, what is under way.
+//! Formats the cluster status as text that fits 80 columns: problems, nodes, partitions and changes in progress.
 
 use comfy_table::{CellAlignment, Table, presets};
 use pharos_cluster::agreed_clock::CLOCK_DIFFERENCE_MAX_MS;
@@ -15,10 +15,12 @@ const NODE_COLUMNS: [&str; 9] = ["node", "state", "zone", "address", "heard", "l
 const GOSSIP_COLUMNS: [&str; 7] = ["node", "gossip", "alive", "cpu", "samples/s", "series", "version"];
 const PARTITION_COLUMNS: [&str; 4] = ["part", "state", "leader", "replicas (entries they lack)"];
 
-/// Partitions that are shown because something is amiss; more would hide the rest.
+/// Maximum number of partitions that are listed because of a problem or a move. More would crowd out the rest of the
+/// output.
 const REMARKABLE_MAX: usize = 10;
 
-/// All of it; with a line for each partition, or only for those that are not as they should be.
+/// Formats the whole status. Lists every partition if `all_partitions` is set, and otherwise only those with a problem
+/// or a move.
 pub fn show(status: &ClusterStatus, differences: &[Difference], all_partitions: bool) -> String {
     let mut parts = vec![headline(status), summary(status), nodes(status)];
     parts.extend(gossip(status));
@@ -42,7 +44,7 @@ pub fn show(status: &ClusterStatus, differences: &[Difference], all_partitions: 
     parts.join("\n\n")
 }
 
-/// The worst first.
+/// Returns a sort key that puts the worst state first.
 fn urgency(state: PartitionState) -> u8 {
     match state {
         PartitionState::Lost => 0,
@@ -71,7 +73,7 @@ fn headline(status: &ClusterStatus) -> String {
     format!("{name} {}, revision {}\n{metadata}", cluster.id, status.revision)
 }
 
-/// Whether all is well, or what is not.
+/// Summarizes the health of the cluster.
 fn summary(status: &ClusterStatus) -> String {
     let in_state = |state| status.partitions.iter().filter(|partition| partition.state == state).count();
     let silent = status.nodes.iter().filter(|node| !node.alive).count();
@@ -103,7 +105,7 @@ fn summary(status: &ClusterStatus) -> String {
     )
 }
 
-/// What is said of a node whose clock is not the one that it goes by.
+/// Returns a warning if the node's clock is so far off that the node uses the time of the other nodes.
 fn wrong_clock(status: &ClusterStatus, node: &NodeStatus) -> Option<String> {
     let ahead_ms = node.clock_ahead_ms.filter(|ahead_ms| ahead_ms.abs() > CLOCK_DIFFERENCE_MAX_MS)?;
     let by = duration::format_ms(ahead_ms.abs() / 1000 * 1000);
@@ -138,7 +140,7 @@ fn nodes(status: &ClusterStatus) -> String {
     format!("{}{removed}", text(&table))
 }
 
-/// What the node that was asked hears of the others; nothing where nodes do not gossip.
+/// Formats the gossip state as the queried node sees it. Returns `None` if the nodes do not gossip.
 fn gossip(status: &ClusterStatus) -> Option<String> {
     let mut table = plain(&GOSSIP_COLUMNS);
     let mut refused = String::new();
@@ -196,7 +198,8 @@ fn partitions(status: &ClusterStatus, shown: &[&PartitionStatus]) -> String {
     text(&table)
 }
 
-/// `a1b2c3d4`, `a1b2c3d4(40)` where it lacks entries, `a1b2c3d4(?)` where nobody knows.
+/// Formats a replica as `a1b2c3d4`, as `a1b2c3d4(40)` if it lags by 40 entries, or as `a1b2c3d4(?)` if its lag is
+/// unknown.
 fn on(status: &ClusterStatus, replica: &ReplicaStatus) -> String {
     let node = short(status, &replica.node);
     match replica.lag {
@@ -206,7 +209,7 @@ fn on(status: &ClusterStatus, replica: &ReplicaStatus) -> String {
     }
 }
 
-/// `+a1b2c3d4(1200) -99aabbcc`
+/// Formats a move, for example `+a1b2c3d4(1200) -99aabbcc`.
 fn change(status: &ClusterStatus, moving: &MoveStatus) -> String {
     let add = moving.add.iter().map(|add| format!("+{}", on(status, add)));
     let remove = moving.remove.iter().map(|node| format!("-{}", short(status, node)));
@@ -241,7 +244,7 @@ fn or_dash(text: &str) -> String {
     if text.is_empty() { "-".to_owned() } else { text.to_owned() }
 }
 
-/// Columns with one space between them.
+/// Creates a borderless table with one space between columns.
 fn plain(columns: &[&str]) -> Table {
     let mut table = Table::new();
     table.load_preset(presets::NOTHING).set_header(columns.iter().copied());

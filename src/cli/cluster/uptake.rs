@@ -1,4 +1,4 @@
-//! Whether the nodes go by a configuration that was just written.
+//! Checks whether the nodes have applied a configuration that was just written.
 
 use pharos_cluster::status::ClusterStatus;
 use serde_json::Value;
@@ -6,16 +6,17 @@ use serde_json::Value;
 use super::wait_state::WaitState;
 use crate::node::config::{ConfigReport, Origin};
 
-/// What nodes are to go by.
+/// The configuration that the nodes are expected to use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpectedConfig {
     /// This version of the document, or a newer one.
     Document(u64),
-    /// Their own files: the document was taken back.
+    /// Each node's own file, because the document was removed.
     Files,
 }
 
-/// Nodes that are silent are not waited for: they take the newest version when they are back. `status_json` is the status as the server said it.
+/// Returns how far the nodes are with applying `wanted`. Unreachable nodes are not waited for, because they apply the
+/// newest version when they return. `status_json` is the raw JSON of the status.
 pub fn uptake(status: &ClusterStatus, status_json: &Value, wanted: ExpectedConfig) -> WaitState {
     let (mut waited_for, mut refusing, mut silent) = (Vec::new(), Vec::new(), Vec::new());
     for (at, node) in status.nodes.iter().enumerate() {
@@ -47,7 +48,7 @@ pub fn uptake(status: &ClusterStatus, status_json: &Value, wanted: ExpectedConfi
     if !refusing.is_empty() {
         let nodes = refusing.join(" ");
         return WaitState::Failed(format!(
-            "rejected by {nodes}: their logs say why, and they keep the previous configuration{later}"
+            "rejected by {nodes}: their process logs give the reason, and they keep the previous configuration{later}"
         ));
     }
     WaitState::Done(format!("in force on all nodes{later}"))
@@ -61,7 +62,7 @@ mod tests {
 
     use super::*;
 
-    /// Nodes by what they say; one that says nothing is silent.
+    /// Runs `uptake` with one node for each configuration report. A node without a report is unreachable.
     fn look(configs: &[Value], wanted: ExpectedConfig) -> WaitState {
         let node = |(at, config): (usize, &Value)| {
             json!({

@@ -1,18 +1,18 @@
-//! How far the cluster is with something, told from its status alone.
+//! Derives the progress of a drain, removal or rebalance from the cluster status alone.
 
 use pharos_cluster::meta::MemberState;
 use pharos_cluster::status::{ClusterStatus, NodeName, PartitionState, PartitionStatus};
 
-/// Partitions that a line names; others are counted.
+/// Maximum number of partitions that a progress line names.
 const NAMED_MAX: usize = 4;
 
-/// What a look at the cluster says.
+/// The result of one poll of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitState {
     Waits {
-        /// What is left.
+        /// The remaining work.
         left: String,
-        /// What changes all the time, for a line that is rewritten.
+        /// Fast-changing details, shown only in a line that is rewritten in place.
         details: String,
     },
     Done(String),
@@ -22,10 +22,10 @@ pub enum WaitState {
 pub fn drain(status: &ClusterStatus, node: &NodeName) -> WaitState {
     let name = node.as_str();
     let Some(member) = status.nodes.iter().find(|member| member.id == *node) else {
-        return WaitState::Failed(format!("node {name} was removed meanwhile"));
+        return WaitState::Failed(format!("node {name} was removed during the drain"));
     };
     if member.state != MemberState::Draining {
-        return WaitState::Failed(format!("the drain of node {name} was taken back meanwhile"));
+        return WaitState::Failed(format!("the drain of node {name} was reverted"));
     }
     let Some(drain) = status.drains.iter().find(|drain| drain.node == *node) else {
         return waits("the drain begins".to_owned(), String::new(), status);
@@ -58,7 +58,7 @@ pub fn removal(status: &ClusterStatus, node: &NodeName) -> WaitState {
         return match lost {
             0 => WaitState::Done(format!("node {name} is gone, and what it held is on others")),
             lost => WaitState::Failed(format!(
-                "node {name} is gone, and {} lost with it: they have no leader and get none by themselves",
+                "node {name} is gone, and {} lost with it: they have no leader and cannot elect one",
                 if lost == 1 { "1 partition is".to_owned() } else { format!("{lost} partitions are") }
             )),
         };
@@ -74,7 +74,7 @@ fn names(partition: &PartitionStatus, node: &NodeName) -> bool {
         || partition.moving.as_ref().and_then(|moving| moving.add.as_ref()).is_some_and(|add| add.node == *node)
 }
 
-/// Whether all is where it should be.
+/// Returns the progress towards the target placement.
 pub fn rebalance(status: &ClusterStatus) -> WaitState {
     let moving = status.partitions.iter().filter(|partition| partition.moving.is_some());
     let (in_flight, left) = (moving.clone().count(), status.left);
@@ -95,12 +95,12 @@ pub fn rebalance(status: &ClusterStatus) -> WaitState {
     waits(text, moves(moving), status)
 }
 
-/// Partitions that may have a leader again.
+/// Counts the partitions that have no leader but can still elect one.
 fn leaderless(status: &ClusterStatus) -> usize {
     status.partitions.iter().filter(|partition| partition.state == PartitionState::NoLeader).count()
 }
 
-/// Also says what may be in the way.
+/// Builds a `Waits` state and appends the problems that may block progress.
 fn waits(mut left: String, details: String, status: &ClusterStatus) -> WaitState {
     let silent: Vec<&str> = status
         .nodes
@@ -121,7 +121,7 @@ fn waits(mut left: String, details: String, status: &ClusterStatus) -> WaitState
     WaitState::Waits { left, details }
 }
 
-/// `partition 3 lacks 1200, 7`
+/// Describes the moving partitions and their lag, for example `moving 3 lacks 1200, 7`.
 fn moves<'a>(moving: impl Iterator<Item = &'a PartitionStatus>) -> String {
     let all: Vec<String> =
         moving
@@ -140,7 +140,7 @@ fn moves<'a>(moving: impl Iterator<Item = &'a PartitionStatus>) -> String {
     }
 }
 
-/// `1 replica`, `2 replicas`
+/// Formats a count with its noun, for example `1 replica` or `2 replicas`.
 pub(super) fn count(many: usize, what: &str) -> String {
     if many == 1 { format!("1 {what}") } else { format!("{many} {what}s") }
 }
@@ -158,7 +158,7 @@ pub(super) mod tests {
         NodeName::from(NodeId(id))
     }
 
-    /// Three nodes, two partitions on all of them, all well.
+    /// Returns the status of a healthy cluster with three nodes and two partitions, each replicated on all nodes.
     pub(in crate::cli::cluster) fn status() -> ClusterStatus {
         let node = |id: u64| {
             json!({
@@ -205,7 +205,7 @@ pub(super) mod tests {
         assert_eq!(details, "moving 1 lacks 40");
         let WaitState::Done(text) = drain(&drained(0, true), &name(3)) else { panic!() };
         assert!(text.contains("0000000000000003") && text.contains("removed"), "{text}");
-        assert!(matches!(drain(&status(), &name(3)), WaitState::Failed(text) if text.contains("taken back")));
+        assert!(matches!(drain(&status(), &name(3)), WaitState::Failed(text) if text.contains("reverted")));
         assert!(matches!(drain(&status(), &name(4)), WaitState::Failed(text) if text.contains("removed")));
     }
 

@@ -1,11 +1,11 @@
-//! The files of `pharos convert`. A server that looks at the same moment finds each of them whole.
+//! The output directory of `pharos convert`. Each file is replaced atomically, so a server never reads a partial file.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use pharos_discovery::monitors::Converted;
 
-/// Begins each file: those without it are somebody else's and stay.
+/// The first line of every generated file. Files without it were not generated here and are never deleted.
 const MARK: &str = "# Made by `pharos convert`: changes get lost.\n";
 
 pub struct Folder {
@@ -17,7 +17,7 @@ impl Folder {
         Self { path: path.to_owned() }
     }
 
-    /// Makes the folder hold this and nothing older. Answers how many files changed.
+    /// Writes the converted files and deletes stale generated ones. Returns the number of files that changed.
     pub fn write(&self, converted: &Converted) -> io::Result<usize> {
         let rules = self.path.join("rules");
         std::fs::create_dir_all(&rules)?;
@@ -34,19 +34,19 @@ impl Folder {
                 changes += 1;
             }
         }
-        // Last: whoever waits for it finds the rules, too.
+        // Write this file last, so that a process that waits for it also finds the rules.
         changes += usize::from(replace(&self.path.join("scrape_configs.yml"), &converted.scrape_configs)?);
         Ok(changes)
     }
 }
 
-/// Answers whether the file was another one.
+/// Replaces the file if its content differs, and returns whether it did.
 fn replace(path: &Path, text: &str) -> io::Result<bool> {
     let text = format!("{MARK}{text}");
     if std::fs::read(path).is_ok_and(|known| known == text.as_bytes()) {
         return Ok(false);
     }
-    // With another ending, so that no pattern for rule files matches it.
+    // The temporary file has a different extension so that no rule file pattern matches it.
     let new = path.with_extension("new");
     std::fs::write(&new, text)?;
     std::fs::rename(&new, path)?;

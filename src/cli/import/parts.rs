@@ -1,4 +1,4 @@
-//! Cuts the series of one partition in a block into parts: by days, and within a day by size.
+//! Splits one partition's series in a block into parts, first by day and then by size.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -10,17 +10,17 @@ use pharos_tsdb_block::{BlockError, BlockFiles, Segments, SeriesRef};
 
 use crate::node::import_part::{PartBuilder, PartHeader};
 
-/// Time of a data file, as of those that the cluster joins first.
+/// The time range of one data file. It equals that of the files which the first compaction level produces.
 const WINDOW_MS: i64 = 24 * 3600 * 1000;
-/// A part is sent once it has so much.
+/// The size at which a part is sent.
 const PART_BYTES: usize = 8 << 20;
 
-/// The series of each partition in a block, in the order of their labels.
+/// The series of a block, grouped by partition and sorted by labels.
 #[derive(Debug)]
 pub struct SeriesByPartition(pub Vec<Vec<SeriesRef>>);
 
 impl SeriesByPartition {
-    /// Reads the whole index once. Keeps eight bytes a series.
+    /// Reads the whole index once. The result takes eight bytes per series.
     pub fn read(
         files: &BlockFiles,
         external_labels: &LabelSet,
@@ -33,7 +33,7 @@ impl SeriesByPartition {
             let labels = with_external(&series.labels, external_labels);
             all[usize::from(partition::of_series(tenant, &labels, partitions).0)].push(position);
         }
-        // More labels may change the order.
+        // Adding external labels can change the sort order.
         if !external_labels.is_empty() {
             for series in &mut all {
                 let mut reader = files.index.series();
@@ -50,7 +50,7 @@ impl SeriesByPartition {
     }
 }
 
-/// An external label takes the place of a series' own.
+/// Adds the external labels. An external label overrides a series label of the same name.
 fn with_external(labels: &LabelSet, external: &LabelSet) -> LabelSet {
     if external.is_empty() {
         return labels.clone();
@@ -58,26 +58,26 @@ fn with_external(labels: &LabelSet, external: &LabelSet) -> LabelSet {
     LabelSet::from_pairs(labels.iter().chain(external.iter()).map(|label| (label.name, label.value)))
 }
 
-/// What all parts of a block have in common.
+/// The state that all parts of a block share.
 #[derive(Debug)]
 pub struct PartSource {
     pub name: String,
     pub files: BlockFiles,
     pub external_labels: LabelSet,
-    /// Samples outside are left out.
+    /// The time range to import. Samples outside it are skipped.
     pub span: BlockSpan,
 }
 
-/// The parts of one partition, one after another.
+/// Produces the parts of one partition in order.
 #[derive(Debug)]
 pub struct Parts {
     source: Arc<PartSource>,
     segments: Segments<File>,
     partition: u16,
     series: Vec<SeriesRef>,
-    /// Up to where the cluster has them.
+    /// The position up to which the cluster has the data.
     imported: Option<ImportPosition>,
-    /// Where the next part begins.
+    /// The position at which the next part starts.
     next: ImportPosition,
 }
 
@@ -90,12 +90,12 @@ impl Parts {
         imported: Option<ImportPosition>,
     ) -> Self {
         let start = ImportPosition { until_ms: source.span.start_ms, series: 0 };
-        // What is out of retention by now is not made good.
+        // Skip the data that has passed retention since the previous run.
         let next = imported.map_or(start, |position| position.max(start));
         Self { source, segments, partition, series, imported, next }
     }
 
-    /// The next part; `None` after the last. CPU work, and reading of files.
+    /// Returns the next part, or `None` after the last one. This blocks on CPU work and file reads.
     pub fn cut(&mut self) -> Result<Option<Bytes>, BlockError> {
         let end_ms = self.source.span.end_ms;
         while self.next.until_ms < end_ms {
@@ -112,7 +112,7 @@ impl Parts {
         Ok(None)
     }
 
-    /// Puts series into a part from the current place on, and says where the next one begins.
+    /// Adds series to `part` from the current position on, and returns the position at which the next part starts.
     fn fill(&mut self, window: BlockSpan, part: &mut PartBuilder) -> Result<ImportPosition, BlockError> {
         let PartSource { files, external_labels, .. } = &*self.source;
         let mut reader = files.index.series();
@@ -125,7 +125,7 @@ impl Parts {
                 continue;
             }
             let labels = with_external(&series.labels, external_labels);
-            // Two series that differ in an external label only are one.
+            // Series that differ only in a label that an external label overrides are merged.
             if last.as_ref() != Some(&labels) {
                 if part.bytes() >= PART_BYTES {
                     return Ok(ImportPosition { until_ms: window.start_ms, series: i as u64 });

@@ -1,4 +1,4 @@
-//! How far an import is.
+//! Progress reporting for an import.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -7,14 +7,14 @@ use parking_lot::Mutex;
 
 use super::super::eprint_line;
 
-/// Between two lines.
+/// Minimum interval between progress lines.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub struct Progress {
     began: Instant,
     printed_at: Mutex<Instant>,
-    /// Of all blocks, and of those that are done.
+    /// The size of all blocks. `bytes_done` is the size of the finished ones.
     bytes: u64,
     bytes_done: AtomicU64,
     samples: AtomicU64,
@@ -26,7 +26,8 @@ impl Progress {
         Self { began, printed_at: Mutex::new(began), bytes, bytes_done: none(), samples: none() }
     }
 
-    /// Counts samples that came in just now, and tells of them now and then. `sent` are bytes of the current block.
+    /// Counts newly imported samples and periodically prints the progress. `sent` is the number of bytes sent of the
+    /// current block.
     pub fn add(&self, samples: u64, sent: u64) {
         let all = self.samples.fetch_add(samples, Ordering::Relaxed) + samples;
         let mut printed_at = self.printed_at.lock();

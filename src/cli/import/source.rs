@@ -1,4 +1,4 @@
-//! Where blocks are: in a folder, or in a bucket, from which one at a time is downloaded.
+//! The source of blocks: a local directory, or a bucket from which one block at a time is downloaded.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -20,16 +20,16 @@ pub enum BlockSource {
     Folder,
     Bucket {
         bucket: Box<Bucket>,
-        /// By where each block is downloaded to.
+        /// The blocks, keyed by the local path that each is downloaded to.
         blocks: BTreeMap<PathBuf, RemoteBlock>,
     },
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct RemoteBlock {
-    /// Of its keys: empty, or with a slash at its end.
+    /// The key prefix of the block. It is empty or ends with a slash.
     prefix: String,
-    /// Those that are read, with their bytes.
+    /// The files that the import reads, with their sizes in bytes.
     files: Vec<(String, u64)>,
 }
 
@@ -41,19 +41,19 @@ pub enum DownloadError {
     Disk(PathBuf, #[source] io::Error),
 }
 
-/// A block's copy, which goes with this.
+/// A downloaded block, which is deleted on drop.
 #[derive(Debug)]
 pub struct Download(PathBuf);
 
 impl Drop for Download {
     fn drop(&mut self) {
-        // The next run takes away what stays.
+        // If this fails, the next run deletes the leftovers.
         let _ = fs::remove_dir_all(&self.0);
     }
 }
 
 impl BlockSource {
-    /// Each block, or why it cannot be read.
+    /// Opens the source. Also returns each block, or the reason why it cannot be read.
     pub async fn open(location: &Path, download_dir: &Path) -> anyhow::Result<(Self, Vec<Result<Block, String>>)> {
         let Some(url) = location.to_str().filter(|location| location.contains("://")) else {
             let open = |path: PathBuf| {
@@ -61,14 +61,14 @@ impl BlockSource {
             };
             return Ok((
                 Self::Folder,
-                blocks_below(location).context("look for blocks")?.into_iter().map(open).collect(),
+                blocks_below(location).context("list blocks")?.into_iter().map(open).collect(),
             ));
         };
         install_crypto();
         let metrics = ObjectMetrics::register(&Registry::new())?;
         let bucket = Bucket::open(url, std::env::vars(), Arc::new(Disk), metrics)?;
         let (mut found, mut blocks) = (Vec::new(), BTreeMap::new());
-        for remote in blocks_among(&bucket.sizes("").await.context("look for blocks")?) {
+        for remote in blocks_among(&bucket.sizes("").await.context("list blocks")?) {
             let key = format!("{}meta.json", remote.prefix);
             let meta = Meta::decode(&bucket.get(&key).await?).map_err(|reason| format!("{key}: {reason}"));
             found.push(meta.map(|meta| {
@@ -81,7 +81,7 @@ impl BlockSource {
         Ok((Self::Bucket { bucket: Box::new(bucket), blocks }, found))
     }
 
-    /// Has the files of a block where its path says.
+    /// Downloads the files of a block to `block.path`. Does nothing for a local directory.
     pub async fn fetch(&self, block: &Block) -> Result<Option<Download>, DownloadError> {
         let Self::Bucket { bucket, blocks } = self else { return Ok(None) };
         let (remote, failed) = (&blocks[&block.path], |error| DownloadError::Disk(block.path.clone(), error));
@@ -99,7 +99,7 @@ impl BlockSource {
     }
 }
 
-/// As [`blocks_below`] finds them in a folder.
+/// Finds the blocks among a bucket's objects, in the same way as [`blocks_below`] does in a directory.
 fn blocks_among(objects: &BTreeMap<String, u64>) -> Vec<RemoteBlock> {
     let is_near =
         |prefix: &&str| prefix.is_empty() || prefix.strip_suffix('/').is_some_and(|it| !it.contains(['/', '.']));

@@ -20,16 +20,18 @@ use super::{eprint_line, time};
 use crate::node::ImportState;
 use crate::node::import_part::block_name;
 
-/// Partitions that are sent to at once: a part waits mostly for disks. Together less than what a node sets aside for bodies of requests.
+/// Number of partitions that are sent to concurrently, because a part mostly waits for disks. Their parts together stay
+/// below the memory that a node reserves for request bodies.
 const PARTITIONS_AT_ONCE: usize = 12;
-/// How long the same is asked again where nobody answers.
+/// How long a request is retried while the server is unreachable.
 const SILENCE_MAX: Duration = Duration::from_secs(180);
-/// The same where a node answers that it cannot yet: no node leads a partition, or too many small blocks came at once.
+/// How long a request is retried while the server reports a temporary error, for example because a partition has no
+/// leader or too many small blocks arrived at once.
 const BUSY_MAX: Duration = Duration::from_secs(3600);
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Why a block is not imported, or not as a whole.
+/// The reason why a block was not imported, or only in part.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferError {
     #[error(transparent)]
@@ -40,10 +42,10 @@ pub enum TransferError {
     Download(#[from] DownloadError),
 }
 
-/// What became of a block.
+/// The result of importing a block.
 #[derive(Debug)]
 pub enum BlockOutcome {
-    /// `refused` says what of it was not taken, and why.
+    /// The block was imported. `refused` describes the samples that were rejected, and why.
     Imported {
         samples: u64,
         refused: Option<String>,
@@ -52,13 +54,13 @@ pub enum BlockOutcome {
     Refused(String),
 }
 
-/// A cluster that gets blocks.
+/// An import into one cluster.
 #[derive(Debug)]
 pub struct Transfer {
     source: BlockSource,
     client: Client,
     tenant: TenantId,
-    /// The newest sample of all blocks.
+    /// The timestamp of the newest sample in all blocks.
     newest_ms: TimestampMs,
 }
 
@@ -138,7 +140,7 @@ impl Transfer {
         serde_json::from_value(data).map_err(older_release)
     }
 
-    /// Says how many samples came in with it. Sent twice, it comes in once.
+    /// Sends a part and returns the number of samples that it added. Sending a part is idempotent.
     async fn send(&self, part: Bytes) -> Result<u64, ClientError> {
         let answer: Value = retried(async || self.client.post_bytes("import", part.clone()).await).await?;
         Ok(answer["data"]["samples"].as_u64().unwrap_or_default())
@@ -147,7 +149,7 @@ impl Transfer {
 
 fn older_release(reason: impl std::fmt::Display) -> ClientError {
     let text =
-        format!("the server runs another release, or is no Pharos ({reason}): use `pharos import` of its release");
+        format!("the server runs a different release or is not Pharos ({reason}): use `pharos import` from the server's release");
     ClientError::Refused { status: http::StatusCode::NOT_FOUND, kind: "not_found".to_owned(), text }
 }
 

@@ -1,12 +1,12 @@
-//! A plan as an indented tree with its figures in columns.
+//! Formats a query plan as an indented tree with its statistics in columns.
 
 use comfy_table::{CellAlignment, Table, presets};
 use serde_json::Value;
 
-/// Figures of each operator: as reckoned, then as measured.
+/// The statistics of each operator. Each is shown as estimated and then as measured.
 const FIGURES: [&str; 3] = ["series", "samples", "bytes"];
 
-/// `data` of an answer of `explain`. Measured columns are there if the query was run.
+/// Formats the `data` of an `explain` response. The measured columns appear only if the query was run.
 pub fn table(plan: &Value) -> Table {
     let analyzed = plan.get("measured").is_some();
     let mut table = Table::new();
@@ -23,7 +23,7 @@ pub fn table(plan: &Value) -> Table {
     table
 }
 
-/// What stands before an operator, and before those below it.
+/// The tree prefix of an operator's own line, and of the lines below it.
 #[derive(Clone, Default)]
 struct Branch {
     own: String,
@@ -42,7 +42,7 @@ fn add_rows(table: &mut Table, plan: &Value, branch: Branch, analyzed: bool) {
     let name = format!("{}{} {}", branch.own, word("operator"), word("detail"));
     table.add_row(row(name, &plan["estimated"], &plan["measured"], analyzed));
     let children: Vec<&Value> = plan["children"].as_array().into_iter().flatten().collect();
-    // Each worker that an operator runs on.
+    // Add a row for each worker that the operator runs on.
     for (at, estimated) in plan["estimated"]["nodes"].as_array().into_iter().flatten().enumerate() {
         let bar = if children.is_empty() { " " } else { "│" };
         let name = format!("{}{bar}  @ {}", branch.below, estimated["node"].as_str().unwrap_or_default());
@@ -53,7 +53,7 @@ fn add_rows(table: &mut Table, plan: &Value, branch: Branch, analyzed: bool) {
     }
 }
 
-/// A name with its figures.
+/// Returns a table row with a name and its statistics.
 fn row(name: String, estimated: &Value, measured: &Value, analyzed: bool) -> Vec<String> {
     let mut row = vec![name.trim_end().to_owned()];
     for figure in FIGURES {

@@ -13,7 +13,7 @@ use super::super::print_line;
 use super::super::table::{bytes, plain, right, shown, time};
 use super::opened::OpenedStore;
 
-/// Files that are looked at together.
+/// Number of files that are checked concurrently.
 const FILES_AT_ONCE: usize = 8;
 
 pub async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {
@@ -57,7 +57,7 @@ pub async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<E
     Ok(ExitCode::from(u8::from(!found.is_empty() || !unreadable.is_empty())))
 }
 
-/// What is wrong with a file, and whose it is.
+/// A problem with a file, and the tenant and partition that the file belongs to.
 #[derive(Serialize, Deserialize)]
 pub struct Problem {
     pub tenant: String,
@@ -66,7 +66,7 @@ pub struct Problem {
     pub finding: Finding,
 }
 
-/// Objects besides the current files.
+/// The count and size of objects that are not current data files.
 #[derive(Serialize)]
 struct OtherObjects {
     objects: usize,

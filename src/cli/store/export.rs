@@ -1,4 +1,4 @@
-//! `pharos store export`: samples as blocks that Prometheus, Thanos and Mimir read.
+//! `pharos store export`: writes samples as TSDB blocks that Prometheus, Thanos and Mimir can read.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -18,19 +18,19 @@ use super::super::table::time;
 use super::super::{eprint_line, print_line};
 use super::opened::OpenedStore;
 
-/// Longest time of a block. The longest data files are aligned to it, so that each is read for one block.
+/// Maximum time range of a block. The longest data files are aligned to it, so each file is read for only one block.
 const BLOCK_MS: i64 = 7 * 24 * 3600 * 1000;
 
-/// `store` has the arguments that choose what is read.
+/// Returns the `export` command. `store` already has the arguments that select the data.
 pub fn command(store: Command) -> Command {
     store
-        .about("Write samples as blocks of Prometheus, which Thanos and Mimir read too")
+        .about("Export samples as Prometheus TSDB blocks, which Thanos and Mimir can also read")
         .arg(
             Arg::new("folder")
                 .value_name("FOLDER")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("Folder that gets the blocks: the --storage.tsdb.path of a Prometheus that does not run."),
+                .help("Output directory for the blocks, such as the --storage.tsdb.path of a stopped Prometheus."),
         )
         .arg(
             Arg::new("match")
@@ -41,14 +41,14 @@ pub fn command(store: Command) -> Command {
                 .help("Only these series, such as '{job=\"node\"}'. May be repeated. Default: all."),
         )
         .after_help(
-            "Run the same command again after an error: it goes on with the blocks that are not there yet.\n\n\
-             Exit codes: 0 done, 1 something is missing, 2 wrong use.\n\n\
+            "After an error, run the same command again. It skips the blocks that already exist.\n\n\
+             Exit codes: 0 success; 1 some data is missing; 2 invalid usage.\n\n\
              Example:\n  \
              pharos store export ./data /var/lib/prometheus --start=2026-01-01T00:00:00Z --match='{job=\"node\"}'",
         )
 }
 
-/// A wrong one is wrong use, which is said before anything is read.
+/// Validates a selector during argument parsing, so that an invalid one is a usage error before anything is read.
 fn checked_selector(text: &str) -> Result<String, String> {
     match pharos_promql::parse_metric_selector(text, &ParserOptions::default()) {
         Ok(_) => Ok(text.to_owned()),
@@ -56,7 +56,7 @@ fn checked_selector(text: &str) -> Result<String, String> {
     }
 }
 
-/// What all blocks have in common.
+/// The settings that all blocks of an export share.
 struct Export<'a> {
     folder: &'a Path,
     selectors: Vec<String>,
@@ -73,7 +73,7 @@ pub async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow::Resul
     let matcher_sets = selectors.iter().map(parse).collect::<anyhow::Result<_>>()?;
     let export = Export { folder, selectors, matcher_sets };
     let spans = spans(&opened)?;
-    std::fs::create_dir_all(folder).with_context(|| format!("make {}", folder.display()))?;
+    std::fs::create_dir_all(folder).with_context(|| format!("create {}", folder.display()))?;
     let (mut samples, mut blocks) = (0, 0);
     for (at, range) in spans.iter().enumerate() {
         let name = name(&opened, &export, *range)?;
@@ -95,10 +95,10 @@ pub async fn run(mut opened: OpenedStore, matches: &ArgMatches) -> anyhow::Resul
     Ok(ExitCode::from(u8::from(warn_of_missing(&opened))))
 }
 
-/// Data files, with the lists that they stand in.
+/// Data files, grouped with the manifest that lists them.
 type Files = Vec<(Arc<Manifest>, Vec<FileEntry>)>;
 
-/// Data files with all samples, by the manifest that names them.
+/// Returns the raw data files that overlap `range`, grouped by manifest.
 fn files(opened: &OpenedStore, range: TimeRange) -> Files {
     let is_in = |file: &&FileEntry| TimeRange::new(file.min_ts, file.max_ts).overlaps(range);
     let of_manifest = |manifest: &Manifest| {
@@ -108,14 +108,14 @@ fn files(opened: &OpenedStore, range: TimeRange) -> Files {
     opened.manifests().filter_map(of_manifest).collect()
 }
 
-/// The times of the blocks: whole weeks, but for the first and the last.
+/// Returns the time ranges of the blocks. All but the first and the last are whole weeks.
 fn spans(opened: &OpenedStore) -> anyhow::Result<Vec<TimeRange>> {
     let found = files(opened, opened.range);
     let Some((first, _)) = found.first() else {
-        bail!("there is no data file of this tenant and time: the newest hours are not in files yet");
+        bail!("no data file matches this tenant and time range: the most recent hours are not yet in data files");
     };
     if found.iter().any(|(manifest, _)| manifest.tenant != first.tenant) {
-        bail!("the files are of several tenants: choose one with --tenant");
+        bail!("the files belong to several tenants: choose one with --tenant");
     }
     let files = || found.iter().flat_map(|(_, files)| files);
     let start_ms = files().map(|file| file.min_ts).min().unwrap_or_default().max(opened.range.start_ms);
@@ -133,7 +133,8 @@ fn spans(opened: &OpenedStore) -> anyhow::Result<Vec<TimeRange>> {
     Ok(spans)
 }
 
-/// The same for the same samples, so that a block is written once however often the command runs.
+/// Returns the ULID of a block. It is deterministic, so that a block is written only once even if the command is run
+/// again.
 fn name(opened: &OpenedStore, export: &Export<'_>, range: TimeRange) -> anyhow::Result<String> {
     let tenant = opened.manifests().next().map(|manifest| &manifest.tenant);
     let what = serde_json::to_vec(&(tenant, &export.selectors, range.start_ms, range.end_ms))?;
@@ -142,7 +143,8 @@ fn name(opened: &OpenedStore, export: &Export<'_>, range: TimeRange) -> anyhow::
     Ok(ulid(u64::try_from(range.start_ms).unwrap_or_default(), *others))
 }
 
-/// Data files are replaced while a cluster runs: where one is not there any more, the newest list says what has its samples.
+/// Writes a block. A running cluster may replace data files in the meantime, so after an error this reloads the
+/// manifests and retries if the files have changed.
 async fn write_newest(
     opened: &mut OpenedStore,
     export: &Export<'_>,
@@ -161,7 +163,7 @@ async fn write_newest(
         };
         opened.read_again().await?;
         if keys(&self::files(opened, range)) == before {
-            return Err(error.context(format!("block {name} is not written")));
+            return Err(error.context(format!("cannot write block {name}")));
         }
     }
 }
@@ -193,13 +195,14 @@ async fn write(
     written.await?
 }
 
-/// Says what is not in the blocks because it is lost or not known.
+/// Reports samples that are missing from the blocks because their files are lost or their manifest is unreadable.
+/// Returns whether there are any.
 fn warn_of_missing(opened: &OpenedStore) -> bool {
     let lost: u64 =
         opened.manifests().flat_map(|manifest| manifest.lost_in(opened.range)).map(|lost| lost.samples).sum();
     if lost > 0 {
         eprint_line(format_args!(
-            "warning: {lost} samples are missing: their data files were lost and taken out of the list"
+            "warning: {lost} samples are missing: their data files were lost and removed from the manifest"
         ));
     }
     let unknown = opened.unreadable().count();

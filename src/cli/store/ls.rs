@@ -48,7 +48,7 @@ fn as_json(manifest: &Manifest, file: &FileEntry) -> Value {
     })
 }
 
-/// The level, and the resolution of a downsampled copy.
+/// Formats the level of a file, and its resolution if it is downsampled.
 fn kind(level: u8, resolution_ms: i64) -> String {
     if resolution_ms == 0 { level.to_string() } else { format!("{level}, {}", duration::format_ms(resolution_ms)) }
 }
@@ -75,7 +75,7 @@ fn each(files: &[(&Manifest, &FileEntry)]) -> String {
     shown(&table)
 }
 
-/// What files of one time are together.
+/// The files of one tenant, level and resolution that cover the same time range.
 struct Group<'a> {
     tenant: &'a str,
     level: u8,
@@ -91,7 +91,7 @@ impl Group<'_> {
     }
 }
 
-/// A line for the files of all partitions that cover the same time.
+/// Formats a table with one line for each time range, summing the files of all partitions.
 fn by_time(files: &[(&Manifest, &FileEntry)]) -> String {
     let mut groups: Vec<Group<'_>> = Vec::new();
     for &(manifest, file) in files {

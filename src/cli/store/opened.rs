@@ -1,4 +1,4 @@
-//! Finds the store that a user means, and reads which data files it has.
+//! Opens the object store at a location that the user gives, and reads its manifests.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use prometheus::Registry;
 use super::super::eprint_line;
 use super::super::server::install_crypto;
 
-/// Folder of the objects below a node's storage path.
+/// The directory of the objects within a node's storage path.
 const OBJECTS_DIR: &str = "objects";
-/// Folder that every store has.
+/// The top-level directory of every store.
 const ROOT: &str = "v1";
 
-/// A store, and what is asked for of it.
+/// An open store, with the tenant and time range that the user selected.
 pub struct OpenedStore {
     pub bucket: Bucket,
-    /// Before the key of each object: a URL, or a folder.
+    /// The URL or directory that precedes the key of each object.
     pub base: String,
     pub contents: StoreContents,
     pub range: TimeRange,
@@ -46,14 +46,14 @@ impl OpenedStore {
         let opened = Self { bucket, base, contents, range, tenant };
         for lost in opened.unreadable() {
             eprint_line(format_args!(
-                "warning: the data files of tenant {}, partition {} are not known: {}. The partition's leader lists them again once it runs",
+                "warning: the data files of tenant {}, partition {} are not known: {}. The partition's leader rebuilds the manifest once it is running",
                 lost.tenant, lost.partition, lost.reason
             ));
         }
         Ok(opened)
     }
 
-    /// Reads once more which data files there are.
+    /// Reloads the list of data files.
     pub async fn read_again(&mut self) -> anyhow::Result<()> {
         self.contents = StoreContents::read(&self.bucket).await?;
         Ok(())
@@ -63,17 +63,17 @@ impl OpenedStore {
         self.tenant.as_ref().is_none_or(|asked| asked.as_str() == tenant)
     }
 
-    /// Of the tenants that are asked for.
+    /// Returns the manifests of the selected tenants.
     pub fn manifests(&self) -> impl Iterator<Item = &Manifest> {
         self.contents.manifests.iter().filter(|manifest| self.is_asked_for(&manifest.tenant))
     }
 
-    /// Partitions of these tenants whose data files are not known.
+    /// Returns the unreadable manifests of the selected tenants.
     pub fn unreadable(&self) -> impl Iterator<Item = &UnreadableManifest> {
         self.contents.unreadable.iter().filter(|lost| self.is_asked_for(&lost.tenant))
     }
 
-    /// The data files that are asked for, downsampled copies among them, by tenant, time and partition.
+    /// Returns the selected data files, including downsampled ones, sorted by tenant, time and partition.
     pub fn files(&self) -> Vec<(&Manifest, &FileEntry)> {
         let mut files: Vec<_> =
             self.manifests().flat_map(|manifest| manifest.all_files().map(move |file| (manifest, file))).collect();
@@ -85,14 +85,14 @@ impl OpenedStore {
     }
 }
 
-/// The folder that has the objects. One that does not exist is not made.
+/// Returns the directory that contains the objects. It is not created if it does not exist.
 fn existing(folder: &Path) -> anyhow::Result<PathBuf> {
     let candidates = [folder.to_owned(), folder.join(OBJECTS_DIR)];
     if let Some(found) = candidates.into_iter().find(|folder| folder.join(ROOT).is_dir()) {
         return Ok(found);
     }
     if !folder.is_dir() {
-        bail!("there is no such folder");
+        bail!("no such directory");
     }
-    bail!("it has no folder {ROOT} or {OBJECTS_DIR}/{ROOT}: give the folder of --object-store or --storage.path")
+    bail!("the directory contains neither {ROOT} nor {OBJECTS_DIR}/{ROOT}: pass the directory of --object-store or --storage.path")
 }

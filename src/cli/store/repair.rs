@@ -1,4 +1,5 @@
-//! `pharos store repair`: has a running cluster mend what a check finds, for only the leader of a partition changes its list of files.
+//! `pharos store repair`: has a running cluster repair the problems that a check finds. The cluster must do this,
+//! because only a partition's leader changes its manifest.
 
 use std::io::{BufRead as _, IsTerminal as _};
 use std::process::ExitCode;
@@ -14,31 +15,30 @@ use super::super::client::{Client, config_file_arg};
 use super::super::{eprint_line, print_line, print_text};
 use super::check::{Problem, table};
 
-/// All data may have to be read.
+/// Timeout of one request. It is long because the node may have to read all data.
 const ANSWER_MAX: Duration = Duration::from_secs(24 * 3600);
 
 pub fn command() -> Command {
     Command::new("repair")
-        .about("Make damaged indexes anew, and take lost data files out of the list, in a running cluster")
+        .about("Rebuild corrupt indexes and remove lost data files from the manifests of a running cluster")
         .arg(
             Arg::new("url")
                 .long("url")
                 .value_name("URL")
                 .default_value("http://localhost:9090")
-                .help("Any node of the cluster, with --web.enable-admin-api."),
+                .help("URL of any node of the cluster that runs with --web.enable-admin-api."),
         )
         .arg(
             Arg::new("deep")
                 .long("deep")
                 .action(ArgAction::SetTrue)
-                .help("Read all data, and compare it with its checksums."),
+                .help("Read all data and verify its checksums."),
         )
-        .arg(Arg::new("yes").long("yes").action(ArgAction::SetTrue).help("Do it without asking."))
+        .arg(Arg::new("yes").long("yes").action(ArgAction::SetTrue).help("Repair without asking for confirmation."))
         .arg(config_file_arg())
         .after_help(
-            "Shows first what is wrong. An index is made of its data file. A data file that is missing or damaged is taken out of the list: \
-             queries work again, and warn that samples of its time are lost. It cannot be taken in again, so look for a backup before.\n\n\
-             Exit codes: 0 nothing is wrong any more, 1 something is left, 2 wrong use.",
+            "The command lists the problems first. An index is rebuilt from its data file. A missing or corrupt data file is removed from the manifest, after which queries work again and warn that samples in its time range are lost. A removed file cannot be added back, so look for a backup first.\n\n\
+             Exit codes: 0 no problems remain; 1 some problems remain; 2 invalid usage.",
         )
 }
 
@@ -53,7 +53,7 @@ pub async fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let client = Client::new(url, matches)?.with_timeout(ANSWER_MAX);
     let deep = matches.get_flag("deep");
     let answer = client.get(&format!("admin/store/check?deep={deep}")).await?["data"].take();
-    let Checked { files, problems } = serde_json::from_value(answer).context("read the answer")?;
+    let Checked { files, problems } = serde_json::from_value(answer).context("parse the response")?;
     if problems.is_empty() {
         print_line(format_args!("{files} data files, nothing to repair"))?;
         return Ok(ExitCode::SUCCESS);
@@ -91,14 +91,14 @@ fn text(done: &Value) -> String {
         Ok(Repaired::Nothing) => "it is whole now".to_owned(),
         Ok(Repaired::IndexRebuilt) => "made anew".to_owned(),
         Ok(Repaired::DataTakenOut) => "taken out of the list".to_owned(),
-        // Of a later release.
+        // The result comes from a newer release.
         Err(_) => done.to_string(),
     }
 }
 
 fn confirmed() -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
-        bail!("nobody can be asked here: --yes does it without asking");
+        bail!("cannot ask for confirmation because standard input is not a terminal: pass --yes to proceed");
     }
     print_text("Go on? [y/N] ")?;
     let mut answer = String::new();

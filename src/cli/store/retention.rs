@@ -1,4 +1,5 @@
-//! `pharos store retention`: asks a node, which knows the rules and the time that data is expired by.
+//! `pharos store retention`: shows the effect of retention rules. It queries a node, because only a node knows the
+//! rules and the time by which data expires.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -14,30 +15,30 @@ use super::super::client::{Client, config_file_arg};
 use super::super::print_line;
 use super::super::table::{bytes, plain, right, shown, time};
 
-/// The indexes of all files may have to be read.
+/// Timeout of the request. It is long because the node may have to read the indexes of all files.
 const ANSWER_MAX: Duration = Duration::from_secs(600);
 
 pub fn command() -> Command {
     Command::new("retention")
-        .about("Show how long what is kept, and what would be deleted now")
+        .about("Show the retention rules and the data that they would delete now")
         .arg(
             Arg::new("file")
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
-                .help("Rules that are not in force yet, as retention.yml has them. Default: those in force."),
+                .help("A retention.yml with rules to preview. Default: the rules in effect."),
         )
         .arg(
             Arg::new("dry-run")
                 .long("dry-run")
                 .action(ArgAction::SetTrue)
-                .help("Change nothing, which this command never does: `pharos cluster config push retention.yml FILE` puts rules into force."),
+                .help("Has no effect, because this command never changes anything. To apply rules, run `pharos cluster config push retention.yml FILE`."),
         )
         .arg(
             Arg::new("url")
                 .long("url")
                 .value_name("URL")
                 .default_value("http://localhost:9090")
-                .help("Any node of the cluster, with --web.enable-admin-api."),
+                .help("URL of any node of the cluster that runs with --web.enable-admin-api."),
         )
         .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON."))
         .arg(config_file_arg())

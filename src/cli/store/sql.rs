@@ -1,4 +1,4 @@
-//! Data files as they are now, for other programs: their paths, or a DuckDB statement over them.
+//! Exposes the current data files to other programs, as a list of paths or as a DuckDB statement.
 
 use std::fmt::Write as _;
 
@@ -10,25 +10,26 @@ use super::opened::OpenedStore;
 
 type Listed<'a> = (&'a Manifest, &'a FileEntry);
 
-/// Those that have the samples of one tenant, at least one.
+/// Returns the raw data files. Fails unless there is at least one and all belong to the same tenant.
 fn with_samples<'a>(files: &[Listed<'a>]) -> anyhow::Result<Vec<Listed<'a>>> {
-    // Downsampled copies have no samples of their own.
+    // Downsampled files only repeat the samples of raw files.
     let files: Vec<_> = files.iter().copied().filter(|(_, file)| file.resolution_ms == 0).collect();
     let Some((first, _)) = files.first() else {
-        bail!("there is no data file of this tenant and time: the newest hours are not in files yet");
+        bail!("no data file matches this tenant and time range: the most recent hours are not yet in data files");
     };
     if files.iter().any(|(manifest, _)| manifest.tenant != first.tenant) {
-        bail!("the files are of several tenants: choose one with --tenant");
+        bail!("the files belong to several tenants: choose one with --tenant");
     }
     Ok(files)
 }
 
-/// A line each.
+/// Formats the paths of the raw data files, one per line.
 pub fn paths(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::Result<String> {
     Ok(with_samples(files)?.iter().map(|(_, file)| format!("{}/{}\n", opened.base, file.key)).collect())
 }
 
-/// One row for each sample, with the labels as the files have them: those that are frequent in columns of their own.
+/// Returns a DuckDB statement that yields one row per sample. Labels are laid out as in the files, where frequent
+/// labels have their own columns.
 pub fn statement(opened: &OpenedStore, files: &[Listed<'_>]) -> anyhow::Result<String> {
     let files = with_samples(files)?;
     let (from, to) = (files.iter().map(|(_, file)| file.min_ts).min(), files.iter().map(|(_, file)| file.max_ts).max());

@@ -12,10 +12,10 @@ use super::super::print_line;
 use super::super::table::{bytes, plain, right, shown};
 use super::opened::OpenedStore;
 
-/// Indexes that are read together.
+/// Number of indexes that are read concurrently.
 const FILES_AT_ONCE: usize = 8;
 
-/// By tenant or by the value of a label, the largest first.
+/// Usage by tenant or by label value, largest first.
 type Ranking = Vec<(String, Usage)>;
 
 pub async fn run(opened: &OpenedStore, matches: &ArgMatches) -> anyhow::Result<ExitCode> {

@@ -1,4 +1,4 @@
-//! All series of a test, for `--debug`.
+//! Prints all series of a test, for `--debug`.
 
 use pharos_model::labels::quote;
 use pharos_model::number::format_f;
@@ -10,7 +10,7 @@ use super::super::eprint_line;
 use super::store::MemoryStore;
 
 pub async fn print_all(store: &MemoryStore, test: &Test) {
-    // PromQL's ranges are whole seconds here.
+    // Round the range up to whole seconds.
     let length_ms = (test.length_ms() / 1000 + 1) * 1000;
     let length = go_duration(length_ms * 1_000_000);
     let expression = format!("{{__name__=~\".+\"}}[{length}]");

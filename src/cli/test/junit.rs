@@ -1,4 +1,4 @@
-//! Results of tests as JUnit's XML, which CI systems show.
+//! Formats test results as JUnit XML for CI systems.
 
 use std::fmt::Write as _;
 
@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 #[derive(Debug, Default)]
 pub struct Suite {
     name: String,
-    /// `2006-01-02T15:04:05`
+    /// The start time, in the format `2006-01-02T15:04:05`.
     pub timestamp: String,
     cases: Vec<Case>,
 }
@@ -15,7 +15,7 @@ pub struct Suite {
 struct Case {
     name: String,
     failures: Vec<String>,
-    /// Why nothing of the file could be run.
+    /// The reason why none of the file's tests could be run.
     error: Option<String>,
 }
 
@@ -28,12 +28,12 @@ impl Suite {
         self.cases.push(Case { name, failures, error: None });
     }
 
-    /// Nothing of the file could be run.
+    /// Records that none of the file's tests could be run.
     pub fn abort(&mut self, error: String) {
         self.cases.push(Case { name: "unknown".to_owned(), error: Some(error), ..Case::default() });
     }
 
-    /// All that went wrong.
+    /// Returns all failures and errors.
     pub fn problems(&self) -> Vec<&str> {
         self.cases.iter().flat_map(|case| case.failures.iter().chain(&case.error)).map(String::as_str).collect()
     }
@@ -65,7 +65,7 @@ pub fn xml(suites: &[Suite]) -> String {
     out + "</testsuites>"
 }
 
-/// Characters that XML cannot hold at all become U+FFFD.
+/// Escapes text for XML. Characters that XML cannot represent become U+FFFD.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {

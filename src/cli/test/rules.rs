@@ -1,4 +1,5 @@
-//! `pharos test rules FILE…`: unit tests of rules, with `promtool`'s files, flags, texts and exit codes.
+//! `pharos test rules FILE…`: runs unit tests for rules, with the file format, flags, output and exit codes of
+//! `promtool`.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -26,30 +27,30 @@ use super::{dump, runtime};
 
 pub fn command() -> Command {
     Command::new("rules")
-        .about("Run unit tests of rules")
+        .about("Run unit tests for rules")
         .arg(files_arg())
         .arg(
             Arg::new("run")
                 .long("run")
                 .value_name("REGEX")
                 .action(ArgAction::Append)
-                .help("Run only tests whose name it matches; may be given several times"),
+                .help("Run only tests whose name matches this regular expression. Repeatable"),
         )
         .arg(
             Arg::new("junit")
                 .long("junit")
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
-                .help("Write the results there, as JUnit's XML"),
+                .help("Write the results to this file as JUnit XML"),
         )
-        .arg(flag("diff", "Show alerts that differ as one text with colours"))
-        .arg(flag("debug", "Tell how long each test took, and all series that it had in the end"))
+        .arg(flag("diff", "Show differences between expected and actual alerts as a coloured diff"))
+        .arg(flag("debug", "Print the duration of each test and all series at its end"))
         .arg(check::ignore_unknown_fields())
         .arg(features::argument())
         .after_help("Example: pharos test rules tests/*.yml")
 }
 
-/// What holds for all files.
+/// The settings that apply to all test files.
 #[derive(Debug)]
 struct Settings {
     run: Option<SearchRegex>,
@@ -77,7 +78,7 @@ pub fn run(matches: &ArgMatches) -> anyhow::Result<ExitCode> {
     let (runtime, mut suites, mut code) = (runtime()?, Vec::new(), ExitCode::SUCCESS);
     for file in files {
         print_line(format_args!("Processing test file: {}", file.display()))?;
-        // On a thread of the runtime: the stack of this one is not ours to choose.
+        // Run on a runtime thread, because the stack size of the main thread cannot be set.
         let settings = Arc::clone(&settings);
         let suite = runtime.block_on(runtime.spawn(async move { settings.file(&file).await }))?;
         let problems = suite.problems();
@@ -138,7 +139,7 @@ impl Settings {
         suite
     }
 
-    /// The groups of rule files in the order of their evaluation, or all that is wrong with the first file that does not hold.
+    /// Returns the groups of the rule files in evaluation order, or all errors of the first invalid file.
     fn groups(&self, files: &[PathBuf], indices: &HashMap<&str, usize>) -> Result<Vec<Group>, Vec<String>> {
         let mut groups = Vec::new();
         for file in files {
@@ -192,7 +193,7 @@ impl Settings {
     }
 }
 
-/// The files that the patterns match, each once. They are relative to the file of the tests.
+/// Returns the rule files that the patterns match, without duplicates. Patterns are relative to the test file.
 fn rule_files(tests: &Path, file: &TestFile) -> Result<Vec<PathBuf>, String> {
     let (mut found, mut known) = (Vec::new(), HashSet::new());
     for pattern in &file.rule_files {
@@ -212,7 +213,7 @@ fn rule_files(tests: &Path, file: &TestFile) -> Result<Vec<PathBuf>, String> {
     Ok(found)
 }
 
-/// Without `.` and `..`, whatever links there are.
+/// Removes `.` and `..` from a path lexically, without resolving symbolic links.
 fn clean(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for part in path.components() {
@@ -227,7 +228,7 @@ fn clean(path: &Path) -> PathBuf {
     clean
 }
 
-/// Why a file cannot be read, as Go says it.
+/// Formats a read error as Go does.
 fn unreadable(path: &Path, error: &io::Error) -> String {
     let step = if error.kind() == io::ErrorKind::IsADirectory { "read" } else { "open" };
     format!("{step} {}: {}", path.display(), pharos_fs::problem(error))

@@ -1,4 +1,4 @@
-//! The series of one test, in memory, behind the whole query engine.
+//! An in-memory store for the series of one test, queried through the full query engine.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -65,7 +65,8 @@ impl Store for MemoryStore {
     }
 }
 
-/// Why a sample cannot follow the newest of its series. The same one again can.
+/// Returns the reason why a sample cannot be appended after the newest sample of its series, if any. An exact duplicate
+/// is allowed.
 fn conflict((newest, existing): &(TimestampMs, Point), ts: TimestampMs, point: &Point) -> Option<String> {
     if ts < *newest {
         return Some("out of order sample".to_owned());

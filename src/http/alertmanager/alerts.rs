@@ -1,4 +1,4 @@
-//! `alerts`, `alerts/groups`.
+//! The `alerts` and `alerts/groups` endpoints.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::http::HttpState;
 use crate::http::error::ApiError;
 use crate::node::{App, look_up};
 
-/// Longest list of alerts in one request. Prometheus sends 256 at a time.
+/// Maximum size of a request that posts alerts. Prometheus sends 256 alerts at a time.
 const ALERTS_BYTES_MAX: usize = 32 << 20;
 
 pub async fn alerts(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Rejection> {
@@ -37,7 +37,8 @@ pub async fn groups(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, R
     list(&app, &uri, Snapshot::groups).await
 }
 
-/// What `see` finds in the alerts as they are now. That takes a while where there are many alerts and silences.
+/// Responds with the result of `see` on a snapshot of the current alerts. It runs on a blocking thread, because it is
+/// slow with many alerts and silences.
 async fn list<T: Serialize + 'static>(
     app: &App,
     uri: &Uri,
@@ -62,7 +63,7 @@ async fn list<T: Serialize + 'static>(
     Ok(until_sent(json_response(json), memory))
 }
 
-/// An alert as clients send it. `null` is what is missing.
+/// An alert as clients post it. A `null` field counts as missing.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct PostableAlert {
@@ -91,7 +92,7 @@ pub async fn post(
     let posted = alertmanager.post(alerts, app.flags.alertmanager.grammar == Grammar::Classic).await;
     metrics.rejected(posted.invalid.len(), posted.limited.len());
     for limit in &posted.limited {
-        warn!(error = %limit, "an alert is dropped");
+        warn!(error = %limit, "dropped an alert");
     }
     if posted.invalid.is_empty() {
         return Ok(StatusCode::OK);
@@ -101,7 +102,7 @@ pub async fn post(
 }
 
 impl PostableAlert {
-    /// `at` is its place in the list.
+    /// Validates and converts the alert. `at` is its index in the request, for error messages.
     pub(super) fn posted(self, at: usize) -> Result<PostedAlert, Rejection> {
         let labels = self.labels.ok_or_else(|| Rejection::missing(&format!("{at}.labels")))?;
         let generator_url = self.generator_url.unwrap_or_default();
@@ -123,7 +124,7 @@ pub(super) fn texts(texts: Texts) -> BTreeMap<String, String> {
     texts.into_iter().map(|(name, text)| (name, text.unwrap_or_default())).collect()
 }
 
-/// Whether it has a scheme, or is a path on some host.
+/// Returns whether `text` has a scheme or is an absolute path.
 fn is_uri(text: &str) -> bool {
     let is_scheme = |scheme: &str| {
         let rest = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);

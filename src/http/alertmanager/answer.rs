@@ -1,5 +1,5 @@
-//! Answers in the Alertmanager's shape: JSON without anything around it, an error as a JSON text, and one that its schema finds as a code
-//! with a message.
+//! Responses in the Alertmanager's format. Results are JSON without an envelope, errors are JSON strings, and schema
+//! violations are objects with a code and a message.
 
 use std::time::Duration;
 
@@ -16,12 +16,12 @@ use super::super::body::BodyError;
 use super::super::error::{ApiError, with_retry_after};
 use crate::node::silences::WriteError;
 
-/// Codes of the schema's own, which are no HTTP status.
+/// Error codes of the schema validation. They are not HTTP status codes.
 pub const WRONG_TYPE: u16 = 601;
 const MISSING: u16 = 602;
 pub const TOO_FEW_ITEMS: u16 = 612;
 
-/// Why something was not done.
+/// The reason why a request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rejection {
     Text {
@@ -29,12 +29,12 @@ pub enum Rejection {
         text: String,
         retry_after: Option<Duration>,
     },
-    /// The request is not what the schema describes.
+    /// The request violates the schema.
     Schema {
         code: u16,
         message: String,
     },
-    /// There is no such silence.
+    /// The silence does not exist.
     NotFound,
 }
 
@@ -48,8 +48,7 @@ impl Rejection {
     }
 
     pub fn not_configured() -> Self {
-        let text = "this cluster is no Alertmanager, for it has no alertmanager.yml: give the nodes one with --alertmanager.config.file, or \
-                    all of them the same with `pharos cluster config push alertmanager.yml FILE`";
+        let text = "the Alertmanager is disabled because this cluster has no alertmanager.yml: set --alertmanager.config.file on each node, or configure all nodes with `pharos cluster config push alertmanager.yml FILE`";
         Self::Text { status: StatusCode::SERVICE_UNAVAILABLE, text: text.to_owned(), retry_after: None }
     }
 }
@@ -101,7 +100,7 @@ impl From<WriteError> for Rejection {
     }
 }
 
-/// What was asked for.
+/// Returns a successful JSON response.
 pub fn json(value: &impl Serialize) -> Response {
     let mut body = serde_json::to_vec(value).expect("texts, numbers and lists of them have a form in JSON");
     body.push(b'\n');

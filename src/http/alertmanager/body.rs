@@ -1,4 +1,4 @@
-//! Request bodies, read as the Alertmanager's schema has them.
+//! Reads request bodies as the Alertmanager's schema specifies.
 
 use axum::body::Body;
 use http::{HeaderMap, header};
@@ -9,10 +9,10 @@ use super::answer::Rejection;
 use crate::http::body::BodyReader;
 
 const JSON: &str = "application/json";
-/// What a client means that does not say what it sends.
+/// The content type that is assumed if the request has none.
 const BYTES: &str = "application/octet-stream";
 
-/// The parameter `name`, which is the whole body, of at most `bytes_max`.
+/// Reads and parses a body of at most `bytes_max`. `name` is the name of the body parameter in error messages.
 pub async fn read<T: DeserializeOwned>(
     bodies: &BodyReader,
     headers: &HeaderMap,
@@ -34,7 +34,7 @@ pub(super) fn parse<T: DeserializeOwned>(headers: &HeaderMap, body: &[u8], name:
         let message = format!("unsupported media type {media_type}, only [{JSON}] are allowed");
         return Err(Rejection::Schema { code: 415, message });
     }
-    // What follows the first value is not looked at.
+    // Data after the first JSON value is ignored.
     T::deserialize(&mut serde_json::Deserializer::from_slice(body)).map_err(|error| {
         let message = format!("parsing {name} body from \"\" failed, because {error}");
         Rejection::Schema { code: 400, message }

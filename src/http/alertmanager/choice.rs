@@ -1,4 +1,4 @@
-//! Which alerts, groups and silences a request asks for.
+//! Parses the query parameters that filter alerts, groups and silences.
 
 use pharos_alertmanager::api::{AlertFilter, SilenceFilter};
 use pharos_alertmanager::matcher::{Grammar, matcher, parse_matcher};
@@ -7,10 +7,10 @@ use pharos_model::{MatchOp, Matcher};
 use super::super::params::Params;
 use super::answer::Rejection;
 
-/// `muted` is asked of groups alone.
+/// Parses the filter for alerts and groups. `muted` applies only to groups.
 pub fn of_alerts(params: &Params, grammar: Grammar) -> Result<AlertFilter, Rejection> {
     let matchers = matchers(params, "filter", grammar).map_err(Rejection::bad_request)?;
-    // Errors show the pattern so.
+    // Anchor the pattern here, because error messages show the anchored form.
     let whole = params.get("receiver").map(|pattern| format!("^(?:{pattern})$"));
     let receiver = whole.map(|pattern| matcher(MatchOp::Regex, "receiver", &pattern)).transpose();
     let receiver =
@@ -45,7 +45,7 @@ fn matchers(params: &Params, name: &str, grammar: Grammar) -> Result<Vec<Matcher
     params.all(name).map(read).collect()
 }
 
-/// On unless it is said otherwise, and off whatever is said that does not mean yes.
+/// Parses a boolean parameter. It is true if absent or empty, and false for any value that is not in `YES`.
 fn is_on(params: &Params, name: &str) -> bool {
     const YES: [&str; 10] = ["true", "1", "yes", "ok", "y", "on", "selected", "checked", "t", "enabled"];
     let given = params.all(name).last().filter(|text| !text.is_empty());

@@ -1,5 +1,5 @@
-//! `silences/import`: takes over silences of another Alertmanager as they are, with ids and times, also those that have ended. They come
-//! as `GET silences` shows them.
+//! `silences/import`: imports the silences of another Alertmanager unchanged, with their ids and times, including
+//! expired ones. The body has the format of the `GET silences` response.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -16,7 +16,7 @@ use super::time::Time;
 use super::{answer, body};
 use crate::http::HttpState;
 
-/// Of a request. Whoever has more silences sends several.
+/// Maximum size of a request. A client with more silences sends several requests.
 const BODY_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Deserialize)]
@@ -36,7 +36,7 @@ pub async fn silences(
     let grammar = app.flags.alertmanager.grammar;
     let silences = known.into_iter().map(|one| one.complete(grammar)).collect::<Result<Vec<_>, _>>()?;
     let taken = app.alertmanager.silences().take_over(silences).await?;
-    info!(silences = taken.silences, written = taken.written, "took over silences of another Alertmanager");
+    info!(silences = taken.silences, written = taken.written, "imported silences from another Alertmanager");
     Ok(answer::json(&taken))
 }
 

@@ -1,4 +1,5 @@
-//! `silences`, `silence/<id>`. Any node reads and writes those of the whole cluster; writing needs the metadata group.
+//! The `silences` and `silence/<id>` endpoints. Any node can read and write the silences of the whole cluster. Writes
+//! require the metadata group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ use crate::http::HttpState;
 use crate::node::App;
 use crate::node::silences::{WriteError, is_uuid};
 
-/// Of a body: what is written of it is as long as the text without JSON's escapes.
+/// Maximum size of a request body. It exceeds the limit of a stored silence, which does not include JSON escapes.
 const BODY_BYTES_MAX: usize = 8 * SILENCE_BYTES_MAX;
 
 pub async fn silences(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Rejection> {
@@ -67,7 +68,7 @@ pub async fn post(
     Ok(answer::json(&json!({"silenceID": id})))
 }
 
-/// With `--log.silences`.
+/// Logs a change of a silence if `--log.silences` is set.
 fn log(app: &App, id: &str, what: &str) {
     if app.flags.alertmanager.silences_logged {
         app.alertmanager.silences().read(|all| {
@@ -82,7 +83,7 @@ fn uuid(id: String) -> Result<String, Rejection> {
     if is_uuid(&id) { Ok(id) } else { Err(Rejection::Schema { code: WRONG_TYPE, message: message() }) }
 }
 
-/// A silence as clients send it. `null` is what is missing.
+/// A silence as clients post it. A `null` field counts as missing.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct PostableSilence {
@@ -105,7 +106,7 @@ struct PostableMatcher {
 }
 
 impl PostableSilence {
-    /// What is missing is told in the order of the names.
+    /// Validates and converts the silence. Missing fields are reported in alphabetical order.
     pub(super) fn posted(self, grammar: Grammar) -> Result<PostedSilence, Rejection> {
         let comment = self.comment.ok_or_else(|| Rejection::missing("comment"))?;
         let created_by = self.created_by.ok_or_else(|| Rejection::missing("createdBy"))?;

@@ -1,4 +1,4 @@
-//! `status`, `receivers`.
+//! The `status` and `receivers` endpoints.
 
 use std::sync::Arc;
 
@@ -35,7 +35,8 @@ pub async fn status(State(app): State<Arc<App>>) -> Result<Response, Rejection> 
     })))
 }
 
-/// The nodes that are heard. Of a node alone there are none, as of an Alertmanager without others.
+/// Returns the cluster status with the live nodes. A standalone node lists no peers, like an Alertmanager without
+/// clustering.
 fn cluster(app: &App, view: &View<'_>) -> Value {
     if view.ctx.members == 1 {
         return json!({"peers": [], "status": "disabled"});

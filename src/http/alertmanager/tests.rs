@@ -1,4 +1,4 @@
-//! What requests say, and what is wrong with them: each refusal is that of a real Alertmanager.
+//! Tests of request parsing and validation. Each expected error is the one that a real Alertmanager returns.
 
 use axum::response::IntoResponse as _;
 use http::{HeaderMap, HeaderValue, header};

@@ -1,25 +1,25 @@
-//! Times as clients write them.
+//! Parses the time formats that clients send.
 
 use chrono::{DateTime, NaiveDateTime};
 use pharos_model::TimestampMs;
 use pharos_model::labels::quote;
 use serde::{Deserialize, Deserializer, de};
 
-/// Go's zero time: what clients send that know no time.
+/// Go's zero time, which clients send for an unset time.
 const UNKNOWN: TimestampMs = -62_135_596_800_000;
 
-/// In milliseconds since 1970. An empty text is read as the time that is not known.
+/// A time in Unix milliseconds. An empty string parses as `UNKNOWN`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Time(pub TimestampMs);
 
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        read(&text).map(Self).ok_or_else(|| de::Error::custom(format!("{} is no date and time", quote(&text))))
+        read(&text).map(Self).ok_or_else(|| de::Error::custom(format!("{} is not a valid date and time", quote(&text))))
     }
 }
 
-/// RFC 3339, and the shorter forms of ISO 8601 that the Alertmanager reads; without a zone in UTC.
+/// Parses RFC 3339 and the shorter ISO 8601 forms that the Alertmanager accepts. A time without a zone is in UTC.
 fn read(text: &str) -> Option<TimestampMs> {
     if text.is_empty() {
         return Some(UNKNOWN);

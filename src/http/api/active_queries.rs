@@ -1,4 +1,5 @@
-//! `status/active_queries`: the queries under way on all nodes, as VictoriaMetrics lists them, and ending one. `status/slow_queries`.
+//! `status/active_queries` lists the running queries of all nodes, in the format of VictoriaMetrics, and cancels them.
+//! `status/slow_queries` lists slow queries.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use super::super::params::Params;
 use super::{success, warned};
 use crate::node::App;
 
-/// Times are in milliseconds.
+/// A query in the response. Times are in milliseconds.
 #[derive(Serialize)]
 struct Listed {
     id: String,
@@ -26,10 +27,10 @@ struct Listed {
     step: i64,
     duration: String,
     state: &'static str,
-    /// Not known of one that has failed.
+    /// Unknown for a failed query.
     #[serde(skip_serializing_if = "Option::is_none")]
     samples: Option<u64>,
-    /// As in the query log.
+    /// The same fields as in the query log.
     #[serde(flatten)]
     origin: Option<QueryOrigin>,
 }
@@ -67,7 +68,7 @@ pub async fn list(State(app): State<Arc<App>>) -> Response {
     warned(&listed, &gathered.warnings)
 }
 
-/// The newest first.
+/// Lists the slow queries, newest first.
 pub async fn slow(State(app): State<Arc<App>>) -> Response {
     #[derive(Serialize)]
     struct Slow {
@@ -87,15 +88,15 @@ pub async fn slow(State(app): State<Arc<App>>) -> Response {
     warned(&listed, &gathered.warnings)
 }
 
-/// Whoever waits for the query gets an error that says so.
+/// Cancels a query. Its client receives a cancellation error.
 pub async fn cancel(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     let text = params.get("id").unwrap_or_default();
     let (node, number) = parse_id(text)
-        .ok_or_else(|| ApiError::invalid_parameter("id", format!("cannot parse {text:?} to the id of a query")))?;
+        .ok_or_else(|| ApiError::invalid_parameter("id", format!("cannot parse {text:?} to a query id")))?;
     match app.node.cancel_query(node, number).await {
         Ok(true) => Ok(success(&())),
-        Ok(false) => Err(ApiError::new(ErrorType::NotFound, format!("query {text} has ended"))),
-        Err(reason) => Err(ApiError::temporary(format!("node {node} does not answer: {reason}"))),
+        Ok(false) => Err(ApiError::new(ErrorType::NotFound, format!("query {text} is no longer running"))),
+        Err(reason) => Err(ApiError::temporary(format!("node {node} is unreachable: {reason}"))),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `admin/tsdb/*`: deleting series and taking snapshots. What is below `admin` needs `--web.enable-admin-api`.
+//! `admin/tsdb/*`: deletes series and takes snapshots. All routes below `admin` require `--web.enable-admin-api`.
 
 use std::sync::Arc;
 
@@ -13,15 +13,15 @@ use super::super::params::Params;
 use super::{success, tenant_of, warned};
 use crate::node::App;
 
-/// Worded as in Prometheus.
+/// Checks that the admin API is enabled, with the error message of Prometheus.
 fn enabled(app: &App) -> Result<(), ApiError> {
     if app.flags.web_admin_api { Ok(()) } else { Err(ApiError::new(ErrorType::Unavailable, "admin APIs disabled")) }
 }
 
-/// The same for what Prometheus does not have; says what to do.
+/// Checks that the admin API is enabled, for routes that Prometheus does not have. The error names the flag to set.
 pub(super) fn allowed(app: &App) -> Result<(), ApiError> {
     enabled(app).map_err(|error| {
-        let message = format!("{}: a node that is started with --web.enable-admin-api can be asked", error.message);
+        let message = format!("{}: send the request to a node that runs with --web.enable-admin-api", error.message);
         ApiError { message, ..error }
     })
 }
@@ -48,13 +48,14 @@ pub async fn delete_series(
 fn delete_error(error: DeleteError) -> ApiError {
     match error {
         DeleteError::Matchers(refused) => ApiError::bad_data(refused.to_string()),
-        // What was done before that may be done again.
+        // The deletion is idempotent, so the client can retry after a partial failure.
         DeleteError::Head(error) => ApiError::temporary(error.to_string()),
         DeleteError::Files(error) => error.into(),
     }
 }
 
-/// Deleted samples are hidden at once. Data files that have them are written anew in the background: this says how many are left.
+/// Reports how many data files still contain deleted samples. Deleted samples are hidden immediately, and the files are
+/// rewritten in the background.
 pub async fn clean_tombstones(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, ApiError> {
     enabled(&app)?;
     let manifests = app.node.manifests(&tenant_of(&headers)?).await?;
@@ -62,7 +63,7 @@ pub async fn clean_tombstones(State(app): State<Arc<App>>, headers: HeaderMap) -
         0 => Ok(StatusCode::NO_CONTENT.into_response()),
         left => {
             let warning = format!(
-                "deleted samples are hidden, but {left} data files may have them until they are written anew in the background: ask again"
+                "deleted samples are hidden, but {left} data files may still contain them until they are rewritten in the background: repeat the request to check progress"
             );
             Ok(warned(&json!({}), &[warning]))
         }

@@ -1,4 +1,4 @@
-//! `status/tsdb/blocks`: blocks that have left the head for data files. A block has a file in each partition, and is listed once.
+//! `status/tsdb/blocks`: lists the sealed blocks. A block has one data file in each partition, but is listed once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ struct Block {
     series: u64,
     samples: u64,
     files: u64,
-    /// Of the files and their indexes.
+    /// The size of the data files and their indexes.
     bytes: u64,
     level: u8,
 }
@@ -33,7 +33,7 @@ struct Block {
 fn blocks_of<'a>(files: impl Iterator<Item = &'a FileEntry>) -> Vec<Value> {
     let mut blocks: BTreeMap<(TimestampMs, TimestampMs), Block> = BTreeMap::new();
     for file in files {
-        // An imported file stands for its last sample alone.
+        // The span of an imported file covers only its last sample, so `min_ts` may be earlier.
         let block = blocks.entry((file.start_ms.min(file.min_ts), file.end_ms)).or_default();
         block.series += file.rows;
         block.samples += file.samples;
@@ -60,7 +60,7 @@ fn blocks_of<'a>(files: impl Iterator<Item = &'a FileEntry>) -> Vec<Value> {
     blocks.into_iter().map(shown).collect()
 }
 
-/// A block's name in the form of a ULID, whose first part is a time. It stays the same, and no other block has it.
+/// Returns a stable, unique name for a block in the form of a ULID, whose first part is a time.
 fn ulid(start_ms: TimestampMs, end_ms: TimestampMs) -> String {
     const DIGITS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
     let bits = |ms: TimestampMs| u128::from(ms.max(0) as u64 & ((1 << 48) - 1));

@@ -1,6 +1,8 @@
-//! `status/cluster`: what the cluster looks like. `admin/cluster/*`: nodes that are to go or to stay, behind `--web.enable-admin-api`.
+//! `status/cluster` reports the state of the cluster. `admin/cluster/*` drains, undrains and removes nodes, and
+//! requires `--web.enable-admin-api`.
 //!
-//! A change is answered once the metadata group has it; what follows from it is the controller's and takes its time.
+//! A change is acknowledged once the metadata group has committed it. The controller carries it out afterwards, which
+//! takes time.
 
 use std::sync::Arc;
 
@@ -23,7 +25,8 @@ pub async fn status(State(app): State<Arc<App>>) -> Response {
     success(&with_configs(&status, &configs))
 }
 
-/// The status, with what each node goes by, and `config_differences` where they differ in that.
+/// Returns the status with each node's configuration report, and with `config_differences` for nodes whose
+/// configurations differ.
 fn with_configs(status: &ClusterStatus, configs: &[(NodeName, ConfigReport)]) -> Value {
     let mut answer = json!(status);
     for (at, node) in status.nodes.iter().enumerate() {
@@ -54,24 +57,25 @@ pub async fn remove(State(app): State<Arc<App>>, params: Params) -> Result<Respo
     change(&app, node, MemberChange::Remove { node, force }).await
 }
 
-/// The node that a request is about, once it is clear that the request may be made.
+/// Checks that the admin API is enabled, and resolves the request's `node` parameter.
 async fn named_node(app: &App, params: &Params) -> Result<NodeId, ApiError> {
     allowed(app)?;
     let name =
-        params.get("node").ok_or_else(|| ApiError::bad_data("no node parameter provided: which node is meant?"))?;
+        params.get("node").ok_or_else(|| ApiError::bad_data("no node parameter provided: specify which node to change"))?;
     Ok(app.node.meta().read_topology().await?.resolve_node(name)?)
 }
 
 async fn change(app: &App, node: NodeId, change: MemberChange) -> Result<Response, ApiError> {
     let meta = app.node.meta();
     meta.change_members(change, app.clock.now_ms()).await?;
-    // What this node's own copy says is new enough then. It may not get there in time, which undoes nothing.
+    // The read waits until the local replica includes the change. If it times out, the change is still committed.
     let topology = meta.read_topology().await.unwrap_or_else(|_| meta.topology().borrow().clone());
     Ok(success(&json!({"node": NodeName::from(node), "revision": topology.revision})))
 }
 
-/// The reason not to remove a node that works: what it holds would have a copy less for as long as copying takes. A dead one has none to
-/// give; whether enough others have is for the metadata group to say.
+/// Returns the reason not to remove a live node that is still in use: its partitions would be one replica short until
+/// they are rebuilt. A dead node is not checked here, because it has no replica to contribute. The metadata group
+/// decides whether enough other replicas remain.
 fn in_use(status: &ClusterStatus, node: NodeId) -> Option<String> {
     let name = NodeName::from(node);
     if status.drains.iter().any(|drain| drain.node == name && drain.done) {
@@ -86,7 +90,7 @@ fn in_use(status: &ClusterStatus, node: NodeId) -> Option<String> {
     let vote = if votes { ", and it votes in the metadata group" } else { "" };
     Some(format!(
         "node {} is alive, and {holds} partitions have a replica there{vote}: drain it first (pharos cluster drain {}) and wait until \
-         nothing is left, or force it",
+         the drain is complete, or force the removal",
         name.as_str(),
         name.as_str()
     ))

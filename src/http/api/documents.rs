@@ -1,8 +1,8 @@
-//! `config/documents`: configuration that all nodes have, in versions, written by compare-and-set. Of the one that is the nodes' own
-//! configuration (`prometheus.yml`) nothing is written that this node could not go by.
+//! `config/documents`: versioned configuration that all nodes share, written with compare-and-swap. A version of the
+//! nodes' own configuration (`prometheus.yml`) is written only if this node can load it.
 //!
-//! Which documents there are anyone may read. What is in them may be secret, and whoever writes them makes the nodes read files and
-//! call servers: both need `--web.enable-admin-api`.
+//! Any client may list the documents. Reading their content and writing them requires `--web.enable-admin-api`, because
+//! the content may be secret and a write can make the nodes read files and call servers.
 
 mod diff;
 
@@ -26,7 +26,7 @@ use crate::http::HttpState;
 use crate::node::App;
 use diff::diff;
 
-/// A version without its content.
+/// The metadata of a version, without its content.
 #[derive(Serialize)]
 struct VersionInfo {
     version: u64,
@@ -72,7 +72,7 @@ pub async fn put(
     body: Body,
 ) -> Result<Response, ApiError> {
     allowed(&app)?;
-    // The body is the document, whatever type a client says it has.
+    // The body is the document regardless of its content type, so parameters come only from the URL.
     let expected = expected(&Params::of(uri.query().unwrap_or_default()))?;
     let body = bodies.read(body, DOCUMENT_BYTES_MAX).await.map_err(|error| {
         let retry_after = error.retry_after();
@@ -80,7 +80,7 @@ pub async fn put(
         ApiError { retry_after, ..ApiError::new(kind, format!("reading the document: {error}")) }
     })?;
     let content = text::decode(body.bytes.to_vec())
-        .map_err(|error| ApiError::bad_data(format!("the document is no text: {error}")))?;
+        .map_err(|error| ApiError::bad_data(format!("the document is not valid text: {error}")))?;
     let warnings = checked(&app, &name, &content)?;
     let written = app.node.meta().put_document(&name, expected, content, app.clock.now_ms()).await?;
     Ok(json_response(data_body(&with_name(&name, &written, None), &warnings, &[])))
@@ -94,15 +94,15 @@ pub async fn roll_back(
     allowed(&app)?;
     let expected = expected(&params)?;
     let to =
-        number(&params, "to")?.ok_or_else(|| ApiError::bad_data("no to parameter provided: back to which version?"))?;
+        number(&params, "to")?.ok_or_else(|| ApiError::bad_data("no to parameter provided: specify the version to roll back to"))?;
     let documents = app.node.meta().read_documents().await?;
-    // The files that it names may have gone since it was written.
+    // Validate the old version again, because files that it references may have been deleted since.
     let warnings = checked(&app, &name, &kept(&name, document(&documents, &name)?, to)?.content)?;
     let written = app.node.meta().roll_back_document(&name, expected, to, app.clock.now_ms()).await?;
     Ok(json_response(data_body(&with_name(&name, &written, None), &warnings, &[])))
 }
 
-/// Lines of both versions; by default of the newest and the one before.
+/// Returns a line diff of two versions, by default of the newest version and its predecessor.
 pub async fn difference(
     State(app): State<Arc<App>>,
     Path(name): Path<String>,
@@ -114,7 +114,7 @@ pub async fn difference(
     let to = number(&params, "to")?.unwrap_or(document.current().version);
     let from = number(&params, "from")?.unwrap_or(to.saturating_sub(1));
     let content = |version: u64| match version {
-        // Before the first version there was nothing.
+        // Version 0 is the empty document.
         0 => Ok(String::new()),
         version => kept(&name, document, version).map(|kept| kept.content.clone()),
     };
@@ -127,7 +127,7 @@ pub async fn difference(
 
 fn checked(app: &App, name: &str, content: &str) -> Result<Vec<String>, ApiError> {
     let checked = app.check_document(name, content);
-    checked.map_err(|error| ApiError::bad_data(format!("document {name} is not written: {error}")))
+    checked.map_err(|error| ApiError::bad_data(format!("document {name} was not written: {error}")))
 }
 
 fn with_name(name: &str, version: &DocumentVersion, content: Option<&str>) -> Value {
@@ -144,7 +144,7 @@ fn document<'a>(documents: &'a Documents, name: &str) -> Result<&'a Document, Ap
     documents.get(name).ok_or_else(|| {
         let names: Vec<&str> = documents.iter().map(|(name, _)| name).collect();
         let others =
-            if names.is_empty() { "there is none".to_owned() } else { format!("there are {}", names.join(", ")) };
+            if names.is_empty() { "no documents exist".to_owned() } else { format!("existing documents: {}", names.join(", ")) };
         ApiError::new(ErrorType::NotFound, format!("there is no document {name}; {others}"))
     })
 }
@@ -153,7 +153,7 @@ fn kept<'a>(name: &str, document: &'a Document, version: u64) -> Result<&'a Docu
     document.version(version).ok_or_else(|| {
         let oldest = document.versions().next().map_or(0, |oldest| oldest.version);
         let text =
-            format!("version {version} of document {name} is not kept, {oldest} to {} are", document.current().version);
+            format!("version {version} of document {name} is not available, the retained versions are {oldest} to {}", document.current().version);
         ApiError::new(ErrorType::NotFound, text)
     })
 }
@@ -161,14 +161,13 @@ fn kept<'a>(name: &str, document: &'a Document, version: u64) -> Result<&'a Docu
 fn expected(params: &Params) -> Result<u64, ApiError> {
     number(params, "expected")?.ok_or_else(|| {
         ApiError::bad_data(
-            "no expected parameter provided: it is the version that the document is at, 0 when there is none, so that nobody's change is \
-             lost unseen",
+            "no expected parameter provided: set it to the document's current version, or to 0 for a new document, so that concurrent changes are not overwritten",
         )
     })
 }
 
 fn number(params: &Params, name: &str) -> Result<Option<u64>, ApiError> {
     let read =
-        |text: &str| text.parse().map_err(|_| ApiError::invalid_parameter(name, format!("{text:?} is no version")));
+        |text: &str| text.parse().map_err(|_| ApiError::invalid_parameter(name, format!("{text:?} is not a version number")));
     params.get(name).map(read).transpose()
 }

@@ -1,6 +1,7 @@
-//! `explain`: the plan of an expression with what each operator is reckoned to give and, with `analyze`, what it gave.
+//! `explain`: returns the plan of an expression with the estimated output of each operator and, with `analyze`, the
+//! measured output.
 //!
-//! Figures come by node too, where parts of the plan run on several.
+//! If parts of the plan run on several nodes, the statistics are also broken down by node.
 
 use std::sync::Arc;
 
@@ -36,7 +37,7 @@ pub async fn explain(State(app): State<Arc<App>>, headers: HeaderMap, params: Pa
     Ok(json_response(data_body(&plan, &explanation.warnings, &explanation.infos)))
 }
 
-/// An operator with its children; `node` is where it ran if that was not on workers.
+/// Converts an operator and its children to JSON. `node` is the node on which operators without workers ran.
 fn tree(explained: &Explained, node: &str) -> Value {
     let Explained { operator, detail, estimated, measured, workers, children } = explained;
     let children: Vec<Value> = children.iter().map(|child| tree(child, node)).collect();

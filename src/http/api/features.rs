@@ -1,4 +1,5 @@
-//! `features`: what this server can do, by area, with the names that Prometheus has, so that a client need not guess from a version.
+//! `features`: lists the server's capabilities by area, under their Prometheus names, so that clients need not infer
+//! them from a version.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `import`: parts of blocks of other stores, which `pharos import` sends.
+//! `import`: receives the parts of TSDB blocks that `pharos import` sends.
 
 use std::sync::Arc;
 
@@ -16,17 +16,18 @@ use crate::http::HttpState;
 use crate::node::import_part::{PART_BYTES_MAX, is_block_name};
 use crate::node::{App, ImportRefused};
 
-/// Samples come in, as by remote write.
+/// Checks that the remote-write receiver is enabled, because an import also ingests samples.
 fn enabled(app: &App) -> Result<(), ApiError> {
-    let reason = "remote write receiver needs to be enabled with --web.enable-remote-write-receiver, for imports too";
+    let reason = "remote write receiver needs to be enabled with --web.enable-remote-write-receiver, which imports also require";
     if app.flags.web_remote_write { Ok(()) } else { Err(ApiError::new(ErrorType::NotFound, reason)) }
 }
 
-/// How far `block` has come, and from when on samples would be kept beside those of `newest`, with `bytes` more.
+/// Returns the import progress of `block`, and the time from which samples would be retained once samples up to
+/// `newest` and `bytes` more bytes are imported.
 pub async fn state(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
     enabled(&app)?;
     let block = params.get("block").filter(|name| is_block_name(name));
-    let block = block.ok_or_else(|| ApiError::bad_data("parameter \"block\" has to be the name of a block"))?;
+    let block = block.ok_or_else(|| ApiError::bad_data("parameter \"block\" must be the name of a block"))?;
     let newest_ms = params.time_or("newest", TimestampMs::MIN)?;
     let bytes = params.get("bytes").unwrap_or("0").parse::<u64>();
     let bytes = bytes.map_err(|error| ApiError::invalid_parameter("bytes", error))?;
@@ -34,7 +35,7 @@ pub async fn state(State(app): State<Arc<App>>, headers: HeaderMap, params: Para
     Ok(success(&state))
 }
 
-/// Takes a part in. The answer goes when it is in the object store.
+/// Imports one part, and responds once the part is in the object store.
 pub async fn part(
     State(HttpState { app, bodies, .. }): State<HttpState>,
     headers: HeaderMap,

@@ -1,4 +1,4 @@
-//! `status/metric_usage`: who has asked for a metric.
+//! `status/metric_usage`: lists the clients that have queried a metric.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::node::App;
 
 pub async fn list(State(app): State<Arc<App>>, headers: HeaderMap, params: Params) -> Result<Response, ApiError> {
     let metric = params.get("metric").filter(|metric| !metric.is_empty());
-    let metric = metric.ok_or_else(|| ApiError::invalid_parameter("metric", "the name of a metric is missing"))?;
+    let metric = metric.ok_or_else(|| ApiError::invalid_parameter("metric", "a metric name is required"))?;
     let gathered = app.node.metric_usage(&tenant_of(&headers)?, metric).await;
     let listed = |MetricUse { client, queries, last_ms, last_query }| json!({"clientIP": client, "queries": queries, "last": last_ms, "lastQuery": last_query});
     let listed: Vec<_> = gathered.merged.into_iter().map(listed).collect();

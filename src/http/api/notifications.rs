@@ -1,4 +1,4 @@
-//! `status/notifications`: who was told what of which alerts, as this node knows it.
+//! `status/notifications`: lists which receivers were notified of which alerts, as far as this node knows.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use serde_json::json;
 use super::success;
 use crate::node::App;
 
-/// `configured` is false while the cluster notifies nobody itself.
+/// Lists the notifications by alert group. `configured` is false while the built-in Alertmanager has no configuration.
 pub async fn notifications(State(app): State<Arc<App>>) -> Response {
     let alertmanager = app.alertmanager.get();
     let groups = alertmanager.map(|alertmanager| alertmanager.notifications()).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! `query`, `query_range`, `query_exemplars`, `format_query`, `parse_query`.
+//! The `query`, `query_range`, `query_exemplars`, `format_query` and `parse_query` endpoints.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use super::{json_response, success, tenant_of};
 use crate::json::StatsDetail;
 use crate::node::{App, IndexRequest, look_up};
 
-/// Most points of one series that a range query may ask for.
+/// Maximum number of points per series in a range query.
 const POINTS_MAX: i64 = 11_000;
 
 pub async fn instant(
@@ -57,7 +57,7 @@ pub async fn range(
     Ok(json_response(json::query_answer(annotated(&app, &tenant, limited(outcome, limit)), stats)))
 }
 
-/// When a range query is evaluated.
+/// Parses and validates the start, end and step of a range query.
 pub(super) fn steps(params: &Params) -> Result<QueryRange, ApiError> {
     let start_ms = params.required_time("start")?;
     let end_ms = params.required_time("end")?;
@@ -81,8 +81,8 @@ pub(super) fn steps(params: &Params) -> Result<QueryRange, ApiError> {
     Ok(QueryRange { start_ms, end_ms, step: Duration::from_millis(step_ms as u64) })
 }
 
-/// What is asked for besides the expression and its times. The results cache is passed over by `nocache=1` and by
-/// `Cache-Control: no-store`, and where statistics are asked for, which are to be those of the query.
+/// Parses the query options other than the expression and its times. The results cache is bypassed with `nocache=1`,
+/// with `Cache-Control: no-store`, and when statistics are requested, because they must describe the whole query.
 pub(super) fn options(params: &Params, headers: &HeaderMap) -> Result<(QueryOptions, StatsDetail), ApiError> {
     let duration = |name| -> Result<Option<Duration>, ApiError> {
         match params.duration_ms(name)? {
@@ -106,14 +106,14 @@ pub(super) fn options(params: &Params, headers: &HeaderMap) -> Result<(QueryOpti
     Ok((options, stats))
 }
 
-/// Which data files are read: `resolution`, or `max_source_resolution` as Thanos has it.
+/// Returns the resolution to read, from the `resolution` parameter or from Thanos' `max_source_resolution`.
 pub(super) fn resolution(app: &App, params: &Params) -> Result<Resolution, ApiError> {
     let given = ["resolution", "max_source_resolution"].into_iter().find_map(|name| Some((name, params.get(name)?)));
     let wanted = match given {
         Some((name, text)) => {
             text.parse().map_err(|error: UnknownResolution| ApiError::invalid_parameter(name, error))?
         }
-        // Nobody has made any copies, unless with an earlier command line.
+        // With downsampling off, downsampled files exist only if it was enabled in an earlier run.
         None if !app.flags.node.downsampling.is_on => Resolution::Raw,
         None => app.flags.query_resolution,
     };
@@ -173,7 +173,7 @@ fn collect_selectors(expr: &Expr, out: &mut Vec<Vec<pharos_model::Matcher>>) {
     expr.children().into_iter().for_each(|child| collect_selectors(child, out));
 }
 
-/// A label set as a JSON object.
+/// Converts a label set to a JSON object.
 pub fn label_map(labels: &LabelSet) -> serde_json::Map<String, serde_json::Value> {
     labels.iter().map(|label| (label.name.to_owned(), label.value.into())).collect()
 }

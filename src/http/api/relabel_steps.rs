@@ -1,4 +1,5 @@
-//! `targets/relabel_steps` and `scrape_pools/config`: how a job makes its targets, for people who look for one that is missing.
+//! `targets/relabel_steps` and `scrape_pools/config`: show how a job derives its targets, to help find out why a target
+//! is missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ pub async fn relabel_steps(State(app): State<Arc<App>>, params: Params) -> Resul
     Ok(success(&json!({"steps": steps(&job.relabel_configs, job.validation(), &labels)})))
 }
 
-/// The job as Prometheus prints it, with defaults filled in.
+/// Returns the job's configuration as Prometheus prints it, with defaults filled in.
 pub async fn pool_config(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     let job = job(&app, required(&params, "scrapePool")?)?;
     let yaml = load::print(&*job).map_err(|error| ApiError::new(ErrorType::Internal, error.to_string()))?;
@@ -44,7 +45,7 @@ fn job(app: &App, pool: &str) -> Result<Arc<ScrapeConfig>, ApiError> {
     })
 }
 
-/// What each rule makes of the labels. Nothing is left from the rule on that drops them.
+/// Returns the labels after each rule. The output is empty from the rule that drops the target onwards.
 fn steps(rules: &[RelabelConfig], validation: NameValidation, labels: &BTreeMap<String, String>) -> Vec<Value> {
     let mut labels = LabelSet::from_pairs(labels).to_builder();
     let mut keep = true;
@@ -58,7 +59,7 @@ fn steps(rules: &[RelabelConfig], validation: NameValidation, labels: &BTreeMap<
 
 fn shown(rule: &RelabelConfig) -> Value {
     let mut shown = json!(rule);
-    // A default pattern is not printed.
+    // Serialization omits a default pattern, so set it explicitly.
     shown["regex"] = rule.regex.as_str().into();
     shown
 }

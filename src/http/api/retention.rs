@@ -1,4 +1,4 @@
-//! `status/retention`: what is kept how long, and what would be deleted now.
+//! `status/retention`: reports the retention rules and the data that they would delete now.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use super::admin::allowed;
 use super::success;
 use crate::node::{App, RetentionRules};
 
-/// `rules` is the text of a `retention.yml` that is not in force yet. Reads the indexes of all tenants' files, hence for administrators.
+/// Previews retention. The optional `rules` parameter is the content of a `retention.yml` that is not yet in effect.
+/// This requires the admin API, because it reads the indexes of all tenants' files.
 pub async fn preview(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     allowed(&app)?;
     let rules = params.get("rules").map(|text| RetentionRules::read(text, &app.parser_options)).transpose();

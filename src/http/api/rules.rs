@@ -1,4 +1,4 @@
-//! `rules`, `alerts`, `alertmanagers`. Any node answers for all.
+//! The `rules`, `alerts` and `alertmanagers` endpoints. Any node responds for the whole cluster.
 
 use std::sync::Arc;
 
@@ -35,36 +35,36 @@ pub async fn alerts(State(app): State<Arc<App>>) -> Result<Response, ApiError> {
     Ok(until_sent(success(&json!({"alerts": alerts.flatten().collect::<Vec<AlertStatus>>()})), memory))
 }
 
-/// Each node finds all Alertmanagers, whichever of them it sends alerts to.
+/// Lists the discovered Alertmanagers. Every node discovers all of them, regardless of which it sends alerts to.
 pub async fn alertmanagers(State(app): State<Arc<App>>) -> Response {
     let urls = app.alertmanagers.urls();
     let listed = |urls: &[String]| urls.iter().map(|url| json!({"url": url})).collect::<Vec<_>>();
     success(&json!({"activeAlertmanagers": listed(&urls.active), "droppedAlertmanagers": listed(&urls.dropped)}))
 }
 
-/// All groups, with what pays for them.
+/// Returns all rule groups, and the memory account that they are charged to.
 async fn groups(app: &App) -> Result<(Vec<GroupStatus>, Arc<Account>), ApiError> {
     let look = |memory: Arc<Account>| async move { Ok(app.node.rule_groups(app.rules.manager(), &memory).await) };
     let (gathered, memory) = look_up(app, look).await?;
     Ok((gathered.map_err(|untold| ApiError::temporary(untold.to_string()))?, memory))
 }
 
-/// Which rules are asked for.
+/// The filters and pagination of a `rules` request.
 #[derive(Debug, Default)]
 struct Choice {
     names: Vec<String>,
     groups: Vec<String>,
     files: Vec<String>,
     matcher_sets: Vec<Vec<Matcher>>,
-    /// `alert`, `record` or all.
+    /// `alert` or `record`. `None` selects both.
     kind: Option<String>,
     exclude_alerts: bool,
     groups_max: Option<usize>,
-    /// Where the page begins.
+    /// The token of the first group of the page.
     token: Option<String>,
 }
 
-/// A page of groups, and how the next one is asked for.
+/// A page of groups, with the token for the next page.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Page {
@@ -104,7 +104,7 @@ impl Choice {
         })
     }
 
-    /// `groups` are in their order.
+    /// Returns the requested page. `groups` must already be in order.
     fn page(&self, groups: Vec<GroupStatus>) -> Result<Page, ApiError> {
         let mut rest = &groups[..];
         if let Some(token) = &self.token {
@@ -125,7 +125,7 @@ impl Choice {
         Ok(page)
     }
 
-    /// What of a group is asked for; `None` where no rule is left.
+    /// Returns the group with only the selected rules, or `None` if no rule is selected.
     fn of_group(&self, group: &GroupStatus) -> Option<GroupStatus> {
         let is_asked = |asked: &[String], name: &String| asked.is_empty() || asked.contains(name);
         if !is_asked(&self.groups, &group.name) || !is_asked(&self.files, &group.file) {
@@ -190,7 +190,7 @@ mod tests {
         groups.into_iter().map(shown).collect()
     }
 
-    /// The names of the rules by group, then the next page's token or the error.
+    /// Returns the rule names by group and the token of the next page, or the error.
     fn ask(query: &str) -> Result<(String, Option<String>), String> {
         let read = Choice::read(&Params::of(query), &ParserOptions::default());
         let page = read.and_then(|choice| choice.page(groups())).map_err(|error| error.message)?;

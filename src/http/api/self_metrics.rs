@@ -31,7 +31,7 @@ fn shown(family: &MetricFamily) -> Value {
 fn metric_of(metric: &Metric, kind: MetricType) -> Value {
     let (key, value) = match kind {
         MetricType::COUNTER => ("counter", json!({"value": float(metric.get_counter().get_value())})),
-        // Nothing registers an untyped one.
+        // No untyped metric is ever registered.
         MetricType::GAUGE | MetricType::UNTYPED => ("gauge", json!({"value": float(metric.get_gauge().get_value())})),
         MetricType::SUMMARY => {
             let summary = metric.get_summary();
@@ -56,7 +56,7 @@ fn metric_of(metric: &Metric, kind: MetricType) -> Value {
     };
     let label = |label: &LabelPair| json!({"name": label.name(), "value": label.value()});
     let mut shown = json!({});
-    // An empty list is left out, as the message's own JSON has it.
+    // Omit an empty list, as the protobuf JSON mapping does.
     if !metric.get_label().is_empty() {
         shown["label"] = metric.get_label().iter().map(label).collect();
     }
@@ -64,7 +64,8 @@ fn metric_of(metric: &Metric, kind: MetricType) -> Value {
     shown
 }
 
-/// JSON has no numbers for what is not finite; the names are those of protobuf's JSON.
+/// Converts a float to JSON. Non-finite values become the strings of the protobuf JSON mapping, because JSON has no
+/// numbers for them.
 fn float(value: f64) -> Value {
     match value {
         value if value.is_finite() => json!(value),

@@ -1,4 +1,4 @@
-//! `labels`, `label/<name>/values`, `series`: answered from the indexes, samples are not touched.
+//! The `labels`, `label/<name>/values` and `series` endpoints. They read only indexes, never samples.
 
 use std::sync::Arc;
 
@@ -58,7 +58,7 @@ pub async fn series(State(app): State<Arc<App>>, headers: HeaderMap, params: Par
     Ok(asked.answer(&app, found, warnings, memory))
 }
 
-/// What the three endpoints are asked alike.
+/// The parameters that the three endpoints share.
 struct SeriesRequest {
     tenant: TenantId,
     matcher_sets: Vec<Vec<Matcher>>,
@@ -73,7 +73,8 @@ impl SeriesRequest {
         Ok(Self { tenant: tenant_of(headers)?, matcher_sets, range, limit })
     }
 
-    /// Series here and in other stores, and warnings of those.
+    /// Returns the matching series of this cluster and of the remote read endpoints, with the warnings of those
+    /// endpoints.
     async fn series(&self, app: &App, memory: Arc<Account>) -> Result<(Vec<LabelSet>, Vec<String>), QueryError> {
         let selector = |matchers: &Vec<Matcher>| RemoteSelector { matchers: matchers.clone(), range: self.range };
         let selectors: Vec<_> = self.matcher_sets.iter().map(selector).collect();
@@ -87,13 +88,14 @@ impl SeriesRequest {
         Ok((found, warnings))
     }
 
-    /// A warning where other stores may have labels, for which remote read cannot ask.
+    /// Returns a warning if remote read endpoints may have more labels, because the remote read protocol cannot query
+    /// labels.
     async fn labels_elsewhere(&self, app: &App) -> Result<Option<String>, ApiError> {
         let may_be = app.remote_read_clients.may_have(&self.tenant, self.range).await?;
-        Ok(may_be.then(|| "labels of other stores (remote_read) are not among these".to_owned()))
+        Ok(may_be.then(|| "the result does not include labels from remote_read endpoints".to_owned()))
     }
 
-    /// The answer, with the memory that pays for it.
+    /// Builds the response, which stays charged to `memory` until it is sent.
     fn answer(&self, app: &App, list: impl List, warnings: Vec<String>, memory: Arc<Account>) -> Response {
         let annotation = if list.len() == 0 { empty_tenant_annotation(app, &self.tenant) } else { None };
         until_sent(json_response(json::list_answer(list, warnings, annotation.into_iter().collect())), memory)
@@ -101,14 +103,14 @@ impl SeriesRequest {
 
     fn paid_by(&self, memory: Arc<Account>) -> IndexRequest {
         let (tenant, matcher_sets) = (self.tenant.clone(), self.matcher_sets.clone());
-        // One more than is shown: enough to tell whether something was left out.
+        // Fetch one more than the limit, to detect truncation.
         let limit = self.limit.map_or(usize::MAX, |limit| limit.saturating_add(1));
         IndexRequest { tenant, matcher_sets, range: self.range, limit, memory }
     }
 }
 
-/// Undoes the escaping `U__my_2e_name`: `__` is an underscore, `_HEX_` a code point. A name that is not escaped, or is so
-/// wrongly, is taken as it is.
+/// Unescapes a name such as `U__my_2e_name`, in which `__` is an underscore and `_HEX_` is a code point. A name that is
+/// not escaped, or is escaped incorrectly, is returned unchanged.
 fn unescape_name(name: &str) -> String {
     let Some(escaped) = name.strip_prefix(ESCAPED_PREFIX) else { return name.to_owned() };
     let mut out = String::with_capacity(escaped.len());

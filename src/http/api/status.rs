@@ -1,4 +1,4 @@
-//! `status/*` and `/version`.
+//! The `status/*` and `/version` endpoints.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::{success, tenant_of};
 use crate::build_info;
 use crate::node::{App, IndexRequest, look_up};
 
-/// Entries of each list of `status/tsdb` when no limit is given, and the most that may be asked for.
+/// The default and the maximum number of entries in each list of `status/tsdb`.
 const TSDB_LIMIT_DEFAULT: usize = 10;
 const TSDB_LIMIT_MAX: usize = 10_000;
 
@@ -28,7 +28,8 @@ pub async fn flags(State(app): State<Arc<App>>) -> Response {
     success(&app.flags.texts)
 }
 
-/// What the log said of flags and configuration when they were read: mostly what has no effect.
+/// Returns the warnings that were logged when the flags and the configuration were read. Most are about settings that
+/// have no effect.
 pub async fn warnings(State(app): State<Arc<App>>) -> Response {
     let unknown = app.flags.unknown_features.iter().map(|name| format!("--enable-feature={name} is not known"));
     let flags: Vec<_> = app.flags.warnings.iter().cloned().chain(unknown).collect();
@@ -39,7 +40,7 @@ pub async fn build_info() -> Response {
     success(&build_info_fields())
 }
 
-/// The same without the envelope, at the root.
+/// Returns the build information without the API envelope, for `/version`.
 pub async fn version() -> Response {
     super::json_response(build_info_fields().to_string().into_bytes())
 }
@@ -102,7 +103,7 @@ pub async fn tsdb(State(app): State<Arc<App>>, headers: HeaderMap, params: Param
             "numSeries": stats.index.series,
             "numLabelPairs": stats.index.label_pairs,
             "chunkCount": stats.chunks,
-            // What Prometheus says of an empty head.
+            // These defaults are what Prometheus reports for an empty head.
             "minTime": stats.min_ts.unwrap_or(TimestampMs::MAX),
             "maxTime": stats.max_ts.unwrap_or(TimestampMs::MIN),
         },
@@ -113,7 +114,7 @@ pub async fn tsdb(State(app): State<Arc<App>>, headers: HeaderMap, params: Param
     })))
 }
 
-/// What every page should show.
+/// Returns the notifications that the web UI shows on every page.
 pub async fn notifications(State(app): State<Arc<App>>) -> Response {
     let config = app.config();
     let failed =
@@ -121,12 +122,12 @@ pub async fn notifications(State(app): State<Arc<App>>) -> Response {
     success(&Vec::from_iter((!config.last_reload_successful).then_some(failed)))
 }
 
-/// Tells a page not to wait for more.
+/// Responds with 204, which stops the web UI from waiting for live notifications.
 pub async fn live_notifications() -> StatusCode {
     StatusCode::NO_CONTENT
 }
 
-/// The log is read before the API opens, so a caller that gets here is told that all of it was.
+/// Always reports that replay is complete, because the WAL is replayed before the API starts serving.
 pub async fn wal_replay() -> Response {
     success(&json!({"min": 0, "max": 1, "current": 1}))
 }

@@ -1,4 +1,4 @@
-//! `admin/store/*`: checking and mending the data files of all tenants.
+//! `admin/store/*`: checks and repairs the data files of all tenants.
 
 use std::sync::Arc;
 
@@ -14,18 +14,18 @@ use super::admin::allowed;
 use super::success;
 use crate::node::App;
 
-/// `deep` reads all data.
+/// Checks all data files. With `deep`, also reads all their data.
 pub async fn check(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     allowed(&app)?;
     let depth = if params.flag("deep")? { CheckDepth::Data } else { CheckDepth::Index };
     Ok(success(&app.node.check_files(depth).await?))
 }
 
-/// Mends the file that `tenant`, `partition` and `key` name, as a check has said them.
+/// Repairs the file identified by `tenant`, `partition` and `key`, as reported by a check.
 pub async fn repair(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
     allowed(&app)?;
     let given = |name: &str| {
-        params.get(name).ok_or_else(|| ApiError::bad_data(format!("no {name} parameter provided: a check names it")))
+        params.get(name).ok_or_else(|| ApiError::bad_data(format!("no {name} parameter provided: use the value from the result of a check")))
     };
     let tenant = TenantId::new(given("tenant")?).map_err(|error| ApiError::invalid_parameter("tenant", error))?;
     let partition = given("partition")?.parse::<u16>();

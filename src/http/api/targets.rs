@@ -1,4 +1,4 @@
-//! `targets`, `targets/metadata`, `scrape_pools`, `metadata`.
+//! The `targets`, `targets/metadata`, `scrape_pools` and `metadata` endpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::query::label_map;
 use super::{success, tenant_of, warned};
 use crate::node::{App, look_up};
 
-/// How Go prints the time of something that has not happened.
+/// Go's zero time, reported for an event that has not happened.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub async fn targets(State(app): State<Arc<App>>, params: Params) -> Result<Response, ApiError> {
@@ -33,7 +33,7 @@ pub async fn targets(State(app): State<Arc<App>>, params: Params) -> Result<Resp
     Ok(warned(&targets_data(&gathered.merged, &choice), &gathered.warnings))
 }
 
-/// The data of `targets`, from what was chosen of the pools.
+/// Builds the `data` of a `targets` response from the filtered pools.
 fn targets_data(pools: &PoolSnapshots, choice: &TargetFilter) -> Value {
     let active: Vec<Value> =
         pools.iter().flat_map(|(name, pool)| pool.active.iter().map(move |target| shown(name, target))).collect();
@@ -88,7 +88,8 @@ pub async fn target_metadata(State(app): State<Arc<App>>, params: Params) -> Res
     Ok(warned(&target_metadata_data(&gathered.merged, metric.is_none()), &gathered.warnings))
 }
 
-/// The data of `targets/metadata`; a question about one metric is not answered with its name.
+/// Builds the `data` of a `targets/metadata` response. The metric name is omitted if the request selected a single
+/// metric.
 fn target_metadata_data(gathered: &[TargetMetadata], with_names: bool) -> Vec<Value> {
     let families = gathered.iter().flat_map(|target| target.families.iter().map(move |family| (target, family)));
     let entry = |(target, family): (&TargetMetadata, &Family)| {

@@ -1,5 +1,5 @@
-//! Says which tenant was asked where that may be why an answer is empty: whoever sends `X-Scope-OrgID` without meaning to would look for
-//! the fault elsewhere.
+//! Annotates an empty result with its tenant when the tenant is the likely cause. A user who sends `X-Scope-OrgID`
+//! unintentionally would otherwise look for the fault elsewhere.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use pharos_query::{QueryOutcome, Value};
 
 use crate::node::App;
 
-/// The outcome, with a remark if it is empty and the tenant has no series while others have.
+/// Adds an info annotation if the result is empty and the tenant has no series while other tenants do.
 pub fn annotated(app: &App, tenant: &TenantId, mut outcome: QueryOutcome) -> QueryOutcome {
     let is_empty = match &outcome.value {
         Value::Vector(elements) => elements.is_empty(),
@@ -21,7 +21,7 @@ pub fn annotated(app: &App, tenant: &TenantId, mut outcome: QueryOutcome) -> Que
     outcome
 }
 
-/// What to say beside an empty answer.
+/// Returns the annotation for an empty result, if one applies.
 pub fn empty_tenant_annotation(app: &App, tenant: &TenantId) -> Option<String> {
     if app.node.has_series(tenant) { None } else { annotation(tenant, &app.node.current_tenants()) }
 }
@@ -30,7 +30,7 @@ fn annotation(tenant: &TenantId, current: &BTreeSet<TenantId>) -> Option<String>
     let others_have_series = !current.is_empty() && !current.contains(tenant);
     others_have_series.then(|| {
         format!(
-            "tenant \"{tenant}\" has no current series on this node, others have: the X-Scope-OrgID header names the tenant, which is \"{}\" without it",
+            "tenant \"{tenant}\" has no current series on this node, but other tenants do: the X-Scope-OrgID header selects the tenant, and the default is \"{}\"",
             TenantId::anonymous()
         )
     })

@@ -1,4 +1,5 @@
-//! The answer as delimited `io.prometheus.client.MetricFamily` messages, the one format that has native histograms.
+//! Encodes the federation response as delimited `io.prometheus.client.MetricFamily` messages, the only format that
+//! carries native histograms.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub(super) fn content_type(names: Names) -> &'static str {
     }
 }
 
-/// Whether a scraper wants this format more than any other.
+/// Returns whether the `Accept` header gives protobuf the highest quality.
 pub fn is_preferred(headers: &HeaderMap) -> bool {
     let accepted = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let quality = |media: &str| {

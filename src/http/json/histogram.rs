@@ -1,6 +1,6 @@
-//! Native histograms in answers: `[time, {"count":…,"sum":…,"buckets":[[rule,lower,upper,count],…]}]`.
+//! Serializes native histograms in responses: `[time, {"count":…,"sum":…,"buckets":[[rule,lower,upper,count],…]}]`.
 //!
-//! The rule says which bounds belong to the bucket, see [`pharos_model::histogram::Bucket::boundary_rule`].
+//! The rule specifies which bounds of the bucket are inclusive. See [`pharos_model::histogram::Bucket::boundary_rule`].
 
 use std::io::Write as _;
 

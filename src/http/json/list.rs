@@ -1,4 +1,4 @@
-//! A long list as JSON: label sets and names. Written while it is sent, as a query's answer is.
+//! Serializes long lists of label sets or names as JSON. Like a query result, a list is serialized while it is sent.
 
 use std::convert::Infallible;
 
@@ -7,7 +7,7 @@ use pharos_model::{LabelSet, StringList};
 
 use super::{PIECE_BYTES, write_annotations, write_comma, write_labels, write_string};
 
-/// A list that can be an answer.
+/// A list that can be serialized as a response.
 pub trait List: Send + 'static {
     fn len(&self) -> usize;
     fn write(&self, at: usize, out: &mut Vec<u8>);
@@ -33,7 +33,7 @@ impl List for Vec<LabelSet> {
     }
 }
 
-/// The body of a success that carries a list.
+/// Returns the body of a success response whose data is a list.
 pub fn list_answer(list: impl List, warnings: Vec<String>, infos: Vec<String>) -> Body {
     let mut pieces = Pieces { list, warnings, infos, next: Next::Beginning };
     let first = pieces.next().expect("a list has a beginning");
@@ -44,7 +44,7 @@ pub fn list_answer(list: impl List, warnings: Vec<String>, infos: Vec<String>) -
     Body::from_stream(futures::stream::iter(pieces.map(Ok::<_, Infallible>)))
 }
 
-/// A list in pieces of about [`PIECE_BYTES`].
+/// An iterator over a serialized list in pieces of about [`PIECE_BYTES`].
 struct Pieces<T> {
     list: T,
     warnings: Vec<String>,
@@ -60,7 +60,7 @@ enum Next {
 }
 
 impl<T: List> Pieces<T> {
-    /// Writes the next part and says which one follows.
+    /// Writes the next part and returns the position after it.
     fn write(&self, out: &mut Vec<u8>) -> Next {
         match self.next {
             Next::Beginning => {

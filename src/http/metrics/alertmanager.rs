@@ -1,4 +1,4 @@
-//! `alertmanager_*` of the Alertmanager's API, with the names and labels that dashboards know.
+//! The `alertmanager_*` metrics of the Alertmanager API, with the names and labels that existing dashboards use.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl Metrics {
     pub fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let opts = |name: &str, help: &str| Opts::new(name, help);
         let of_version = |name: &str, help: &str| opts(name, help).const_label("version", VERSION);
-        let build = opts("alertmanager_build_info", "The version of the Alertmanager whose API this node has.")
+        let build = opts("alertmanager_build_info", "The version of the Alertmanager whose API this node implements.")
             .const_label("version", build_info::ALERTMANAGER_VERSION)
             .const_label("revision", build_info::REVISION)
             .const_label("branch", build_info::BRANCH);
@@ -65,7 +65,7 @@ impl Metrics {
                 registry,
                 IntCounter::with_opts(opts(
                     "alertmanager_alerts_limited_total",
-                    "Alerts that were dropped because as many fire under their name as may.",
+                    "Alerts that were dropped because their alertname had reached the limit of firing alerts.",
                 ))?,
             )?,
         };
@@ -88,7 +88,7 @@ impl Metrics {
     }
 }
 
-/// Counts every request under its route.
+/// Records each request under its route pattern.
 pub async fn count(
     State(app): State<Arc<App>>,
     State(metrics): State<Arc<HttpMetrics>>,
@@ -109,7 +109,7 @@ pub async fn count(
     response
 }
 
-/// Counts a request as long as it lives: its client may leave.
+/// A guard that counts a request as in flight. It also decrements the gauge if the client disconnects.
 struct InFlight<'a>(&'a IntGauge);
 
 impl<'a> InFlight<'a> {

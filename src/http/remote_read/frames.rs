@@ -1,4 +1,5 @@
-//! The answer in frames: each has chunks of one series, its own length before it, and a checksum.
+//! The streamed remote read response. Each frame holds chunks of one series and is preceded by its length and a
+//! checksum.
 
 use std::iter::Peekable;
 use std::sync::Arc;
@@ -10,7 +11,8 @@ use pharos_tsdb_block::chunk::{self, EncodedChunk, SeriesSamples};
 use pharos_tsdb_block::crc32c;
 use prost::Message;
 
-/// The frames of one series. A frame is full once its labels and chunks have `bytes_max`; the last chunk may go beyond.
+/// Returns the frames of one series. A frame is closed once its labels and chunks reach `bytes_max`, so its last chunk
+/// may exceed the limit.
 pub(super) fn of_series(
     series: &Series,
     query_index: usize,
@@ -38,7 +40,7 @@ fn encode(series: &Series) -> Vec<EncodedChunk> {
     chunk::encode(samples).collect()
 }
 
-/// At least one chunk, if there is one.
+/// Takes chunks until they reach `bytes_max`. Takes at least one if any is left.
 fn take(chunks: &mut Peekable<impl Iterator<Item = EncodedChunk>>, bytes_max: usize) -> Vec<Chunk> {
     let (mut taken, mut bytes) = (Vec::new(), 0);
     while taken.is_empty() || bytes < bytes_max {

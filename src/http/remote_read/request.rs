@@ -1,4 +1,4 @@
-//! What a reader asks for.
+//! Parses remote read requests.
 
 use pharos_ingest::compression::{BodyError, BodyLimits, snappy_block};
 use pharos_model::matcher::MatchOp;
@@ -6,10 +6,10 @@ use pharos_model::{LabelSet, Matcher, TimeRange};
 use pharos_remote_read::message::{LabelMatcher, Query, ReadRequest};
 use prost::Message;
 
-/// Bytes of a request, compressed and not.
+/// Maximum size of a request, before and after decompression.
 pub(super) const BODY_BYTES_MAX: usize = 32 << 20;
 
-/// Why a request cannot be answered by anybody.
+/// The reason why a request is invalid.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RequestError {
     #[error(transparent)]
@@ -26,34 +26,34 @@ pub(super) enum RequestError {
     Regex(String),
 }
 
-/// How samples are sent.
+/// The encoding of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum AnswerType {
-    /// All in one message.
+    /// All samples in one message.
     Samples,
-    /// Series by series in encoded chunks.
+    /// A stream of encoded chunks, series by series.
     Chunks,
 }
 
-/// A decompressed and checked request.
+/// A decompressed and validated request.
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) answer_type: AnswerType,
     pub(super) queries: Vec<Selection>,
 }
 
-/// One query of it.
+/// One query of a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Selection {
     pub(super) matchers: Vec<Matcher>,
-    /// Both ends in.
+    /// The time range, inclusive at both ends.
     pub(super) range: TimeRange,
-    /// The reader wants to know the series alone.
+    /// Whether the client wants only the labels of the series.
     pub(super) only_labels: bool,
 }
 
 impl Request {
-    /// `external` labels are not on what is stored.
+    /// Parses a request body. `external` holds the external labels, which stored series do not carry.
     pub(super) fn read(body: &[u8], external: &LabelSet) -> Result<Self, RequestError> {
         let limits = BodyLimits { compressed_bytes_max: BODY_BYTES_MAX, decompressed_bytes_max: BODY_BYTES_MAX };
         let mut buffer = Vec::new();
@@ -65,7 +65,7 @@ impl Request {
     }
 }
 
-/// The first that is known.
+/// Returns the first accepted response type that is supported.
 fn answer_type(accepted: &[i32]) -> Result<AnswerType, RequestError> {
     if accepted.is_empty() {
         return Ok(AnswerType::Samples);
@@ -90,7 +90,8 @@ impl Selection {
     }
 }
 
-/// A condition that an external label meets is one on series that lack the label.
+/// Converts a matcher. An equality matcher that matches an external label becomes a matcher for series without that
+/// label.
 fn matcher_of(matcher: LabelMatcher, external: &LabelSet) -> Result<Matcher, RequestError> {
     let LabelMatcher { r#type, name, value } = matcher;
     let op = match r#type {

@@ -1,4 +1,4 @@
-//! The answer that is one message with all samples.
+//! The non-streamed remote read response, which is one message with all samples.
 
 use pharos_model::histogram::Span;
 use pharos_model::{CounterResetHint, LabelSet, TimestampMs};

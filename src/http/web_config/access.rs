@@ -1,7 +1,9 @@
-//! Puts `--web.config.file` into force: TLS for each connection, and for each request the rate limit, the password and headers.
+//! Enforces `--web.config.file`: TLS for each connection, and the rate limit, authentication and headers for each
+//! request.
 //!
-//! As in Prometheus the file is read again each time, so that a change holds at once, and whether there is TLS, HTTP/2 and a rate
-//! limit is decided when the node starts. Invariant: while the file cannot be used, nobody is served.
+//! As in Prometheus, the file is read again every time, so a change takes effect immediately. Whether TLS, HTTP/2 and
+//! the rate limit are enabled is fixed at startup. Invariant: while the file is invalid or unreadable, no request is
+//! served.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,22 +34,22 @@ use super::{WebConfig, WebConfigError, handshake, read};
 use crate::http::error::with_retry_after;
 use crate::http::startup_service::StartupService;
 
-/// How long a client should wait when too many passwords are being checked, or it asks too often.
+/// The `Retry-After` when too many password checks are queued or the rate limit is exceeded.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Paths, below the route prefix, that may be open for health checks.
+/// The health check paths below the route prefix, which can be exempt from authentication.
 const HEALTH_PATHS: [&str; 2] = ["/-/healthy", "/-/ready"];
 
-/// What access is decided with.
+/// The options of access control.
 #[derive(Clone, Debug)]
 pub struct AccessOptions {
     pub file: PathBuf,
-    /// Random.
+    /// A random key for the password cache.
     pub secret: [u8; 32],
-    /// Answers health checks without a password, below this route prefix.
+    /// If set, health checks below this route prefix need no password.
     pub open_health_checks: Option<String>,
 }
 
-/// Who may use the web endpoint.
+/// Access control for the HTTP server.
 #[derive(Debug)]
 pub struct Access {
     options: AccessOptions,
@@ -56,9 +58,9 @@ pub struct Access {
     uses_tls: bool,
     http2: bool,
     bucket: Option<Mutex<Bucket>>,
-    /// The text that was read last, and what it says.
+    /// The file content that was read last, and its parsed form.
     config: Mutex<(String, Arc<WebConfig>)>,
-    /// The server of the certificates that were read last.
+    /// The TLS configuration for the certificates that were read last.
     tls: Mutex<Option<TlsServer>>,
     passwords: Passwords,
     refused: IntCounterVec,
@@ -77,7 +79,7 @@ impl std::fmt::Debug for TlsServer {
 }
 
 impl Access {
-    /// Reads the file and everything that it names.
+    /// Reads the file and all files that it references.
     pub fn open(
         options: AccessOptions,
         fs: Arc<dyn ConfigFiles>,
@@ -118,12 +120,12 @@ impl Access {
         self.uses_tls
     }
 
-    /// Whether HTTP/2 may be spoken over TLS.
+    /// Returns whether HTTP/2 is allowed over TLS.
     pub fn http2(&self) -> bool {
         self.http2
     }
 
-    /// What the file says now.
+    /// Returns the current configuration, parsing the file again if it has changed.
     fn config(&self) -> Result<Arc<WebConfig>, WebConfigError> {
         let text = read(&*self.fs, &self.options.file)?;
         let mut current = self.config.lock();
@@ -134,7 +136,7 @@ impl Access {
         Ok(current.1.clone())
     }
 
-    /// The TLS server of the file and the certificates as they are now.
+    /// Returns the TLS configuration for the current file and certificates.
     fn tls_server(&self) -> Result<Arc<ServerConfig>, WebConfigError> {
         let config = self.config()?;
         let section = config.tls.as_ref().ok_or(TlsError::Removed)?;
@@ -151,7 +153,7 @@ impl Access {
         Ok(server)
     }
 
-    /// The TLS side of a new connection.
+    /// Performs the TLS handshake of a new connection.
     pub async fn accept(&self, stream: TcpStream, timeout: Duration) -> io::Result<TlsStream<TcpStream>> {
         let refused = |reason| self.refused.with_label_values(&[reason]).inc();
         let server = self.tls_server().map_err(|error| {
@@ -163,7 +165,7 @@ impl Access {
         accepted.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).inspect_err(|_| refused("handshake"))
     }
 
-    /// Headers for the answer of a request that may be served, or the answer of one that may not.
+    /// Returns the headers to add to the response if the request is allowed, and otherwise the error response.
     async fn admit(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<HeaderMap, Response> {
         let refused = |reason| self.refused.with_label_values(&[reason]).inc();
         let config = self.config().map_err(|error| {
@@ -194,7 +196,7 @@ impl Access {
             }
             Err(_) => {
                 refused("busy");
-                let text = format!("{CHECKS_WAITING_MAX} other passwords wait to be checked\n");
+                let text = format!("{CHECKS_WAITING_MAX} other password checks are already queued\n");
                 with_retry_after((StatusCode::SERVICE_UNAVAILABLE, text).into_response(), Some(RETRY_AFTER))
             }
         };
@@ -216,14 +218,14 @@ fn parse(path: &Path, text: &str) -> Result<WebConfig, WebConfigError> {
     Ok(config)
 }
 
-/// Whether a browser asks if a page of another origin may send a request. It never sends a password with that, and the answer is the same for
-/// every path.
+/// Returns whether this is a CORS preflight request. Browsers never send credentials with one, and the response is the
+/// same for every path.
 fn is_preflight(method: &Method, headers: &HeaderMap) -> bool {
     let asks = [header::ORIGIN, header::ACCESS_CONTROL_REQUEST_METHOD];
     method == Method::OPTIONS && asks.iter().all(|name| headers.contains_key(name))
 }
 
-/// User and password of `Authorization: Basic …`.
+/// Returns the user and password from an `Authorization: Basic …` header.
 fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     if !scheme.eq_ignore_ascii_case("basic") {
@@ -234,14 +236,14 @@ fn basic_credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     Some((String::from_utf8(decoded[..colon].to_vec()).ok()?, decoded[colon + 1..].to_vec()))
 }
 
-/// An answer that is nothing but its status, as Go words it.
+/// Returns a response whose body is only the status text, as in Go.
 fn plain(status: StatusCode) -> Response {
     let mut response = (status, format!("{}\n", status.canonical_reason().unwrap_or_default())).into_response();
     response.headers_mut().insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     response
 }
 
-/// The file's headers win over those that a page has of its own.
+/// Adds the configured headers. They override headers that the handler has set.
 fn add(response: &mut Response, headers: HeaderMap) {
     for (name, value) in headers {
         let Some(name) = name else { continue };
@@ -249,7 +251,7 @@ fn add(response: &mut Response, headers: HeaderMap) {
     }
 }
 
-/// Everything that is served, behind [`Access`] if there is any.
+/// The whole HTTP service, behind [`Access`] if that is configured.
 #[derive(Clone, Debug)]
 pub struct ProtectedService {
     pub gate: StartupService,

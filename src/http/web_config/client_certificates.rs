@@ -1,4 +1,4 @@
-//! Which client certificates are asked for and taken, by Go's `ClientAuthType` and the names of `client_allowed_sans`.
+//! Client certificate verification, according to Go's `ClientAuthType` and the names in `client_allowed_sans`.
 
 use std::sync::Arc;
 
@@ -11,13 +11,13 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, RootCer
 
 use super::alternative_names::alternative_names;
 
-/// `client_auth_type`.
+/// The values of `client_auth_type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClientAuth {
     NoClientCert,
-    /// Asked for, and neither needed nor verified.
+    /// A certificate is requested, but neither required nor verified.
     RequestClientCert,
-    /// Needed, and not verified.
+    /// A certificate is required, but not verified.
     RequireAnyClientCert,
     VerifyClientCertIfGiven,
     RequireAndVerifyClientCert,
@@ -40,7 +40,7 @@ impl ClientAuth {
     }
 }
 
-/// Decides about the certificate of one client after the other.
+/// The verifier of client certificates.
 #[derive(Debug)]
 pub(super) struct ClientCertificates {
     is_mandatory: bool,
@@ -52,17 +52,18 @@ pub(super) struct ClientCertificates {
 #[derive(Debug)]
 enum Verification {
     None,
-    /// Signed by an authority, or one of the authorities' certificates itself: people name a self-signed one as its own authority.
+    /// The certificate must be signed by a CA or be one of the CA certificates itself, because operators often list a
+    /// self-signed certificate as its own CA.
     Signed {
         verifier: Arc<dyn ClientCertVerifier>,
         roots: Vec<CertificateDer<'static>>,
     },
-    /// There is no authority: nobody is taken.
+    /// There is no CA, so every certificate is rejected.
     NoRoots,
 }
 
 impl ClientCertificates {
-    /// Without `roots` the authorities are the system's.
+    /// Creates a verifier. Without `roots`, the system's CAs are used.
     pub(super) fn new(
         client_auth: ClientAuth,
         roots: Option<Vec<CertificateDer<'static>>>,
@@ -73,7 +74,7 @@ impl ClientCertificates {
             matches!(client_auth, ClientAuth::RequireAnyClientCert | ClientAuth::RequireAndVerifyClientCert);
         let verification = if client_auth.is_verified() { verification(roots, provider)? } else { Verification::None };
         Ok(Self {
-            // Who shows no certificate has none of the names.
+            // A client without a certificate cannot have any of the allowed names.
             is_mandatory: is_required || allowed_sans.is_some(),
             verification,
             allowed_sans,
@@ -155,7 +156,8 @@ impl ClientCertVerifier for ClientCertificates {
     }
 }
 
-/// Whether a certificate is refused for nothing but being an authority's, which is found out after its dates have been checked.
+/// Returns whether a certificate was rejected only because it is a CA certificate. That check runs after the validity
+/// period has been checked.
 fn is_authority(error: &rustls::Error) -> bool {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::Other(other)) => {

@@ -1,4 +1,4 @@
-//! The TLS side of a new connection, and what a client hears that does not get one.
+//! The TLS handshake of a new connection, and the response to clients whose handshake fails.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-/// How long, and for how many bytes, a client that is turned away is still listened to.
+/// The maximum time and number of bytes for which input from a rejected client is drained.
 const PARTING_MAX: Duration = Duration::from_secs(1);
 const PARTING_BYTES_MAX: u64 = 64 << 10;
 
@@ -30,13 +30,14 @@ pub(super) async fn accept(server: Arc<ServerConfig>, mut stream: TcpStream) -> 
     Err(error)
 }
 
-/// Whether a client begins with letters, as the methods of HTTP do, and TLS does not.
+/// Returns whether the first byte is an upper-case letter, as in an HTTP method but never in a TLS record.
 async fn speaks_http(stream: &TcpStream) -> io::Result<bool> {
     let mut first = [0];
     Ok(stream.peek(&mut first).await? == 1 && first[0].is_ascii_uppercase())
 }
 
-/// Closes once the client has, for what it was told last is lost to it if bytes of its own are left unread.
+/// Waits for the client to close the connection. Closing with unread input would reset the connection, and the client
+/// would lose the last response.
 async fn part(mut stream: TcpStream) {
     let _ = stream.shutdown().await;
     let mut rest = stream.take(PARTING_BYTES_MAX);
@@ -51,7 +52,7 @@ mod tests {
 
     use super::*;
 
-    /// What a client hears that sends these bytes, to the end.
+    /// Sends these bytes and returns everything that the client receives until the connection closes.
     async fn heard(sent: Vec<u8>) -> io::Result<Vec<u8>> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
@@ -75,12 +76,12 @@ mod tests {
     async fn a_client_that_is_turned_away_hears_why() {
         let request = [b"POST /api/v1/write HTTP/1.1\r\n\r\n".as_slice(), &[b'x'; 10_000]].concat();
         assert_eq!(heard(request).await.unwrap(), HTTP_ANSWER);
-        // The server has no certificate to show, and there is more behind the client's first record.
+        // The server has no certificate, and more data follows the client's first record.
         let noise = [client_hello().as_slice(), &[0; 10_000]].concat();
         assert_eq!(heard(noise).await.unwrap().first(), Some(&ALERT));
     }
 
-    /// The type of a record that says why there is no connection.
+    /// The content type of a TLS alert record.
     const ALERT: u8 = 21;
 
     fn client_hello() -> Vec<u8> {

@@ -1,7 +1,9 @@
-//! Checks passwords against bcrypt hashes, which are slow on purpose, and remembers the verdicts.
+//! Verifies passwords against bcrypt hashes, which are deliberately slow, and caches the results.
 //!
-//! Invariants: a right password is remembered for each configured user apart from the wrong ones, so that these can neither fill
-//! the memory nor push a right one out; and what is remembered is a keyed digest of the password, never the password.
+//! Invariants:
+//! - The correct password of each configured user is cached separately from wrong passwords, so wrong passwords can
+//!   neither exhaust memory nor evict a correct one.
+//! - The cache holds keyed digests, never the passwords themselves.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -11,30 +13,30 @@ use pharos_config::Secret;
 use ring::hmac;
 use tokio::sync::Semaphore;
 
-/// Hashes are computed one at a time: more would take the processor from everything else.
+/// Maximum number of concurrent bcrypt computations. More would starve the rest of the process of CPU.
 const CHECKS_MAX: usize = 1;
-/// Requests that wait for that; further ones are told to come again.
+/// Maximum number of requests that wait for a check. Further requests get a retryable error.
 pub(super) const CHECKS_WAITING_MAX: usize = 100;
-/// Wrong passwords that are remembered, for clients that go on trying with the same one.
+/// Number of wrong passwords that are cached, for clients that keep retrying with the same one.
 const WRONG_MAX: usize = 100;
 
 #[derive(Debug)]
 pub(super) struct Passwords {
     key: hmac::Key,
-    /// A digest for each user.
+    /// The digest of each user's correct password.
     right: Mutex<HashMap<String, hmac::Tag>>,
-    /// Digests, the newest last.
+    /// The digests of wrong passwords, newest last.
     wrong: Mutex<VecDeque<hmac::Tag>>,
     checks: Arc<Semaphore>,
     waiting: Semaphore,
 }
 
-/// Too many passwords wait for their check.
+/// The error when too many password checks are queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Busy;
 
 impl Passwords {
-    /// `secret` is random.
+    /// Creates an empty cache. `secret` must be random.
     pub(super) fn new(secret: [u8; 32]) -> Self {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, &secret),
@@ -45,7 +47,7 @@ impl Passwords {
         }
     }
 
-    /// Whether the password is the user's. Takes as long for a user that does not exist.
+    /// Returns whether `password` is the user's password. The check takes equally long for a user that does not exist.
     pub(super) async fn is_right(
         &self,
         users: &BTreeMap<String, Secret>,
@@ -53,7 +55,7 @@ impl Passwords {
         password: &[u8],
     ) -> Result<bool, Busy> {
         let hash = users.get(user);
-        // Somebody else's hash stands in for that of a user who does not exist.
+        // For an unknown user, compare against another user's hash to keep the timing the same.
         let Some(compared) = hash.or_else(|| users.values().next()).cloned() else { return Ok(false) };
         let digest = hmac::sign(&self.key, &message(user, &compared, password));
         if let Some(verdict) = self.remembered(user, &digest) {
@@ -61,13 +63,14 @@ impl Passwords {
         }
         let _waiting = self.waiting.try_acquire().map_err(|_| Busy)?;
         let check = Arc::clone(&self.checks).acquire_owned().await.map_err(|_| Busy)?;
-        // Another request may have asked the same meanwhile: a page has many of them.
+        // A concurrent request may have checked the same password in the meantime, because one page load sends many
+        // requests.
         if let Some(verdict) = self.remembered(user, &digest) {
             return Ok(verdict);
         }
         let given = password.to_vec();
         let checked = tokio::task::spawn_blocking(move || {
-            // Kept by the work: a client that leaves does not end it.
+            // The blocking task holds the permit, because it keeps running if the client disconnects.
             let _check = check;
             bcrypt::verify(&given, compared.expose())
         });
@@ -98,7 +101,8 @@ impl Passwords {
     }
 }
 
-/// No hash has a zero byte and the user's length is told, so no other three have the same message.
+/// Returns the message to sign. The encoding is unambiguous, because a hash contains no zero byte and the user name is
+/// preceded by its length.
 fn message(user: &str, hash: &Secret, password: &[u8]) -> Vec<u8> {
     [hash.expose().as_bytes(), b"\0", &user.len().to_le_bytes(), user.as_bytes(), password].concat()
 }
@@ -117,7 +121,7 @@ mod tests {
     async fn only_the_own_password_is_right() {
         let passwords = Passwords::new([7; 32]);
         let all = users(&[("ann", "one"), ("bob", "two")]);
-        // Twice, because the second answer may be remembered.
+        // Check twice, because the second result may come from the cache.
         for _ in 0..2 {
             for (user, password, right) in [
                 ("ann", "one", true),

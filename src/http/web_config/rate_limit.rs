@@ -1,20 +1,20 @@
-//! A token bucket: one request each interval, and as many at once as the burst allows. No clock of its own.
+//! A token bucket that gains one token per interval, up to the burst size. The caller passes in the time.
 
 use std::time::Duration;
 
-/// `rate_limit` of the file. The interval is above zero.
+/// The `rate_limit` section. The interval is greater than zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RateLimit {
     pub(super) interval: Duration,
     pub(super) burst: u32,
 }
 
-/// What is left of a limit at some time.
+/// The state of a token bucket.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bucket {
     limit: RateLimit,
     tokens: f64,
-    /// Of the monotonic clock.
+    /// The monotonic time at which `tokens` was last updated.
     at: Duration,
 }
 
@@ -23,7 +23,7 @@ impl Bucket {
         Self { limit, tokens: f64::from(limit.burst), at: now }
     }
 
-    /// Whether one more request may be served now.
+    /// Takes a token, and returns whether one was available.
     pub(super) fn take(&mut self, now: Duration) -> bool {
         let earned = now.saturating_sub(self.at).as_secs_f64() / self.limit.interval.as_secs_f64();
         self.tokens = (self.tokens + earned).min(f64::from(self.limit.burst));

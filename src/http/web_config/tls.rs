@@ -1,5 +1,5 @@
-//! `tls_server_config` as a TLS server. What the toolkit knows and this TLS library leaves out for its weakness is left out with a warning,
-//! and an error where nothing would be left.
+//! Builds a TLS server configuration from `tls_server_config`. Options that the exporter toolkit supports but rustls
+//! omits as weak are skipped with a warning. It is an error if no usable option remains.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use super::client_certificates::{ClientAuth, ClientCertificates};
 
-/// The section as written; paths are relative to the file's folder.
+/// The section as it is written. Paths are relative to the directory of the file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TlsServerConfig {
@@ -31,13 +31,13 @@ pub struct TlsServerConfig {
     curve_preferences: Option<Vec<String>>,
     min_version: Option<String>,
     max_version: Option<String>,
-    /// Has no effect in the toolkit either.
+    /// Ignored, as it is in the exporter toolkit.
     #[serde(rename = "prefer_server_cipher_suites")]
     _prefer_server_cipher_suites: Option<bool>,
     client_allowed_sans: Option<Vec<String>>,
 }
 
-/// Why there is no TLS.
+/// The reason why TLS cannot be set up.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error("missing one of cert or cert_file")]
@@ -64,7 +64,7 @@ pub enum TlsError {
     ClientCa(String),
     #[error("unknown {what}: {name}")]
     Unknown { what: &'static str, name: String },
-    #[error("{what} {name} is not supported here, these are: {supported}")]
+    #[error("{what} {name} is not supported, use one of: {supported}")]
     Unsupported { what: &'static str, name: String, supported: String },
     #[error("max_version is older than min_version")]
     NoVersion,
@@ -72,7 +72,7 @@ pub enum TlsError {
     Build(rustls::Error),
 }
 
-/// The texts of certificates and keys as they are now. Not printed: there is a private key in it.
+/// The current contents of the certificates and the key. This must never be printed, because it contains a private key.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Material {
     cert: Vec<u8>,
@@ -82,7 +82,7 @@ pub(super) struct Material {
 
 const VERSIONS: [(&str, &SupportedProtocolVersion); 2] =
     [("TLS12", &rustls::version::TLS12), ("TLS13", &rustls::version::TLS13)];
-/// What Go has besides, of versions, suites and curves.
+/// The versions, cipher suites and curves that only Go supports.
 const VERSIONS_OLD: [&str; 2] = ["TLS10", "TLS11"];
 const SUITES_OLD: [&str; 4] = [
     "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA",
@@ -99,7 +99,7 @@ fn is_set(text: &Option<String>) -> bool {
 }
 
 impl TlsServerConfig {
-    /// Whether the section asks for TLS at all: an empty one does not.
+    /// Returns whether the section enables TLS. An empty section does not.
     pub(super) fn is_enabled(&self) -> bool {
         let texts = [
             &self.cert,
@@ -116,7 +116,7 @@ impl TlsServerConfig {
         self.key.as_ref().is_some_and(|key| !key.is_empty())
     }
 
-    /// What can be said without reading a file: errors, and warnings of what is left out.
+    /// Validates the section without reading any file. Returns warnings about options that are skipped.
     pub(super) fn check(&self) -> Result<Vec<String>, TlsError> {
         if !is_set(&self.cert) && !is_set(&self.cert_file) {
             return Err(TlsError::NoCertificate);
@@ -148,7 +148,7 @@ impl TlsServerConfig {
             ("curve_preferences", curves.collect()),
         ];
         let warnings = all.iter().flat_map(|(key, names)| names.iter().map(move |name| (key, name)));
-        warnings.map(|(key, name)| format!("tls_server_config.{key}: {name} is not spoken here")).collect()
+        warnings.map(|(key, name)| format!("tls_server_config.{key}: {name} is not supported and is ignored")).collect()
     }
 
     fn client_auth(&self) -> Result<ClientAuth, TlsError> {
@@ -156,7 +156,7 @@ impl TlsServerConfig {
         ClientAuth::parse(text).ok_or_else(|| TlsError::ClientAuth(text.to_owned()))
     }
 
-    /// Reads what is in files, relative to `dir`.
+    /// Reads the certificates and the key. Paths are relative to `dir`.
     pub(super) fn read(&self, dir: &Path, fs: &dyn ConfigFiles) -> Result<Material, TlsError> {
         let text = |key: &'static str, file: &Option<String>, inline: &str| match file.as_deref() {
             Some(file) if !file.is_empty() => {
@@ -174,15 +174,15 @@ impl TlsServerConfig {
         })
     }
 
-    /// The server that shows this certificate.
+    /// Builds the server configuration that presents the certificate in `material`.
     pub(super) fn server(&self, material: &Material, http2: bool) -> Result<ServerConfig, TlsError> {
         let provider = Arc::new(self.provider()?);
         let chain = certificates("cert", &material.cert)?;
-        // The parser's message is not repeated: the text is a private key.
+        // Drop the parser's error message, because it could quote the private key.
         let key = PrivateKeyDer::from_pem_slice(&material.key).map_err(|_| TlsError::NoPemKey)?;
         let key = provider.key_provider.load_private_key(key).map_err(TlsError::KeyPair)?;
         let certified = CertifiedKey::new(chain, key);
-        // Other problems are a certificate's that this library cannot read, and clients may be able to.
+        // Other errors only mean that rustls cannot parse the certificate, and clients may still be able to.
         if let Err(error @ rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) = certified.keys_match() {
             return Err(TlsError::KeyPair(error));
         }
@@ -219,7 +219,8 @@ impl TlsServerConfig {
         Ok(allowed.iter().map(|(_, version)| *version).collect())
     }
 
-    /// Suites and curves. As in Go, `cipher_suites` says nothing about TLS 1.3.
+    /// Returns a provider with the configured cipher suites and curves. As in Go, `cipher_suites` does not affect TLS
+    /// 1.3.
     fn provider(&self) -> Result<CryptoProvider, TlsError> {
         let mut provider = ring::default_provider();
         if let Some(names) = self.cipher_suites.as_deref().filter(|names| !names.is_empty()) {
@@ -250,7 +251,7 @@ fn unsupported(what: &'static str, name: &str, supported: String) -> TlsError {
     TlsError::Unsupported { what, name: name.to_owned(), supported }
 }
 
-/// As Go names it.
+/// Returns Go's name for a cipher suite.
 fn suite_name(suite: rustls::SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replacen("TLS13_", "TLS_", 1)
 }
@@ -287,9 +288,9 @@ mod tests {
         assert_eq!(
             config.check().unwrap(),
             [
-                "tls_server_config.min_version: TLS10 is not spoken here",
-                "tls_server_config.cipher_suites: TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA is not spoken here",
-                "tls_server_config.curve_preferences: CurveP521 is not spoken here"
+                "tls_server_config.min_version: TLS10 is not supported and is ignored",
+                "tls_server_config.cipher_suites: TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA is not supported and is ignored",
+                "tls_server_config.curve_preferences: CurveP521 is not supported and is ignored"
             ]
         );
         assert_eq!(config.versions().unwrap(), [&rustls::version::TLS12, &rustls::version::TLS13]);
@@ -301,11 +302,11 @@ mod tests {
         for (config, reason) in [
             (
                 config(|config| config.max_version = Some("TLS11".into())),
-                "TLS version TLS11 is not supported here, these are: TLS12, TLS13",
+                "TLS version TLS11 is not supported, use one of: TLS12, TLS13",
             ),
             (
                 config(|config| config.curve_preferences = texts(&["CurveP521"])),
-                "curve CurveP521 is not supported here, these are: CurveP256, CurveP384, X25519",
+                "curve CurveP521 is not supported, use one of: CurveP256, CurveP384, X25519",
             ),
             (config(|config| config.cipher_suites = texts(&["TLS_FAST"])), "unknown cipher: TLS_FAST"),
             (config(|config| config.curve_preferences = texts(&["Round"])), "unknown curve: Round"),

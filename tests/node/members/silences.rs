@@ -41,7 +41,7 @@ fn silences_are_on_every_node_and_outlive_a_minority_and_a_full_restart() {
     let known = comments(&cluster.nodes[1]);
     cluster.nodes[1].kill();
     let (status, reason) = ask(&cluster.nodes[2], "POST /api/v2/silences", &silence("three"));
-    assert!(status == 503 && reason.contains("more than half"), "{status} {reason}");
+    assert!(status == 503 && reason.contains("requires a quorum"), "{status} {reason}");
     assert_eq!(comments(&cluster.nodes[2]), known, "reading needs nobody");
 
     cluster.nodes[2].kill();

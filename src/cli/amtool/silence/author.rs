@@ -1,14 +1,14 @@
-//! Who runs the command.
+//! Finds the name of the user who runs the command.
 
-/// The user's name, or nothing where the system does not know one.
+/// Returns the user's name, or an empty string if the system does not know it.
 pub fn username() -> String {
     let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
     let id = rustix::process::getuid().as_raw().to_string();
-    // Users of a directory service are in no file.
+    // Users from a directory service are not in `/etc/passwd`.
     name_of(&id, &users).map(str::to_owned).or_else(|| std::env::var("USER").ok()).unwrap_or_default()
 }
 
-/// `users` has lines of `name:password:id:…`.
+/// Returns the name of the user with this id. `users` has lines of the form `name:password:id:…`.
 fn name_of<'u>(id: &str, users: &'u str) -> Option<&'u str> {
     let found = users.lines().find(|line| line.split(':').nth(2) == Some(id))?;
     found.split(':').next()

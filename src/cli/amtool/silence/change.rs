@@ -12,7 +12,7 @@ use super::REQUIRE_COMMENT;
 use super::author::username;
 use super::query::show;
 
-/// Where no duration is given.
+/// The default duration of a silence.
 const DURATION: &str = "1h";
 
 pub async fn add(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {

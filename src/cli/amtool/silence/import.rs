@@ -1,4 +1,4 @@
-//! `amtool silence import`: of silences in JSON, or of the file that an Alertmanager keeps them in.
+//! `amtool silence import`: imports silences from JSON, or from the file in which an Alertmanager persists them.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -18,10 +18,10 @@ use super::super::api::ApiError;
 use super::super::{Session, values};
 
 const WORKERS: usize = 8;
-/// The file in the storage path of an Alertmanager.
+/// The name of the silences file in an Alertmanager's storage path.
 const KEPT: &str = "silences";
 const SILENCES_OF_REQUEST: usize = 100;
-/// What a silence that is posted may have; others are what the Alertmanager says of it.
+/// The keys that a posted silence may have. All other keys are set by the Alertmanager.
 const KEYS: [&str; 7] = ["id", "annotations", "comment", "createdBy", "endsAt", "matchers", "startsAt"];
 
 pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> {
@@ -59,11 +59,11 @@ pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// The id that it had, and the one that it has now.
+/// Posts a silence. Returns its original id and the id that the server assigned.
 async fn post(session: &Session, mut silence: Map<String, Value>) -> (String, Result<String, ApiError>) {
     let id = silence.get("id").and_then(Value::as_str).unwrap_or_default().to_owned();
     let mut posted = session.api.post_silence(&silence).await;
-    // Another Alertmanager's: a new one here.
+    // The id belongs to another Alertmanager, so create a new silence.
     if !id.is_empty() && posted.as_ref().is_err_and(ApiError::is_not_found) {
         silence.remove("id");
         posted = session.api.post_silence(&silence).await;
@@ -71,7 +71,7 @@ async fn post(session: &Session, mut silence: Map<String, Value>) -> (String, Re
     (id, posted)
 }
 
-/// Also from the storage path of an Alertmanager.
+/// Reads a file, or standard input if none is given. A directory is taken to be an Alertmanager's storage path.
 fn read(file: Option<&str>) -> anyhow::Result<Vec<u8>> {
     if let Some(file) = file {
         let path = Path::new(file);
@@ -83,7 +83,8 @@ fn read(file: Option<&str>) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The silences of an Alertmanager's own file, which is no text. It is empty if there are none.
+/// Decodes the input if it is an Alertmanager's binary silences file, and returns `None` if it is text. An empty file
+/// is a silences file without silences.
 fn kept(file: Option<&str>, bytes: &[u8]) -> Option<Imported<Silence>> {
     let is_text = |text: String| !text.contains(|c: char| c.is_control() && !c.is_whitespace());
     let is_kept = match bytes {
@@ -93,14 +94,14 @@ fn kept(file: Option<&str>, bytes: &[u8]) -> Option<Imported<Silence>> {
     is_kept.then(|| silences::read(bytes))
 }
 
-/// With ids and times. What is known there already stays as it is.
+/// Imports silences with their ids and times. Silences that the server already has stay unchanged.
 async fn take_over(session: &Session, kept: Imported<Silence>) -> anyhow::Result<()> {
     let (count, mut written, mut left_out) = (kept.items.len(), 0, kept.left_out);
     let now = Utc::now().timestamp_millis();
     let shown: Vec<_> = kept.items.iter().map(|silence| api::silence(silence, now)).collect();
     for some in shown.chunks(SILENCES_OF_REQUEST) {
         let taken = session.api.take_over_silences(some).await.map_err(|error| match error.is_not_found() {
-            true => anyhow!("{error}: an Alertmanager's own file is taken by Pharos alone; others import what `silence query -o json` prints"),
+            true => anyhow!("{error}: only Pharos can import an Alertmanager's silences file; for other servers, import the output of `silence query -o json`"),
             false => error.into(),
         })?;
         written += taken.written;
@@ -109,6 +110,6 @@ async fn take_over(session: &Session, kept: Imported<Silence>) -> anyhow::Result
     print_line(format_args!(
         "{written} of {count} silences taken over; the others are known, or over for longer than they are shown"
     ))?;
-    left_out.iter().for_each(|reason| eprint_line(format_args!("not taken over: {reason}")));
-    if left_out.is_empty() { Ok(()) } else { bail!("the file was not taken over as a whole") }
+    left_out.iter().for_each(|reason| eprint_line(format_args!("not imported: {reason}")));
+    if left_out.is_empty() { Ok(()) } else { bail!("the file was not imported completely") }
 }

@@ -7,7 +7,7 @@ use super::super::super::{print_line, print_text};
 use super::super::model::KnownSilence;
 use super::super::{Session, values};
 
-/// Which silences are shown.
+/// The filter that selects which silences are shown.
 #[derive(Debug, Default)]
 struct Choice<'a> {
     expired: bool,
@@ -18,7 +18,7 @@ struct Choice<'a> {
 
 impl Choice<'_> {
     fn takes(&self, known: &KnownSilence, now: DateTime<Utc>) -> bool {
-        // Positive while it lasts.
+        // Positive until the silence ends.
         let left = known.silence.ends_at.0.with_timezone(&Utc) - now;
         let (is_in_time, distance) =
             if self.expired { (left <= TimeDelta::zero(), -left) } else { (left >= TimeDelta::zero(), left) };
@@ -43,7 +43,7 @@ pub async fn run(session: &Session, matches: &ArgMatches) -> anyhow::Result<()> 
     show(session, matches, &mut silences)
 }
 
-/// All of them, or their ids alone.
+/// Prints the silences, or only their ids with `--quiet`.
 pub fn show(session: &Session, matches: &ArgMatches, silences: &mut [KnownSilence]) -> anyhow::Result<()> {
     if matches.get_flag("quiet") {
         silences.iter().try_for_each(|known| print_line(&known.id))?;

@@ -1,17 +1,17 @@
 #!/usr/bin/env python3
-"""What a sample costs that OpenTelemetry sends, and one that remote_write sends on: Pharos beside Prometheus, in one run.
+"""Compares the CPU cost per sample of OTLP ingestion and of sending by remote write in Pharos and Prometheus.
 
     benches/protocols.py PHAROS PROMETHEUS [ROUNDS]
 
-CPU is user and system time of the server's process. Everything listens on loopback. Rounds alternate between the servers, so that other
-work on the machine is in both.
+CPU time is the user and system time of the server's process. Everything listens on loopback. Rounds alternate between
+the servers, so that other load on the machine affects both equally.
 """
 import http.client, http.server, json, os, socket, struct, subprocess, sys, tempfile, threading, time, urllib.parse
 
 PHAROS, PROMETHEUS = sys.argv[1:3]
 ROUNDS = int(sys.argv[3]) if len(sys.argv) > 3 else 5
-SENDERS, POINTS = 50, 500           # processes that export, and points of each
-TARGETS, SAMPLES, SECONDS = 50, 1000, 20   # what is scraped each second, and how long a round of the sender takes
+SENDERS, POINTS = 50, 500           # exporting processes, and points per process
+TARGETS, SAMPLES, SECONDS = 50, 1000, 20   # targets scraped each second, samples per target, seconds per round
 
 
 def free_port():
@@ -28,7 +28,7 @@ def varint(n):
 
 
 def field(number, content):
-    """A number, 8 bytes as they are, or a message."""
+    """Encodes a protobuf field: an int as a varint, a 1-tuple as 8 raw bytes, and anything else as length-delimited."""
     if isinstance(content, int):
         return varint(number << 3) + varint(content)
     if isinstance(content, tuple):
@@ -45,7 +45,10 @@ TIME, VALUE = b'\x01TIMEOF\x02', b'\x03VALUE!\x04'
 
 
 def export_request(sender):
-    """A fifth of the points are histograms with ten bounds: 14 samples each; the others counters and gauges."""
+    """Returns an export request and its number of samples.
+
+    A fifth of the points are histograms with ten bounds, which yield 13 samples each. The others are counters.
+    """
     resource = b''.join(field(1, attribute(*pair)) for pair in [
         ('service.name', 'shop'), ('service.instance.id', f'i{sender}'), ('host.name', f'host{sender}'), ('k8s.pod.name', f'shop-{sender}')])
     metrics, samples, per_metric = b'', 1, 25
@@ -118,7 +121,7 @@ def otlp(server, requests, round):
             connection.request('POST', '/api/v1/otlp/v1/metrics', body.replace(TIME, now).replace(VALUE, value), {'Content-Type': 'application/x-protobuf'})
             answer = connection.getresponse()
             assert answer.read() is not None and answer.status == 200, answer.status
-    # One that collects its garbage later pays for it here.
+    # Wait, so that deferred garbage collection is included in the measurement.
     time.sleep(1)
     return (server.cpu() - before) / (4 * sum(samples for _, samples in requests))
 
@@ -151,7 +154,10 @@ class Loopback(http.server.BaseHTTPRequestHandler):
 
 
 def sender(server, scrapes, destination):
-    """CPU of a round with remote_write, less that of one without, by the samples that were sent."""
+    """Returns the CPU seconds per sent sample, and the samples sent per second.
+
+    The cost is the difference between a round with remote_write and one without.
+    """
     total = lambda: sum(float(line.rsplit(' ', 1)[1]) for line in server.ask('GET', '/metrics')[1].decode().splitlines()
                          if line.startswith('prometheus_remote_storage_samples_total'))
     costs, sent = [], 0
@@ -189,7 +195,7 @@ def main():
         [server.stop() for server in servers.values()]
 
         loopback = http.server.ThreadingHTTPServer(('127.0.0.1', 0), Loopback)
-        # Servers that are stopped hang up.
+        # Ignore connection errors, which are expected when servers are stopped.
         loopback.handle_error = lambda *_: None
         threading.Thread(target=loopback.serve_forever, daemon=True).start()
         port = loopback.server_port

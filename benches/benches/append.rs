@@ -1,8 +1,9 @@
-//! A steady sample's way into the store: one append record for a partition encoded by the router, and applied to the head as the
-//! log gives it back, which is decode, judge, compress, and write what is full.
+//! Benchmarks the steady-state write path of a sample. `encode` builds one append record for a partition, as the router
+//! does. `apply` applies a committed record to the head, which decodes, validates and compresses the samples and writes
+//! full chunks.
 //!
-//! A record has one sample of each series. 2,000 series of a partition stay in the CPU's caches; 100,000 do not. What the head
-//! holds is dropped now and then, as sealing does. An element is a sample.
+//! A record has one sample per series. A partition with 2,000 series fits in the CPU caches, and one with 100,000 does
+//! not. Old samples are periodically dropped from the head, as sealing would do. Throughput is counted in samples.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,9 +21,9 @@ const START_MS: TimestampMs = 1_700_000_000_000;
 const INTERVAL_MS: i64 = 15_000;
 const LIMITS: AppendLimits =
     AppendLimits { out_of_order_window_ms: 0, max_timestamp_ms: TimestampMs::MAX, series_max: u32::MAX };
-/// Series of one record: few enough that it never is full.
+/// The number of series in one record, small enough that a record never reaches its size limit.
 const SERIES_PER_RECORD: usize = 2000;
-/// Rounds after which the head forgets all but the newest of them.
+/// The number of rounds after which the head drops all samples except those of the newest round.
 const DROP_EVERY: usize = 480;
 
 fn main() {
@@ -57,7 +58,7 @@ fn apply(group: &mut BenchmarkGroup<'_, WallTime>, writer: &mut Writer) {
     });
 }
 
-/// Sends rounds of samples of known series.
+/// A producer of append records that carry rounds of samples for known series.
 struct Writer {
     partition: Arc<Partition>,
     fleet: Fleet,

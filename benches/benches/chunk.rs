@@ -1,5 +1,5 @@
-//! The bit stream of a chunk: a chunk of 120 samples written, and read back, for values that move in different ways. The names
-//! tell how many bytes the chunk takes. An element is a sample.
+//! Benchmarks encoding and decoding a chunk of 120 samples, for several value patterns. Each benchmark name includes
+//! the size of the chunk in bytes. Throughput is counted in samples.
 
 use criterion::measurement::WallTime;
 use criterion::{BenchmarkGroup, Criterion, Throughput};
@@ -10,7 +10,7 @@ use pharos_storage::chunk::codec::{CHUNK_SAMPLES_MAX, OpenChunk, decode};
 
 const START_MS: TimestampMs = 1_700_000_000_000;
 const INTERVAL_MS: i64 = 15_000;
-/// Series of a fleet whose values move so.
+/// The name of each value pattern, and the index of a fleet series that has the pattern.
 const SHAPES: [(&str, usize); 4] = [("integer_counter", 2), ("float_counter", 4), ("gauge", 6), ("constant", 7)];
 
 fn main() {
@@ -28,7 +28,7 @@ fn main() {
 fn measure(group: &mut BenchmarkGroup<'_, WallTime>, shape: &str, samples: &[(TimestampMs, u64)]) {
     let mut pool = ChunkArena::default();
     let mut chunk = OpenChunk::EMPTY;
-    // A chunk of noise is cut by its size before it has all samples.
+    // A chunk of noisy values reaches its size limit before it reaches its sample limit.
     let count = samples.iter().take_while(|(ts, bits)| chunk.try_append(&mut pool, *ts, *bits)).count();
     let mut stream = Vec::new();
     chunk.copy_to(&pool, &mut stream);

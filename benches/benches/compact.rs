@@ -1,5 +1,5 @@
-//! What compacting data files costs over a sample's whole life: four weeks of blocks become days, then weeks. CPU time of the process, reading and
-//! writing included, and what a sample takes at rest.
+//! Measures the cost of compaction over the whole life of a sample: four weeks of blocks are compacted into days, then
+//! into weeks. Reports the CPU time of the process, including reading and writing, and the stored bytes per sample.
 
 use std::sync::Arc;
 
@@ -22,13 +22,13 @@ const BLOCK_MS: i64 = 7_200_000;
 const BLOCKS: i64 = 336;
 const PARTITION: PartitionId = PartitionId(0);
 const OWNER: WriterTerm = WriterTerm { node: 1, term: 1 };
-/// Of the ticks that Linux counts CPU time in.
+/// The frequency of the ticks in which Linux reports CPU time.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
     for resolutions_ms in [Vec::new(), RESOLUTIONS_MS.to_vec()] {
-        println!("with {} downsampled copies", resolutions_ms.len());
+        println!("with {} downsampling resolutions", resolutions_ms.len());
         Box::pin(join_all(resolutions_ms)).await;
     }
 }
@@ -59,7 +59,7 @@ async fn join_all(resolutions_ms: Vec<i64>) {
         while compactor.run(&tenant, OWNER, TimestampMs::MAX).await.expect("files can be joined").is_some() {}
         report(name, began, samples, &compactor.catalog, &tenant).await;
     }
-    println!("all joins: {:.3} CPU-us a sample", (cpu_seconds() - all) * 1e6 / samples as f64);
+    println!("all compactions: {:.3} CPU-us a sample", (cpu_seconds() - all) * 1e6 / samples as f64);
     let manifest = catalog.current(&tenant).await.expect("a manifest");
     let bytes =
         |files: &mut dyn Iterator<Item = &FileEntry>| files.map(|file| file.bytes + file.index_bytes).sum::<u64>();
@@ -67,7 +67,7 @@ async fn join_all(resolutions_ms: Vec<i64>) {
     for resolution_ms in resolutions_ms {
         let is_of = |file: &&FileEntry| file.level == 2 && file.resolution_ms == resolution_ms;
         let share = bytes(&mut manifest.downsampled.iter().filter(is_of)) as f64 / raw as f64;
-        println!("copies of {} min: {share:.4} of all samples", resolution_ms / 60_000);
+        println!("downsampled to {} min: {share:.4} of all samples", resolution_ms / 60_000);
     }
 }
 
@@ -79,7 +79,7 @@ async fn report(name: &str, began: f64, samples: u64, catalog: &Catalog, tenant:
     println!("{name}: {files} files, {cost:.3} CPU-us and {bytes:.3} bytes a sample");
 }
 
-/// Writes a block of all series. Returns its samples.
+/// Writes a data file for one block of all series, and returns the number of samples in it.
 async fn seal(catalog: &Catalog, tenant: &TenantId, start_ms: TimestampMs) -> u64 {
     let span = BlockSpan { start_ms, end_ms: start_ms + BLOCK_MS };
     let labels_with_column = ["instance", "job"].map(str::to_owned).into();
@@ -119,7 +119,8 @@ async fn seal(catalog: &Catalog, tenant: &TenantId, start_ms: TimestampMs) -> u6
     summary.samples
 }
 
-/// As exporters have them: counters of whole and of broken numbers, gauges, constants.
+/// Returns a value typical of an exporter: an integer counter, a float counter, a gauge or a constant, depending on
+/// `series`.
 fn value(series: usize, round: i64) -> f64 {
     let noise = (round as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15 ^ series as u64) >> 40;
     match series % 10 {
@@ -130,7 +131,7 @@ fn value(series: usize, round: i64) -> f64 {
     }
 }
 
-/// CPU time of this process, in user and kernel mode.
+/// Returns the CPU time that this process has used in user and kernel mode.
 fn cpu_seconds() -> f64 {
     let stat = std::fs::read_to_string("/proc/self/stat").expect("Linux");
     let fields = stat.rsplit_once(") ").expect("a name in parentheses").1.split(' ');

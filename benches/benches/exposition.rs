@@ -1,5 +1,5 @@
-//! A scraped text body of 800 samples: parsing alone, with the line cache of a steady target, and with the labels that a first
-//! scrape needs. An element is a sample.
+//! Benchmarks parsing a scraped text body of 800 samples in three ways: parsing alone, with lookups in the line cache
+//! of a steady target, and with building the labels that a first scrape needs. Throughput is counted in samples.
 
 use criterion::measurement::WallTime;
 use criterion::{BenchmarkGroup, Criterion, Throughput};
@@ -11,7 +11,7 @@ use pharos_ingest::exposition::{Event, Format, Parser, Sample};
 use pharos_ingest::series_hash::SeriesHasher;
 use pharos_model::labels::METRIC_NAME;
 
-/// Labels that the scraping side adds, so that no target exposes them.
+/// The labels that the scraper adds. A target does not expose them.
 const TARGET_LABELS: [&str; 5] = ["cluster", "instance", "job", "region", "team"];
 
 fn main() {
@@ -77,7 +77,8 @@ fn each_sample(body: &[u8], mut take: impl FnMut(&Sample<'_>)) {
     }
 }
 
-/// What the first host of a fleet would expose: families together, each behind its help and type.
+/// Returns the exposition of the first host of a fleet, grouped by family, with `HELP` and `TYPE` lines before each
+/// family.
 fn text_body() -> Vec<u8> {
     let fleet = Fleet::new(SERIES_PER_HOST);
     let mut lines: Vec<(String, String)> = (0..SERIES_PER_HOST).map(|i| line(i, fleet.value(i, 1))).collect();
@@ -94,7 +95,7 @@ fn text_body() -> Vec<u8> {
     body.into_bytes()
 }
 
-/// The metric name and the line of one series.
+/// Returns the metric name and the exposition line of one series.
 fn line(index: usize, value: f64) -> (String, String) {
     let labels = labels(0, index);
     let name = labels.iter().find(|(name, _)| *name == METRIC_NAME).map(|(_, value)| value.clone());

@@ -1,7 +1,8 @@
-//! Commits of the log on the disk that holds the build folder: entries handed in, one write, one sync, the answers.
+//! Benchmarks WAL commits on the disk that holds the build directory. A commit covers submitting the entries, one
+//! write, one sync and the completion callbacks.
 //!
-//! One group tells what a lone writer waits for; with 24 groups, a node's partitions, one sync serves all entries. Mostly it is
-//! the disk that is measured. An element is an entry.
+//! The case with one group shows the latency of a single writer. With 24 groups, as for the partitions of a node, one
+//! sync covers all entries. The result depends mostly on the disk. Throughput is counted in entries.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use pharos_model::clock::SystemClock;
 use pharos_wal::entry::{Entry, GroupId, LogId, Payload};
 use pharos_wal::{GroupLog, Log, LogOptions};
 
-/// Entries of a group after which all of them are purged, so that segments are recycled as on a running node.
+/// The number of entries after which a group purges its Raft log, so that segments are recycled as on a running node.
 const PURGE_EVERY: u64 = 256;
 
 fn main() {
@@ -55,7 +56,7 @@ fn open(dir: &Path) -> Log {
     opened.expect("an empty folder").0
 }
 
-/// One group, its leader's side.
+/// The leader's side of one Raft group.
 struct Member {
     handle: GroupLog,
     next_index: u64,

@@ -1,7 +1,8 @@
-//! OTLP from the protobuf body to the batch, and what comes back from the store taken in.
+//! Benchmarks OTLP ingestion, from the protobuf body to the sample batch, including the handling of the store's result.
 //!
-//! Steady state: every series is known by its labels' bytes. A request has 2,000 points of one resource, with five attributes each:
-//! counters, or histograms with 15 buckets. An element is a sample.
+//! It measures the steady state, in which every series is found by the bytes of its labels. A request has 2,000 points
+//! of one resource, with five attributes each. The points are counters, or histograms with 15 buckets. Throughput is
+//! counted in samples.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -25,7 +26,7 @@ const NOW_MS: i64 = 1_700_000_000_000;
 fn main() {
     let mut criterion = Criterion::default().configure_from_args();
     let mut group = criterion.benchmark_group("otlp");
-    // Buckets, sum and count.
+    // A histogram point yields one sample per bucket, plus the sum and the count.
     for (name, request, samples) in
         [("counters", counters(), POINTS), ("histograms", histograms(), POINTS * (BUCKETS + 2))]
     {
@@ -51,7 +52,7 @@ fn receiver() -> Arc<Receiver> {
     Receiver::new(ReceiverConfig::new(1), Arc::new(NullSink), metadata, clock, metrics)
 }
 
-/// Takes everything.
+/// A sink that accepts and discards every sample.
 #[derive(Debug)]
 struct NullSink;
 
@@ -97,7 +98,7 @@ fn times() -> Vec<u8> {
 fn request(kind: u32, name: &str, points: impl Iterator<Item = Vec<u8>>) -> Bytes {
     let (mut data, mut metric, mut scope, mut resource, mut request) = Default::default();
     points.for_each(|point| field(&mut data, 1, &point));
-    // Cumulative, and for sums monotonic.
+    // These bytes set cumulative temporality and, for sums, the monotonic flag.
     data.extend(if kind == 7 { &[0x10, 2, 0x18, 1][..] } else { &[0x10, 2] });
     field(&mut metric, 1, name.as_bytes());
     field(&mut metric, kind, &data);

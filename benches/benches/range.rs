@@ -1,5 +1,6 @@
-//! Range functions over raw samples: 50 series, a day at one step a minute (1,441 steps), a window of five minutes over samples 15 s
-//! apart, so that every step sees 20. An element is a point of the answer.
+//! Benchmarks range functions over raw samples: 50 series over one day at a step of one minute (1,441 steps). The
+//! window is five minutes and samples are 15 s apart, so each step covers 20 samples. Throughput is counted in result
+//! points.
 
 use std::hint::black_box;
 
@@ -56,14 +57,14 @@ fn measure(
     group.bench_function(name, |bencher| bencher.iter(|| series.iter().map(|values| eval(values)).sum::<usize>()));
 }
 
-/// All samples that the windows see.
+/// Returns the timestamps of all samples that fall into any window.
 fn timestamps() -> Vec<TimestampMs> {
     let read = WINDOW.read_range(&GRID);
     let first = read.start_ms - read.start_ms.rem_euclid(INTERVAL_MS) + INTERVAL_MS;
     (first..=read.end_ms).step_by(INTERVAL_MS as usize).collect()
 }
 
-/// Integer and float counters, each as long as `len`.
+/// Returns the values of integer and float counters, with `len` values per series.
 fn values(len: usize) -> Vec<Vec<f64>> {
     let counters = (0..).filter(|series| series % 10 < 6).take(SERIES);
     let fleet = Fleet::new(SERIES * 2);

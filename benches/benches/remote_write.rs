@@ -1,8 +1,9 @@
-//! Remote write from the compressed body to the batch: snappy, the protobuf walk, the hashes of raw labels, the lookup.
+//! Benchmarks remote-write decoding, from the compressed body to the sample batch: snappy decompression, protobuf
+//! traversal, hashing of the raw labels and the series lookup.
 //!
-//! Steady state: every series is known by its bytes, as from a sender's second request on. A request has 2,000 series of 8 labels
-//! with a sample each. 2,000 known series stay in the CPU's caches; 200,000 do not, so that lookups miss them.
-//! An element is a sample.
+//! It measures the steady state, in which every series is found by its bytes, as it is from a sender's second request
+//! on. A request has 2,000 series with 8 labels and one sample each. 2,000 known series fit in the CPU caches, while
+//! lookups among 200,000 miss them. Throughput is counted in samples.
 
 use std::sync::Arc;
 
@@ -53,7 +54,7 @@ fn steady_state(group: &mut BenchmarkGroup<'_, WallTime>, series: usize) {
     });
 }
 
-/// Fills the cache as the answers to a first round of requests would.
+/// Fills the cache as the results of a first round of requests would.
 fn fill_cache(cache: &SeriesCache, hasher: &SeriesHasher, tenant: &TenantId, series: usize) {
     let tenant_key = hasher.hash(tenant.as_str().as_bytes());
     let key = |i: usize| {

@@ -1,3 +1,3 @@
-//! Micro-benchmarks (`benches/*.rs`, criterion), and `versus`: side by side with installed peers.
+//! Criterion micro-benchmarks (`benches/*.rs`), and `versus`, which compares Pharos with the installed peer systems.
 
 pub mod versus;

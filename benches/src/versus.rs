@@ -1,5 +1,6 @@
-//! The same work for Pharos, Prometheus and VictoriaMetrics in one run: the same bytes on loopback, answers compared, and
-//! CPU-seconds, anonymous memory and bytes on disk printed as ratios. Wall time is only a sanity column, machines are noisy.
+//! Runs the same workload against Pharos, Prometheus and VictoriaMetrics. Each server receives the same bytes over
+//! loopback, and the query results are compared. CPU seconds, anonymous memory and bytes on disk are printed as ratios.
+//! Wall time is only a sanity check, because it is noisy.
 
 pub mod alerts;
 pub mod cluster;

@@ -1,4 +1,4 @@
-//! Pharos side by side with the peers that are installed: `make versus`.
+//! Compares Pharos with the peer systems that are installed. Run it with `make versus`.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,76 +10,77 @@ use pharos_benches::versus::{
     alerts, cluster, day, disk, history, queries, remote_write, report, rules, scrape, selectors, soak,
 };
 
-/// Feeds the same bytes to Pharos and to the installed peers, checks that the answers agree, prints ratios.
+/// Sends the same bytes to Pharos and to the installed peers, checks that their results agree, and prints cost ratios.
 #[derive(Debug, Parser)]
 struct Arguments {
     /// Parts to run.
     #[arg(long, value_delimiter = ',', default_value = "remote-write,scrape,disk,queries,selectors")]
     parts: Vec<String>,
-    /// Servers to leave out: prometheus, victoria-metrics.
+    /// Servers to skip: prometheus, victoria-metrics.
     #[arg(long, value_delimiter = ',')]
     without: Vec<String>,
-    /// Series of the remote-write part.
+    /// Number of series in the remote-write part.
     #[arg(long, default_value_t = 500_000)]
     series: usize,
-    /// Rounds of the remote-write part.
+    /// Number of rounds in the remote-write and cluster parts.
     #[arg(long, default_value_t = 8)]
     rounds: usize,
-    /// Series of the query part.
+    /// Number of series in the queries and rules parts.
     #[arg(long, default_value_t = 20_000)]
     query_series: usize,
-    /// Rounds of the query part, 15 s apart.
+    /// Number of rounds in the queries part, 15 s apart.
     #[arg(long, default_value_t = 240)]
     query_rounds: usize,
-    /// Series of the selectors part.
+    /// Number of series in the selectors part.
     #[arg(long, default_value_t = 1_000_000)]
     selector_series: usize,
-    /// Series of the day part, which is Pharos alone and not among the parts unless named.
+    /// Number of series in the day part, which measures only Pharos and does not run by default.
     #[arg(long, default_value_t = 1_000_000)]
     day_series: usize,
-    /// Nodes of each cluster of the cluster part, which is Pharos alone and not among the parts unless named.
+    /// Number of nodes in each cluster of the cluster part, which measures only Pharos and does not run by default.
     #[arg(long, value_delimiter = ',', default_value = "1,2,3,4,6")]
     cluster_sizes: Vec<usize>,
-    /// Series of the cluster part.
+    /// Number of series in the cluster part.
     #[arg(long, default_value_t = 100_000)]
     cluster_series: usize,
-    /// Requests under way at a time in the cluster part, one after the other.
+    /// Numbers of concurrent requests in the cluster part. Each value is measured in turn.
     #[arg(long, value_delimiter = ',', default_value = "32")]
     cluster_writers: Vec<usize>,
-    /// Another build of Pharos that the cluster part runs beside this one.
+    /// Another Pharos binary that the cluster part compares with this one.
     #[arg(long)]
     cluster_before: Option<PathBuf>,
-    /// Length of the soak part, which is Pharos alone and not among the parts unless named.
+    /// Duration in seconds of the soak part, which measures only Pharos and does not run by default.
     #[arg(long, default_value_t = 600)]
     soak_secs: u64,
-    /// Seed of the soak part's expressions.
+    /// Seed for the random expressions of the soak part.
     #[arg(long, default_value_t = 1)]
     soak_seed: u64,
-    /// Alerts of the alerts part, which has the Alertmanager as its peer and is not among the parts unless named.
+    /// Number of alerts in the alerts part, which compares with the Alertmanager and does not run by default.
     #[arg(long, default_value_t = 50_000)]
     alerts: usize,
-    /// Rules of the rules part, which is not among the parts unless named.
+    /// Number of rules in the rules part, which does not run by default.
     #[arg(long, default_value_t = 5_000)]
     rules: usize,
-    /// Hosts of the history part, of 507 series each. It is not among the parts unless named.
+    /// Number of hosts in the history part, with 507 series each. The part does not run by default.
     #[arg(long, default_value_t = 20)]
     history_hosts: usize,
-    /// Days of the history part.
+    /// Days of data in the history part.
     #[arg(long, default_value_t = 365)]
     history_days: i64,
-    /// Seconds between two samples of the history part.
+    /// Seconds between two samples in the history part.
     #[arg(long, default_value_t = 60)]
     history_interval_secs: i64,
-    /// An empty bucket for the history part, as `--object-store` has it.
+    /// An empty bucket for the history part, in the URL format of `--object-store`.
     #[arg(long)]
     history_store: Option<String>,
-    /// Where the history part keeps its data for the next run, which then only asks. With it, a Thanos on the path takes part.
+    /// Directory in which the history part persists its data, so that the next run only queries. If this is set and
+    /// Thanos is on the PATH, Thanos is measured too.
     #[arg(long)]
     history_dir: Option<PathBuf>,
-    /// Targets of the scrape part, 800 samples each, every 2 s.
+    /// Number of targets in the scrape part. Each has 800 samples and is scraped every 2 s.
     #[arg(long, default_value_t = 250)]
     targets: usize,
-    /// Seconds that are measured in the scrape part, after two thirds of that to warm up.
+    /// Seconds to measure in the scrape part, after a warm-up of two thirds of that time.
     #[arg(long, default_value_t = 60)]
     scrape_secs: u64,
 }
@@ -96,7 +97,7 @@ async fn main() -> Result<()> {
         match kind.program() {
             Some(_) => kinds.push(kind),
             None if kind == Kind::Pharos => bail!("build it first: cargo build --release --bin pharos"),
-            None => println!("{} is not installed: left out", kind.name()),
+            None => println!("{} is not installed: skipped", kind.name()),
         }
     }
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as i64;
@@ -171,7 +172,7 @@ async fn main() -> Result<()> {
             }
             other => {
                 bail!(
-                    "unknown part `{other}`: remote-write, scrape, disk, history, queries, selectors, day, history, cluster, soak, alerts, rules"
+                    "unknown part `{other}`: remote-write, scrape, disk, history, queries, selectors, day, cluster, soak, alerts, rules"
                 )
             }
         }

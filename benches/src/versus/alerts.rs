@@ -1,4 +1,5 @@
-//! Alerts: many that fire in many groups, said again and again by their source, and a receiver that is told.
+//! The alerts benchmark: many alerts fire in many groups, their source resends them repeatedly, and a webhook receiver
+//! is notified.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -19,29 +20,29 @@ use tokio::net::TcpListener;
 use super::process::{Kind, Server};
 use super::report::Figure;
 
-/// Alerts of a request, as many as Prometheus sends together.
+/// The number of alerts per request, which matches the batch size of Prometheus.
 const BATCH: usize = 256;
-/// Between two rounds; a real source waits a minute, which costs the same.
+/// The pause between two rounds. A real source waits a minute, but the cost per alert is the same.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Longest wait for the receiver to hear of everything.
+/// The longest wait for the receiver to be notified of all alerts.
 const NOTIFICATION_WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// So many alerts in so many groups.
+/// The size of the alerts benchmark.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
     pub alerts: usize,
     pub groups: usize,
-    /// How often the source says again what fires.
+    /// The number of times that the source resends the firing alerts.
     pub rounds: usize,
 }
 
 pub async fn run(root: &Path, plan: Plan) -> Result<Vec<Figure>> {
-    let mut first = Figure::new("all alerts fire and are told", "CPU-s");
-    let mut again = Figure::new("an alert that is said again", "CPU-us");
+    let mut first = Figure::new("all alerts fire and are notified", "CPU-s");
+    let mut again = Figure::new("a resent alert", "CPU-us");
     let mut memory = Figure::new("anonymous memory an alert", "bytes");
     for kind in [Kind::Pharos, Kind::Alertmanager] {
         if kind.program().is_none() {
-            println!("{} is not installed: left out", kind.name());
+            println!("{} is not installed: skipped", kind.name());
             continue;
         }
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -60,14 +61,15 @@ pub async fn run(root: &Path, plan: Plan) -> Result<Vec<Figure>> {
             }
             _ => Server::start(kind, root, &config, &[]).await?,
         };
-        // An alert that is older than the group's wait is told at once, and the others of its group minutes later.
+        // The alerts must start now. An alert older than `group_wait` would be notified at once, and the rest of its
+        // group only minutes later.
         let since = Utc::now();
         let before = server.cpu_seconds()?;
         post_alerts(&server, plan, since).await?;
         let deadline = Instant::now() + NOTIFICATION_WAIT_MAX;
         while notified.load(Ordering::Relaxed) < plan.alerts {
             if Instant::now() > deadline {
-                bail!("{} has told of {} alerts only", kind.name(), notified.load(Ordering::Relaxed));
+                bail!("{} sent notifications for only {} alerts", kind.name(), notified.load(Ordering::Relaxed));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -82,14 +84,14 @@ pub async fn run(root: &Path, plan: Plan) -> Result<Vec<Figure>> {
         again.values.insert(kind, cpu);
         memory.values.insert(kind, server.anonymous_bytes()? as f64 / plan.alerts as f64);
         if notified.load(Ordering::Relaxed) != plan.alerts {
-            bail!("{} has told of alerts twice", kind.name());
+            bail!("{} sent duplicate notifications", kind.name());
         }
         receiver.abort();
     }
     Ok(vec![first, again, memory])
 }
 
-/// Says that every alert fires, since a time.
+/// Posts every alert as firing since `since`.
 async fn post_alerts(server: &Server, plan: Plan, since: DateTime<Utc>) -> Result<()> {
     let shown = |time: DateTime<Utc>| time.to_rfc3339_opts(SecondsFormat::Millis, true);
     let (starts, ends) = (shown(since), shown(Utc::now() + chrono::Duration::seconds(300)));
@@ -110,7 +112,7 @@ async fn post_alerts(server: &Server, plan: Plan, since: DateTime<Utc>) -> Resul
     Ok(())
 }
 
-/// Counts the alerts of notifications.
+/// Serves a webhook that adds the number of alerts in each notification to `notified`.
 async fn listen(listener: TcpListener, notified: Arc<AtomicUsize>) {
     while let Ok((stream, _)) = listener.accept().await {
         let notified = notified.clone();

@@ -1,5 +1,6 @@
-//! Pharos alone against clusters of itself: CPU a sample over all nodes, bytes between them, what idle nodes cost, and how a node's
-//! share falls as nodes come. All on one machine, so that CPU-seconds count, not time.
+//! The cluster benchmark, which compares a single Pharos node with clusters of several sizes. It measures CPU per
+//! sample over all nodes, traffic between nodes, the cost of idle nodes, and how the load per node falls as nodes are
+//! added. All nodes run on one machine, so CPU seconds are meaningful and elapsed time is not.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -15,52 +16,54 @@ use super::process::{Kind, Server};
 use super::remote_write::{INTERVAL_MS, median};
 use super::report::Figure;
 
-/// Rounds before those that count, beside one for each node: the first one creates the series, and each node learns all of them.
+/// The number of warm-up rounds, in addition to one per node. The first round creates the series, and then each node
+/// has to learn all of them.
 const WARM_ROUNDS: usize = 1;
-/// Copies of a sample where there are as many nodes.
+/// The number of replicas of a sample, if the cluster has that many nodes.
 const COPIES: usize = 3;
 const REST_TIMEOUT: Duration = Duration::from_secs(300);
 const REST_POLL: Duration = Duration::from_millis(500);
-/// How long idle nodes are looked at.
+/// The time for which idle nodes are measured.
 const IDLE: Duration = Duration::from_secs(30);
-/// Small writes, one after the other, whose times are taken.
+/// The number of small sequential writes whose latency is measured.
 const SMALL_WRITES: usize = 300;
 const SMALL_WRITE_SERIES: usize = 100;
 
-/// What is run.
+/// The parameters of the cluster benchmark.
 #[derive(Debug)]
 pub struct Plan {
     pub sizes: Vec<usize>,
     pub series: usize,
-    /// Rounds for each number of writers.
+    /// The number of rounds for each value in `writers`.
     pub rounds: usize,
-    /// Requests under way at a time: of few senders, or of a fleet whose commands share entries.
+    /// The numbers of concurrent requests to measure. A low value models a few senders, and a high one a fleet whose
+    /// commands share Raft entries.
     pub writers: Vec<usize>,
     /// Another build of Pharos to compare with.
     pub before: Option<PathBuf>,
 }
 
-/// One cluster, and what it was seen to cost.
+/// One cluster and its measured costs.
 struct Cluster {
     name: String,
     servers: Vec<Server>,
-    /// Of one core, each node.
+    /// The CPU use of one idle node, as a fraction of a core.
     idle: f64,
     costs: Vec<Costs>,
 }
 
-/// Of one number of writers, by round.
+/// The costs at one number of writers, with one value per round.
 #[derive(Default)]
 struct Costs {
-    /// CPU-us a sample of each node.
+    /// The CPU microseconds per sample, for each node.
     of_nodes: Vec<Vec<f64>>,
-    /// Between nodes, for each sample.
+    /// The bytes sent between nodes per sample.
     bytes: Vec<f64>,
     entries: Vec<f64>,
 }
 
-/// Every cluster gets the same rounds, dealt out over its nodes in turn. All clusters are up for all of the time and take a round each
-/// in turn, so that whatever else the machine does falls on all of them alike.
+/// Sends the same rounds to every cluster, distributing the requests over its nodes in turn. All clusters run for the
+/// whole time and alternate round by round, so that other load on the machine affects them equally.
 pub async fn run(root: &Path, plan: &Plan, now_ms: i64) -> Result<Vec<Figure>> {
     let warm = |size: usize| WARM_ROUNDS + size;
     let least = plan.sizes.iter().copied().max().map_or(0, warm) + 1;
@@ -105,7 +108,7 @@ pub async fn run(root: &Path, plan: &Plan, now_ms: i64) -> Result<Vec<Figure>> {
     }
     for (cluster, mut times) in clusters.iter().zip(times) {
         times.sort_by(f64::total_cmp);
-        for (what, part) in [("median", 0.5), ("one in 20 takes", 0.95)] {
+        for (what, part) in [("median", 0.5), ("95th percentile", 0.95)] {
             let name = format!("{}: a small write alone, {what}", cluster.name);
             figures.push(Figure::of_pharos(&name, "ms", times[(times.len() as f64 * part) as usize]));
         }
@@ -150,7 +153,7 @@ impl Cluster {
         for server in &self.servers {
             let count = server.query("/api/v1/query", &query).await?;
             let counted = count[0]["value"][1].as_str().and_then(|text| text.parse().ok());
-            ensure!(counted == Some(fleet.len()), "a node of {} answers {count}", self.name);
+            ensure!(counted == Some(fleet.len()), "a node of {} returned {count}", self.name);
         }
         Ok(())
     }
@@ -163,7 +166,8 @@ impl Cluster {
             let figure = |what: &str, unit, value| {
                 Figure::of_pharos(&format!("{}, {writers} writers: {what}", self.name), unit, value)
             };
-            // Of all rounds: time is counted in steps of 10 ms, which a single round of few series would feel.
+            // Average over all rounds, because CPU time has a resolution of 10 ms, which is too coarse for one round of
+            // few series.
             let mean = |of_node: &Vec<f64>| of_node[warm..].iter().sum::<f64>() / of_node[warm..].len() as f64;
             let means: Vec<f64> = costs.of_nodes.iter().map(mean).collect();
             let all: f64 = means.iter().sum();
@@ -190,13 +194,13 @@ impl Cluster {
         self.servers.iter().map(Server::cpu_seconds).collect()
     }
 
-    /// Over all nodes.
+    /// Returns the sum of a counter over all nodes.
     async fn sum_of(&self, counter: &str) -> Result<f64> {
         Ok(try_join_all(self.servers.iter().map(|server| server.counter(counter))).await?.iter().sum())
     }
 }
 
-/// One node is alone; more are founded together.
+/// Starts a standalone node if `size` is 1, and otherwise bootstraps a cluster of `size` nodes.
 async fn start(root: &Path, size: usize, program: Option<&Path>) -> Result<Vec<Server>> {
     let ports = (0..size).map(|_| Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port()));
     let addresses: Vec<String> =
@@ -217,7 +221,7 @@ async fn start(root: &Path, size: usize, program: Option<&Path>) -> Result<Vec<S
     Ok(servers)
 }
 
-/// Until every node leads and holds its part.
+/// Waits until every node holds its share of the replicas and every partition is led by its preferred leader.
 async fn wait_at_rest(server: &Server, size: usize) -> Result<()> {
     let begun = Instant::now();
     while begun.elapsed() < REST_TIMEOUT {
@@ -237,5 +241,5 @@ async fn wait_at_rest(server: &Server, size: usize) -> Result<()> {
         }
         tokio::time::sleep(REST_POLL).await;
     }
-    bail!("{size} nodes were not at rest within {REST_TIMEOUT:?}")
+    bail!("{size} nodes did not reach a stable placement within {REST_TIMEOUT:?}")
 }

@@ -1,4 +1,4 @@
-//! Series of node_exporter's and the kubelet's shapes, and the remote-write bodies that carry them.
+//! Synthetic series modelled on node_exporter and the kubelet, and the remote-write bodies that carry them.
 
 use std::ops::Range;
 
@@ -6,31 +6,31 @@ use bytes::Bytes;
 use pharos_model::TimestampMs;
 use pharos_model::binary::put_varint;
 
-/// Series of one host.
+/// The number of series of one host.
 pub const SERIES_PER_HOST: usize = 800;
-/// Samples of one request, as Prometheus' sender batches them.
+/// The number of samples per request, which matches the batch size of Prometheus.
 const SAMPLES_PER_REQUEST: usize = 2000;
 
-/// Values of label `x` in [`Fleet::of_one_metric`].
+/// The number of values of label `x` in [`Fleet::of_one_metric`].
 pub const ONE_METRIC_GROUPS: usize = 100;
 
-/// How a series' values move from round to round.
+/// The pattern in which the values of a series change from round to round.
 #[derive(Clone, Copy, Debug)]
 enum Shape {
     IntegerCounter,
     FloatCounter,
     Gauge,
     Constant,
-    /// A cumulative bucket of a classic histogram, by its place among the bounds.
+    /// A cumulative bucket of a classic histogram, with the index of its bound.
     Bucket(usize),
 }
 
-/// From here on a host's series are histogram buckets.
+/// The index from which the series of a host are histogram buckets.
 const FIRST_BUCKET: usize = 700;
 /// Bounds of the histogram, one bucket each.
 const BOUNDS: [&str; 10] = ["0.005", "0.01", "0.05", "0.1", "0.25", "0.5", "1", "2.5", "5", "+Inf"];
 
-/// The series of many hosts, their label blocks encoded once.
+/// The series of many hosts, with their labels encoded in advance.
 #[derive(Debug)]
 pub struct Fleet {
     /// Protobuf label fields of each series.
@@ -45,7 +45,8 @@ impl Fleet {
         Self { label_blocks, shapes }
     }
 
-    /// One counter of very many instances, in [`ONE_METRIC_GROUPS`] groups by label `x`.
+    /// Creates a fleet of one counter with one instance per series. Label `x` divides the series into
+    /// [`ONE_METRIC_GROUPS`] groups.
     pub fn of_one_metric(series: usize) -> Self {
         let block = |i: usize| {
             let (instance, group) = (format!("host-{i:07}:9100"), format!("group-{}", i % ONE_METRIC_GROUPS));
@@ -62,7 +63,7 @@ impl Fleet {
         self.shapes.is_empty()
     }
 
-    /// Containers of many pods: each pod has a series of every metric.
+    /// Creates a fleet of container metrics, in which each pod has one series of every metric.
     pub fn of_pods(series: usize) -> Self {
         let label_blocks = (0..series)
             .map(|i| pod_labels(i / METRICS_PER_POD, i % METRICS_PER_POD))
@@ -72,12 +73,12 @@ impl Fleet {
         Self { label_blocks, shapes }
     }
 
-    /// The compressed requests that carry one sample of every series.
+    /// Returns the compressed requests that carry one sample of every series.
     pub fn round(&self, round: usize, ts: TimestampMs) -> impl Iterator<Item = Bytes> {
         self.rounds(round..round + 1, move |_| ts)
     }
 
-    /// The compressed requests that carry the samples of some rounds of every series.
+    /// Returns the compressed requests that carry the samples of `rounds` for every series.
     pub fn rounds(&self, rounds: Range<usize>, time_of: impl Fn(usize) -> TimestampMs) -> impl Iterator<Item = Bytes> {
         let series_per_request = (SAMPLES_PER_REQUEST / rounds.len()).max(1);
         let starts = (0..self.len()).step_by(series_per_request);
@@ -91,7 +92,8 @@ impl Fleet {
         })
     }
 
-    /// Deterministic, so that every server gets the same and a check can tell what it must hold.
+    /// Returns the value of a series in a round. Values are deterministic, so that every server receives the same data
+    /// and a check can compute what a server must hold.
     pub fn value(&self, series: usize, round: usize) -> f64 {
         let noise = mix(series as u64, round as u64);
         match self.shapes[series] {
@@ -104,7 +106,8 @@ impl Fleet {
     }
 }
 
-/// 40 % integer counters, 20 % float counters, 10 % gauges, 30 % constants; then the histogram.
+/// Returns the shape of a host's series: 40% integer counters, 20% float counters, 10% gauges and 30% constants,
+/// followed by the histogram buckets.
 fn shape(index: usize) -> Shape {
     if index >= FIRST_BUCKET {
         return Shape::Bucket(index % BOUNDS.len());
@@ -117,7 +120,7 @@ fn shape(index: usize) -> Shape {
     }
 }
 
-/// The labels of one series, sorted by name.
+/// Returns the labels of one series, sorted by name.
 pub fn labels(host: usize, index: usize) -> Vec<(&'static str, String)> {
     let metric = index / 8;
     let family = ["cpu", "disk", "network", "memory"][metric % 4];
@@ -152,12 +155,12 @@ pub fn labels(host: usize, index: usize) -> Vec<(&'static str, String)> {
     }
 }
 
-/// Metrics of one pod.
+/// The number of metrics of one pod.
 const METRICS_PER_POD: usize = 20;
-/// Of the letters that the last part of a pod's name is made of.
+/// The characters from which the random parts of a pod name are drawn.
 const POD_LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789a";
 
-/// The labels of one series of a pod, sorted by name.
+/// Returns the labels of one series of a pod, sorted by name.
 fn pod_labels(pod: usize, metric: usize) -> Vec<(&'static str, String)> {
     let suffix = if matches!(shape(metric), Shape::IntegerCounter | Shape::FloatCounter) { "total" } else { "bytes" };
     let letters = |count: usize, seed: u64| -> String {
@@ -179,7 +182,7 @@ fn label_block(host: usize, index: usize) -> Vec<u8> {
     label_fields(labels(host, index).iter().map(|(name, value)| (*name, value.as_str())))
 }
 
-/// Labels, which must be sorted, as the label fields of a protobuf `TimeSeries`.
+/// Encodes labels, which must be sorted, as the label fields of a protobuf `TimeSeries`.
 pub fn label_fields<'a>(labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
     let mut block = Vec::with_capacity(220);
     for (name, value) in labels {
@@ -215,7 +218,7 @@ pub fn series_fields(body: &mut Vec<u8>, label_fields: &[u8], samples: impl Into
     body.extend_from_slice(&fields);
 }
 
-/// SplitMix64 over both numbers.
+/// Hashes two numbers with SplitMix64.
 pub fn mix(a: u64, b: u64) -> u64 {
     let mut z = a.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(b.wrapping_mul(0xbf58_476d_1ce4_e5b9));
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

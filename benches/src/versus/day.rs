@@ -1,4 +1,5 @@
-//! A day of one counter of very many instances, from data files: `sum by (x) (rate(m[5m]))` at a step a minute.
+//! The day benchmark, which queries one day of a high-cardinality counter from data files: `sum by (x) (rate(m[5m]))`
+//! at a step of one minute.
 //!
 //! Only Pharos is measured. The results are in `docs/performance.md`.
 
@@ -13,12 +14,13 @@ use super::process::{Kind, Server};
 use super::queries::seconds;
 use super::report::Figure;
 
-/// Distance of two samples of a series.
+/// The interval between two samples of a series.
 const INTERVAL_MS: i64 = 60_000;
 const ROUNDS: usize = 1440;
-/// Samples of a series in one request: half an hour, well within the window of late samples.
+/// The number of samples per series in one request. They span half an hour, which is well within the out-of-order
+/// window.
 const ROUNDS_PER_REQUEST: usize = 30;
-/// Requests under way at a time: each waits for the disk.
+/// The number of concurrent requests. Several are needed because each one waits for the disk.
 const WRITERS: usize = 16;
 const SEALED_TIMEOUT: Duration = Duration::from_secs(1800);
 const SEALED_POLL: Duration = Duration::from_secs(90);
@@ -58,7 +60,7 @@ pub async fn run(root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>>
     ])
 }
 
-/// Until everything that can leave the head has, and the files do not grow any more.
+/// Waits until the data files have stopped growing, which means that everything that can be sealed has been.
 async fn wait_until_sealed(server: &Server) -> Result<()> {
     let deadline = Instant::now() + SEALED_TIMEOUT;
     let mut last = 0;

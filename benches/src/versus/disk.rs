@@ -1,4 +1,4 @@
-//! Bytes at rest: real scrapes of a node_exporter, sealed.
+//! The disk benchmark, which measures the stored size of real node_exporter scrapes after sealing.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use super::process::{Kind, Server};
 use super::report::Figure;
 use super::scrapes::{INTERVAL_MS, read_scrapes, samples_of};
 
-/// How far back the first scrape is put: its block is then over, and is sealed at once.
+/// The age given to the first scrape. It is old enough that the block is complete and is sealed at once.
 const AGE_MS: i64 = 12 * 3600 * 1000;
-/// Looks at the data folder until the sealed files are there.
+/// The interval at which the data directory is polled for the sealed files.
 const SEAL_POLL: Duration = Duration::from_millis(250);
 const SEAL_POLLS_MAX: usize = 480;
 
-/// Feeds the archive's scrapes to Pharos and VictoriaMetrics and compares the bytes of a sample. Prometheus keeps such a short
-/// time in its write-ahead log only, so there is nothing to compare with.
+/// Writes the archive's scrapes to Pharos and VictoriaMetrics and compares the bytes per sample. Prometheus is skipped,
+/// because it keeps such a short time range only in its WAL.
 pub async fn run(kinds: &[Kind], root: &Path, archive: &Path, now_ms: i64) -> Result<Vec<Figure>> {
     let scrapes = read_scrapes(archive)?;
     let mut bytes = Figure::new("a sample at rest, index included", "bytes");
@@ -30,7 +30,7 @@ pub async fn run(kinds: &[Kind], root: &Path, archive: &Path, now_ms: i64) -> Re
             server.write(body).await?;
             samples += count;
         }
-        // A sample of now tells the store that the block of then is over.
+        // A sample at the current time shows the store that the old block is complete.
         let mut over = Vec::new();
         let labels = [("__name__", "over"), ("instance", "localhost:9100"), ("job", "node")];
         series_fields(&mut over, &label_fields(labels), [(now_ms, 1.0)]);
@@ -78,7 +78,7 @@ async fn merged_bytes(server: &Server) -> Result<u64> {
     }
 }
 
-/// One scrape as a compressed remote-write request, and its number of samples.
+/// Encodes one scrape as a compressed remote-write request, and returns it with its number of samples.
 fn request(text: &str, ts: i64) -> (Bytes, usize) {
     let (mut body, mut count) = (Vec::new(), 0);
     for (mut labels, value) in samples_of(text) {

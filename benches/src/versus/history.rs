@@ -1,4 +1,5 @@
-//! Months of data: what it takes at rest and to compact, and what dashboards over it cost, beside VictoriaMetrics and Thanos.
+//! The history benchmark, which measures the stored size, compaction cost and dashboard query cost of months of data,
+//! compared with VictoriaMetrics and Thanos.
 
 mod load;
 mod queries;
@@ -15,26 +16,27 @@ use super::report::{self, Figure};
 use super::scrapes::read_scrapes;
 
 const DAY_MS: i64 = 86_400_000;
-/// Has the end of the history.
+/// The file that stores the end time of the history.
 const END_FILE: &str = "end_ms";
-/// In the folder of a server that has all of it.
+/// The marker file in the directory of a server that has loaded the whole history.
 const DONE_FILE: &str = "done";
 const PHAROS_FLAGS: [&str; 3] =
     ["--storage.downsampling", "--storage.tsdb.retention.time=10y", "--query.max-samples=100000000000"];
-/// An import waits while many old manifests are kept for queries.
+/// Flags that shorten how long old manifests are retained for queries, because an import waits while there are many of
+/// them.
 const LOADING_FLAGS: [&str; 2] = ["--query.timeout=20s", "--object-store.delete-delay=21s"];
 const VICTORIA_METRICS_FLAGS: [&str; 2] = ["-search.maxQueryDuration=1h", "-search.maxSamplesPerQuery=0"];
 
 #[derive(Debug)]
 pub struct Plan {
-    /// Of 507 series each.
+    /// The number of hosts, with 507 series each.
     pub hosts: usize,
     pub days: i64,
     pub interval_ms: i64,
-    /// Without it data files are in a folder.
+    /// The URL of the object store. If it is `None`, data files are stored in a local directory.
     pub object_store: Option<String>,
     pub folder: PathBuf,
-    /// The folder outlives the run, with the blocks, and the next run only asks.
+    /// Whether the directory and the blocks are preserved after the run, so that the next run only queries.
     pub is_kept: bool,
 }
 
@@ -55,7 +57,7 @@ pub async fn run(kinds: &[Kind], archive: &Path, plan: &Plan, now_ms: TimestampM
         }
         servers.push(start(kind, plan, &["--query.timeout=1h"]).await?);
     }
-    // It takes the blocks that were kept.
+    // Thanos is loaded from the blocks that were preserved after the import into Pharos.
     if kinds.contains(&Kind::Pharos) && plan.is_kept && Kind::Thanos.program().is_some() {
         let done_file = plan.folder.join(format!("{}-{DONE_FILE}", Kind::Thanos.name()));
         if !done_file.exists() {
@@ -96,8 +98,8 @@ async fn fill(server: &Server, archive: &Path, plan: &Plan, end_ms: TimestampMs)
     Ok(vec![
         Figure::of_pharos("data files", "", server.counter("pharos_storage_files").await?),
         Figure::of_pharos("a sample, index included", "bytes", raw / samples),
-        Figure::of_pharos("copies of 5 minutes", "of all samples", of_5m / raw),
-        Figure::of_pharos("copies of an hour", "of all samples", of_1h / raw),
+        Figure::of_pharos("downsampled to 5 minutes", "of all samples", of_5m / raw),
+        Figure::of_pharos("downsampled to 1 hour", "of all samples", of_1h / raw),
         Figure::of_pharos("import, a sample", "CPU-us", imported * 1e6 / samples),
         Figure::of_pharos("compaction, a sample", "CPU-us", (server.cpu_seconds()? - imported) * 1e6 / samples),
         Figure::of_pharos("compaction, memory at its peak", "MB", peak_bytes as f64 / 1e6),

@@ -1,4 +1,5 @@
-//! A server under measurement: started, asked, and read through `/proc`.
+//! A server process under measurement. This module starts it, sends it requests and reads its resource use from
+//! `/proc`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -17,24 +18,25 @@ use super::data::Fleet;
 
 /// Longest wait for a server to come up.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Pause between two looks at a server that is coming up.
+/// The interval between readiness checks of a starting server.
 const READY_POLL: Duration = Duration::from_millis(10);
-/// Pause before what was refused for now is offered again.
+/// The pause before retrying a write that a busy server rejected.
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
-/// Pause between two looks at the memory of a server at work.
+/// The interval at which the memory of a working server is sampled.
 const PEAK_POLL: Duration = Duration::from_millis(5);
-/// Clock ticks a second in `/proc/PID/stat`; fixed at 100 on Linux for user space.
+/// Clock ticks per second in `/proc/PID/stat`. Linux fixes this at 100 for user space.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Which program.
+/// The server software that is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Kind {
     Pharos,
     Prometheus,
     VictoriaMetrics,
-    /// Only for alerts.
+    /// Used only by the alerts benchmark.
     Alertmanager,
-    /// Only for history: its querier, and the store gateway behind that.
+    /// The Thanos querier, which reads from the store gateway `ThanosStore`. Both are used only by the history
+    /// benchmark.
     Thanos,
     ThanosStore,
 }
@@ -53,7 +55,8 @@ impl Kind {
         }
     }
 
-    /// The program: beside this binary for Pharos, from the path for the peers. `None` when it is not installed.
+    /// Returns the path of the binary, or `None` if it is not installed. Pharos is looked up next to this binary, and
+    /// the peers on the `PATH`.
     pub fn program(self) -> Option<PathBuf> {
         if self == Self::Pharos {
             let here = std::env::current_exe().ok()?;
@@ -71,11 +74,12 @@ impl Kind {
     }
 }
 
-/// A running server with its own data folder.
+/// A running server with its own data directory.
 #[derive(Debug)]
 pub struct Server {
     pub kind: Kind,
-    /// A process that this one asks: it is started anew with it, and its CPU counts too.
+    /// A process that this server queries. It is restarted with this server, and its CPU time is added to this
+    /// server's.
     pub backend: Option<Box<Server>>,
     child: Child,
     program: PathBuf,
@@ -87,12 +91,12 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts with an empty data folder below `root` and waits until it is ready.
+    /// Starts a server with its data directory below `root`, and waits until it is ready.
     pub async fn start(kind: Kind, root: &Path, config: &str, extra: &[&str]) -> Result<Self> {
         Self::start_program(kind, None, root, config, extra).await
     }
 
-    /// As [`Self::start`], of a program that need not be the usual one.
+    /// Starts a server like [`Self::start`], but from the binary `program` if one is given.
     pub async fn start_program(
         kind: Kind,
         program: Option<&Path>,
@@ -130,7 +134,7 @@ impl Server {
         format!("http://127.0.0.1:{}{path}", self.port)
     }
 
-    /// Sends a compressed remote-write body; anything but a success is an error.
+    /// Sends a compressed remote-write body. Any status other than success is an error.
     pub async fn write(&self, body: bytes::Bytes) -> Result<()> {
         let response = self
             .client
@@ -148,7 +152,7 @@ impl Server {
         Ok(())
     }
 
-    /// Anything but a success is an error.
+    /// Posts a JSON array. Any status other than success is an error.
     pub async fn post_json(&self, path: &str, body: &[Value]) -> Result<()> {
         let request = self.client.post(self.url(path)).header("content-type", "application/json");
         let response = request.body(serde_json::to_vec(body)?).send().await?;
@@ -159,7 +163,7 @@ impl Server {
         Ok(())
     }
 
-    /// Sends one sample of every series for each round, of the time that `time_of` gives it.
+    /// Sends one sample of every series for each round, with the timestamp that `time_of` returns for the round.
     pub async fn write_rounds(
         &self,
         fleet: &Fleet,
@@ -174,7 +178,7 @@ impl Server {
         self.flush().await
     }
 
-    /// As [`Self::write`], again and again while the server says that it is busy.
+    /// Sends a body like [`Self::write`], and retries for as long as the server responds with 429 or 503.
     pub async fn write_patiently(&self, body: bytes::Bytes) -> Result<()> {
         while let Err(error) = self.write(body.clone()).await {
             if !error.to_string().contains("429") && !error.to_string().contains("503") {
@@ -185,7 +189,7 @@ impl Server {
         Ok(())
     }
 
-    /// Calls the query API and returns the whole answer, a refusal too.
+    /// Calls the query API and returns the whole response, even if it reports an error.
     pub async fn ask(&self, path: &str, parameters: &BTreeMap<&'static str, String>) -> Result<Value> {
         let text = self.client.post(self.url(path)).form(parameters).send().await?.text().await?;
         serde_json::from_str(&text).with_context(|| text.clone())
@@ -194,7 +198,8 @@ impl Server {
     /// Calls the query API and returns `data.result`.
     pub async fn query(&self, path: &str, parameters: &[(&str, String)]) -> Result<Value> {
         let mut parameters = parameters.to_vec();
-        // Evaluation is what is measured. Prometheus keeps no results, and minds no parameter.
+        // Bypass results caches, so that evaluation is measured. Prometheus has no such cache and ignores unknown
+        // parameters.
         parameters.push(("nocache", "1".into()));
         let text = self.client.post(self.url(path)).form(&parameters).send().await?.text().await?;
         Ok(self.data(&text)?["result"].take())
@@ -216,14 +221,14 @@ impl Server {
 
     /// Makes everything written so far visible to queries.
     pub async fn flush(&self) -> Result<()> {
-        // What is measured is evaluation; Prometheus keeps no results, and refuses no parameter.
+        // Prometheus has no flush endpoint, and its writes are visible at once.
         if self.kind != Kind::Prometheus {
             self.client.get(self.url("/internal/force_flush")).send().await?;
         }
         Ok(())
     }
 
-    /// User and system seconds so far.
+    /// Returns the user and system CPU seconds used so far, including those of the backend.
     pub fn cpu_seconds(&self) -> Result<f64> {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.child.id()))?;
         // The command name, in parentheses, may hold spaces.
@@ -233,11 +238,11 @@ impl Server {
         Ok(ticks as f64 / TICKS_PER_SECOND + of_backend)
     }
 
-    /// CPU seconds that `work` takes of the server, and what it gave.
+    /// Runs `work`, and returns the CPU seconds that the server used meanwhile together with the result.
     pub async fn cpu_of<T>(&self, work: impl Future<Output = Result<T>>) -> Result<(f64, T)> {
         let (before, threads) = (self.cpu_seconds()?, self.thread_cpu_ns()?);
         let outcome = work.await?;
-        // Ticks are coarse, and the finer count lacks threads that have ended.
+        // Ticks are coarse, and the per-thread nanosecond counts miss threads that have exited, so both are consulted.
         let since = |(thread, ns): (&PathBuf, &u64)| ns.saturating_sub(threads.get(thread).copied().unwrap_or(0));
         let fine = self.thread_cpu_ns()?.iter().map(since).sum::<u64>() as f64 / 1e9;
         Ok((fine.max(self.cpu_seconds()? - before - 2.0 / TICKS_PER_SECOND), outcome))
@@ -251,21 +256,22 @@ impl Server {
         Ok(all)
     }
 
-    /// The sum of a counter over its labels, as the server exposes it. With a label in braces behind the name, of that label alone.
+    /// Returns the sum over all series of a counter that the server exposes. If `name` ends with a label in braces,
+    /// only that series counts.
     pub async fn counter(&self, name: &str) -> Result<f64> {
         let text = self.client.get(self.url("/metrics")).send().await?.text().await?;
         let of_name = |line: &&str| line.strip_prefix(name).is_some_and(|rest| rest.starts_with(['{', ' ']));
         let values = text.lines().filter(of_name).filter_map(|line| line.rsplit_once(' ')?.1.parse::<f64>().ok());
-        // The sum of no floats is -0.
+        // The sum of an empty sequence is -0, and adding 0 turns it into 0.
         Ok(values.sum::<f64>() + 0.0)
     }
 
-    /// Anonymous resident bytes now.
+    /// Returns the current anonymous resident memory in bytes.
     pub fn anonymous_bytes(&self) -> Result<u64> {
         anonymous_bytes(self.child.id())
     }
 
-    /// The most anonymous resident bytes while `work` goes on, and what it gave.
+    /// Runs `work`, and returns the server's peak anonymous resident bytes during that time together with the result.
     pub async fn peak_bytes<T>(&self, work: impl Future<Output = Result<T>>) -> Result<(u64, T)> {
         let (process, done) = (self.child.id(), Arc::new(AtomicBool::new(false)));
         let watched = done.clone();
@@ -283,12 +289,12 @@ impl Server {
         Ok((peak.max(self.anonymous_bytes()?), outcome?))
     }
 
-    /// Bytes below a subfolder of the data folder whose name `keep` accepts; sizes as allocated on disk.
+    /// Returns the total length of the files below the server's directory whose path `keep` accepts.
     pub fn disk_bytes(&self, keep: &dyn Fn(&Path) -> bool) -> u64 {
         walk(&self.folder, keep)
     }
 
-    /// Ends the process at once and starts it again; returns how long it took to be ready.
+    /// Kills the process and starts it again. Returns how long it took to become ready.
     pub async fn kill_and_restart(&mut self) -> Result<Duration> {
         self.child.kill()?;
         self.child.wait()?;

@@ -1,4 +1,5 @@
-//! The range expressions of everyday dashboards and the instant ones of everyday rules: CPU of each, answers compared.
+//! The queries benchmark, which measures the CPU cost of typical dashboard range queries and rule instant queries, and
+//! compares the results.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,7 +12,7 @@ use super::process::{Kind, Server};
 use super::remote_write::INTERVAL_MS;
 use super::report::Figure;
 
-/// What a node dashboard asks.
+/// The queries of a typical node dashboard.
 const EXPRESSIONS: &[&str] = &[
     "node_cpu_metric_0_total",
     "rate(node_cpu_metric_0_total[5m])",
@@ -32,15 +33,16 @@ const EXPRESSIONS: &[&str] = &[
     "sum(node_memory_metric_3_bytes) - sum(node_memory_metric_3_bytes offset 10m)",
     "quantile(0.9, node_memory_metric_7_bytes)",
 ];
-/// Steps of each range query; the range is the same.
+/// The numbers of steps with which each range query is run. The time range stays the same, unless there is only one
+/// step.
 const STEPS: [i64; 3] = [1, 100, 1000];
-/// Relative difference that two answers may have: sums are added up in another order.
+/// The allowed relative difference between two results. Servers add up sums in different orders.
 const TOLERANCE: f64 = 1e-9;
-/// Each query is repeated until this much CPU was used, because the kernel counts in hundredths.
+/// Each query is repeated until it has used this much CPU time, because the kernel reports hundredths of a second.
 const CPU_SECONDS_MIN: f64 = 0.3;
 const REPEATS_MAX: usize = 500;
 
-/// What rules ask again and again, and the least that can be asked.
+/// Typical rule expressions, and trivial expressions that show the minimum cost of a query.
 const RULES: &[&str] = &[
     "1",
     "vector(1)",
@@ -58,14 +60,14 @@ const RULES: &[&str] = &[
     "count by (cluster, job) (node_memory_metric_3_bytes) < 10",
 ];
 
-/// What both groups of expressions cost.
+/// The measured costs of both groups of expressions.
 #[derive(Debug)]
 pub struct Figures {
     pub ranges: Vec<Figure>,
     pub rules: Vec<Figure>,
 }
 
-/// Loads the same data into every server, then asks every expression of each.
+/// Loads the same data into every server, then runs every expression on each server.
 pub async fn run(kinds: &[Kind], root: &Path, series: usize, rounds: usize, now_ms: i64) -> Result<Figures> {
     let fleet = Fleet::new(series);
     let mut servers = Vec::new();
@@ -74,7 +76,8 @@ pub async fn run(kinds: &[Kind], root: &Path, series: usize, rounds: usize, now_
         server.write_rounds(&fleet, rounds, |round| now_ms - (rounds - round) as i64 * INTERVAL_MS).await?;
         servers.push(server);
     }
-    // Half an interval off the samples: Prometheus 2.42 closes a range window on the left and today's does not.
+    // Evaluate half an interval away from the samples. Range windows are left-closed in Prometheus 2.42 and left-open
+    // in current versions.
     let end = now_ms - INTERVAL_MS / 2;
     let mut figures = Figures { ranges: Vec::new(), rules: Vec::new() };
     for expression in EXPRESSIONS {
@@ -122,10 +125,10 @@ async fn measure(
     Ok(figure)
 }
 
-/// Points by series.
+/// A query result, as the points of each series.
 pub type Answer = BTreeMap<String, Vec<(String, f64)>>;
 
-/// The points of each series; a scalar is a series without labels.
+/// Returns the points of each series. A scalar is treated as a series without labels.
 pub fn by_series(result: &Value) -> Answer {
     let points = |series: &Value| {
         let (range, instant) = (series["values"].as_array().into_iter().flatten(), series.get("value"));
@@ -146,7 +149,8 @@ pub fn by_series(result: &Value) -> Answer {
     result.as_array().into_iter().flatten().map(|series| (key(series), points(series))).collect()
 }
 
-/// Ours against Prometheus'. VictoriaMetrics extrapolates nothing by design, so its values are not compared.
+/// Checks the result of Pharos against that of Prometheus. VictoriaMetrics is not compared, because by design it does
+/// not extrapolate.
 pub fn compare(name: &str, answers: &[(Kind, Answer)]) -> Result<()> {
     let answer = |kind| answers.iter().find(|(other, _)| *other == kind).map(|(_, answer)| answer);
     let (Some(ours), Some(theirs)) = (answer(Kind::Pharos), answer(Kind::Prometheus)) else { return Ok(()) };
@@ -162,7 +166,7 @@ pub fn compare(name: &str, answers: &[(Kind, Answer)]) -> Result<()> {
     Ok(())
 }
 
-/// Whether two answers have the same series with the same points, but for the order of sums.
+/// Returns whether two results have the same series and points, allowing for rounding from the order of summation.
 pub fn answers_agree(a: &Answer, b: &Answer) -> bool {
     a.len() == b.len()
         && a.iter().all(|(series, points)| b.get(series).is_some_and(|other| points_agree(points, other)))

@@ -1,4 +1,4 @@
-//! Remote write 1.0: CPU a sample, memory a series, and the time to be ready after `kill -9`.
+//! The Remote Write 1.0 benchmark: CPU per sample, memory per series, and the time to become ready after `kill -9`.
 
 use std::path::Path;
 
@@ -8,12 +8,12 @@ use super::data::Fleet;
 use super::process::{Kind, Server};
 use super::report::Figure;
 
-/// Distance of two rounds on the samples' time axis.
+/// The interval between the sample timestamps of two rounds.
 pub const INTERVAL_MS: i64 = 15_000;
-/// Rounds that count as steady: the first one creates the series.
+/// The number of initial rounds that are excluded from the steady-state figure. The first round creates the series.
 const WARM_ROUNDS: usize = 2;
 
-/// Feeds every server the same rounds, one after the other.
+/// Writes the same rounds to every server, one server at a time.
 pub async fn run(kinds: &[Kind], root: &Path, series: usize, rounds: usize, now_ms: i64) -> Result<Vec<Figure>> {
     ensure!(rounds > WARM_ROUNDS, "at least {} rounds are needed", WARM_ROUNDS + 1);
     let fleet = Fleet::new(series);
@@ -41,7 +41,7 @@ pub async fn run(kinds: &[Kind], root: &Path, series: usize, rounds: usize, now_
     }
     for (kind, answer) in &held {
         let expected: f64 = (0..series).map(|i| fleet.value(i, rounds - 1)).sum();
-        // VictoriaMetrics has no write-ahead log: what it lost is its own affair, and is printed.
+        // VictoriaMetrics has no WAL, so its losses are printed but do not fail the run.
         let complete = answer.0 == series as f64 && (answer.1 - expected).abs() <= 1e-9 * expected.abs();
         println!("{}: {} of {series} series after kill -9, sum {} of {expected}", kind.name(), answer.0, answer.1);
         ensure!(complete || *kind == Kind::VictoriaMetrics, "{} lost acknowledged samples", kind.name());
@@ -49,7 +49,7 @@ pub async fn run(kinds: &[Kind], root: &Path, series: usize, rounds: usize, now_
     Ok(vec![create, steady, memory, ready])
 }
 
-/// Count and sum of the newest round.
+/// Returns the count and the sum of the samples in the newest round.
 async fn check(server: &Server, ts: i64) -> Result<(f64, f64)> {
     let mut answers = [0.0; 2];
     for (answer, query) in answers.iter_mut().zip(["count({job=\"node\"})", "sum({job=\"node\"})"]) {
@@ -60,7 +60,7 @@ async fn check(server: &Server, ts: i64) -> Result<(f64, f64)> {
     Ok((answers[0], answers[1]))
 }
 
-/// The middle of the sorted values.
+/// Returns the median of `values`.
 pub fn median(values: &[f64]) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);

@@ -6,7 +6,7 @@ use comfy_table::{Table, presets};
 
 use super::process::Kind;
 
-/// One figure of every server that took part. Smaller is better for all of them.
+/// One measurement, with a value for each server that took part. Smaller values are better.
 #[derive(Clone, Debug)]
 pub struct Figure {
     pub name: String,
@@ -19,19 +19,19 @@ impl Figure {
         Self { name: name.into(), unit, values: BTreeMap::new() }
     }
 
-    /// A figure of Pharos alone.
+    /// Creates a figure that has a value only for Pharos.
     pub fn of_pharos(name: &str, unit: &'static str, value: f64) -> Self {
         Self { values: BTreeMap::from([(Kind::Pharos, value)]), ..Self::new(name, unit) }
     }
 
-    /// Ours divided by the peer's; `None` where either is missing or the peer's is nothing.
+    /// Returns the value of Pharos divided by the peer's, or `None` if either is missing or the peer's is not positive.
     pub fn ratio(&self, peer: Kind) -> Option<f64> {
         let (ours, theirs) = (self.values.get(&Kind::Pharos)?, self.values.get(&peer)?);
         (*theirs > 0.0).then(|| ours / theirs)
     }
 }
 
-/// Prints figures side by side, with our ratio to each peer that has some.
+/// Prints the figures as a table, with the ratio of Pharos to each peer that has values.
 pub fn print(title: &str, figures: &[Figure]) {
     println!("\n## {title}");
     let peers: BTreeSet<Kind> = figures.iter().flat_map(|figure| figure.values.keys().copied()).collect();
@@ -50,14 +50,14 @@ pub fn print(title: &str, figures: &[Figure]) {
     println!("{table}");
 }
 
-/// Geometric mean of our ratios to a peer.
+/// Returns the geometric mean of the ratios of Pharos to a peer.
 pub fn geometric_mean(figures: &[Figure], peer: Kind) -> Option<f64> {
     let ratios: Vec<f64> =
         figures.iter().filter_map(|figure| figure.ratio(peer)).filter(|ratio| *ratio > 0.0).collect();
     (!ratios.is_empty()).then(|| (ratios.iter().map(|ratio| ratio.ln()).sum::<f64>() / ratios.len() as f64).exp())
 }
 
-/// Three significant digits.
+/// Formats a value with about three significant digits.
 fn number(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),

@@ -1,4 +1,5 @@
-//! Rules: thousands of them, as node and service mixins have them, over many series that go on.
+//! The rules benchmark, which evaluates thousands of rules modelled on node and service mixins, over many series that
+//! keep receiving samples.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -15,14 +16,14 @@ use super::report::Figure;
 
 const RULES_OF_GROUP: usize = 20;
 const EVALUATION_SECS: u64 = 30;
-/// Measured after as long to warm up.
+/// The duration of the measurement, which follows a warm-up of the same length.
 const WINDOW: Duration = Duration::from_secs(2 * EVALUATION_SECS);
-/// Rounds that are there before.
+/// The number of rounds written before the warm-up.
 const HISTORY: usize = 40;
-/// Metrics of a host whose names differ by a number.
+/// The number of metrics per host. Their names differ by a number.
 const METRICS: usize = 87;
 
-/// What rules of mixins do: `N` is the number of a metric, `F` its family.
+/// Recording rule expressions typical of mixins. `N` is replaced by the number of a metric, and `F` by its family.
 const RECORDED: &[&str] = &[
     "sum by (instance) (rate(node_F_metric_N_total[5m]))",
     "sum by (cluster, mode) (rate(node_F_metric_N_total[5m]))",
@@ -62,7 +63,7 @@ pub async fn run(kinds: &[Kind], root: &Path, series: usize, rules: usize, now_m
     Ok(vec![cpu, memory])
 }
 
-/// Writes a round each interval for as long as is measured.
+/// Writes one round per interval for the duration of `WINDOW`.
 async fn go_on(server: &Server, fleet: &Fleet, since: Instant) -> Result<()> {
     let interval = Duration::from_millis(INTERVAL_MS as u64);
     for round in 0..(WINDOW.as_millis() / interval.as_millis()) as usize {

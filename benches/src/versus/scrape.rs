@@ -1,4 +1,4 @@
-//! Scraping: many targets served by this process, CPU a sample of the scraper.
+//! The scrape benchmark, which serves many targets from this process and measures the scraper's CPU time per sample.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -20,7 +20,8 @@ use super::report::Figure;
 
 /// Seconds between two scrapes of a target.
 const INTERVAL_SECS: u64 = 2;
-/// Variants of the page, so that values change from scrape to scrape without cost to the scraped side.
+/// The number of pre-rendered response bodies. Rotating them changes the values between scrapes at no cost to the
+/// target.
 const PAGES: usize = 8;
 
 /// Lets every server scrape the same targets, one server after the other.
@@ -47,7 +48,8 @@ pub async fn run(kinds: &[Kind], root: &Path, targets: usize, warm: Duration, wi
     Ok(vec![cpu, memory])
 }
 
-/// Every target is this process under another path, so that each is a target of its own.
+/// Returns a configuration in which every target is this process, each with its own metrics path so that the targets
+/// are distinct.
 fn config(port: u16, targets: usize) -> String {
     let jobs: String = (0..targets)
         .map(|i| {
@@ -59,7 +61,7 @@ fn config(port: u16, targets: usize) -> String {
     format!("global:\n  scrape_interval: {INTERVAL_SECS}s\n  scrape_timeout: {INTERVAL_SECS}s\nscrape_configs:\n{jobs}")
 }
 
-/// One exposition of a host's series.
+/// Renders the exposition of a host's series for one round.
 fn page(round: usize) -> Bytes {
     let fleet = Fleet::new(SERIES_PER_HOST);
     let mut out = String::new();

@@ -1,4 +1,4 @@
-//! The archive with scrapes of a real node_exporter.
+//! Reads the archive of scrapes of a real node_exporter.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -6,10 +6,10 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-/// Distance of two scrapes in the archive.
+/// The interval between two scrapes in the archive.
 pub const INTERVAL_MS: i64 = 2000;
 
-/// The texts of the archive in the order of their names.
+/// Returns the scrape bodies in the archive, ordered by file name.
 pub fn read_scrapes(archive: &Path) -> Result<Vec<String>> {
     let folder = tempfile::tempdir()?;
     let status =
@@ -28,7 +28,8 @@ pub fn read_scrapes(archive: &Path) -> Result<Vec<String>> {
         .collect()
 }
 
-/// Labels and values of a scrape. The texts are machine-made: a line is a name, labels without escapes, and a value.
+/// Returns the labels and value of each sample in a scrape. The bodies are machine-generated, so each line is assumed
+/// to be a name, labels without escapes, and a value.
 pub fn samples_of(text: &str) -> impl Iterator<Item = (Vec<(&str, &str)>, f64)> {
     text.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
         let (series, value) = line.rsplit_once(' ')?;

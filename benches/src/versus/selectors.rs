@@ -1,4 +1,5 @@
-//! Selectors over very many series: CPU and memory of what finds its series by an expensive matcher, or touches all of them.
+//! The selectors benchmark, which measures the CPU and memory cost of high-cardinality queries that use an expensive
+//! matcher or select all series.
 
 use std::path::Path;
 
@@ -16,21 +17,21 @@ const EXPRESSIONS: &[&str] = &[
     "count by (pod) ({job=\"kubelet\"})",
     "count({namespace=\"team-7\", pod=~\"app-1.*\"})",
 ];
-/// Samples of each series.
+/// The number of samples per series.
 const ROUNDS: usize = 4;
-/// Each question is repeated until this much CPU was used, because the kernel counts in hundredths.
+/// Each request is repeated until it has used this much CPU time, because the kernel reports hundredths of a second.
 const CPU_SECONDS_MIN: f64 = 0.5;
 const REPEATS_MAX: usize = 100;
 const LABEL_VALUES: &str = "/api/v1/label/pod/values";
 
-/// Loads the same series into one server after the other and asks. Two figures for each question: CPU, and the most memory that the
-/// process had meanwhile.
+/// Loads the same series into one server at a time and runs the requests. Each request yields two figures: CPU time and
+/// the peak memory of the process.
 pub async fn run(kinds: &[Kind], root: &Path, series: usize, now_ms: i64) -> Result<Vec<Figure>> {
     let fleet = Fleet::of_pods(series);
     let questions: Vec<String> = EXPRESSIONS.iter().copied().chain([LABEL_VALUES]).map(str::to_owned).collect();
     let mut cpu: Vec<Figure> = questions.iter().map(|name| Figure::new(name, "CPU-ms")).collect();
     let mut memory: Vec<Figure> = questions.iter().map(|name| Figure::new(format!("{name}, peak"), "MB")).collect();
-    let mut loaded = Figure::new("memory before any question", "MB");
+    let mut loaded = Figure::new("memory before any query", "MB");
     let mut answers = vec![Vec::new(); EXPRESSIONS.len()];
     let mut pods = Vec::new();
     for &kind in kinds {
@@ -71,7 +72,7 @@ pub async fn run(kinds: &[Kind], root: &Path, series: usize, now_ms: i64) -> Res
     Ok(cpu.into_iter().chain(memory).chain([loaded]).collect())
 }
 
-/// The values alone, largest first: which of several equal ones is picked is anyone's choice.
+/// Drops the labels and sorts the values in descending order, because `topk` may break ties arbitrarily.
 fn by_rank(answer: Answer) -> Answer {
     let mut points: Vec<_> = answer.into_values().collect();
     points.sort_by(|a, b| b[0].1.total_cmp(&a[0].1));

@@ -1,6 +1,8 @@
-//! Random expressions under load with a memory limit: no crash, no other answer than without load, and memory back at its base.
+//! The soak test, which runs random expressions under load with a memory limit. The server must not crash, must return
+//! the same results as without load, and must return to its baseline memory.
 //!
-//! Pharos alone. The data that is asked for is complete before the first question; what is written meanwhile is newer.
+//! Only Pharos is tested. The queried data is complete before the first query, and concurrent writes carry newer
+//! timestamps.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,9 +24,9 @@ const ROUNDS: usize = 240;
 const QUESTIONS: usize = 300;
 const CLIENTS: usize = 8;
 const SERVER_FLAGS: &[&str] = &["--query.max-memory=32MB", "--query.max-samples=2000000"];
-/// The allocator gives pages back within ten seconds.
+/// The wait before memory is measured. The allocator returns pages to the system within ten seconds.
 const SETTLE: Duration = Duration::from_secs(30);
-/// What memory may end above its base: the series' samples that were written meanwhile.
+/// The allowed ratio of final to baseline memory. It leaves room for the samples written during the run.
 const GROWTH_MAX: f64 = 1.5;
 
 const SELECTORS: &[&str] = &[
@@ -80,11 +82,12 @@ pub async fn run(root: &Path, seed: u64, length: Duration, now_ms: i64) -> Resul
                 asked.fetch_add(1, Ordering::Relaxed);
                 match rejection(&answer) {
                     Some(reason) if names_a_limit(reason) => drop(refused.fetch_add(1, Ordering::Relaxed)),
-                    // Refused when it was alone, it may not be answered by luck, but one that was answered stays so.
+                    // A query that hit a limit without load has no reference result to compare with. Any other query
+                    // must return the same result.
                     _ if names_a_limit(rejection(&quiet[which]).unwrap_or_default()) => {}
                     _ => ensure!(
                         same(&answer, &quiet[which]),
-                        "another answer under load to {:?}: {answer} instead of {}",
+                        "a different result under load for {:?}: {answer} instead of {}",
                         questions[which],
                         quiet[which]
                     ),
@@ -93,7 +96,7 @@ pub async fn run(root: &Path, seed: u64, length: Duration, now_ms: i64) -> Resul
             Ok(())
         }
     };
-    // No more rounds than there is time until now: samples of the future are refused.
+    // Pace the rounds so that their timestamps do not pass the current time, because future samples are rejected.
     let pause = length / ROUNDS as u32;
     let write = async {
         let mut round = ROUNDS;
@@ -117,7 +120,7 @@ pub async fn run(root: &Path, seed: u64, length: Duration, now_ms: i64) -> Resul
     let after = server.anonymous_bytes()? as f64;
     ensure!(after <= base * GROWTH_MAX, "memory is {after} bytes after {base} before");
     Ok(vec![
-        Figure::of_pharos("questions answered", "", asked.into_inner() as f64),
+        Figure::of_pharos("queries completed", "", asked.into_inner() as f64),
         Figure::of_pharos("of them refused by a limit", "", refused.into_inner() as f64),
         Figure::of_pharos("samples written meanwhile", "", (rounds * SERIES) as f64),
         Figure::of_pharos("memory before", "MB", base / 1e6),
@@ -178,7 +181,7 @@ impl Rng {
     }
 }
 
-/// The text of a refusal; `None` for an answer.
+/// Returns the error message of a response, or `None` if the query succeeded.
 fn rejection(answer: &Value) -> Option<&str> {
     (answer["status"] != "success").then(|| answer["error"].as_str().unwrap_or_default())
 }
@@ -187,7 +190,7 @@ fn names_a_limit(reason: &str) -> bool {
     reason.contains("too many samples") || reason.contains("memory")
 }
 
-/// Equal but for the order of series and of sums.
+/// Returns whether two responses are equal, ignoring series order and rounding from the order of summation.
 fn same(a: &Value, b: &Value) -> bool {
     match (rejection(a), rejection(b)) {
         (None, None) => answers_agree(&by_series(&a["data"]["result"]), &by_series(&b["data"]["result"])),

@@ -1,4 +1,4 @@
-//! Brings the history into the servers: blocks for `pharos import`, remote write for VictoriaMetrics.
+//! Loads the history into the servers: as blocks through `pharos import`, and through remote write for VictoriaMetrics.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -14,15 +14,17 @@ use super::{DAY_MS, Plan};
 use crate::versus::data::{label_fields, series_fields};
 use crate::versus::process::{Kind, Server};
 
-/// The longest blocks of Thanos.
+/// The time range of a block, equal to that of the largest Thanos blocks.
 const BLOCK_MS: i64 = 14 * DAY_MS;
-/// Longer than a node waits after an import, and between two looks for files to compact.
+/// The idle time after which compaction counts as finished. It exceeds both a node's delay after an import and the
+/// interval between its checks for files to compact.
 const QUIET: Duration = Duration::from_secs(400);
-/// VictoriaMetrics has its index on disk by then. It is killed next, and would lack series of the last days.
+/// The time that VictoriaMetrics needs to flush its index to disk. It is killed afterwards, and would otherwise lose
+/// the series of the last days.
 const INDEX_FLUSH: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_secs(5);
 
-/// Says how many samples it was.
+/// Loads the history into `server` and returns the number of samples.
 pub(super) async fn feed(server: &Server, series: &mut [Series], plan: &Plan, end_ms: TimestampMs) -> Result<u64> {
     let mut samples = 0;
     for start_ms in (end_ms - plan.days * DAY_MS..end_ms).step_by(BLOCK_MS as usize) {
@@ -72,11 +74,12 @@ async fn import(server: &Server, block: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Until the node has compacted nothing for a while. Says how much memory it had at most.
+/// Waits until the node has compacted nothing for a while, and returns its peak memory in bytes.
 pub(super) async fn wait_until_compacted(server: &Server) -> Result<u64> {
     let compacted = async {
         let (mut done, mut quiet, began) = (-1.0, Duration::ZERO, Instant::now());
-        // A node rests as long as it has worked.
+        // A node pauses after compacting for as long as it has worked, so the required idle time grows with the elapsed
+        // time.
         while quiet < QUIET.max(began.elapsed() / 4) {
             tokio::time::sleep(POLL).await;
             let now = server.counter("pharos_storage_compaction_written_bytes_total").await?;
@@ -87,7 +90,7 @@ pub(super) async fn wait_until_compacted(server: &Server) -> Result<u64> {
     Ok(server.peak_bytes(compacted).await?.0)
 }
 
-/// Has VictoriaMetrics merge its parts, and says how large they are then.
+/// Makes VictoriaMetrics merge its parts, and returns their size afterwards.
 pub(super) async fn merged_bytes(server: &Server) -> Result<u64> {
     server.flush().await?;
     tokio::time::sleep(INDEX_FLUSH).await;

@@ -1,4 +1,4 @@
-//! Dashboards over the history: each after a restart, and once more.
+//! Dashboard queries over the history. Each runs once after a restart (cold) and then again (warm).
 
 use std::time::{Duration, Instant};
 
@@ -11,15 +11,15 @@ use crate::versus::process::{Kind, Server};
 use crate::versus::queries::seconds;
 use crate::versus::report::Figure;
 
-/// What a server does by itself after its start is over by then.
+/// The time that a server is given to finish its startup work.
 const SETTLE: Duration = Duration::from_secs(3);
-/// How far the peers' `rate`, which is another function, may be from ours on average.
+/// The allowed relative difference between the mean results of a peer and of Pharos. Peers compute `rate` differently.
 const TOLERANCE: f64 = 0.05;
 
-/// How Pharos and how Thanos are told to choose a resolution by the step.
+/// The parameters that make Pharos and Thanos, respectively, choose a resolution from the step.
 const BY_STEP: [(&str, &str); 2] = [("resolution", "step"), ("max_source_resolution", "auto")];
 
-/// `RANGE` is twice the step.
+/// The names and expressions of the queries. `RANGE` is replaced by twice the step.
 const EXPRESSIONS: [(&str, &str); 5] = [
     (
         "rate, 1 series",
@@ -27,7 +27,7 @@ const EXPRESSIONS: [(&str, &str); 5] = [
     ),
     ("rate, 10 series", r#"rate(node_cpu_seconds_total{instance=~"host-00.:9100",cpu="0",mode="idle"}[RANGE])"#),
     ("rate, all series", r#"count by (instance) (rate({job="node"}[RANGE]) >= 0)"#),
-    // As Grafana asks, with a scrape interval more.
+    // The range is extended by one scrape interval, as in Grafana's queries.
     ("rate, all counters", r#"sum by (instance) (rate({job="node",__name__=~".*_total"}[RANGE1m]) >= 0)"#),
     ("max_over_time, all series", r#"max by (instance) (max_over_time({job="node"}[RANGE]))"#),
 ];
@@ -52,7 +52,7 @@ pub(super) async fn run(servers: &mut [Server], plan: &Plan, end_ms: TimestampMs
     Ok(figures)
 }
 
-/// The first server is Pharos.
+/// Measures one query on each server and checks that the results agree. The first server must be Pharos.
 async fn compare(
     servers: impl Iterator<Item = &mut Server>,
     name: &str,
@@ -82,7 +82,7 @@ impl Figures {
         Self(kinds.map(|(when, unit)| Figure::new(format!("{name}, {when}"), unit)))
     }
 
-    /// Answers with the mean of all points.
+    /// Measures a cold and a warm run of the query, and returns the mean of all result points.
     async fn measure(&mut self, server: &mut Server, parameters: &[(&str, String)]) -> Result<f64> {
         server.kill_and_restart().await?;
         tokio::time::sleep(SETTLE).await;
@@ -102,12 +102,12 @@ impl Figures {
         }
         let points = answer.as_array().into_iter().flatten().filter_map(|series| series["values"].as_array()).flatten();
         let values: Vec<f64> = points.filter_map(|point| point[1].as_str()?.parse().ok()).collect();
-        ensure!(!values.is_empty(), "{} has no answer to {parameters:?}", server.kind.name());
+        ensure!(!values.is_empty(), "{} returned no points for {parameters:?}", server.kind.name());
         Ok(values.iter().sum::<f64>() / values.len() as f64)
     }
 }
 
-/// Requests to the object store and their bytes so far.
+/// Returns the number of object store requests so far, and the bytes that they transferred.
 async fn store_use(server: &Server) -> Result<(f64, f64)> {
     if let Some(store) = &server.backend {
         let requests = store.counter("thanos_objstore_bucket_operations_total").await?;

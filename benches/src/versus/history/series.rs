@@ -1,7 +1,7 @@
-//! Hosts whose series go on for months as those of a real node_exporter do in minutes.
+//! Generates months of samples for many hosts, modelled on a few minutes of real node_exporter scrapes.
 //!
-//! A series that never fell rises by steps that are drawn from the real ones over as long an interval; any other takes values that are drawn from
-//! the real ones. Nothing repeats, so that no compression finds a period.
+//! A series that never decreased grows by increments drawn from the real increments over the same interval. Any other
+//! series takes values drawn from its real values. The sequences do not repeat, so compression cannot exploit a period.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use pharos_model::LabelSet;
 use crate::versus::data::mix;
 use crate::versus::scrapes::{INTERVAL_MS, samples_of};
 
-/// Most decimal places of a value that rises.
+/// The maximum number of decimal places of an increasing value.
 const PLACES_MAX: i32 = 9;
 
 #[derive(Debug)]
 enum Model {
-    /// In units of which there are `per_one` in 1.
+    /// An increasing series. `steps` are in units of `1 / per_one`.
     Rising {
         steps: Vec<f64>,
         per_one: f64,
@@ -33,7 +33,8 @@ pub(super) struct Series {
     units: f64,
 }
 
-/// Sorted by labels. Label `series` tells those of a host apart when a function has dropped their names.
+/// Returns the series of all hosts, sorted by labels. The label `series` keeps the series of a host distinct after a
+/// function has dropped their metric names.
 pub(super) fn of_hosts(scrapes: &[String], hosts: usize, interval_ms: i64) -> Vec<Series> {
     let mut real = BTreeMap::<_, Vec<f64>>::new();
     scrapes
@@ -62,7 +63,8 @@ pub(super) fn of_hosts(scrapes: &[String], hosts: usize, interval_ms: i64) -> Ve
 }
 
 impl Model {
-    /// With the units that it begins with. A step is over `stride` scrapes.
+    /// Builds the model of a series, and returns it with the initial value in the model's units. One increment spans
+    /// `stride` scrapes.
     fn of(values: Vec<f64>, stride: usize) -> (Self, f64) {
         let is_exact = |per_one: &f64| values.iter().all(|value| (value * per_one).round() / per_one == *value);
         if !values.is_sorted() || values.first() == values.last() {

@@ -1,4 +1,5 @@
-//! Thanos over the blocks that Pharos has imported, in the same store: downsampled by its compactor, read by its store gateway and querier.
+//! Runs Thanos on the blocks that Pharos has imported, in the same object store. Its compactor downsamples them, and
+//! its store gateway and querier read them.
 
 use std::path::Path;
 use std::process::Command;
@@ -43,7 +44,8 @@ pub(super) async fn start(plan: &Plan) -> Result<Server> {
     Ok(querier)
 }
 
-/// Beside the objects of Pharos. Keys and endpoint are those of the variables, and no others are looked for.
+/// Returns the Thanos object store configuration, for a location next to the objects of Pharos. The keys and the
+/// endpoint come only from the environment variables.
 fn store_config(plan: &Plan) -> Result<String> {
     let Some(url) = &plan.object_store else {
         let directory = plan.folder.join("thanos-objects");

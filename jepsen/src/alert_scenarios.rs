@@ -1,7 +1,8 @@
-//! Whether the alerts that are shipped for Pharos itself tell of real trouble.
+//! Tests that the alerts shipped for monitoring Pharos detect real failures.
 //!
-//! New nodes get into one trouble of the [`table`], and out of it, while the [`observer`] looks on: no alert before, those of the trouble
-//! while it lasts, none after it. What clients see meanwhile is not judged: that is for [`crate::run`].
+//! A failure scenario is called a trouble. A run starts new nodes, causes one trouble from the `table` and repairs it,
+//! while the `observer` evaluates the alerts. No alert may be active before the trouble, its alerts must fire while it
+//! lasts, and all must resolve afterwards. What clients observe is not checked here, but in [`crate::run`].
 
 mod table;
 
@@ -34,9 +35,9 @@ use service::Service;
 
 const NET: NetKind = NetKind::Namespaces;
 const DISK: DiskKind = DiskKind::Image;
-/// Longer than nodes let a write wait, so that it is they who give up.
+/// Longer than the write timeout of the nodes, so that the nodes time out before the client does.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
-/// Nodes settle in seconds, and do in seconds what takes minutes elsewhere.
+/// Node flags that make the cluster settle in seconds, and shorten intervals from minutes to seconds.
 const FLAGS: [&str; 4] = [
     "--cluster.partitions=6",
     "--storage.checkpoint-interval=500ms",
@@ -47,20 +48,20 @@ const FLAGS: [&str; 4] = [
 /// Flags of `jepsen trouble`.
 #[derive(Clone, Debug, Args)]
 pub struct TroubleOptions {
-    /// One of `jepsen troubles`.
+    /// The name of a trouble, as listed by `jepsen troubles`.
     pub name: String,
-    /// The program under test.
+    /// The binary under test.
     #[arg(long, default_value = "target/release/pharos")]
     pub pharos: PathBuf,
     /// The alerts under test.
     #[arg(long, default_value = "deploy/pharos-alerts.yml")]
     pub alerts: PathBuf,
-    /// Folder for the nodes and their observer, which must not be there yet.
+    /// Directory for the nodes and their observer. It must not exist yet.
     #[arg(long, default_value = "target/jepsen-trouble")]
     pub out: PathBuf,
 }
 
-/// True when the alerts fired and ended as they should.
+/// Runs one trouble, and returns true if the alerts fired and resolved as expected.
 pub async fn run(options: &TroubleOptions) -> Result<bool> {
     let trouble = TROUBLES.iter().find(|trouble| trouble.name == options.name);
     let trouble = trouble.with_context(|| format!("there is no trouble `{}`", options.name))?;
@@ -118,6 +119,6 @@ async fn phases(options: &TroubleOptions, trouble: &Trouble, environment: &mut E
     }
 
     drop(load);
-    scene.mend(&trouble.cause).await.context("mending the trouble")?;
+    scene.mend(&trouble.cause).await.context("repairing the trouble")?;
     observer.sees("after", Wanted::Calm).await
 }

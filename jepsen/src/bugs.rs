@@ -1,6 +1,8 @@
-//! Known bugs to plant: patches of the tree, each with the run that has to catch it. Production code holds no trap for them.
+//! Planted bugs: patches to the source tree, each with the run that must detect it. Production code contains no hooks
+//! for them.
 //!
-//! A patch begins with lines `Bug:`, `Run:` (flags of `jepsen run`) and `Caught by:` (checkers); what follows is a diff.
+//! A patch file begins with the lines `Bug:`, `Run:` (flags of `jepsen run`) and `Caught by:` (checker names), followed
+//! by a diff.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -13,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::env::command;
 
-/// Runs that a bug may pass before it counts as missed: each has another seed.
+/// The number of runs, each with a different seed, that a bug must survive to count as missed.
 const ATTEMPTS: u64 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,11 +24,11 @@ pub struct Bug {
     pub patch: PathBuf,
     pub about: String,
     pub run: Vec<String>,
-    /// Any of these checkers.
+    /// The checkers of which at least one must report the bug.
     pub caught_by: Vec<String>,
 }
 
-/// All bugs in a folder, by name.
+/// Returns all bugs in a directory, sorted by name.
 pub fn list(folder: &Path) -> Result<Vec<Bug>> {
     let mut bugs = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
@@ -51,12 +53,13 @@ fn read(patch: &Path) -> Result<Bug> {
     Ok(Bug { name, patch: patch.to_owned(), about: line("Bug:")?, run, caught_by })
 }
 
-/// Whether the patch fits the tree as it is.
+/// Checks that the patch applies to the current tree.
 pub async fn applies(bug: &Bug, tree: &Path) -> Result<()> {
     git(tree, &["apply", "--check", text(&bug.patch)?]).await
 }
 
-/// Plants and builds each bug in a copy of the tree, and runs it while the next one is built; fails when one is not caught.
+/// Applies and builds each bug in a copy of the tree, and runs it while the next one builds. Fails if any bug is not
+/// caught.
 pub async fn hunt(bugs: &[Bug], tree: &Path, work: &Path) -> Result<()> {
     let copy = work.join("tree");
     copy_tree(tree, &copy).await?;
@@ -90,7 +93,7 @@ pub async fn hunt(bugs: &[Bug], tree: &Path, work: &Path) -> Result<()> {
     Ok(())
 }
 
-/// What became of a bug.
+/// The result of testing one bug.
 struct BugOutcome {
     bug: Bug,
     caught: bool,
@@ -112,7 +115,7 @@ impl BugOutcome {
     }
 }
 
-/// What one run found.
+/// The findings of one run.
 struct RunFindings {
     seed: u64,
     checkers: Vec<String>,
@@ -120,7 +123,7 @@ struct RunFindings {
 }
 
 impl RunFindings {
-    /// Whether it was found by a checker that may.
+    /// Returns whether one of the bug's expected checkers reported a violation.
     fn is_of(&self, bug: &Bug) -> bool {
         self.checkers.iter().any(|checker| bug.caught_by.contains(checker))
     }
@@ -131,7 +134,8 @@ impl RunFindings {
     }
 }
 
-/// The files that git knows, as they are on disk. Files that did not change keep their time, so that little is built again.
+/// Copies the working tree's files that git tracks. Unchanged files are not rewritten, so that they keep their
+/// modification times and little is rebuilt.
 async fn copy_tree(tree: &Path, copy: &Path) -> Result<()> {
     fs::create_dir_all(copy)?;
     let files = command::run("git", &["-C", text(tree)?, "ls-files"]).await?;
@@ -146,16 +150,16 @@ async fn copy_tree(tree: &Path, copy: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The program with the bug in it, under a name of its own.
+/// Builds the patched tree, and returns the path of a copy of the binary that is named after the bug.
 async fn build(bug: &Bug, copy: &Path, work: &Path) -> Result<PathBuf> {
     let target = work.join("target");
-    // The whole workspace and a small test: so dependencies have the features that `make test` built them with, and its target
-    // folder may be copied here.
+    // Building the whole workspace and a small test gives dependencies the same features as in `make test`, so a copy
+    // of its target directory can be reused here.
     let built = Command::new("cargo")
         .args(["build", "--workspace", "--bin", "pharos", "--test", "arrows"])
         .current_dir(copy)
         .env("CARGO_TARGET_DIR", &target)
-        // Patches are small: what they do not touch is not compiled again, even in the crates that they do.
+        // Patches are small, so incremental compilation saves work even in the crates that they touch.
         .env("CARGO_INCREMENTAL", "1")
         .status()
         .await?;
@@ -165,7 +169,8 @@ async fn build(bug: &Bug, copy: &Path, work: &Path) -> Result<PathBuf> {
     Ok(program)
 }
 
-/// As many runs as it takes until one of the right checkers finds something.
+/// Runs the binary with one seed after another, until an expected checker reports a violation or the attempts are used
+/// up.
 async fn hunt_one(bug: &Bug, program: &Path, work: &Path) -> Result<Vec<RunFindings>> {
     let mut runs = Vec::new();
     for seed in 1..=ATTEMPTS {
@@ -178,7 +183,7 @@ async fn hunt_one(bug: &Bug, program: &Path, work: &Path) -> Result<Vec<RunFindi
             .arg(format!("--pharos={}", program.display()))
             .arg(format!("--out={}", out.display()))
             .arg(format!("--seed={seed}"))
-            // Beside the build of the next one, which says what it does.
+            // Write to a file, because the build of the next bug prints to the terminal at the same time.
             .stdout(File::create(out.join("output"))?)
             .status()
             .await?;
@@ -211,7 +216,7 @@ async fn git(tree: &Path, args: &[&str]) -> Result<()> {
 }
 
 fn text(path: &Path) -> Result<&str> {
-    path.to_str().context("a path that is not text")
+    path.to_str().context("the path is not valid UTF-8")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Judging a history. Checkers are pure functions of events.
+//! Checkers that verify a history. Each checker is a pure function of the events.
 
 pub mod alerts;
 pub mod append;
@@ -23,16 +23,16 @@ use serde::Serialize;
 
 use limit::Limit;
 
-/// Most violations of one kind that are spelled out; all are counted.
+/// The maximum number of violations of one kind that are described in detail. All violations are counted.
 const DETAILS_MAX: usize = 10;
 
-/// What a checker found.
+/// The result of a checker.
 #[derive(Clone, Debug, Serialize)]
 pub struct Verdict {
     pub checker: &'static str,
     pub outcome: Outcome,
     pub figures: BTreeMap<&'static str, f64>,
-    /// Kinds of violations, with their number and the first few.
+    /// The violations by kind, each with their count and the details of the first few.
     pub violations: BTreeMap<&'static str, Violations>,
 }
 
@@ -41,7 +41,7 @@ pub struct Verdict {
 pub enum Outcome {
     Holds,
     Violated,
-    /// The history does not say enough.
+    /// The history does not contain enough evidence to decide.
     Unknown,
 }
 
@@ -73,27 +73,28 @@ impl Verdict {
         self.figures.insert(name, count as f64);
     }
 
-    /// What was judged by, and how often a promise was not kept by less than that.
+    /// Records the promised and the enforced limit, and the number of times (`beyond`) that the promised one was
+    /// exceeded.
     pub fn limit(&mut self, limit: Limit, beyond: usize) {
         self.figure("promised s", limit.promised.as_secs_f64());
         self.figure("judged s", limit.judged.as_secs_f64());
         self.count("beyond the promise", beyond);
     }
 
-    /// Nothing was found, because there was nothing to look at.
+    /// Changes the outcome from `Holds` to `Unknown` if there was nothing to check.
     pub fn unknown_if(&mut self, nothing: bool) {
         if nothing && self.outcome == Outcome::Holds {
             self.outcome = Outcome::Unknown;
         }
     }
 
-    /// How many violations of a kind there are.
+    /// Returns the number of violations of a kind.
     pub fn violated(&self, kind: &str) -> usize {
         self.violations.get(kind).map_or(0, |violations| violations.count)
     }
 }
 
-/// The value below which the given part of the values lies; 0 of none. Sorts them.
+/// Sorts `values` and returns their quantile `part`, or 0 if there are none.
 pub fn quantile(values: &mut [u64], part: f64) -> u64 {
     values.sort_unstable();
     let at = ((values.len() as f64 * part).ceil() as usize).clamp(1, values.len().max(1)) - 1;

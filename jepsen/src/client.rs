@@ -1,4 +1,4 @@
-//! A node's HTTP API as a client uses it, every call with a bounded time.
+//! A client for a node's HTTP API. Every call has a timeout.
 
 pub mod cluster;
 mod encode;
@@ -19,25 +19,25 @@ use tokio::time::timeout;
 
 /// Longest wait for a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Longest reload: it waits for evaluations of rules that are under way.
+/// The timeout of a reload, which waits for rule evaluations that are in progress.
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(30);
-/// Idle connections kept to one node.
+/// The maximum number of idle connections per node.
 const IDLE_CONNECTIONS_MAX: usize = 16;
 
-/// Clones share connections.
+/// An HTTP client whose clones share one connection pool.
 #[derive(Clone, Debug)]
 pub struct Client {
     http: HttpClient<HttpConnector, Full<Bytes>>,
     timeout: Duration,
 }
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOutcome {
     Acked,
-    /// Nobody was there to take it.
+    /// The connection failed, so the write certainly had no effect.
     NotSent(String),
-    /// It may be written, in part or later too.
+    /// The write may have taken effect, possibly in part or later.
     Unknown(String),
 }
 
@@ -48,13 +48,13 @@ impl Client {
         connector.set_nodelay(true);
         let http = HttpClient::builder(TokioExecutor::new())
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            // Whether a request was sent twice must be the caller's own doing.
+            // Only the caller may decide to send a request twice.
             .retry_canceled_requests(false)
             .build(connector);
         Self { http, timeout }
     }
 
-    /// Remote write 1.0.
+    /// Sends a Remote Write 1.0 request.
     pub async fn write(&self, api: &str, body: Bytes) -> WriteOutcome {
         let request = Request::builder()
             .method(Method::POST)
@@ -76,7 +76,7 @@ impl Client {
         }
     }
 
-    /// Alerts as an Alertmanager takes them.
+    /// Posts alerts to the Alertmanager API.
     pub async fn post_alerts(&self, api: &str, body: Bytes) -> WriteOutcome {
         let request = Request::builder()
             .method(Method::POST)
@@ -87,7 +87,7 @@ impl Client {
         self.outcome(request).await
     }
 
-    /// An instant query.
+    /// Runs an instant query.
     pub async fn query(&self, api: &str, query: &str, at_ms: i64) -> Result<Reading, String> {
         let at = format!("{}.{:03}", at_ms / 1000, at_ms % 1000);
         let form = format!("query={}&time={at}", escape(query));
@@ -104,17 +104,17 @@ impl Client {
         Reading::parse(&text)
     }
 
-    /// Whether the node says that it is ready.
+    /// Returns whether the node reports that it is ready.
     pub async fn ready(&self, api: &str) -> bool {
         self.readiness(api).await == Some(true)
     }
 
-    /// The same, if it says anything.
+    /// Returns the readiness that the node reports, or `None` if it does not respond.
     pub async fn readiness(&self, api: &str) -> Option<bool> {
         self.get(api, "/-/ready").await.ok().map(|(status, _)| status.is_success())
     }
 
-    /// Has the node read its configuration again.
+    /// Makes the node reload its configuration.
     pub async fn reload(&self, api: &str) -> Result<(), String> {
         let request = Request::post(format!("http://{api}/-/reload")).body(Full::default());
         match self.send_within(RELOAD_TIMEOUT, request.expect("a well-formed request")).await {
@@ -124,13 +124,13 @@ impl Client {
         }
     }
 
-    /// The node's telemetry, if it answers.
+    /// Returns the node's `/metrics`, or `None` if the request fails.
     pub async fn metrics(&self, api: &str) -> Option<String> {
         let (status, text) = self.get(api, "/metrics").await.ok()?;
         status.is_success().then(|| String::from_utf8_lossy(&text).into_owned())
     }
 
-    /// The `data` of what the API answers at this path.
+    /// Returns the `data` field of the API response at `path`.
     pub async fn data(&self, api: &str, path: &str) -> Result<serde_json::Value, String> {
         let (status, text) = self.get(api, path).await.map_err(|error| error.to_string())?;
         cluster::data(status, &text)
@@ -161,7 +161,7 @@ impl Client {
 }
 
 impl SendError {
-    /// Whether nobody took the request.
+    /// Returns whether the connection failed, so that the request was never sent.
     fn is_not_sent(&self) -> bool {
         matches!(self, Self::Http(error) if error.is_connect())
     }
@@ -169,15 +169,15 @@ impl SendError {
 
 #[derive(Debug, thiserror::Error)]
 enum SendError {
-    #[error("no answer: {0}")]
+    #[error("no response: {0}")]
     Http(#[from] HttpError),
-    #[error("answer broke off: {0}")]
+    #[error("incomplete response: {0}")]
     Body(String),
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     TimedOut(Duration),
 }
 
-/// Percent-encodes all but letters and digits.
+/// Percent-encodes all bytes except ASCII letters and digits.
 fn escape(text: &str) -> String {
     let escape =
         |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") };

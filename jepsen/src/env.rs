@@ -1,4 +1,5 @@
-//! Where nodes live: their processes, disks, network, and what this machine lets one do to them.
+//! The environment of the nodes: their processes, disks and network, and the faults that this machine can inject into
+//! them.
 
 pub mod abilities;
 pub mod certificates;
@@ -28,7 +29,7 @@ use disk::{Disk, DiskKind};
 use net::{Net, NetKind};
 use node::{Clustered, Node, NodeOptions};
 
-/// What nodes are made of.
+/// The number of nodes, and their network, disks and options.
 #[derive(Clone, Debug)]
 pub struct EnvironmentOptions {
     pub nodes: usize,
@@ -37,12 +38,12 @@ pub struct EnvironmentOptions {
     pub node: NodeOptions,
 }
 
-/// What nodes say of alerts, and to whom.
+/// The alerting rules and the notification configuration of the nodes.
 #[derive(Clone, Debug)]
 pub struct Alerting {
-    /// `alertmanager.yml`; `NODE` stands for the node's name.
+    /// The content of `alertmanager.yml`. `NODE` is replaced by the node's name.
     pub alertmanager: String,
-    /// A file that `prometheus.yml` names, the same for all nodes, and its text.
+    /// The path of a rule file that `prometheus.yml` names and all nodes share. `rules` is its content.
     pub rule_file: PathBuf,
     pub rules: String,
 }
@@ -53,26 +54,26 @@ pub struct Environment {
     home: PathBuf,
     options: EnvironmentOptions,
     net: Net,
-    /// The object store of all, where there are several nodes.
+    /// The disk of the shared object store, if there are several nodes.
     pub objects: Option<Disk>,
-    /// Those that belong to it, whether alive or not.
+    /// The current nodes, whether running or not.
     pub nodes: Vec<Node>,
-    /// So many were ever made.
+    /// The number of nodes that were ever created.
     made: usize,
-    /// Logs of nodes that have left.
+    /// The process logs of nodes that have left.
     departed: Vec<PathBuf>,
     pub client: Client,
     endpoints: watch::Sender<Vec<Endpoint>>,
     pub coverage: Coverage,
-    /// What nodes said that were told to end.
+    /// The shutdown reports of nodes that were terminated gracefully.
     farewells: Vec<(String, ShutdownReport)>,
-    /// Logs of nodes that have reason to speak of damage.
+    /// The process logs of nodes whose files were damaged, and which may therefore report corruption.
     damaged: BTreeSet<PathBuf>,
-    /// The first one is in force. Each reload goes on to the next.
+    /// The alerting configurations. The first is in effect, and each reload rotates to the next.
     alerting: VecDeque<Alerting>,
 }
 
-/// Where a node's API is, and its log.
+/// The API address and the process log of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     pub node: String,
@@ -81,10 +82,10 @@ pub struct Endpoint {
 }
 
 impl Environment {
-    /// Makes network and disks below `home`; starts nothing.
+    /// Creates the network, and the disks below `home`. It does not start any node.
     pub async fn create(home: &Path, options: EnvironmentOptions, client: Client) -> Result<Self> {
         let net = Net::create(options.net).await.context("the network of the nodes")?;
-        // Nodes are told of folders in it, and have working directories of their own.
+        // The path must be absolute, because nodes get paths below it as flags and have their own working directories.
         let home = fs::canonicalize(home)?;
         let (endpoints, coverage) = (watch::Sender::default(), Coverage::default());
         let mut environment = Self {
@@ -132,12 +133,12 @@ impl Environment {
         Ok(())
     }
 
-    /// Whether there are several nodes, or were at first.
+    /// Returns whether the run started with several nodes.
     pub fn is_cluster(&self) -> bool {
         self.options.nodes > 1
     }
 
-    /// Where nodes are, whether alive or not; changes when one joins or leaves.
+    /// Subscribes to the endpoints of all nodes, running or not. They change when a node joins or leaves.
     pub fn endpoints(&self) -> watch::Receiver<Vec<Endpoint>> {
         self.endpoints.subscribe()
     }
@@ -148,17 +149,18 @@ impl Environment {
         self.endpoints.send_replace(self.nodes.iter().map(endpoint).collect());
     }
 
-    /// The configuration file of nodes that are started from now on; `NODE` stands for the node's name.
+    /// Sets the configuration file for nodes that are started later. `NODE` is replaced by the node's name.
     pub fn configure(&mut self, config: &str) {
         config.clone_into(&mut self.options.node.config);
     }
 
-    /// The flags of nodes that are started from now on.
+    /// Sets the flags for nodes that are started later.
     pub fn set_flags(&mut self, flags: Vec<String>) {
         self.options.node.flags = flags;
     }
 
-    /// Lets nodes that are started from now on notify, by the first of these; the others come with reloads.
+    /// Enables notifications for nodes that are started later. They use the first configuration, and reloads rotate
+    /// through the others.
     pub fn notify_by(&mut self, alerting: impl IntoIterator<Item = Alerting>) -> Result<()> {
         self.alerting = alerting.into_iter().collect();
         self.configure_alerting()
@@ -172,7 +174,7 @@ impl Environment {
         Ok(())
     }
 
-    /// Gives all nodes, which run, the next configuration.
+    /// Reloads all nodes with the next configuration. All nodes must be running.
     pub async fn reload(&mut self) -> Result<()> {
         self.alerting.rotate_left(usize::from(!self.alerting.is_empty()));
         self.configure_alerting()?;
@@ -182,12 +184,12 @@ impl Environment {
         Ok(())
     }
 
-    /// The address that nodes reach this process at.
+    /// Returns the address at which nodes reach this process.
     pub fn host(&self) -> std::net::IpAddr {
         self.net.host()
     }
 
-    /// One more node, that joins through the others; its index.
+    /// Starts an additional node that joins through the others, and returns its index.
     pub async fn grow(&mut self) -> Result<usize> {
         let number = self.made;
         let address = self.net.add_node(number).await?;
@@ -200,7 +202,7 @@ impl Environment {
         Ok(at)
     }
 
-    /// An empty disk in place of a node's, whose process has ended; it will join through the others.
+    /// Replaces the disk of a stopped node with an empty one. At its next start, the node joins through the others.
     pub async fn replace(&mut self, at: usize) -> Result<()> {
         self.nodes[at].disk.replace().await?;
         let joining = self.joining(Some(at));
@@ -215,7 +217,7 @@ impl Environment {
         Clustered { entry: format!("--cluster.join={others}"), objects }
     }
 
-    /// A node whose process has ended does not belong to the nodes any more.
+    /// Removes a stopped node from the environment.
     async fn forget(&mut self, at: usize) -> Result<()> {
         let mut node = self.nodes.remove(at);
         self.publish();
@@ -228,12 +230,12 @@ impl Environment {
         self.nodes[at].start(&self.options.node).await
     }
 
-    /// Gives a node another certificate, whether it runs or not.
+    /// Issues a new certificate to a node, whether it is running or not.
     pub fn certify(&mut self, at: usize, certificate: Validity) -> Result<()> {
         self.nodes[at].certify(&self.options.node, certificate)
     }
 
-    /// Damages files of a node whose process has ended, or of the object store; tells how many.
+    /// Corrupts files of a stopped node or of the object store, and returns the number of files.
     pub fn damage(&mut self, at: usize, files: Files) -> Result<usize> {
         if files == Files::Manifests {
             return damage(&self.objects.as_ref().context("no object store")?.path, files);
@@ -243,12 +245,12 @@ impl Environment {
         damage(&node.data(), files)
     }
 
-    /// Whether files of the node with this log were damaged.
+    /// Returns whether files of the node with this process log were damaged.
     pub fn is_damaged(&self, log: &Path) -> bool {
         self.damaged.contains(log)
     }
 
-    /// Asks a node to end, and looks on until it did.
+    /// Shuts a node down gracefully, and records its readiness until it exits.
     pub async fn terminate(&mut self, at: usize) -> Result<()> {
         let node = &mut self.nodes[at];
         let report = node.terminate(&self.client).await?;
@@ -256,7 +258,7 @@ impl Environment {
         Ok(())
     }
 
-    /// What nodes said that were told to end, since this was last asked.
+    /// Returns the shutdown reports that were recorded since the previous call.
     pub fn take_farewells(&mut self) -> Vec<(String, ShutdownReport)> {
         std::mem::take(&mut self.farewells)
     }
@@ -269,7 +271,7 @@ impl Environment {
         Ok(())
     }
 
-    /// Looks at what nodes have done so far; one that does not answer is passed over.
+    /// Updates the coverage from the nodes' metrics. Nodes that do not respond are skipped.
     pub async fn observe(&mut self) {
         for node in &self.nodes {
             if let Some(text) = self.client.metrics(&node.address.api.to_string()).await {
@@ -278,12 +280,13 @@ impl Environment {
         }
     }
 
-    /// Logs of all nodes there ever were.
+    /// Returns the process logs of all current and former nodes.
     pub fn logs(&self) -> Vec<PathBuf> {
         self.nodes.iter().map(Node::log).chain(self.departed.iter().cloned()).collect()
     }
 
-    /// Ends all processes and gives disks back. What the run made beside files goes with its namespaces.
+    /// Kills all processes and unmounts the disks. Everything else that the run created, except files, disappears with
+    /// its namespaces.
     pub async fn tear_down(&mut self) {
         for node in &mut self.nodes {
             node.disk.thaw().await;

@@ -1,4 +1,4 @@
-//! What is known of a run besides its history.
+//! Information about a run that is not part of its history.
 
 use std::collections::BTreeMap;
 
@@ -6,26 +6,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::check::limit::TimeBounds;
 
-/// What judging a history needs beside it.
+/// The settings and observations that the checkers need in addition to the history.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Facts {
     pub seed: u64,
     pub command: String,
     pub nodes: usize,
     pub scrape_interval_seconds: u64,
-    /// Whether writers have one node each, and so are not served while it is away.
+    /// Whether each writer is bound to one node, and so is not served while that node is down.
     #[serde(default)]
     pub bound: bool,
     #[serde(default)]
     pub time_bounds: TimeBounds,
     pub faults: BTreeMap<String, u64>,
-    /// What nodes did, by their own metrics.
+    /// Counts of what the nodes did, from their own metrics.
     pub coverage: BTreeMap<String, f64>,
-    /// Faults that this machine or setting cannot have.
+    /// The faults that are not possible on this machine or with these settings, each with the reason.
     pub skipped: BTreeMap<String, String>,
     pub crashes: Vec<String>,
-    /// Lines of nodes' logs that no node should write.
+    /// Process log lines that no node should write.
     pub alarms: Vec<String>,
-    /// Why the run ended before its time.
+    /// The error that stopped the run early, if any.
     pub broken: Option<String>,
 }

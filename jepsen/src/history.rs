@@ -1,7 +1,7 @@
-//! What clients did and saw, one event a line, in Jepsen's shape.
+//! The history of a run: what clients did and observed, as one event per line in Jepsen's format.
 //!
-//! A timeout is [`Kind::Info`]: it may have happened. A process whose operation ended so goes on under a new number, so a process has
-//! one operation at a time.
+//! A timeout is recorded as [`Kind::Info`], because the operation may have taken effect. The client then continues
+//! under a new process number, so that a process never has more than one operation in flight.
 
 mod recorder;
 mod samples;
@@ -14,16 +14,16 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-/// Where an event stands in its operation.
+/// The stage or outcome of an operation that an event records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     Invoke,
-    /// Certainly happened.
+    /// The operation certainly took effect.
     Ok,
-    /// Certainly did not happen.
+    /// The operation certainly had no effect.
     Fail,
-    /// May or may not have happened.
+    /// The operation may or may not have taken effect.
     Info,
 }
 
@@ -35,7 +35,7 @@ pub struct Event {
     pub kind: Kind,
     #[serde(flatten)]
     pub action: Action,
-    /// Since the start of the run, on one monotonic clock.
+    /// Nanoseconds since the start of the run, on a single monotonic clock.
     pub t_ns: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,
@@ -43,46 +43,47 @@ pub struct Event {
     pub error: Option<String>,
 }
 
-/// What an event is about.
+/// The operation or occurrence that an event records.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "f", content = "value", rename_all = "kebab-case")]
 pub enum Action {
-    /// W-set: one request of samples that are sent in no other.
+    /// W-set: a write of samples that no other operation writes.
     Add(Samples),
-    /// W-set: what one writer's series hold.
+    /// W-set: a read of one writer's series.
     ReadSet(Read),
-    /// W-append: the next samples of a writer's one series; values count up by one.
+    /// W-append: a write of the next samples of a writer's only series. Values increase by one.
     Append(Samples),
-    /// W-append: what one writer's series holds.
+    /// W-append: a read of one writer's series.
     ReadList(Read),
-    /// Q-partial: how many samples of W-set there are.
+    /// Q-partial: a count of all W-set samples.
     Count(Count),
-    /// R-ends: a query as its user sees it, whichever nodes it takes.
+    /// R-ends: a query as its user sees it, including any retries on other nodes.
     Ask(QueryPath),
-    /// M-reg.
+    /// M-reg: a call on a register.
     Register(RegisterOp),
-    /// M-lease: who leads what by the event's node, as far as it says something new.
+    /// M-lease: the partition leaders that the event's node reports for the first time.
     Claims(Vec<Claim>),
     /// S-scrape: a target was scraped by the event's node.
     Scrape(Scrape),
-    /// A-told: what a source says to the nodes.
+    /// A-told: a source posts alerts to the nodes.
     Alerts(AlertOp),
-    /// A-told: a notification that the receiver has noted, from the event's node; `info` if the node gets no answer.
+    /// A-told: a receiver recorded a notification from the event's node. The kind is `info` if the node gets no
+    /// response.
     Notice(Notice),
-    /// A-told: the event's node has no contact to another one any more.
+    /// A-told: the event's node lost contact with another node.
     ContactLost,
-    /// R-ends: the event's node was told to end, and did.
+    /// R-ends: the event's node shut down after SIGTERM.
     Farewell(ShutdownReport),
-    /// Something begins to go wrong.
+    /// A fault begins.
     Fault(FaultEvent),
-    /// It is over, and all nodes are ready again.
+    /// The fault is healed, and all nodes are ready again.
     Heal(FaultEvent),
-    /// A border in the run.
+    /// A boundary between two phases of the run.
     Mark(Mark),
 }
 
 impl Action {
-    /// What a history calls it.
+    /// Returns the name of the action in a history.
     pub fn name(&self) -> &'static str {
         match self {
             Self::Add(_) => "add",
@@ -105,14 +106,14 @@ impl Action {
     }
 }
 
-/// What goes wrong where.
+/// A fault and the nodes that it affects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultEvent {
     pub fault: String,
     pub nodes: Vec<String>,
-    /// Whether the nodes that are spared are no majority.
+    /// Whether the unaffected nodes are too few for a quorum.
     pub whole: bool,
-    /// Partitions that the nodes led when it began, as far as others told.
+    /// The number of partitions that the affected nodes led when the fault began, according to the cluster status.
     #[serde(default)]
     pub leads: usize,
 }
@@ -120,17 +121,17 @@ pub struct FaultEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Mark {
-    /// All nodes are ready, clients begin.
+    /// All nodes are ready, and the clients start.
     LoadBegins,
-    /// Faults are over and healed.
+    /// The last fault has been healed.
     Healed,
-    /// Whoever was told of alerts has had time to hear the end.
+    /// Receivers have had time to be notified of all resolved alerts.
     AlertsSettled,
-    /// Clients have ended; the last reads follow.
+    /// The clients have stopped, and the final reads follow.
     LoadEnds,
 }
 
-/// A sample.
+/// A sample of the workload series with the number `series`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Sample {
     pub series: u32,
@@ -138,15 +139,16 @@ pub struct Sample {
     pub value: i64,
 }
 
-/// Samples of one writer with `from_ms < ts <= to_ms`. An invocation has none yet.
+/// A read of one writer's samples with `from_ms < ts <= to_ms`. An invocation has no samples.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Read {
     pub writer: u32,
     pub from_ms: i64,
     pub to_ms: i64,
-    /// Of a list in the answer's order; of a set by time and series, as they were sent.
+    /// The samples read. For W-append they are in response order. For W-set they are sorted by time and series, as they
+    /// were sent.
     pub samples: Samples,
-    /// Whether the answer says itself that it may be incomplete.
+    /// Whether the response is flagged as possibly incomplete.
     pub flagged: bool,
 }
 
@@ -162,14 +164,14 @@ pub struct RegisterOp {
     pub call: RegisterCall,
 }
 
-/// A register holds nothing at first.
+/// A call on a register. A register is initially empty.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RegisterCall {
-    /// What was read; nothing in an invocation.
+    /// A read with the value that it returned, which is `None` in an invocation.
     Read(Option<u64>),
     Write(u64),
-    /// `swapped` is the answer.
+    /// A compare-and-swap. `swapped` is its result.
     Cas {
         from: Option<u64>,
         to: u64,
@@ -177,7 +179,7 @@ pub enum RegisterCall {
     },
 }
 
-/// A node says who leads a partition.
+/// A node's report of the leader of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Claim {
     pub partition: u16,
@@ -190,17 +192,17 @@ pub struct Scrape {
     pub target: String,
 }
 
-/// Alerts by their numbers, as far as it is news.
+/// The numbers of the alerts that newly fire or are newly resolved.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertOp {
     pub fires: Vec<u32>,
     pub over: Vec<u32>,
 }
 
-/// What a receiver was told.
+/// A notification as a receiver recorded it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notice {
-    /// The same for all attempts.
+    /// The idempotency key, which is the same for all delivery attempts.
     pub key: String,
     #[serde(default)]
     pub receiver: String,
@@ -208,30 +210,30 @@ pub struct Notice {
     pub resolved: Vec<u32>,
 }
 
-/// Whom a query is asked.
+/// How a client chooses the nodes for a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum QueryPath {
-    /// One node after the other, until one answers.
+    /// The client tries one node after another until one responds.
     Retried,
-    /// One node, that was ready when it was looked at last, as by a load balancer.
+    /// The client tries one node that was ready at its last check, as a load balancer would.
     Balanced,
 }
 
-/// What a node that was told to end said on `/-/ready`, in milliseconds since then.
+/// The responses of a node on `/-/ready` during its shutdown. Times are in milliseconds since SIGTERM.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShutdownReport {
-    /// When it last said that it is ready.
+    /// When the node last reported that it was ready.
     pub ready_ms: Option<u64>,
-    /// When it first and last said that it is not.
+    /// When the node first and last reported that it was not ready.
     pub unready_ms: Option<(u64, u64)>,
-    /// It said that it is ready after it had said that it is not.
+    /// Whether the node reported ready after it had reported not ready.
     pub ready_again: bool,
     pub ended_ms: u64,
 }
 
 impl ShutdownReport {
-    /// It said so.
+    /// Records one readiness response.
     pub fn note(&mut self, ready: bool, ms: u64) {
         if ready {
             self.ready_again |= self.unready_ms.is_some();
@@ -242,16 +244,16 @@ impl ShutdownReport {
     }
 }
 
-/// An invocation with what became of it.
+/// An invocation and its completion.
 #[derive(Clone, Copy, Debug)]
 pub struct Operation<'a> {
     pub invoke: &'a Event,
-    /// `None` when the run ended before.
+    /// The completion, or `None` if the run finished first.
     pub complete: Option<&'a Event>,
 }
 
 impl<'a> Operation<'a> {
-    /// The completion, if it certainly happened.
+    /// Returns the completion if the operation certainly took effect.
     pub fn ok(&self) -> Option<&'a Event> {
         self.complete.filter(|event| event.kind == Kind::Ok)
     }
@@ -261,7 +263,7 @@ impl<'a> Operation<'a> {
     }
 }
 
-/// Invocations of actions that `keep` accepts, in order, each with its completion.
+/// Returns the invocations of the actions that `keep` accepts, in order, each with its completion.
 pub fn operations(events: &[Event], keep: impl Fn(&Action) -> bool) -> Vec<Operation<'_>> {
     let mut operations: Vec<Operation<'_>> = Vec::new();
     let mut open: HashMap<u32, usize> = HashMap::new();
@@ -276,7 +278,7 @@ pub fn operations(events: &[Event], keep: impl Fn(&Action) -> bool) -> Vec<Opera
     operations
 }
 
-/// When a majority of nodes was away or coming back, in nanoseconds.
+/// Returns the periods, in nanoseconds, in which so many nodes were down or recovering that there was no quorum.
 pub fn outages(events: &[Event]) -> Vec<Range<u64>> {
     let (mut outages, mut open) = (Vec::new(), None);
     for event in events {
@@ -291,7 +293,7 @@ pub fn outages(events: &[Event]) -> Vec<Range<u64>> {
     outages
 }
 
-/// How much of a time lies in outages.
+/// Returns how many nanoseconds of `time` overlap with outages.
 pub fn excused_ns(outages: &[Range<u64>], time: &Range<u64>) -> u64 {
     outages.iter().map(|outage| outage.end.min(time.end).saturating_sub(outage.start.max(time.start))).sum()
 }

@@ -1,4 +1,4 @@
-//! Real processes, real faults, and a judgement of what clients saw.
+//! A fault-injection harness that runs real processes, injects real faults, and checks what clients observed.
 //!
 //! ```text
 //! workload (clients) ──┐                         ┌── check: pure functions over the history
@@ -6,8 +6,10 @@
 //! targets (scrapes) ───┘                         └── report: one page, one summary
 //!            environment: nodes, their network and disks
 //! ```
-//! A run is drawn from one printed seed. Checkers know nothing of how a history came about, so that any history can be
-//! judged again later. What the machine cannot do is left out and said. The promises (W1, Q2, …) are those of `docs/promises.md`.
+//!
+//! A run is generated from one seed, which is printed. Checkers do not depend on how a history was produced, so any
+//! history can be checked again later. Faults that the machine cannot inject are skipped and reported. The promises
+//! (W1, Q2, …) are defined in `docs/promises.md`.
 
 pub mod facts;
 pub mod history;
@@ -26,5 +28,5 @@ pub mod receiver;
 pub mod report;
 pub mod run;
 
-/// Exit status of a run in which a promise was broken.
+/// The exit status of a run in which a promise was broken.
 pub const VIOLATED: i32 = 1;

@@ -1,4 +1,4 @@
-//! The command line.
+//! The command line of the harness.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,9 +16,10 @@ use pharos_jepsen::report::{self, Report};
 use pharos_jepsen::run::{Facts, RunOptions, judge, run};
 use pharos_jepsen::{VIOLATED, bugs, history};
 
-/// Faults on real pharos nodes, and a judgement of what clients saw.
+/// Injects faults into real pharos nodes and checks what clients observed.
 ///
-/// Ends with 0 when all promises were kept, 1 when not or not known, 2 when there was no run.
+/// Exits with 0 if all promises were kept, 1 if one was broken or could not be checked, and 2 if the run could not be
+/// performed.
 #[derive(Debug, Parser)]
 struct Arguments {
     #[command(subcommand)]
@@ -27,38 +28,38 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// Run nodes, faults and clients, and judge
+    /// Run nodes, faults and clients, then check the history
     Run(Box<RunOptions>),
-    /// Judge a run's folder again
+    /// Check the history in a run's directory again
     Check { folder: PathBuf },
-    /// Add up what many runs gave
+    /// Summarize the results of many runs
     Sum {
-        /// Runs' folders, folders of such, or what `--results` left.
+        /// Run directories, directories that contain them, or summaries stored by `--results`.
         paths: Vec<PathBuf>,
-        /// As JSON.
+        /// Print JSON.
         #[arg(long)]
         json: bool,
-        /// `strict`: it fails when half of leaders' deaths were not over in time (M3).
+        /// With `strict`, fail if the median recovery from a leader's death exceeds the promised time (M3).
         #[arg(long, value_enum, default_value = "strict")]
         time_bounds: TimeBounds,
     },
-    /// List faults, and why some cannot be had here
+    /// List the faults, with the reason for each one that this machine cannot inject
     Faults,
-    /// Get nodes into one trouble and out of it, and see that the alerts on Pharos itself fire and end
+    /// Cause and repair one trouble, and check that the alerts on Pharos itself fire and resolve
     Trouble(TroubleOptions),
-    /// List troubles, with their alerts
+    /// List the troubles and the alerts that each must trigger
     Troubles,
-    /// Plant known bugs in a copy of the tree, and see that they are caught
+    /// Plant known bugs in a copy of the source tree, and check that they are caught
     Bugs {
-        /// Names; all when none is given.
+        /// Names of the bugs. All are used if none is given.
         names: Vec<String>,
-        /// Only see whether the patches fit.
+        /// Only check that the patches apply.
         #[arg(long)]
         check: bool,
-        /// The tree.
+        /// Root of the source tree.
         #[arg(long, default_value = ".")]
         tree: PathBuf,
-        /// Folder for the copy, its build and its runs.
+        /// Directory for the copy of the tree, its build and its runs.
         #[arg(long, default_value = "target/jepsen-bugs")]
         work: PathBuf,
     },
@@ -77,7 +78,7 @@ fn main() -> ExitCode {
 
 impl Task {
     fn start(self) -> Result<bool> {
-        // Before there are threads: the program is replaced by itself.
+        // This must happen before any thread is started, because the process re-executes itself.
         if let Self::Run(_) | Self::Trouble(_) = &self
             && !isolation::is_inside()
             && isolation::is_possible()

@@ -1,6 +1,7 @@
-//! What goes wrong, when and where.
+//! The nemesis, which decides which faults happen when and on which nodes, and injects them.
 //!
-//! [`schedule`] draws steps from the seed and decides all of it but who leads; [`act`] does it to processes, disks and networks.
+//! [`schedule`] generates the steps from the seed. It determines everything except which node is the leader. `act`
+//! applies the steps to processes, disks and networks.
 
 mod act;
 mod members;
@@ -41,24 +42,24 @@ pub enum Fault {
     Resize,
 }
 
-/// How many nodes a fault strikes that may strike more or fewer.
+/// The nodes that a fault affects, for faults that exist in several sizes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Extent {
     One,
-    /// The one that leads most partitions.
+    /// The node that leads the most partitions.
     Leader,
     Majority,
     All,
 }
 
-/// Whom a fault strikes.
+/// The number of nodes that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
     One,
     Two,
     Majority,
     All,
-    /// All, by their links or one after the other: a majority goes on.
+    /// All nodes are affected, but only through their links or one after another, so that a quorum keeps working.
     Across,
 }
 
@@ -152,37 +153,33 @@ impl Fault {
         Self::ALL.into_iter().find(|fault| fault.name() == name)
     }
 
-    /// What it does, for the list of faults.
+    /// Returns a description for the list of faults.
     pub fn about(self) -> &'static str {
         match self {
             Self::Kill(_) => "SIGKILL, started again after a while",
             Self::Pause(_) => "SIGSTOP, SIGCONT after a while",
-            Self::PowerLoss(_) => "disks forget what was not synced, at once; the nodes are killed",
+            Self::PowerLoss(_) => "disks lose unsynced data simultaneously, then the nodes are killed",
             Self::PowerLossAndPause => "power loss of one node while another is paused",
-            Self::Terminate => "SIGTERM to one node, which has to end by itself",
+            Self::Terminate => "SIGTERM to one node, which must exit by itself",
             Self::Rolling => "SIGTERM to all nodes, one after the other, each when the one before is ready again",
             Self::Upgrade => "SIGTERM to one node of the older release, which comes back with the newer one",
-            Self::Partition => "nodes do not hear others: halves, deaf, mute, ring, one alone, flapping",
-            Self::LeaderAlone => "the node that leads most partitions is alone",
-            Self::Loss(_) => "a part of all packets to one node or to all is dropped, but for clients'",
-            Self::SlowLink(_) => "one node or all take 64 to 512 KB a second from others",
+            Self::Partition => "network partition: halves, deaf, mute, ring, one alone, flapping",
+            Self::LeaderAlone => "the node that leads the most partitions is isolated",
+            Self::Loss(_) => "packet loss to one node or to all nodes, except for client traffic",
+            Self::SlowLink(_) => "one node or all nodes receive only 64 to 512 KB per second from the others",
             Self::DiskFull => "one node's disk has no room left",
-            Self::FullRestart => "SIGKILL to a node whose disk has no room left, and it has to start all the same",
-            Self::SlowDisk => "one node's disk takes 256 KB to 1 MB a second",
-            Self::HungDisk => "one node's disk takes nothing at all",
+            Self::FullRestart => "SIGKILL to a node whose disk is full; the node must start anyway",
+            Self::SlowDisk => "one node's disk writes only 256 KB to 1 MB per second",
+            Self::HungDisk => "all writes to one node's disk block",
             Self::Clock(Extent::All) => "all nodes' wall clocks jump by a day, ahead or back",
             Self::Clock(_) => {
                 "one node's wall clock jumps, by up to a day ahead or 100 days back, or runs 10 % fast or slow"
             }
             Self::ClocksApart => "nodes' wall clocks differ by up to 30 s",
-            Self::Damage(Files::Checkpoints) => {
-                "SIGKILL, and a byte of each partition's newest checkpoint is another one"
-            }
-            Self::Damage(Files::Log) => "SIGKILL, and a byte of the newest segment of the log is another one",
-            Self::Damage(Files::Chunks) => "SIGKILL, and a byte of each chunk file is another one",
-            Self::Damage(Files::Manifests) => {
-                "SIGKILL, and a byte of each partition's newest list of objects is another one"
-            }
+            Self::Damage(Files::Checkpoints) => "SIGKILL, and a byte of each partition's newest checkpoint is changed",
+            Self::Damage(Files::Log) => "SIGKILL, and a byte of the newest WAL segment is changed",
+            Self::Damage(Files::Chunks) => "SIGKILL, and a byte of each chunk file is changed",
+            Self::Damage(Files::Manifests) => "SIGKILL, and a byte of each partition's newest manifest is changed",
             Self::Certificate => "a node is started with an expired certificate, and gets a new one while it runs",
             Self::Undeletable => {
                 "no object can be deleted, while all nodes' clocks are an hour ahead, so that many are due"
@@ -190,12 +187,12 @@ impl Fault {
             Self::Reload => {
                 "all nodes get another configuration while they run: alerts go to another receiver, rules have another interval"
             }
-            Self::Replace => "one node is gone for ever, an empty one comes at its address",
-            Self::Resize => "a new node joins, then one of all leaves: drained and removed, or dead and removed",
+            Self::Replace => "one node is lost permanently, and an empty one joins at its address",
+            Self::Resize => "a new node joins, then any one node leaves: drained and removed, or killed and removed",
         }
     }
 
-    /// Whether it moves nodes' clocks.
+    /// Returns whether the fault shifts the clocks of nodes.
     pub fn shifts_clocks(self) -> bool {
         matches!(self, Self::Clock(_) | Self::ClocksApart | Self::Undeletable)
     }
@@ -242,33 +239,33 @@ impl Fault {
         }
     }
 
-    /// Whether it is meant for the node that leads most partitions.
+    /// Returns whether the fault targets the node that leads the most partitions.
     pub fn aims_at_leader(self) -> bool {
         use Extent::Leader;
         matches!(self, Self::Kill(Leader) | Self::Pause(Leader) | Self::PowerLoss(Leader) | Self::LeaderAlone)
     }
 
-    /// Whether nodes' processes end without a warning.
+    /// Returns whether the fault stops node processes without warning.
     pub fn is_death(self) -> bool {
         matches!(self, Self::Kill(_) | Self::PowerLoss(_))
     }
 
-    /// Whether nodes are told to end, in the middle of their work, and nothing else happens.
+    /// Returns whether the fault consists only of graceful shutdowns under load.
     pub fn is_graceful(self) -> bool {
         matches!(self, Self::Terminate | Self::Rolling | Self::Upgrade)
     }
 
-    /// How long it lasts, in milliseconds.
+    /// Returns the range from which the duration of the fault is drawn, in milliseconds.
     pub fn hold_ms(self) -> std::ops::Range<u64> {
         match self {
-            // Some come back before others notice, some are away for longer than an election takes.
+            // Some nodes return before the others notice, and some stay down for longer than an election takes.
             Self::Kill(Extent::One | Extent::Leader) | Self::PowerLoss(Extent::One | Extent::Leader) => 0..8_000,
             Self::Kill(_) | Self::PowerLoss(_) => 0..3_000,
             Self::Terminate | Self::Rolling | Self::Upgrade | Self::Reload => 0..500,
-            // Before it is disturbed.
+            // This is the delay before another node is killed during the change.
             Self::Replace | Self::Resize => 500..8_000,
             Self::Pause(_) | Self::HungDisk => 2_000..12_000,
-            // Before the one comes back, and again before the other does.
+            // The time passes twice: before the first node restarts, and again before the second one resumes.
             Self::PowerLossAndPause => 1_000..5_000,
             Self::Damage(_) => 0..3_000,
             Self::DiskFull | Self::FullRestart => 3_000..8_000,
@@ -280,7 +277,7 @@ impl Fault {
             | Self::Clock(_)
             | Self::ClocksApart
             | Self::Certificate => 5_000..15_000,
-            // Nodes ask each other for the time every ten seconds, and look for what to delete after that.
+            // Nodes compare their clocks every ten seconds, and only then check for objects to delete.
             Self::Undeletable => 20_000..25_000,
         }
     }

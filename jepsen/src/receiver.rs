@@ -1,4 +1,4 @@
-//! Webhooks that note what they are told, and are not always well.
+//! Webhook receivers that record their notifications and sometimes misbehave.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,26 +19,26 @@ use tokio::time::sleep;
 
 use crate::history::{Action, EventDetails, Kind, Notice, Recorder};
 
-/// How long it is of one mind.
+/// The range from which the duration of a mode is drawn.
 const MOOD_LASTS_MS: std::ops::Range<u64> = 2000..10_000;
-/// Longer than any attempt takes.
+/// How long a request hangs, which is longer than any delivery attempt waits.
 const HANGS: Duration = Duration::from_secs(60);
-/// The label by which an alert is known.
+/// The label that identifies an alert.
 pub const NUMBER: &str = "number";
-/// The route leads to one of them, and to the other after a reload.
+/// The names of the receivers. The route uses one of them, and each reload switches to the other.
 pub const RECEIVERS: [&str; 2] = ["one", "other"];
 
-/// What it does with a request.
+/// How the receiver handles a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReceiverMode {
-    /// Accepts after at most so many milliseconds.
+    /// Accepts the request after at most this many milliseconds.
     Well(u64),
     Fails,
-    /// 429, with a time to wait.
+    /// Responds with 429 and `Retry-After`.
     Busy,
-    /// Notes the request, and breaks the connection.
+    /// Records the request and closes the connection.
     Breaks,
-    /// Notes the request, and never answers.
+    /// Records the request and never responds.
     Hangs,
 }
 
@@ -48,7 +48,8 @@ pub struct Receiver {
     mood: Mutex<(ReceiverMode, fastrand::Rng)>,
 }
 
-/// `alertmanager.yml` of a node whose name takes the place of `NODE`. Alerts of one `group` are told together, to `receiver`.
+/// Returns an `alertmanager.yml` that groups alerts by the label `group` and routes them to `receiver`. `NODE` must be
+/// replaced by the node's name.
 pub fn config(address: SocketAddr, receiver: &str) -> String {
     let webhook = |name| format!("{{name: {name}, webhook_configs: [{{url: 'http://{address}/{name}/NODE'}}]}}");
     format!(
@@ -58,7 +59,7 @@ pub fn config(address: SocketAddr, receiver: &str) -> String {
     )
 }
 
-/// Ends with the set.
+/// Starts the webhook server, which runs until the returned set is dropped.
 pub async fn serve(
     host: IpAddr,
     rng: fastrand::Rng,
@@ -86,7 +87,7 @@ async fn accept(listener: TcpListener, receiver: Arc<Receiver>) {
 }
 
 impl Receiver {
-    /// Changes its mind over and over, until it is dropped.
+    /// Switches between modes at random until the future is dropped.
     pub async fn be_moody(self: Arc<Self>) {
         loop {
             let lasts = {
@@ -113,7 +114,7 @@ impl Receiver {
         self.mood.lock().expect("nobody panics in a bad mood")
     }
 
-    /// An error breaks the connection.
+    /// Handles one notification. Returning an error closes the connection.
     async fn answer(&self, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Broken> {
         let key = request.headers().get("idempotency-key").and_then(|key| key.to_str().ok()).unwrap_or("").to_owned();
         let mut path = request.uri().path().split('/').skip(1).map(str::to_owned);
@@ -150,9 +151,9 @@ impl Receiver {
     }
 }
 
-/// Breaks the connection.
+/// The error that makes the server close the connection.
 #[derive(Debug, thiserror::Error)]
-#[error("the receiver is in a bad mood")]
+#[error("the receiver closed the connection on purpose")]
 struct Broken;
 
 fn answer(status: StatusCode, retry_after: Option<&str>) -> Response<Full<Bytes>> {
@@ -163,7 +164,7 @@ fn answer(status: StatusCode, retry_after: Option<&str>) -> Response<Full<Bytes>
     response.body(Full::default()).expect("a well-formed response")
 }
 
-/// The alerts of a notification in a state, by their numbers.
+/// Returns the numbers of the alerts in a notification that have the given status.
 fn numbers(body: &Value, status: &str) -> Vec<u32> {
     let alerts = body["alerts"].as_array().into_iter().flatten().filter(|alert| alert["status"] == status);
     alerts.filter_map(|alert| alert["labels"][NUMBER].as_str()?.parse().ok()).collect()

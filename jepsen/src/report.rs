@@ -1,4 +1,5 @@
-//! What a run gave: a page to look at (`report.html`), a summary for programs (`summary.json`), a few lines for the terminal.
+//! The results of a run, as an HTML page (`report.html`), a machine-readable summary (`summary.json`) and text for the
+//! terminal.
 
 mod chart;
 mod page;
@@ -26,10 +27,10 @@ pub use totals::{Totals, add_up};
 pub struct Report {
     pub facts: Facts,
     pub verdicts: Vec<Verdict>,
-    /// How operations of each kind ended.
+    /// The outcome counts for each kind of operation.
     pub operations: BTreeMap<String, Ends>,
     pub seconds: f64,
-    /// After each fault that spared a majority.
+    /// The longest write gap after each fault that left a quorum intact.
     pub resumptions: Vec<Resumption>,
     pub query_failures_ms: Vec<u64>,
 }
@@ -49,12 +50,12 @@ impl Report {
         Self { facts, verdicts, operations: ends(events), seconds, resumptions, query_failures_ms }
     }
 
-    /// Whether all promises were kept, and every one could be judged.
+    /// Returns whether every promise could be checked and was kept.
     pub fn holds(&self) -> bool {
         self.verdicts.iter().all(|verdict| verdict.outcome == Outcome::Holds)
     }
 
-    /// For the terminal.
+    /// Formats the report for the terminal.
     pub fn text(&self) -> String {
         let mut text = String::new();
         let faults: Vec<String> = self.facts.faults.iter().map(|(name, count)| format!("{name} {count}")).collect();
@@ -83,7 +84,7 @@ fn ends(events: &[Event]) -> BTreeMap<String, Ends> {
     let mut ends: BTreeMap<String, Ends> = BTreeMap::new();
     for event in events.iter().filter(|event| event.kind != Kind::Invoke) {
         let name = event.action.name();
-        // Not something that a client does and waits for.
+        // These events are not client operations.
         if ["fault", "heal", "mark", "claims", "farewell"].contains(&name) {
             continue;
         }
@@ -97,14 +98,14 @@ fn ends(events: &[Event]) -> BTreeMap<String, Ends> {
     ends
 }
 
-/// Writes the page and the summary into the run's folder.
+/// Writes the page and the summary into the run's directory.
 pub fn write(folder: &Path, report: &Report, events: &[Event]) -> Result<()> {
     fs::write(folder.join("summary.json"), serde_json::to_string_pretty(report)?)?;
     fs::write(folder.join("report.html"), page::page(report, &Timeline::new(events)))?;
     Ok(())
 }
 
-/// Copies a run's summary to a folder in which those of many runs are kept, to be added up.
+/// Copies a run's summary to the directory `results`, which collects the summaries of many runs.
 pub fn keep(results: &Path, folder: &Path) -> Result<()> {
     fs::create_dir_all(results)?;
     let millis = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();

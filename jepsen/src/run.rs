@@ -1,4 +1,4 @@
-//! A run: nodes come up, clients work, faults strike, all is healed, everything is read back, and the history is judged.
+//! Drives one run: starts the nodes and clients, injects and heals faults, reads all data back, and checks the history.
 
 mod options;
 
@@ -31,30 +31,32 @@ use crate::report::{self, Report};
 use crate::targets;
 use crate::workload::{self, Family, Paths, Processes, SampleClock, Shared, Source, Writer};
 
-/// Longest wait for a client's answer. Where there are other nodes, they are asked earlier.
+/// The client timeout with a single node. It is shorter in a cluster, where a client can retry on another node.
 const ALONE_TIMEOUT: Duration = Duration::from_secs(5);
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Clients go on so long after the last fault, to see that the nodes serve again.
+/// How long clients continue after the last fault, to show that the nodes serve requests again.
 const AFTERMATH: Duration = Duration::from_secs(3);
-/// A write at every node must be taken within this after the last fault.
+/// Every node must accept a write within this time after the last fault.
 const SERVE_AGAIN_MAX: Duration = Duration::from_secs(60);
-/// Width of W-append's requests.
+/// The number of samples in a W-append request.
 const APPEND_WIDTH: u32 = 3;
-/// Until the last notification: a group's interval, an attempt that the receiver lets wait, and one more.
+/// The wait for the last notification. It covers a group interval, one attempt that the receiver stalls, and one more
+/// attempt.
 const ALERTS_SETTLE: Duration = Duration::from_secs(70);
-/// Sources of alerts, and the first of those that leave it to rules to find them.
+/// The number of alert sources. Those from `FIRST_BY_RULES` on write samples, and alerting rules raise their alerts.
 const SOURCES: u32 = 4;
 const FIRST_BY_RULES: u32 = 2;
 const RULE_INTERVALS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(3)];
-/// M-reg: clients, and calls a second of each. M-lease: questions a second.
+/// The number of M-reg clients. `REGISTER_RATE` is the calls per second of each, and `CLAIM_RATE` the status polls per
+/// second for M-lease.
 const REGISTER_CLIENTS: u64 = 4;
 const REGISTER_RATE: f64 = 4.0;
 const CLAIM_RATE: f64 = 2.0;
 
-/// What no node should write into its log. All but the first are of damage.
+/// Strings that must not occur in a node's process log. All but the first report corruption.
 const ALARMS: [&str; 4] = ["panicked at", "damaged log segment", "write-ahead log damaged", "damaged checkpoint"];
 
-/// Runs, judges and reports; true when all promises were kept.
+/// Performs a run, checks its history and writes the report. Returns true if all promises were kept.
 pub async fn run(options: &RunOptions) -> Result<bool> {
     if let Some(reason) = impossible(options.net, options.disk) {
         bail!("{reason}");
@@ -77,7 +79,7 @@ pub async fn run(options: &RunOptions) -> Result<bool> {
     Ok(report.holds())
 }
 
-/// All checkers that the history has something for.
+/// Runs every checker that applies to the history.
 pub fn judge(events: &[Event], facts: &Facts) -> Vec<Verdict> {
     let has = |wanted: fn(&Action) -> bool| events.iter().any(|event| wanted(&event.action));
     let mut verdicts = Vec::new();
@@ -110,7 +112,7 @@ pub fn judge(events: &[Event], facts: &Facts) -> Vec<Verdict> {
     verdicts
 }
 
-/// No node ends by itself, panics, or stays away.
+/// Checks that no node exited by itself, panicked or failed to come back.
 fn nodes_live(facts: &Facts) -> Verdict {
     let mut verdict = Verdict::new("nodes live");
     facts.crashes.iter().for_each(|crash| verdict.violate("crash", || crash.clone()));
@@ -169,7 +171,7 @@ fn named<T: Copy>(values: &BTreeMap<&str, T>) -> BTreeMap<String, T> {
     values.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect()
 }
 
-/// Waits until somebody wants the run to end.
+/// Waits for SIGINT or SIGTERM, and returns it as an error.
 pub(crate) async fn ended_by_signal() -> anyhow::Error {
     match signal(SignalKind::terminate()) {
         Ok(mut terminate) => tokio::select! {
@@ -180,7 +182,7 @@ pub(crate) async fn ended_by_signal() -> anyhow::Error {
     }
 }
 
-/// Those that can be had among those asked for, and why not the others.
+/// Splits the requested faults into those that can be injected, and those that are skipped with a reason.
 fn choose_faults(wanted: &[String], abilities: &Abilities) -> Result<(Vec<Fault>, BTreeMap<String, String>)> {
     let mut chosen = Vec::new();
     let mut skipped = BTreeMap::new();
@@ -254,7 +256,7 @@ impl Run<'_> {
         }
         self.mark(Mark::LoadEnds);
 
-        // What only memory holds must not count.
+        // Crash all nodes before the final reads, so that data held only in memory does not count.
         let finale = match struck {
             Ok(()) => nemesis.step(environment, &self.finale(environment)).await,
             Err(error) => Err(error),
@@ -271,7 +273,7 @@ impl Run<'_> {
         self.recorder.record(0, Kind::Info, Action::Mark(mark), EventDetails::default());
     }
 
-    /// One of independent random sources.
+    /// Returns one of several independent random number generators derived from the seed.
     fn rng(&self, number: u64) -> fastrand::Rng {
         fastrand::Rng::with_seed(self.seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
@@ -292,7 +294,8 @@ impl Run<'_> {
         Ok(std::path::absolute(self.options.out.join("rules.yml"))?)
     }
 
-    /// Each reload brings the other one: alerts go to another receiver, and rules are evaluated more often or less.
+    /// Returns the two alerting configurations between which reloads alternate. They differ in the receiver and in the
+    /// rule evaluation interval.
     fn alerting(&self, address: SocketAddr) -> Result<Vec<Alerting>> {
         let rule_file = self.rule_file()?;
         let alerting = |(receiver, interval)| Alerting {
@@ -346,7 +349,8 @@ impl Run<'_> {
         workers
     }
 
-    /// All nodes at once lose power, or are killed where disks cannot.
+    /// Returns the final step, in which all nodes lose power at once. They are killed instead if the disks cannot
+    /// simulate power loss.
     fn finale(&self, environment: &Environment) -> Step {
         let cut = Abilities::find(self.options.setting("")).missing(Fault::PowerLoss(Extent::One).needs()).is_none();
         Step {
@@ -359,7 +363,7 @@ impl Run<'_> {
     }
 }
 
-/// Waits until every node takes a write.
+/// Waits until every node accepts a write.
 async fn serves_again(environment: &Environment, clock: &SampleClock) -> Result<()> {
     let deadline = Instant::now() + SERVE_AGAIN_MAX;
     let endpoints = environment.endpoints().borrow().clone();
@@ -368,7 +372,7 @@ async fn serves_again(environment: &Environment, clock: &SampleClock) -> Result<
         let body = encode("jepsen_probe", 0, &[sample]);
         while environment.client.write(&api, body.clone()).await != WriteOutcome::Acked {
             if Instant::now() > deadline {
-                bail!("{node} takes no write {SERVE_AGAIN_MAX:?} after the last fault");
+                bail!("{node} accepted no write within {SERVE_AGAIN_MAX:?} after the last fault");
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -376,7 +380,7 @@ async fn serves_again(environment: &Environment, clock: &SampleClock) -> Result<
     Ok(())
 }
 
-/// Lines of nodes' logs that tell of a panic, or of damage that nobody has done.
+/// Returns the process log lines that report a panic, or corruption that was not injected.
 fn alarms(environment: &Environment) -> Result<Vec<String>> {
     let mut alarms = Vec::new();
     for log in environment.logs() {

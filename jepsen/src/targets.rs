@@ -1,4 +1,4 @@
-//! Scrape targets that note who scrapes them.
+//! Scrape targets that record which node scrapes them.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -18,7 +18,8 @@ use tokio::task::JoinSet;
 
 use crate::history::{Action, EventDetails, Kind, Recorder, Scrape};
 
-/// The configuration by which nodes find the targets. Each says its name as a parameter, because on the loopback all have one address.
+/// Returns the scrape configuration for the targets. Each node sends its name as a URL parameter, because on loopback
+/// all nodes have the same address.
 pub fn scrape_config(addresses: &[SocketAddr], interval_seconds: u64) -> String {
     let targets = addresses.iter().map(|address| format!("'{address}'")).collect::<Vec<_>>().join(", ");
     format!(
@@ -27,7 +28,7 @@ pub fn scrape_config(addresses: &[SocketAddr], interval_seconds: u64) -> String 
     )
 }
 
-/// So many targets at ports of their own; they end with the set.
+/// Starts `count` targets, each on its own port. They run until the returned set is dropped.
 pub async fn serve(host: IpAddr, count: usize, recorder: &Recorder) -> Result<(Vec<SocketAddr>, JoinSet<()>)> {
     let (mut addresses, mut tasks) = (Vec::new(), JoinSet::new());
     for number in 0..count {
@@ -50,7 +51,7 @@ struct Target {
 async fn accept(listener: TcpListener, target: Arc<Target>) {
     let mut connections = JoinSet::new();
     loop {
-        // A connection that fails is the scraper's loss, and shows as a missing scrape.
+        // A failed connection shows up in the history as a missing scrape.
         let Ok((stream, _)) = listener.accept().await else { continue };
         let target = Arc::clone(&target);
         connections.spawn(async move {

@@ -1,4 +1,4 @@
-//! What clients do: write samples that are told apart, and read them back, through any node, at a bounded rate.
+//! Client workloads, which write distinguishable samples and read them back through any node, at a bounded rate.
 
 mod alerts;
 mod claims;
@@ -27,10 +27,10 @@ use crate::client::Client;
 use crate::env::Endpoint;
 use crate::history::Recorder;
 
-/// A writer's series are numbered from a multiple of this on.
+/// The maximum number of series per writer. A writer's series numbers start at a multiple of this.
 pub const SERIES_PER_WRITER_MAX: u32 = 1000;
 
-/// Which list of samples.
+/// The workload that a sample belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
     Set,
@@ -46,41 +46,41 @@ impl Family {
     }
 }
 
-/// The number of a writer's series.
+/// Returns the number of the series at index `place` of a writer.
 pub fn series_of(writer: u32, place: u32) -> u32 {
     assert!(place < SERIES_PER_WRITER_MAX, "a writer has at most {SERIES_PER_WRITER_MAX} series");
     writer * SERIES_PER_WRITER_MAX + place
 }
 
-/// Whose series this is.
+/// Returns the writer that owns a series.
 pub fn writer_of(series: u32) -> u32 {
     series / SERIES_PER_WRITER_MAX
 }
 
-/// What all clients of a run share.
+/// The state that all clients of a run share.
 #[derive(Clone, Debug)]
 pub struct Shared {
     pub recorder: Recorder,
     pub client: Client,
     pub endpoints: watch::Receiver<Vec<Endpoint>>,
     pub stop: watch::Receiver<bool>,
-    /// Process numbers that were given out.
+    /// The allocator of process numbers.
     pub processes: Processes,
     pub clock: SampleClock,
     pub paths: Paths,
 }
 
-/// Which nodes a client asks.
+/// The nodes to which a client sends requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Paths {
-    /// Any, and the next one when that does not answer, as a sender with several addresses.
+    /// Any node, then the next if it does not respond, like a sender with several addresses.
     Any,
-    /// A writer always asks the same one, as an agent beside it.
+    /// Each writer always uses the same node, like an agent next to that node.
     Bound,
 }
 
 impl Shared {
-    /// The nodes that a writer asks, one after the other.
+    /// Returns the nodes that a writer tries, in order.
     fn path_of(&self, writer: u32, rng: &mut fastrand::Rng) -> Vec<Endpoint> {
         match self.paths {
             Paths::Any => self.endpoints_from_any(rng),
@@ -91,13 +91,13 @@ impl Shared {
         }
     }
 
-    /// Any of the nodes, alive or not.
+    /// Returns a random node, whether it is running or not.
     fn endpoint(&self, rng: &mut fastrand::Rng) -> Endpoint {
         let endpoints = self.endpoints.borrow();
         endpoints[rng.usize(..endpoints.len())].clone()
     }
 
-    /// All nodes, in a circle from any of them on.
+    /// Returns all nodes, rotated to start at a random one.
     fn endpoints_from_any(&self, rng: &mut fastrand::Rng) -> Vec<Endpoint> {
         let mut endpoints = self.endpoints.borrow().clone();
         let first = rng.usize(..endpoints.len());
@@ -106,7 +106,7 @@ impl Shared {
     }
 }
 
-/// Numbers for processes: a new one after each unknown outcome.
+/// An allocator of process numbers. A client takes a new number after each unknown outcome.
 #[derive(Clone, Debug, Default)]
 pub struct Processes(Arc<AtomicI64>);
 
@@ -116,8 +116,8 @@ impl Processes {
     }
 }
 
-/// The time that samples carry. It may begin hours ago and run fast until it meets the wall clock: so a short run fills,
-/// seals and drops blocks as a day does.
+/// The clock for sample timestamps. It may start hours in the past and run fast until it meets the wall clock, so that
+/// a short run fills, seals and drops blocks as a whole day would.
 #[derive(Clone, Copy, Debug)]
 pub struct SampleClock {
     since_ms: i64,
@@ -126,30 +126,30 @@ pub struct SampleClock {
 }
 
 impl SampleClock {
-    /// Covers `hours` until `run` has passed; with 0 it is the wall clock.
+    /// Creates a clock that starts `hours` in the past and catches up after `run`. With 0 hours, it is the wall clock.
     pub fn new(hours: f64, run: Duration) -> Self {
         let behind = Duration::from_secs_f64(hours * 3600.0);
         let since_ms = wall_ms() - behind.as_millis() as i64;
         Self { since_ms, started: Instant::now(), speed: 1.0 + behind.as_secs_f64() / run.as_secs_f64() }
     }
 
-    /// No sample is older.
+    /// Returns the start time of the clock. No sample is older.
     pub fn since_ms(&self) -> i64 {
         self.since_ms
     }
 
-    /// Never beyond the wall clock, or nodes would refuse it.
+    /// Returns the current sample time. It never exceeds the wall clock, because nodes would reject such samples.
     pub fn now_ms(&self) -> i64 {
         (self.since_ms + self.of(self.started.elapsed())).min(wall_ms())
     }
 
-    /// How many of its milliseconds pass meanwhile, at least.
+    /// Converts a real duration to milliseconds of sample time, rounded down.
     pub fn of(&self, real: Duration) -> i64 {
         (real.as_secs_f64() * 1000.0 * self.speed) as i64
     }
 }
 
-/// The wall clock in milliseconds.
+/// Returns the wall clock time in milliseconds.
 fn wall_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

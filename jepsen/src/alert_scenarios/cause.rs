@@ -1,4 +1,4 @@
-//! How a trouble is brought about, and mended. What strikes one node strikes the first.
+//! Causes and repairs troubles. A trouble that affects a single node affects the first one.
 
 use std::fs;
 use std::time::Duration;
@@ -16,45 +16,47 @@ use crate::env::{Alerting, Environment};
 use crate::nemesis::schedule::{Detail, Step};
 use crate::nemesis::{Extent, Fault, heal, inject};
 
-/// Of the first node. Others may read it there.
+/// The name of the rule file in the first node's directory. Other nodes may read it from there.
 pub(super) const RULE_FILE: &str = "rules.yml";
-/// Nodes have a rule that always fires, and tell a receiver of it again and again.
+/// A rule that always fires, so that the nodes notify a receiver repeatedly.
 const RULES: &str = "groups: [{name: jepsen, interval: 1s, rules: [{alert: Always, expr: vector(1)}]}]\n";
 const ALERTMANAGER: &str = "route: {receiver: one, group_wait: 1s, group_interval: 5s, repeat_interval: 5s}\n\
                             receivers: [{name: one, webhook_configs: [{url: 'http://SERVICE/hook'}]}]\n";
-/// A node runs so long before it is killed again: it is scraped, and writes checkpoints.
+/// How long a node runs before it is killed again, so that it is scraped and writes checkpoints.
 const LIFE: Duration = Duration::from_secs(3);
-/// The object store is struck when replicas have sealed so many blocks, which takes this long at most.
+/// The coverage counter of sealed blocks. Object store faults are injected once it reaches `SEALED_MIN`, which may take
+/// up to `SEALING_MAX`.
 const SEALED: &str = "heads cut after a seal";
 const SEALED_MIN: f64 = 50.0;
 const SEALING_MAX: Duration = Duration::from_secs(120);
-/// An hour later than the nemesis has set them for `undeletable`: nodes try again what has failed.
+/// A clock offset one hour beyond the one that the nemesis sets for `undeletable`, so that nodes retry the failed
+/// deletions.
 const AFTER_ALL_PAUSES: Clock = Clock::Off(2 * 3600);
-/// Descriptors that a node may have for each that it has, in trouble and after it.
+/// The file descriptor limit of a node as a multiple of its open descriptors, during the trouble and after it.
 const DESCRIPTORS_FEW: f64 = 1.15;
 const DESCRIPTORS_MANY: f64 = 10.0;
 
 #[derive(Clone, Debug)]
 pub(super) enum Cause {
-    /// The load alone.
+    /// The client load alone causes the trouble.
     Load,
-    /// One of the nemesis, for as long as it takes.
+    /// A fault of the nemesis, which is held until the trouble is repaired.
     Fault(Fault, Detail),
-    /// The node is started with damaged files, and mends that by itself.
+    /// The node is started with corrupt files, and repairs them by itself.
     Damage(Files),
-    /// The same, as it was the last time that it was started.
+    /// Like `Damage`, but the files were also corrupt at the previous start.
     DamageAgain(Files),
-    /// The node is killed and started so many times.
+    /// The node is killed and restarted this many times.
     Restarts(u32),
-    /// This file of the node gets this text, and the node reloads.
+    /// The named file of the node is overwritten with the given content, and the node reloads.
     Rewrite(&'static str, &'static str),
     FewDescriptors,
     /// The node's files cannot be written.
     DiskRefuses,
     StoreFull,
-    /// Everything that is asked of the object store fails.
+    /// Every object store request fails.
     StoreAway,
-    /// Another node joins. It is mended by starting the others without the trouble's flags.
+    /// Another node joins. The repair restarts the nodes without the trouble's flags.
     Join,
     ServiceAway,
     ServiceAnswers(StatusCode),
@@ -74,12 +76,12 @@ impl Cause {
     }
 }
 
-/// All that a trouble may strike.
+/// The nodes and the external service that a trouble can affect.
 #[derive(Debug)]
 pub(super) struct Scene<'a> {
     pub environment: &'a mut Environment,
     service: Service,
-    /// What a file had before it was rewritten.
+    /// The original content of the overwritten file.
     original: Vec<u8>,
 }
 
@@ -88,7 +90,8 @@ impl<'a> Scene<'a> {
         Self { environment, service, original: Vec::new() }
     }
 
-    /// `SERVICE` in the configuration stands for the service's address.
+    /// Starts the nodes and waits until the cluster has settled. `SERVICE` in the configuration is replaced by the
+    /// service's address.
     pub(super) async fn start_nodes(&mut self, config: &str) -> Result<()> {
         let (environment, service) = (&mut *self.environment, self.service.address.to_string());
         let (alertmanager, rule_file) =
@@ -102,12 +105,12 @@ impl<'a> Scene<'a> {
         environment.settle().await
     }
 
-    /// What happens before anybody looks.
+    /// Performs the setup that a cause needs before the observer starts.
     pub(super) async fn prepare(&mut self, cause: &Cause) -> Result<()> {
         match cause {
             Cause::DamageAgain(files) => self.strike(Fault::Damage(*files)).await,
             Cause::Fault(Fault::Undeletable, _) | Cause::StoreFull | Cause::StoreAway => {
-                timeout(SEALING_MAX, self.store_is_in_use()).await.context("nodes seal nothing")
+                timeout(SEALING_MAX, self.store_is_in_use()).await.context("the nodes sealed too few blocks")
             }
             _ => Ok(()),
         }
@@ -137,14 +140,14 @@ impl<'a> Scene<'a> {
                 let file = self.environment.nodes[0].file(name);
                 self.original = fs::read(&file)?;
                 fs::write(file, text)?;
-                // That it fails may be the trouble.
+                // The failure of the reload may be the intended trouble.
                 drop(self.reload().await);
             }
             Cause::FewDescriptors => self.environment.nodes[0].limit_descriptors(DESCRIPTORS_FEW).await?,
             Cause::DiskRefuses => self.environment.nodes[0].disk.pin_files(true)?,
             Cause::StoreFull => self.store()?.fill()?,
             Cause::StoreAway => {
-                // It is away, and loses nothing.
+                // Sync first, so that the store becomes unavailable without losing data.
                 rustix::fs::syncfs(fs::File::open(&self.store()?.path)?)?;
                 self.store()?.cut_power().await?;
             }
@@ -158,7 +161,7 @@ impl<'a> Scene<'a> {
     pub(super) async fn mend(&mut self, cause: &Cause) -> Result<()> {
         match cause {
             Cause::Load | Cause::Damage(_) | Cause::DamageAgain(_) | Cause::Restarts(_) => Ok(()),
-            // The nemesis would set the clocks back, to a time at which nothing is to be deleted yet.
+            // The nemesis would reset the clocks to a time at which no deletion is due yet.
             Cause::Fault(Fault::Undeletable, _) => {
                 self.store()?.pin_files(false)?;
                 self.environment.nodes.iter().try_for_each(|node| node.set_clock(AFTER_ALL_PAUSES))
@@ -184,7 +187,7 @@ impl<'a> Scene<'a> {
         }
     }
 
-    /// A fault from beginning to end, at once.
+    /// Injects a fault and heals it immediately.
     async fn strike(&mut self, fault: Fault) -> Result<()> {
         sleep(LIFE).await;
         let step = self.step(fault, &Detail::None);
@@ -200,7 +203,7 @@ impl<'a> Scene<'a> {
 
     async fn reload(&self) -> Result<()> {
         let api = self.environment.nodes[0].address.api.to_string();
-        self.environment.client.reload(&api).await.map_err(|reason| anyhow!("no reload: {reason}"))
+        self.environment.client.reload(&api).await.map_err(|reason| anyhow!("reload failed: {reason}"))
     }
 
     fn store(&self) -> Result<&Disk> {

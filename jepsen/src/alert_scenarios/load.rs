@@ -1,4 +1,4 @@
-//! What clients ask of nodes, before a trouble or as the trouble. Nobody looks at the answers.
+//! Client load that runs in the background of a trouble or causes it. Responses are ignored.
 
 use std::time::Duration;
 
@@ -10,34 +10,35 @@ use crate::env::Endpoint;
 use crate::history::Sample;
 use crate::workload::SampleClock;
 
-/// Takes a node some tenths of a second, and some megabytes.
+/// A query that costs a node several tenths of a second and several megabytes.
 const COSTLY_QUERY: &str = "max_over_time(sort(jepsen_steady @ end() + time())[1d:1s])";
-/// Of an ordinary write: enough for all partitions to have some.
+/// The number of series in a write, enough for every partition to get some.
 const SERIES: u32 = 40;
-/// Of a write of a flood.
+/// The number of samples per series in a flood write.
 const FLOOD_SAMPLES: i64 = 500;
-/// [`Load::Hurried`] goes through so many hours in this time, which is longer than any trouble.
+/// The hours of sample time that [`Load::Hurried`] covers, and the real time in which it does so. That time is longer
+/// than any trouble.
 const HURRIED: (f64, Duration) = (12.0, Duration::from_secs(480));
 const DAY_MS: i64 = 86_400_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Load {
-    /// A few samples of the present.
+    /// A few samples with current timestamps.
     Steady,
-    /// The same from hours ago, with a time that runs fast: there is always something to seal.
+    /// Like `Steady`, but timestamps start hours ago and advance quickly, so that there is always a block to seal.
     Hurried,
-    /// Samples of yesterday.
+    /// Samples that are a day old.
     Late,
-    /// Other series each time.
+    /// New series in every write.
     NewSeries,
-    /// Large writes, by so many clients.
+    /// Large writes from this many clients.
     Flood(usize),
-    /// Costly queries, by so many clients.
+    /// Expensive queries from this many clients.
     Queries(usize),
 }
 
 impl Load {
-    /// Goes on until the set is dropped. Clients ask the nodes in turn.
+    /// Starts the load, which runs until the returned set is dropped. Clients use the nodes in round-robin order.
     pub(super) fn start(self, client: &Client, nodes: &[Endpoint]) -> JoinSet<()> {
         let clients = if let Self::Flood(clients) | Self::Queries(clients) = self { clients } else { 1 };
         (0..clients).map(|_| self.ask(client.clone(), nodes.to_vec())).collect()
@@ -46,7 +47,7 @@ impl Load {
     async fn ask(self, client: Client, nodes: Vec<Endpoint>) {
         let (hours, within) = HURRIED;
         let clock = SampleClock::new(if self == Self::Hurried { hours } else { 0.0 }, within);
-        // Made once: what is sent again goes through the log again.
+        // The body is encoded only once, because a repeated write still goes through the WAL.
         let flood = matches!(self, Self::Flood(_)).then(|| body("jepsen_flood", 0, clock.now_ms(), FLOOD_SAMPLES));
         for (turn, Endpoint { api, .. }) in (0..).zip(nodes.iter().cycle()) {
             let now_ms = clock.now_ms();
@@ -70,9 +71,9 @@ impl Load {
     }
 }
 
-/// So many samples of each series, a millisecond apart.
+/// Encodes a write with `samples` samples per series, one millisecond apart.
 fn body(metric: &str, writer: u32, until_ms: i64, samples: i64) -> bytes::Bytes {
-    // Hard to compress, and the same whoever sends it.
+    // Values are hard to compress, and identical for all senders.
     let value = |series: u32, ts_ms: i64| fastrand::Rng::with_seed(u64::from(series) << 48 | ts_ms as u64).i64(..);
     let times = until_ms + 1 - samples..=until_ms;
     let of_series = |series| times.clone().map(move |ts_ms| Sample { series, ts_ms, value: value(series, ts_ms) });

@@ -1,4 +1,5 @@
-//! A Pharos beside the nodes that no trouble strikes. It scrapes them each second, and evaluates their alerts with seconds for minutes.
+//! A separate Pharos that monitors the nodes and is not affected by troubles. It scrapes the nodes every second, and
+//! evaluates their alerts with minutes shortened to seconds.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -15,15 +16,16 @@ use super::TroubleOptions;
 use crate::client::Client;
 use crate::env::Endpoint;
 
-/// Longest wait for what is wanted, and how long that has to last then.
+/// The longest wait for the expected alert state. The state must then hold for `LASTS`.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 const LASTS: Duration = Duration::from_secs(4);
 const POLL: Duration = Duration::from_millis(500);
-/// Seconds that are added to a shortened time, so that a range has samples enough, and the most that one has.
+/// The seconds added to a shortened duration, so that a range contains enough samples. The result is capped at
+/// `SHORTENED_SECONDS_MAX`.
 const SHORTENED_SECONDS_MIN: u64 = 5;
 const SHORTENED_SECONDS_MAX: u64 = 40;
 
-/// Ends with its handle.
+/// The observer process, which is killed when this value is dropped.
 #[derive(Debug)]
 pub(super) struct Observer {
     api: String,
@@ -33,13 +35,13 @@ pub(super) struct Observer {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Wanted {
-    /// No alert at all fires or is pending.
+    /// No alert is firing or pending.
     Calm,
-    /// All of these fire. Others may.
+    /// All of these alerts are firing. Others may fire too.
     Firing(&'static [&'static str]),
 }
 
-/// Names of alerts.
+/// The names of the active alerts.
 #[derive(Debug, Default)]
 struct Active {
     firing: BTreeSet<String>,
@@ -56,7 +58,7 @@ impl Wanted {
 }
 
 impl Observer {
-    /// Returns when it has scraped all nodes.
+    /// Starts the observer and waits until it has scraped all nodes.
     pub(super) async fn start(options: &TroubleOptions, nodes: &[Endpoint], minute_seconds: u64) -> Result<Self> {
         let folder = options.out.join("observer");
         fs::create_dir(&folder)?;
@@ -86,7 +88,7 @@ impl Observer {
         data["result"].as_array().map(Vec::len)
     }
 
-    /// Whether what is wanted comes in time, and lasts. Prints what it saw.
+    /// Returns whether the expected state is reached in time and holds. Prints the alerts that were active.
     pub(super) async fn sees(&self, phase: &str, wanted: Wanted) -> Result<bool> {
         let began = Instant::now();
         let mut unmet_at = began;
@@ -126,7 +128,7 @@ impl Observer {
     }
 }
 
-/// The rules with shorter times in `for` and in ranges. Their real lengths are tried by `pharos test rules`.
+/// Returns the rules with shorter durations in `for` clauses and ranges. `pharos test rules` tests the real durations.
 fn shortened(rules: &str, minute_seconds: u64) -> String {
     let seconds = |minutes: u64| (minutes * minute_seconds + SHORTENED_SECONDS_MIN).min(SHORTENED_SECONDS_MAX);
     let piece = |piece: &str| {
@@ -137,7 +139,7 @@ fn shortened(rules: &str, minute_seconds: u64) -> String {
     rules.split_inclusive([' ', '\n', '[', ']']).map(piece).collect()
 }
 
-/// Of a word such as `15m`.
+/// Parses a duration such as `15m` into minutes.
 fn minutes(word: &str) -> Option<u64> {
     let of_unit = |(unit, minutes): (char, u64)| Some(word.strip_suffix(unit)?.parse::<u64>().ok()? * minutes);
     [('m', 1), ('h', 60), ('d', 24 * 60)].into_iter().find_map(of_unit)

@@ -1,4 +1,5 @@
-//! Stands for whatever nodes call: a target, a service discovery, another store, an Alertmanager, a receiver.
+//! A stub for any external service that nodes call: a target, a service discovery endpoint, a remote store, an
+//! Alertmanager or a receiver.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -13,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-/// Ends with its handle.
+/// The stub server, which stops when this value is dropped.
 #[derive(Debug)]
 pub(super) struct Service {
     pub address: SocketAddr,
@@ -27,7 +28,7 @@ impl Service {
         Ok(service)
     }
 
-    /// Answers everything so from now on, at the address that it had.
+    /// Restarts the server at the same address, and makes it respond to every request with `status`.
     pub(super) async fn answer(&mut self, status: StatusCode) -> Result<()> {
         self.stop().await;
         let listener = TcpListener::bind(self.address).await?;
@@ -36,7 +37,7 @@ impl Service {
         Ok(())
     }
 
-    /// Breaks its connections, and takes no more.
+    /// Closes all connections and stops accepting new ones.
     pub(super) async fn stop(&mut self) {
         self.listening.shutdown().await;
     }

@@ -1,4 +1,4 @@
-//! The troubles, and the alerts that have to tell of each.
+//! The table of troubles, and the alerts that each must trigger.
 
 use std::time::Duration;
 
@@ -18,17 +18,18 @@ pub struct Trouble {
     pub about: &'static str,
     pub alerts: &'static [&'static str],
     pub(super) nodes: usize,
-    /// Of the nodes, from their start.
+    /// The additional flags with which the nodes are started.
     pub(super) flags: &'static [&'static str],
     pub(super) config: &'static str,
-    /// What clients do all the time.
+    /// The client load during the whole run.
     pub(super) work: Load,
     pub(super) cause: Cause,
-    /// What they do besides while the trouble lasts.
+    /// The additional client load while the trouble lasts.
     pub(super) load: Option<Load>,
-    /// What a minute of the alerts is to the observer: more than a second where nodes try again only after a long pause.
+    /// The seconds to which the observer shortens one minute in the alerts. It is more than 1 where nodes retry only
+    /// after a long backoff.
     pub(super) minute_seconds: u64,
-    /// No alert is expected for so long.
+    /// The initial part of the trouble in which no alert is expected yet.
     pub(super) unnoticed: Duration,
 }
 
@@ -49,7 +50,7 @@ const ALONE: Trouble = Trouble { nodes: 1, ..CLUSTER };
 
 const SCRAPES: &str = "scrape_configs: [{job_name: a, scrape_interval: 1s, static_configs: [{targets: ['SERVICE']}]}]";
 const REMOTE_WRITE: &str = "remote_write: [{url: 'http://SERVICE/write', queue_config: {batch_send_deadline: 1s}}]";
-/// Blocks are sealed without waiting for late samples.
+/// A configuration in which blocks are sealed without waiting for out-of-order samples.
 const IN_ORDER: &str = "storage: {tsdb: {out_of_order_time_window: 0s}}";
 const RULES: &str = "rule_files: [../n1/rules.yml]";
 
@@ -67,7 +68,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "pause",
-        about: "a node stands still",
+        about: "a node is paused",
         alerts: &["PharosDown"],
         cause: fault(Fault::Pause(Extent::One)),
         ..CLUSTER
@@ -88,7 +89,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "other-config",
-        about: "one node reloads another configuration",
+        about: "one node reloads a different configuration",
         alerts: &["PharosConfigDiffers"],
         cause: Cause::Rewrite("prometheus.yml", "global: {scrape_interval: 7s}"),
         ..CLUSTER
@@ -102,14 +103,14 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "few-descriptors",
-        about: "a node may open few more files than it has",
+        about: "a node is close to its limit of open files",
         alerts: &["PharosFewFileDescriptors"],
         cause: Cause::FewDescriptors,
         ..CLUSTER
     },
     Trouble {
         name: "cut-off",
-        about: "a node hears no other, and is not heard",
+        about: "a node is isolated from all others in both directions",
         alerts: &["PharosNoMajority", "PharosNodesCannotConnect"],
         cause: Cause::Fault(Fault::Partition, Detail::Cut(Shape::Alone)),
         ..CLUSTER
@@ -131,7 +132,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "bad-certificate",
-        about: "a node's certificate is replaced by what is none",
+        about: "a node's certificate is replaced by an invalid file",
         alerts: &["PharosCertificateReloadFailed"],
         cause: Cause::Rewrite("cluster.pem", "no certificate"),
         ..CLUSTER
@@ -154,7 +155,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "log-full",
-        about: "the disk of a single node is full, and writes use up its log",
+        about: "the disk of a single node is full, and writes use up its WAL",
         alerts: &["PharosLogStalled", "PharosScrapesNotStored"],
         config: SCRAPES,
         cause: fault(Fault::DiskFull),
@@ -170,7 +171,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "damaged-log",
-        about: "a byte of a node's log changes",
+        about: "a byte of a node's WAL changes",
         alerts: &["PharosLogDamaged"],
         cause: Cause::Damage(Files::Log),
         ..CLUSTER
@@ -229,21 +230,21 @@ pub const TROUBLES: &[Trouble] = &[
         alerts: &["PharosOverloaded"],
         cause: Cause::Fault(Fault::SlowDisk, Detail::BytesPerSecond(256 << 10)),
         load: Some(Load::Flood(100)),
-        // Writes are refused when they have waited for 30 s, all of them together.
+        // Writes are rejected after waiting for 30 s, and all at once, so the errors come in bursts.
         minute_seconds: 7,
         unnoticed: Duration::from_secs(60),
         ..ALONE
     },
     Trouble {
         name: "late-samples",
-        about: "a sender has samples of yesterday",
+        about: "a sender writes samples that are a day old",
         alerts: &["PharosWritesRefused"],
         load: Some(Load::Late),
         ..ALONE
     },
     Trouble {
         name: "many-series",
-        about: "a sender has more series than it may",
+        about: "a sender exceeds the series limit",
         alerts: &["PharosSeriesLimitReached"],
         flags: &["--storage.series-limit=50"],
         load: Some(Load::NewSeries),
@@ -251,7 +252,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "destination-away",
-        about: "the destination of remote write is gone",
+        about: "the remote-write destination is down",
         alerts: &["PharosRemoteWriteBehind"],
         config: REMOTE_WRITE,
 
@@ -261,7 +262,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "destination-refuses",
-        about: "the destination of remote write answers 401",
+        about: "the remote-write destination responds with 401",
         alerts: &["PharosRemoteWriteRefused"],
         config: REMOTE_WRITE,
         cause: Cause::ServiceAnswers(StatusCode::UNAUTHORIZED),
@@ -269,7 +270,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "discovery-away",
-        about: "a service discovery by HTTP is gone",
+        about: "an HTTP service discovery endpoint is down",
         alerts: &["PharosDiscoveryFailing"],
         config: "scrape_configs: [{job_name: a, http_sd_configs: [{url: 'http://SERVICE/', refresh_interval: 1s}]}]",
         cause: Cause::ServiceAway,
@@ -277,7 +278,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "consul-away",
-        about: "no Consul is where the configuration says",
+        about: "the configured Consul server is unreachable",
         alerts: &["PharosDiscoveryFailing"],
         cause: Cause::Rewrite(
             "prometheus.yml",
@@ -287,7 +288,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "bad-targets-file",
-        about: "a file of targets has something else",
+        about: "a targets file has invalid content",
         alerts: &["PharosDiscoveryFailing"],
         cause: Cause::Rewrite(
             "prometheus.yml",
@@ -297,7 +298,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "many-queries",
-        about: "more costly queries come than are run at a time",
+        about: "expensive queries exceed the concurrency limit",
         alerts: &["PharosQueriesWait"],
         flags: &["--query.max-concurrency=1"],
         load: Some(Load::Queries(4)),
@@ -305,7 +306,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "large-queries",
-        about: "queries need more memory than there is for them",
+        about: "queries exceed their memory limit",
         alerts: &["PharosQueriesLackMemory"],
         flags: &["--query.max-total-memory=4MB"],
         load: Some(Load::Queries(1)),
@@ -313,7 +314,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "failing-rule",
-        about: "a rule matches many series with many",
+        about: "a rule fails on many-to-many matching",
         alerts: &["PharosRulesFailing"],
         config: RULES,
         cause: Cause::Rewrite(
@@ -335,7 +336,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "receiver-away",
-        about: "the receiver of notifications is gone",
+        about: "the receiver of notifications is down",
         alerts: &["PharosNotificationsFailing"],
         config: RULES,
         cause: Cause::ServiceAway,
@@ -344,7 +345,7 @@ pub const TROUBLES: &[Trouble] = &[
     },
     Trouble {
         name: "alertmanager-away",
-        about: "an external Alertmanager is gone",
+        about: "an external Alertmanager is down",
         alerts: &["PharosAlertsDropped"],
         config: "rule_files: [rules.yml]\nalerting: {alertmanagers: [{static_configs: [{targets: ['SERVICE']}]}]}",
         cause: Cause::ServiceAway,

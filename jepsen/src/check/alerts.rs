@@ -1,4 +1,5 @@
-//! Alerts and notifications: nobody is left believing what is not so, and what comes twice has a cause.
+//! A-told: checks that receivers end up with the true state of every alert, and that every duplicate notification has a
+//! cause.
 
 mod cause;
 
@@ -8,30 +9,31 @@ use super::Verdict;
 use crate::history::{Action, Event, Kind, Mark, Notice};
 use cause::{Cause, troubles};
 
-/// An alert that fired for so long without being told was lost: group, receiver in a bad mood, failover.
+/// An alert that fires this long without a notification counts as lost. The time allows for grouping, a misbehaving
+/// receiver and a failover.
 const NOTIFIED_WITHIN_NS: u64 = 60_000_000_000;
 
-/// One alert as its source told of it, in nanoseconds.
+/// The state changes of one alert as its source posted them, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default)]
 struct AlertTimeline {
-    /// A node has accepted it.
+    /// When a node first accepted the alert.
     fires: Option<u64>,
-    /// Its source began to say that it is over, and was heard.
+    /// When the source first tried to resolve the alert. `over` is when a node first accepted that.
     over_begun: Option<u64>,
     over: Option<u64>,
 }
 
-/// What receivers were told so far.
+/// The state of the receivers, built from the notifications so far.
 #[derive(Debug, Default)]
 struct Receivers<'a> {
-    /// Alerts that a receiver believes to be firing.
+    /// The alerts that each receiver considers firing.
     believed: BTreeSet<(&'a str, u32)>,
-    /// The last notification to a receiver that named an alert.
+    /// For each receiver and alert, the latest notification that mentioned the alert.
     last: BTreeMap<(&'a str, u32), &'a Event>,
 }
 
 impl<'a> Receivers<'a> {
-    /// Takes a notification. Where it says nothing new, that is the one which said it before.
+    /// Records a notification. If it contains nothing new, returns the earlier notification that it duplicates.
     fn take(&mut self, event: &'a Event, notice: &'a Notice) -> Option<&'a Event> {
         let of = |number: &u32| (notice.receiver.as_str(), *number);
         let is_news = notice.firing.iter().any(|number| !self.believed.contains(&of(number)))
@@ -57,7 +59,7 @@ pub fn check(events: &[Event]) -> Verdict {
         for number in &notice.resolved {
             let fires = courses.get(number).is_some_and(|it| it.over_begun.is_none_or(|at| at > event.t_ns));
             if fires {
-                verdict.violate("ended wrongly", || format!("alert {number} fires, told over at {}", event.t_ns));
+                verdict.violate("ended wrongly", || format!("firing alert {number} resolved at {}", event.t_ns));
             }
         }
         told.extend(&notice.firing);
@@ -80,7 +82,7 @@ pub fn check(events: &[Event]) -> Verdict {
     let over = |number: &u32| courses.get(number).and_then(|course| course.over);
     for (receiver, number) in &receivers.believed {
         if let Some(over) = over(number) {
-            verdict.violate("never ended", || format!("alert {number} at receiver {receiver}, over since {over}"));
+            verdict.violate("never ended", || format!("alert {number} at receiver {receiver}, resolved since {over}"));
         }
     }
     verdict.count("alerts", courses.values().filter(|course| course.fires.is_some()).count());

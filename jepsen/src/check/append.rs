@@ -1,9 +1,10 @@
-//! W-append: a series of samples whose values count up is a list that only grows. Promises W1 to W4.
+//! W-append: checks that a series with increasing values behaves as an append-only list. Covers promises W1 to W4.
 //!
-//! - gap: acknowledged and missing, while a later one is there.
-//! - truncated: acknowledged and missing, and nothing later is there.
-//! - reorder: values that do not rise with time. twice: a time that comes again.
-//! - phantom: read, but never sent so.
+//! - gap: an acknowledged sample is missing, while a later one is present.
+//! - truncated: an acknowledged sample is missing, and no later one is present.
+//! - reorder: values do not increase with time.
+//! - twice: a timestamp occurs more than once.
+//! - phantom: a sample was read that was never sent with that value.
 
 use super::Verdict;
 use super::elements::{DoneRead, Elements, reads};

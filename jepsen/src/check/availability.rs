@@ -1,6 +1,7 @@
-//! M3: while a majority of nodes lives, a series takes samples again soon, whatever happens to one node.
+//! M3: checks that a series accepts writes again soon after any fault of one node, as long as a quorum of nodes is
+//! alive.
 //!
-//! Looks at W-append's writers, each of whom writes to one partition. Outages of a majority are not counted.
+//! The check uses the W-append writers, each of which writes to one partition. Periods without a quorum are excluded.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,7 @@ use super::limit::Limit;
 use super::write_gaps::silences;
 use crate::history::{Event, excused_ns, outages};
 
-/// Without a limit the longest silence is only told.
+/// Checks every gap between acknowledged writes against `limit`. Without a limit, the longest gap is only reported.
 pub fn check(events: &[Event], limit: Option<Limit>) -> Verdict {
     let mut verdict = Verdict::new("M3-silence");
     let (outages, all) = (outages(events), silences(events));
@@ -44,7 +45,7 @@ mod tests {
     use crate::check::Outcome;
     use crate::history::{Action, FaultEvent, Kind};
 
-    /// Acknowledged at these seconds, with an outage from 10 to 20.
+    /// Checks a history with acknowledgements at the given seconds, and an outage from second 10 to second 20.
     fn verdict(acks: &[u64], limit: Option<Limit>) -> Verdict {
         let trouble = || FaultEvent { fault: "kill-all".into(), nodes: Vec::new(), whole: true, leads: 0 };
         let mut script = Script::default();

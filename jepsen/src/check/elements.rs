@@ -1,21 +1,21 @@
-//! What was written and when it was acknowledged, for the checkers of samples.
+//! An index of the written samples and their acknowledgement times, shared by the checkers of samples.
 
 use std::collections::{BTreeMap, HashMap};
 
 use crate::history::{Action, Event, Read, Sample, Samples, operations};
 use crate::workload::writer_of;
 
-/// A sample that somebody tried to write.
+/// A sample that a client tried to write.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Element {
     pub sample: Sample,
     pub invoked_ns: u64,
     pub acked_ns: Option<u64>,
-    /// Certainly not written.
+    /// Whether the sample was certainly not written.
     pub failed: bool,
 }
 
-/// All samples of a workload, by writer in order of time.
+/// All samples of a workload, indexed by writer in timestamp order.
 #[derive(Debug, Default)]
 pub(super) struct Elements {
     pub all: Vec<Element>,
@@ -33,7 +33,7 @@ pub(super) struct DoneRead<'a> {
 }
 
 impl Elements {
-    /// Those that `samples_of` finds in events' actions.
+    /// Collects the samples that `samples_of` extracts from the actions of `events`.
     pub(super) fn of(events: &[Event], samples_of: fn(&Action) -> Option<&Samples>) -> Self {
         let mut elements = Self::default();
         for operation in operations(events, |action| samples_of(action).is_some()) {
@@ -51,7 +51,8 @@ impl Elements {
 
     fn add(&mut self, element: Element) {
         let Sample { series, ts_ms, .. } = element.sample;
-        // Sent again on purpose: acknowledged when any of the requests was.
+        // A sample that was deliberately resent counts as acknowledged from the first acknowledgement of any of its
+        // requests.
         if let Some(&at) = self.by_key.get(&(series, ts_ms)) {
             let known = &mut self.all[at];
             known.acked_ns = [known.acked_ns, element.acked_ns].into_iter().flatten().min();
@@ -63,14 +64,15 @@ impl Elements {
         self.all.push(element);
     }
 
-    /// The element that this sample is, if its value is right and it was sent before `by_ns`.
+    /// Returns the index of the element that matches `sample`, if the value is correct and it was sent no later than
+    /// `by_ns`.
     pub(super) fn find(&self, sample: Sample, by_ns: u64) -> Option<usize> {
         let at = *self.by_key.get(&(sample.series, sample.ts_ms))?;
         let element = &self.all[at];
         (element.sample.value == sample.value && element.invoked_ns <= by_ns).then_some(at)
     }
 
-    /// What a read could see, in order of time.
+    /// Returns the indexes of the elements that a read covers, in timestamp order.
     pub(super) fn within(&self, read: &Read) -> impl Iterator<Item = usize> {
         let places = self.by_writer.get(&read.writer).map_or(&[][..], Vec::as_slice);
         let until = |ms: i64| places.partition_point(|&at| self.all[at].sample.ts_ms <= ms);
@@ -78,7 +80,7 @@ impl Elements {
     }
 }
 
-/// The reads that have an answer.
+/// Returns the reads that succeeded.
 pub(super) fn reads(events: &[Event], read_of: fn(&Action) -> Option<&Read>) -> Vec<DoneRead<'_>> {
     let done = operations(events, |action| read_of(action).is_some());
     let answered = done.into_iter().filter_map(|operation| {

@@ -1,10 +1,10 @@
-//! R-ends: nodes that are told to end, one after the other, as in an upgrade, are not missed by anybody.
+//! R-ends: checks that clients are unaffected when nodes shut down gracefully one after another, as in an upgrade.
 //!
-//! - unanswered: a query that began meanwhile failed at all nodes.
-//! - balanced: one failed that was asked of a node that had said that it was ready a moment before. A time, in the end: where times
-//!   are judged leniently, it is only told.
-//! - silent: the node never said on `/-/ready` that it was not ready any more.
-//! - ready again: it said so, and took it back.
+//! - unanswered: a query that began during the shutdowns failed on all nodes.
+//! - balanced: a query failed on a node that had reported ready a moment earlier. This depends on timing, so with
+//!   lenient time bounds it is only reported.
+//! - silent: the node never reported on `/-/ready` that it was no longer ready.
+//! - ready again: the node reported that it was not ready, and later that it was ready.
 
 use std::ops::Range;
 
@@ -13,7 +13,9 @@ use super::{Verdict, quantile};
 use crate::history::{Action, Event, QueryPath, ShutdownReport, operations};
 use crate::nemesis::Fault;
 
-/// `several` nodes take over from each other; a node alone is missed, and has nobody who would look at its shutdown.
+/// Checks the graceful shutdowns in a history. `several` says whether there are other nodes to fail over to. A single
+/// node is only checked for becoming ready again, because it is necessarily unavailable and no load balancer watches
+/// its shutdown.
 pub fn check(events: &[Event], several: bool, bounds: TimeBounds) -> Verdict {
     let mut verdict = Verdict::new("R-ends");
     let windows = windows(events);
@@ -29,7 +31,7 @@ fn check_queries(events: &[Event], windows: &[Range<u64>], bounds: TimeBounds, v
     let (mut queries, mut unanswered, mut balanced, mut refused) = (0, 0, 0, 0);
     let asked = operations(events, |action| matches!(action, Action::Ask(_)));
     for query in asked.iter().filter(|query| windows.iter().any(|window| window.contains(&query.invoke.t_ns))) {
-        // None when the run ended before.
+        // The completion is missing if the run finished first.
         let Some(end) = query.complete else { continue };
         queries += 1;
         let about = || format!("from {} to {} ns", query.invoke.t_ns, end.t_ns);
@@ -77,7 +79,7 @@ fn check_shutdown_readiness(events: &[Event], several: bool, verdict: &mut Verdi
     verdict.figure("not ready, and answering, min ms", quantile(&mut unready, 0.0) as f64);
 }
 
-/// When nodes were told to end, until all were ready again.
+/// Returns the periods from the start of a graceful shutdown until all nodes were ready again.
 fn windows(events: &[Event]) -> Vec<Range<u64>> {
     let (mut windows, mut since) = (Vec::new(), None);
     for event in events {
@@ -99,7 +101,7 @@ mod tests {
     use crate::check::Outcome;
     use crate::history::{FaultEvent, Kind};
 
-    /// A query during a fault.
+    /// Builds a history with one query during a fault.
     fn asked(fault: &str, path: QueryPath, kind: Kind) -> Vec<Event> {
         let trouble = || FaultEvent { fault: fault.into(), nodes: Vec::new(), whole: false, leads: 1 };
         let mut script = Script::default();

@@ -1,12 +1,16 @@
-//! M-lease: leaders of a partition follow each other in one order, whoever is asked and whenever. Promise M2.
+//! M-lease: checks that the leaders of a partition form a single sequence, whichever node reports them and whenever.
+//! Covers promise M2.
 //!
-//! - two leaders: a node is said to lead for the first time in a term after one with a greater id was said to lead in it.
+//! - two leaders: a node is first reported as leader in a term after a node with a greater id was reported as leader in
+//!   that term.
 //!
-//! A leader is fenced by its term and, within a term, by its id, which is the order that the Raft library elects in: the lead may pass to a
-//! greater id without a new term, and never back. Two leaders at the same time are none too many: the older one finds no majority.
+//! A leader is fenced by its term and, within a term, by its id, which is the order in which openraft elects.
+//! Leadership may pass to a greater id without a new term, but never back. Two simultaneous leaders are not a
+//! violation, because the older one cannot reach a quorum.
 //!
-//! One order is not what nodes see at every moment: the lower id may take the lead late, by votes that were on their way while the greater
-//! one was elected, and commit nothing. The simulation saw that once in two thousand runs. What this check tells is to be held against the nodes' logs.
+//! Nodes do not observe this order at every moment. The lower id may become leader late, through votes that were in
+//! flight while the greater one was elected, and then commit nothing. The simulation saw this once in two thousand
+//! runs. Verify a violation from this checker against the nodes' process logs.
 
 use std::collections::BTreeMap;
 

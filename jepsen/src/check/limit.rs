@@ -1,34 +1,36 @@
-//! How long something may take: what is promised, and what is judged.
+//! Time limits for the checkers, each with a promised and an enforced value.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A leader's death is over for all series within this, for half of the deaths (M3).
+/// For half of all leader failures, all series must accept writes again within this time (M3).
 pub const RESUMPTION_MEDIAN_MAX: Duration = Duration::from_secs(5);
-/// With a majority of nodes alive, a writer is served again within this: an election, and clients' own timeout.
+/// While a quorum of nodes is alive, a writer is served again within this time. It covers an election and the client's
+/// own timeout.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// Longest that one death may take.
+/// The longest allowed recovery from one node failure.
 const RESUMPTION_MAX: Duration = Duration::from_secs(15);
-/// Beyond one missed scrape (W5).
+/// The allowed scrape gap in addition to one missed scrape (W5).
 const FAILOVER_MAX: Duration = Duration::from_secs(10);
 
-/// How times are judged.
+/// How strictly time limits are enforced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum TimeBounds {
-    /// By what is promised, on a machine that has nothing else to do.
+    /// Enforce the promised limits. For an otherwise idle machine.
     #[default]
     Strict,
-    /// By what no work of others on the machine explains. What is beyond a promise is told.
+    /// Fail only on delays that other load on the machine cannot explain. Durations that exceed a promise are still
+    /// reported.
     Lenient,
 }
 
-/// Bounds of one time.
+/// The promised and the enforced limit of one duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limit {
     pub promised: Duration,
-    /// Beyond it a promise is broken for certain.
+    /// The enforced limit, beyond which the promise is certainly broken.
     pub judged: Duration,
 }
 
@@ -51,7 +53,7 @@ impl TimeBounds {
 }
 
 impl Limit {
-    /// The same with something more that is allowed.
+    /// Returns this limit with both values extended by `more`.
     #[must_use]
     pub fn and(self, more: Duration) -> Self {
         Self { promised: self.promised + more, judged: self.judged + more }

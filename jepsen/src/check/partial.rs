@@ -1,6 +1,8 @@
-//! Q-partial: an answer is complete, or says that it may not be, or is an error. Never silently short. Promises Q1 and Q2.
+//! Q-partial: checks that a query result is complete, is flagged as partial, or is an error. It must never be silently
+//! incomplete. Covers promises Q1 and Q2.
 //!
-//! Counts all samples of W-set: at least those acknowledged before the query began, at most those sent before it ended.
+//! The query counts all samples of W-set. The count must include those acknowledged before the query began, and may
+//! include those sent before it finished.
 
 use super::Verdict;
 use super::elements::Elements;
@@ -55,7 +57,7 @@ mod tests {
     use crate::check::Outcome;
     use crate::history::{Count, Kind};
 
-    /// Two samples acknowledged, one of unknown outcome, then a count.
+    /// Checks a history of two acknowledged samples, one sample of unknown outcome, and then a count.
     fn counted(kind: Kind, count: u64, flagged: bool) -> Verdict {
         let mut script = Script::default();
         script.add(1, Kind::Ok).add(2, Kind::Ok).add(3, Kind::Info);

@@ -1,4 +1,4 @@
-//! M-reg: registers with compare-and-set are linearizable, each key by itself. Promise M1.
+//! M-reg: checks that compare-and-swap registers are linearizable, separately for each key. Covers promise M1.
 
 mod search;
 
@@ -11,7 +11,7 @@ use super::Verdict;
 use crate::history::{Action, Event, RegisterCall, RegisterOp, operations};
 use search::{Answer, Call, search};
 
-/// Most partial orders remembered for one key; beyond, the outcome is unknown.
+/// The maximum number of search states that are memoized for one key. If the search needs more, the outcome is unknown.
 const MEMO_MAX: usize = 4_000_000;
 
 pub fn check(events: &[Event]) -> Verdict {
@@ -37,7 +37,7 @@ pub fn check(events: &[Event]) -> Verdict {
     verdict
 }
 
-/// What may have had an effect or has an answer.
+/// Returns, for each key, the calls that have a result or may have taken effect.
 fn calls_by_key(events: &[Event]) -> BTreeMap<&str, Vec<Call>> {
     let mut keys: BTreeMap<&str, Vec<Call>> = BTreeMap::new();
     for operation in operations(events, |action| matches!(action, Action::Register(_))) {
@@ -47,7 +47,7 @@ fn calls_by_key(events: &[Event]) -> BTreeMap<&str, Vec<Call>> {
             Some((Action::Register(op), returned_ns)) => {
                 Call { call: op.call, called_ns, returned_ns: Some(returned_ns) }
             }
-            // A read without an answer says nothing.
+            // A failed call has no effect, and a read without a result carries no information.
             _ if operation.failed() || matches!(invoked, RegisterCall::Read(_)) => continue,
             _ => Call { call: succeeded(*invoked), called_ns, returned_ns: None },
         };
@@ -60,7 +60,7 @@ fn is_change(call: RegisterCall) -> bool {
     matches!(call, RegisterCall::Write(_) | RegisterCall::Cas { swapped: true, .. })
 }
 
-/// The effect that a call without an answer has, if it has one.
+/// Returns the effect that a call without a response has if it was applied.
 fn succeeded(call: RegisterCall) -> RegisterCall {
     match call {
         RegisterCall::Cas { from, to, .. } => RegisterCall::Cas { from, to, swapped: true },

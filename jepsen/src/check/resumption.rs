@@ -1,7 +1,8 @@
-//! M3: how long writes stop when a leader dies, and how long queries fail, as clients see it who ask another node when one does not answer.
+//! M3: measures how long writes stop and queries fail when a leader dies, as seen by clients that retry on another
+//! node.
 //!
-//! A death is a fault that ends one node's process without a warning while a majority lives. What counts is the longest time from then on,
-//! until something else goes wrong, in which no write of a W-append series was acknowledged.
+//! A death is a fault that stops one node's process without warning while a quorum stays alive. The measure is the
+//! longest time, between the death and the next fault, in which a W-append series had no acknowledged write.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,16 +12,16 @@ use super::{Verdict, quantile};
 use crate::history::{Action, Event, FaultEvent, Mark, excused_ns, operations, outages};
 use crate::nemesis::Fault;
 
-/// The longest silence of a series after something that spared a majority.
+/// The longest write gap of any series after a fault that left a quorum intact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resumption {
     pub fault: String,
     pub millis: u64,
-    /// Partitions that the nodes led.
+    /// The number of partitions that the affected nodes led.
     pub leads: usize,
 }
 
-/// Silences after everything that spared a majority.
+/// Returns the longest write gap after each fault that left a quorum intact.
 pub fn resumptions(events: &[Event]) -> Vec<Resumption> {
     let outages = outages(events);
     let load = || events.iter().take_while(|event| event.action != Action::Mark(Mark::LoadEnds));
@@ -28,7 +29,7 @@ pub fn resumptions(events: &[Event]) -> Vec<Resumption> {
     let mut longest = vec![0; faults.len()];
     for WriteGap { from_ns, until_ns, .. } in silences(events) {
         let next = faults.partition_point(|&(at, _)| at <= from_ns);
-        // The first fault within the silence is its reason, or else the last one before.
+        // Attribute the gap to the first fault within it, or else to the last fault before it.
         let (fault, from) = match faults.get(next) {
             Some(&(at, _)) if at <= until_ns => (next, at),
             _ if next > 0 => (next - 1, from_ns),
@@ -50,7 +51,8 @@ fn fault_of(event: &Event) -> Option<(u64, &FaultEvent)> {
     if let Action::Fault(trouble) = &event.action { Some((event.t_ns, trouble)) } else { None }
 }
 
-/// Times in which no query was answered, in milliseconds; outages of a majority are left out.
+/// Returns the lengths in milliseconds of the periods in which no query succeeded. Periods that overlap a loss of
+/// quorum are excluded.
 pub fn query_failures(events: &[Event]) -> Vec<u64> {
     let outages = outages(events);
     let ends =
@@ -83,13 +85,14 @@ impl Resumption {
         Fault::named(&self.fault).is_some_and(Fault::is_death)
     }
 
-    /// Whether nodes died that led something.
+    /// Returns whether the fault killed a node that led at least one partition.
     pub fn is_after_leaders_death(&self) -> bool {
         self.is_after_death() && self.leads > 0
     }
 }
 
-/// Each death must be over within the limit; without one they are only told. The median is judged over many runs, by `jepsen sum`.
+/// Checks that writes resume within `limit` after each death. Without a limit, the times are only reported.
+/// `jepsen sum` checks the median over many runs.
 pub fn check(events: &[Event], limit: Option<Limit>) -> Verdict {
     let mut verdict = Verdict::new("M3-resumption");
     let all = resumptions(events);
@@ -132,7 +135,8 @@ mod tests {
         FaultEvent { fault: fault.into(), nodes: Vec::new(), whole, leads: 1 }
     }
 
-    /// Two series acknowledged, then a death, then one is acknowledged again at once and the other late.
+    /// Builds a history in which two series are acknowledged and a node dies. One series then resumes at once, and the
+    /// other late.
     fn death(whole: bool, late_ms: u64) -> Vec<Event> {
         let other = |ts_ms| Sample { series: 2000, ..sample(ts_ms) };
         let mut script = Script::default();
@@ -151,7 +155,7 @@ mod tests {
         assert_eq!(resumptions(&death(false, 3000)), [expected(3000)]);
         assert_eq!(resumptions(&death(true, 3000)), [], "a majority was away");
         let mut events = death(false, 3000);
-        // What was on its way is acknowledged, then comes the silence.
+        // A write that was in flight is still acknowledged, and the gap starts after it.
         let late = Event { t_ns: 1_001_000_000, ..events[4].clone() };
         events.insert(3, late);
         assert_eq!(resumptions(&events), [expected(2999)]);

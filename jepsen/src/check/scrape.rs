@@ -1,7 +1,8 @@
-//! S-scrape: a target is scraped in every interval, and by one node but for a while. Promise W5.
+//! S-scrape: checks that each target is scraped in every interval, and by only one node except briefly. Covers promise
+//! W5.
 //!
-//! - missed: the time between two scrapes is longer than allowed, outages of a majority not counted.
-//! - double: two nodes scrape a target for longer than a handover takes.
+//! - missed: the time between two scrapes exceeds the limit. Periods without a quorum are excluded.
+//! - double: two nodes scrape a target for longer than a leadership transfer takes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,13 +12,14 @@ use super::Verdict;
 use super::limit::Limit;
 use crate::history::{Action, Event, Kind, excused_ns};
 
-/// What is allowed.
+/// The limits that scrapes are checked against.
 #[derive(Clone, Debug)]
 pub struct Bounds {
     pub interval: Duration,
-    /// Beyond one missed scrape; and two nodes may scrape for so long beyond a hand-over.
+    /// The allowed gap in addition to one missed scrape. Its lenient margin also extends the time for which two nodes
+    /// may scrape after a leadership transfer.
     pub failover: Limit,
-    /// When nobody could scrape, and the whole time that is looked at.
+    /// The periods in which no node could scrape. `observed_ns` is the whole period that is checked.
     pub outages_ns: Vec<Range<u64>>,
     pub observed_ns: Range<u64>,
 }
@@ -27,7 +29,8 @@ impl Bounds {
         self.failover.and(2 * self.interval)
     }
 
-    /// Intervals in a row in which two nodes scrape. They do so for one interval at most, which touches two.
+    /// Returns the maximum number of consecutive intervals in which two nodes may scrape. The promised overlap is at
+    /// most one interval long, so it can touch two intervals.
     fn doubles_max(&self) -> u128 {
         2 + (self.failover.judged - self.failover.promised).as_nanos() / self.interval.as_nanos()
     }
@@ -58,7 +61,7 @@ pub fn check(events: &[Event], bounds: &Bounds) -> Verdict {
     verdict
 }
 
-/// All gaps, outages not counted.
+/// Checks and returns all gaps between the scrapes of a target, with outages subtracted.
 fn check_gaps(target: &str, scrapes: &[(u64, &str)], bounds: &Bounds, verdict: &mut Verdict) -> Vec<u64> {
     let observed = &bounds.observed_ns;
     let within = scrapes.iter().map(|(at, _)| *at).filter(|at| observed.contains(at));

@@ -1,22 +1,23 @@
-//! W-set: no acknowledged sample is lost, none is stale, none is made up, none comes twice. Promises W1 to W4 and Q2.
+//! W-set: checks that no acknowledged sample is lost or stale, and that no sample is invented or duplicated. Covers
+//! promises W1 to W4 and Q2.
 //!
-//! - lost: acknowledged, and the last read that should have it has not.
-//! - stale: acknowledged, missing in a read begun later, and back in a later one.
-//! - phantom: read, but never sent, or with another value, or before it was sent.
-//! - duplicate: twice in one answer.
+//! - lost: a sample was acknowledged, and is missing from the last read that should contain it.
+//! - stale: a sample was acknowledged, is missing from a read that began afterwards, and is present in a later read.
+//! - phantom: a sample was read that was never sent, has a different value, or was not sent yet.
+//! - duplicate: a sample occurs twice in one result.
 
 use super::elements::{DoneRead, Elements, reads};
 use super::{Verdict, quantile};
 use crate::history::{Action, Event, Read, Samples};
 
-/// What reads say about one element.
+/// The observations of one element across all reads.
 #[derive(Clone, Copy, Debug, Default)]
 struct ElementReads {
-    /// Invocation of the last read that has it.
+    /// The invocation time of the last read that contains the element.
     present_ns: Option<u64>,
-    /// Invocation of the last read that began after the acknowledgement and has it not.
+    /// The invocation time of the last read that began after the acknowledgement and lacks the element.
     absent_ns: Option<u64>,
-    /// Number of the last read that has it, from 1 on.
+    /// The 1-based number of the last read that contains the element.
     last_read: usize,
 }
 
@@ -74,7 +75,7 @@ fn judge(elements: &Elements, sightings: &[ElementReads], verdict: &mut Verdict)
             unacked += usize::from(!element.failed);
             recovered += usize::from(seen.present_ns.is_some());
             if element.failed && seen.present_ns.is_some() {
-                verdict.violate("phantom", || format!("{:?} was never taken, and is there", element.sample));
+                verdict.violate("phantom", || format!("{:?} was read although its write failed", element.sample));
             }
             continue;
         };

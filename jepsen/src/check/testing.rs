@@ -3,12 +3,12 @@
 use crate::history::{Action, Event, Kind, Read, Sample};
 use crate::workload::series_of;
 
-/// Writer 1's sample at a time; its value is the time.
+/// Returns the sample of writer 1 at `ts_ms`. Its value equals its timestamp.
 pub(super) fn sample(ts_ms: i64) -> Sample {
     Sample { series: series_of(1, 0), ts_ms, value: ts_ms }
 }
 
-/// Collects events whose times count up from 1.
+/// A builder of histories whose event times count up from 1.
 #[derive(Debug, Default)]
 pub(super) struct Script {
     pub events: Vec<Event>,
@@ -21,7 +21,7 @@ impl Script {
         self
     }
 
-    /// An operation with nothing in between.
+    /// Adds an invocation that is directly followed by its completion.
     pub(super) fn op(&mut self, kind: Kind, action: Action) -> &mut Self {
         self.event(0, Kind::Invoke, action.clone()).event(0, kind, action)
     }
@@ -43,7 +43,7 @@ impl Script {
     }
 }
 
-/// A read of everything.
+/// Returns a read of the whole time range that saw the given timestamps.
 pub(super) fn read(seen: &[i64]) -> Read {
     let samples = seen.iter().map(|&ts| sample(ts)).collect();
     Read { writer: 1, from_ms: 0, to_ms: 1000, samples, flagged: false }

@@ -1,10 +1,10 @@
-//! When a series of W-append was not written, though somebody tried.
+//! Finds the periods in which writes to a W-append series were attempted but not acknowledged.
 
 use std::collections::BTreeMap;
 
 use crate::history::{Action, Event, Kind, Mark};
 
-/// Between two acknowledgements of a series.
+/// The time between two acknowledgements of a series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct WriteGap {
     pub series: u32,
@@ -12,8 +12,8 @@ pub(super) struct WriteGap {
     pub until_ns: u64,
 }
 
-/// All of them in order of their ends. The first begins with the first attempt. Where no acknowledgement came any more before all was
-/// healed, the last one lasts until then.
+/// Returns all write gaps, ordered by end time. The first gap of a series begins with its first attempt. If a series
+/// had no acknowledgement after all faults were healed, its last gap lasts until the healing.
 pub(super) fn silences(events: &[Event]) -> Vec<WriteGap> {
     let mut silences = Vec::new();
     let mut last_acks: BTreeMap<u32, u64> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! What a node says about its cluster, changes of members, and configuration documents.
+//! Client calls for the cluster status, membership changes and configuration documents.
 
 use http::{Method, Request, StatusCode};
 use http_body_util::Full;
@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::Client;
 
-/// `/api/v1/status/cluster`, as far as it is looked at.
+/// The fields of `/api/v1/status/cluster` that the harness uses.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct Status {
     pub metadata: Metadata,
@@ -33,7 +33,7 @@ pub struct NodeStatus {
 #[derive(Clone, Debug, Deserialize)]
 pub struct Partition {
     pub partition: u16,
-    /// `ok`, `degraded`, `no_leader`, `lost`.
+    /// One of `ok`, `degraded`, `no_leader` and `lost`.
     pub state: String,
     pub replicas: Vec<Value>,
     pub leader: Option<String>,
@@ -48,27 +48,27 @@ pub struct Drain {
     pub done: bool,
 }
 
-/// What an operator does with a member.
+/// A membership change that an operator can request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberChange {
     Drain,
     Remove,
 }
 
-/// A document as a node has it; version 0 when there is none.
+/// A document as a node returns it. Version 0 means that the document does not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Document {
     pub version: u64,
     pub content: String,
 }
 
-/// What became of a compare-and-set.
+/// The outcome of a compare-and-swap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PutOutcome {
     Done,
-    /// The document was at another version.
+    /// The document had a different version.
     Conflict,
-    /// Certainly not done.
+    /// The update certainly had no effect.
     Failed(String),
     Unknown(String),
 }
@@ -76,7 +76,7 @@ pub enum PutOutcome {
 impl Client {
     pub async fn status(&self, api: &str) -> Result<Status, String> {
         let (status, text) = self.get(api, "/api/v1/status/cluster").await.map_err(|error| error.to_string())?;
-        serde_json::from_value(data(status, &text)?).map_err(|error| format!("a status that cannot be read: {error}"))
+        serde_json::from_value(data(status, &text)?).map_err(|error| format!("invalid cluster status: {error}"))
     }
 
     pub async fn change_member(&self, api: &str, change: MemberChange, node: &str) -> Result<(), String> {
@@ -103,7 +103,7 @@ impl Client {
         newest(&data).ok_or_else(|| format!("not a document: {data}"))
     }
 
-    /// Makes this the document's content if it is at version `expected`.
+    /// Sets the document's content if its version is `expected`.
     pub async fn put_document(&self, api: &str, name: &str, expected: u64, content: &str) -> PutOutcome {
         let request = Request::builder()
             .method(Method::PUT)
@@ -124,7 +124,7 @@ impl Client {
     }
 }
 
-/// What a successful answer holds.
+/// Returns the `data` field of a successful response.
 pub(super) fn data(status: StatusCode, text: &[u8]) -> Result<Value, String> {
     if !status.is_success() {
         return Err(format!("{status}: {}", String::from_utf8_lossy(text).trim()));
@@ -133,7 +133,7 @@ pub(super) fn data(status: StatusCode, text: &[u8]) -> Result<Value, String> {
     Ok(answer["data"].take())
 }
 
-/// The newest of all versions in an answer.
+/// Returns the newest of all document versions in a response.
 fn newest(data: &Value) -> Option<Document> {
     let own = data["version"].as_u64().zip(data["content"].as_str());
     let own = own.map(|(version, content)| Document { version, content: content.to_owned() });

@@ -1,10 +1,10 @@
-//! Samples as a remote-write 1.0 body: protobuf in snappy.
+//! Encodes samples as a Remote Write 1.0 body, which is snappy-compressed protobuf.
 
 use bytes::Bytes;
 
 use crate::history::Sample;
 
-/// The request that carries a writer's samples; those of one series must be together.
+/// Encodes the request that carries a writer's samples. The samples of each series must be adjacent.
 pub fn encode(metric: &str, writer: u32, samples: &[Sample]) -> Bytes {
     let mut body = Vec::new();
     for run in samples.chunk_by(|a, b| a.series == b.series) {
@@ -21,7 +21,8 @@ pub fn encode(metric: &str, writer: u32, samples: &[Sample]) -> Bytes {
     snap::raw::Encoder::new().compress_vec(&body).expect("a body far below snappy's limit").into()
 }
 
-/// `instance` differs from series to series, so that a writer's series spread over partitions.
+/// Encodes the labels of a series. `instance` differs for each series, so that a writer's series spread over the
+/// partitions.
 fn labels(metric: &str, writer: u32, series: u32) -> Vec<u8> {
     let (series, writer) = (series.to_string(), writer.to_string());
     let instance = format!("series-{series}");

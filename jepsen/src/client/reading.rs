@@ -1,17 +1,17 @@
-//! The answer to a query.
+//! Parses query responses.
 
 use serde_json::Value;
 
 use crate::history::Sample;
 
-/// Stands for a value that no writer ever sends.
+/// A marker that replaces a value that no writer could have sent.
 const FOREIGN_VALUE: i64 = i64::MIN;
 
-/// A successful answer.
+/// A successful query response.
 #[derive(Clone, Debug)]
 pub struct Reading {
     result: Value,
-    /// Warnings: the answer says that it may not be complete.
+    /// Whether the response has warnings, which mark it as possibly incomplete.
     flagged: bool,
 }
 
@@ -25,12 +25,12 @@ impl Reading {
         Ok(Self { result: answer["data"]["result"].take(), flagged })
     }
 
-    /// A matrix of a workload's samples, and whether it is flagged.
+    /// Returns the samples of a matrix result, and whether the response is flagged.
     pub fn into_samples(self) -> Result<(Vec<Sample>, bool), String> {
         let mut samples = Vec::new();
         for series in self.result.as_array().ok_or("no matrix")? {
             let number = series["metric"]["series"].as_str().and_then(|text| text.parse().ok());
-            let number = number.ok_or_else(|| format!("a series of somebody else: {}", series["metric"]))?;
+            let number = number.ok_or_else(|| format!("unexpected series: {}", series["metric"]))?;
             for point in series["values"].as_array().ok_or("no values")? {
                 samples.push(sample(number, point).ok_or_else(|| format!("not a sample: {point}"))?);
             }
@@ -38,7 +38,7 @@ impl Reading {
         Ok((samples, self.flagged))
     }
 
-    /// The one number of a vector, 0 of an empty one.
+    /// Returns the single value of a vector result, or 0 if it is empty, and whether the response is flagged.
     pub fn into_count(self) -> Result<(u64, bool), String> {
         let vector = self.result.as_array().ok_or("no vector")?;
         let count = match vector.as_slice() {
@@ -53,7 +53,7 @@ impl Reading {
 fn sample(series: u32, point: &Value) -> Option<Sample> {
     let ts_ms = (point[0].as_f64()? * 1000.0).round() as i64;
     let value: f64 = point[1].as_str()?.parse().ok()?;
-    // All values sent are whole and exact in a double.
+    // All values that writers send are integers that a double represents exactly.
     let whole = value.fract() == 0.0 && value.abs() < 9e15;
     Some(Sample { series, ts_ms, value: if whole { value as i64 } else { FOREIGN_VALUE } })
 }

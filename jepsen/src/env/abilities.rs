@@ -1,4 +1,4 @@
-//! What this machine lets one do, found out before a run: what it cannot is left out, with the reason.
+//! Detects before a run which faults this machine can inject. The others are skipped, each with a reason.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,7 +8,7 @@ use super::net::NetKind;
 use super::node::CLOCK_LIBRARIES;
 use super::{command, isolation, throttle};
 
-/// Something a fault needs.
+/// A prerequisite of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
     /// Disks are images.
@@ -22,25 +22,25 @@ pub enum Need {
     ShiftClock,
     TwoNodes,
     ThreeNodes,
-    /// Nodes that can join a running cluster.
+    /// Nodes can join a running cluster.
     Join,
-    /// An older release to begin with.
+    /// An older release is available for the nodes to start with.
     Released,
 }
 
-/// What a run was asked to be.
+/// The settings of a run that determine which faults are possible.
 #[derive(Clone, Copy, Debug)]
 pub struct Setting<'a> {
     pub nodes: usize,
     pub net: NetKind,
     pub disk: DiskKind,
-    /// What `pharos server --help` prints.
+    /// The output of `pharos server --help`.
     pub help: &'a str,
     /// Whether nodes begin with an older release.
     pub released: bool,
 }
 
-/// What is missing, and why.
+/// The prerequisites that are missing, each with the reason.
 #[derive(Clone, Debug, Default)]
 pub struct Abilities {
     missing: BTreeMap<Need, String>,
@@ -91,17 +91,17 @@ impl Abilities {
         }
     }
 
-    /// Why not all of these are there.
+    /// Returns the reason for the first of `needs` that is missing, if any.
     pub fn missing(&self, needs: &[Need]) -> Option<&str> {
         needs.iter().find_map(|need| self.missing.get(need)).map(String::as_str)
     }
 }
 
-/// Why a run in this setting is not possible at all.
+/// Returns the reason if no run is possible with this network and these disks.
 pub fn impossible(net: NetKind, disk: DiskKind) -> Option<&'static str> {
     let isolated = net == NetKind::Namespaces || disk == DiskKind::Image;
     (isolated && !isolation::is_inside())
-        .then_some("namespaces and images need root, and a machine that lets it have them")
+        .then_some("namespaces and disk images need root, on a machine that permits namespaces")
 }
 
 #[cfg(test)]

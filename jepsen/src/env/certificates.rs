@@ -1,4 +1,4 @@
-//! Certificates of nodes, by which they know each other.
+//! The certificates with which nodes authenticate each other.
 
 use std::fs;
 use std::net::IpAddr;
@@ -8,7 +8,7 @@ use anyhow::Result;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, date_time_ymd};
 use tokio::process::Command;
 
-/// The files of a node, and the flags that name them.
+/// The credential files of a node, and the flags that name them.
 const FILES: [(&str, &str); 4] = [
     ("cluster.pem", "--cluster.tls-cert-file"),
     ("cluster.key", "--cluster.tls-key-file"),
@@ -16,11 +16,11 @@ const FILES: [(&str, &str); 4] = [
     ("gossip.secret", "--cluster.gossip-secret-file"),
 ];
 
-/// Who signs them all.
+/// The certificate authority that signs the certificates of all nodes.
 #[derive(Debug)]
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
-    /// All nodes have the same, so that only one file changes with a certificate.
+    /// The private key that all nodes share, so that replacing a certificate changes only one file.
     key: KeyPair,
 }
 
@@ -38,7 +38,7 @@ impl Authority {
         Ok(Self { issuer, key: KeyPair::generate()? })
     }
 
-    /// All that a node at this address needs, into its folder, in place of what was there.
+    /// Writes all credential files for a node at `ip` into `home`, replacing existing ones.
     pub(super) fn equip(&self, home: &Path, ip: IpAddr, validity: Validity) -> Result<()> {
         let mut params = CertificateParams::new(vec![ip.to_string()])?;
         if validity == Validity::Expired {
@@ -48,7 +48,7 @@ impl Authority {
         let secret = "secret".repeat(6);
         let contents = [certificate.pem(), self.key.serialize_pem(), self.issuer.pem(), secret];
         for ((name, _), content) in FILES.into_iter().zip(contents) {
-            // Nodes may read them at any time.
+            // Replace the files atomically, because a node may read them at any time.
             let draft = home.join(format!("{name}.tmp"));
             fs::write(&draft, content)?;
             fs::rename(draft, home.join(name))?;
@@ -57,7 +57,7 @@ impl Authority {
     }
 }
 
-/// Has a node use what is in its folder.
+/// Adds the flags that point a node to the credential files in `home`.
 pub(super) fn name_files(command: &mut Command, home: &Path) {
     for (name, flag) in FILES {
         command.arg(format!("{flag}={}", home.join(name).display()));

@@ -1,4 +1,5 @@
-//! What the nodes say about the cluster that they are: who leads, who is who, and whether all is in its place.
+//! Cluster operations based on the status that nodes report: finding leaders and node ids, removing members, and
+//! waiting for the placement to settle.
 
 use std::time::{Duration, Instant};
 
@@ -8,18 +9,19 @@ use tokio::time::sleep;
 use super::Environment;
 use crate::client::cluster::{MemberChange, Status};
 
-/// Longest wait until everything is in its place: every partition has all its replicas, and nothing moves.
+/// The longest wait for the cluster to settle, which means that every partition has all its replicas and no move is in
+/// progress.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(180);
-/// Longest wait for a node that gives all away, or until it may be removed.
+/// The longest wait for a node to drain, or for its removal to be accepted.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(180);
-/// A node that was removed is watched for so long when it comes back.
+/// How long a removed node is watched, first for its exit and then after its restart.
 const OUTCAST_WAIT: Duration = Duration::from_secs(8);
 const POLL: Duration = Duration::from_millis(500);
-/// Replicas of a partition, where there are nodes enough.
+/// The number of replicas of a partition, if there are enough nodes.
 const REPLICAS: usize = 3;
 
 impl Environment {
-    /// The first answer of any node but this one.
+    /// Returns the status from the first node that responds, skipping the node `but`.
     async fn status_but(&self, but: Option<usize>) -> Result<Status> {
         let mut last = anyhow!("no node");
         for at in (0..self.nodes.len()).filter(|at| Some(*at) != but) {
@@ -31,19 +33,19 @@ impl Environment {
         Err(last)
     }
 
-    /// Whether the others hear a node.
+    /// Returns whether the other nodes consider a node alive.
     pub async fn is_reachable(&self, at: usize) -> Result<bool> {
         let (status, peer) = (self.status_but(Some(at)).await?, self.peer(at));
         Ok(status.nodes.iter().any(|node| node.peer == peer && node.alive))
     }
 
-    /// The node that leads most partitions; none without an answer.
+    /// Returns the node that leads the most partitions, or `None` if no leader is reported.
     pub async fn busiest(&self) -> Option<usize> {
         let leads = (0..).zip(self.leads().await);
         leads.max_by_key(|&(_, leads)| leads).filter(|&(_, leads)| leads > 0).map(|(at, _)| at)
     }
 
-    /// How many partitions each node leads, as far as somebody tells.
+    /// Returns the number of partitions that each node leads. All counts are 0 if no node responds.
     pub async fn leads(&self) -> Vec<usize> {
         let status =
             if self.is_cluster() { self.status_but(None).await.unwrap_or_default() } else { Status::default() };
@@ -54,7 +56,7 @@ impl Environment {
         (0..self.nodes.len()).map(leads).collect()
     }
 
-    /// Waits until every partition has all its replicas on nodes that are alive, and nothing moves.
+    /// Waits until every partition has all its replicas on live nodes and no move is in progress.
     pub async fn settle(&self) -> Result<()> {
         if !self.is_cluster() {
             return Ok(());
@@ -69,13 +71,13 @@ impl Environment {
                 Err(error) => format!("no status: {error:#}"),
             };
             if Instant::now() > deadline {
-                bail!("not everything is in its place after {SETTLE_TIMEOUT:?}: {unsettled}");
+                bail!("the cluster has not settled after {SETTLE_TIMEOUT:?}: {unsettled}");
             }
             sleep(POLL).await;
         }
     }
 
-    /// Lets a node give away all that it has, removes it, and ends its process.
+    /// Drains a node, removes it from the cluster and stops its process.
     pub async fn drain_and_remove(&mut self, at: usize) -> Result<()> {
         let id = self.id_of(at).await?;
         self.retry_until_done(at, MemberChange::Drain, &id).await?;
@@ -96,7 +98,7 @@ impl Environment {
         self.forget(at).await
     }
 
-    /// A node that was removed ends by itself when it hears of it, and has to be asked otherwise.
+    /// Waits for a removed node to exit, which it does when it learns of its removal. Terminates it if it does not.
     async fn end_removed(&mut self, at: usize) -> Result<()> {
         let until = Instant::now() + OUTCAST_WAIT;
         while Instant::now() < until {
@@ -108,13 +110,13 @@ impl Environment {
         self.terminate(at).await
     }
 
-    /// A node that was removed and comes back with the disk that it had is not let in.
+    /// Restarts a removed node with its old disk, and verifies that it is not admitted again.
     async fn must_stay_out(&mut self, at: usize, id: &str) -> Result<()> {
         let name = self.nodes[at].name.clone();
         self.nodes[at].clustered = Some(self.joining(Some(at)));
         self.start(at).await?;
         let until = Instant::now() + OUTCAST_WAIT;
-        // It may end by itself, with the reason.
+        // The node may exit by itself with an error that gives the reason.
         while Instant::now() < until && self.nodes[at].ended()?.is_none() {
             if self.client.ready(&self.nodes[at].address.api.to_string()).await {
                 bail!("{name} was removed, and serves again");
@@ -128,20 +130,21 @@ impl Environment {
         Ok(())
     }
 
-    /// Removes a node whose process is gone for ever.
+    /// Removes a member whose process is permanently gone.
     pub async fn remove_permanently(&mut self, at: usize, id: &str) -> Result<()> {
         self.retry_until_done(at, MemberChange::Remove, id).await?;
         self.forget(at).await
     }
 
-    /// The id that others know a node by.
+    /// Returns the member id of a node.
     pub async fn id_of(&self, at: usize) -> Result<String> {
         let (status, peer) = (self.status_but(None).await?, self.peer(at));
         let node = status.nodes.into_iter().find(|node| node.peer == peer);
-        node.map(|node| node.id).ok_or_else(|| anyhow!("nobody knows {}", self.nodes[at].name))
+        node.map(|node| node.id).ok_or_else(|| anyhow!("{} is not in the cluster status", self.nodes[at].name))
     }
 
-    /// Asks the other nodes until one does it: it may be refused while a partition would be left without a majority.
+    /// Requests a change from the other nodes until one accepts it. A change may be rejected while it would leave a
+    /// partition without a quorum.
     async fn retry_until_done(&self, at: usize, change: MemberChange, id: &str) -> Result<()> {
         let deadline = Instant::now() + LEAVE_TIMEOUT;
         let mut last = String::new();
@@ -162,7 +165,7 @@ impl Environment {
     }
 }
 
-/// What is not in its place yet.
+/// Describes what has not settled yet, or returns `None` if the cluster has settled.
 fn unsettled(status: &Status, nodes: usize) -> Option<String> {
     let alive = status.nodes.iter().filter(|node| node.alive).count();
     if alive != nodes || status.nodes.len() != nodes {

@@ -1,4 +1,4 @@
-//! The machine's own tools, each with a bounded time.
+//! Runs system tools with a timeout.
 
 use std::process::{Output, Stdio};
 use std::time::Duration;
@@ -8,15 +8,15 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-/// No tool takes longer unless something hangs.
+/// The timeout of a tool, which is reached only if something hangs.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs a tool to its end and gives what it printed.
+/// Runs a tool to completion and returns its standard output.
 pub async fn run(program: &str, args: &[&str]) -> Result<String> {
     run_with_input(program, args, "").await
 }
 
-/// As [`run`], with something to read.
+/// Runs a tool like [`run`], with `input` on its standard input.
 pub async fn run_with_input(program: &str, args: &[&str], input: &str) -> Result<String> {
     let mut command = Command::new(program);
     command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
@@ -24,7 +24,7 @@ pub async fn run_with_input(program: &str, args: &[&str], input: &str) -> Result
     let mut child = command.spawn().with_context(line)?;
     let mut stdin = child.stdin.take().expect("stdin is piped");
     let exchange = async {
-        // A tool that ends without reading says why by its status.
+        // If the tool exits without reading its input, its exit status reports the failure.
         drop(stdin.write_all(input.as_bytes()).await);
         drop(stdin);
         child.wait_with_output().await
@@ -37,7 +37,7 @@ pub async fn run_with_input(program: &str, args: &[&str], input: &str) -> Result
     Ok(String::from_utf8_lossy(&stdout).into_owned())
 }
 
-/// Whether a program is on the path.
+/// Returns whether a program is on the `PATH`.
 pub fn installed(program: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|folder| folder.join(program).is_file())

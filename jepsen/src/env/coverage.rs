@@ -1,8 +1,9 @@
-//! What nodes did meanwhile, by their own metrics: a run that never made a checkpoint proves nothing about checkpoints.
+//! Counts what the nodes did during a run, from their own metrics. A run that never wrote a checkpoint proves nothing
+//! about checkpoints.
 
 use std::collections::{BTreeMap, HashMap};
 
-/// Counters that are followed, and what they are called here.
+/// The counters that are tracked, and their names in the report.
 const COUNTERS: [(&str, &str); 14] = [
     ("pharos_raft_entries_total", "entries proposed"),
     ("pharos_raft_replayed_entries_total", "entries replayed"),
@@ -20,7 +21,8 @@ const COUNTERS: [(&str, &str); 14] = [
     ("pharos_raft_damaged_replicas_dropped_total", "damaged replicas made anew"),
 ];
 
-/// Sums over all nodes and all their lives; what a life did after the last look at it is not in them.
+/// Counter totals over all nodes and restarts. Increments between the last observation of a process and its exit are
+/// missing.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
     totals: BTreeMap<&'static str, f64>,
@@ -28,7 +30,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// Takes a node's `/metrics`. A counter that fell began anew.
+    /// Adds the increments in a node's `/metrics`. A decrease is treated as a counter reset.
     pub fn observe(&mut self, node: &str, exposition: &str) {
         for (counter, name) in COUNTERS {
             let Some(value) = sum_of(exposition, counter) else { continue };
@@ -42,7 +44,7 @@ impl Coverage {
     }
 }
 
-/// The sum over all series of a metric.
+/// Returns the sum over all series of a metric.
 fn sum_of(exposition: &str, metric: &str) -> Option<f64> {
     let values = exposition.lines().filter_map(|line| {
         let rest = line.strip_prefix(metric)?;

@@ -1,24 +1,26 @@
-//! Damages files of a node that does not run, or of the object store: the disk gives other bytes than it took.
+//! Corrupts files of a stopped node or of the object store, to simulate a disk that returns different bytes than were
+//! written.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-/// Which files.
+/// The files to corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Files {
     /// The newest checkpoint of each partition.
     Checkpoints,
-    /// The newest segment of the log.
+    /// The newest WAL segment.
     Log,
     /// All chunk files.
     Chunks,
-    /// In the object store, the newest list of data files of each partition.
+    /// The newest manifest of each partition in the object store.
     Manifests,
 }
 
-/// Changes a byte in each of these files below a node's storage path, or the object store's; tells how many they are.
+/// Changes one byte in each of the selected files, and returns their number. `root` is a node's storage path or the
+/// root of the object store.
 pub fn damage(root: &Path, files: Files) -> Result<usize> {
     let found: Vec<_> = match files {
         Files::Checkpoints => {
@@ -27,7 +29,7 @@ pub fn damage(root: &Path, files: Files) -> Result<usize> {
             newest.into_iter().flatten().collect()
         }
         Files::Log => {
-            // What waits to become one comes behind them.
+            // Spare segments are excluded, because they sort after the segments in use.
             let mut segments = entries(&root.join("cluster/log"), ".seg")?;
             segments.retain(|path| !path.to_string_lossy().contains("spare"));
             segments.pop().into_iter().collect()
@@ -55,7 +57,7 @@ pub fn damage(root: &Path, files: Files) -> Result<usize> {
     Ok(found.len())
 }
 
-/// What in a folder ends so, in order of names.
+/// Returns the entries of a directory whose names end with `end`, sorted by name.
 fn entries(dir: &Path, end: &str) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
@@ -66,12 +68,12 @@ fn entries(dir: &Path, end: &str) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// In the middle of what was written: files are made longer before they are used.
+/// Changes the byte in the middle of the written data. Trailing zeros are ignored, because files are preallocated.
 fn change_byte(path: &Path) -> Result<()> {
     let mut bytes = fs::read(path)?;
     let written = bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1);
     if let Some(byte) = bytes[..written].get_mut(written / 2) {
-        // Not a bit flipped: the next time would flip it back.
+        // Increment the byte, because a second bit flip would undo the first.
         *byte = byte.wrapping_add(1);
     }
     Ok(fs::write(path, bytes)?)
@@ -81,7 +83,7 @@ fn change_byte(path: &Path) -> Result<()> {
 mod tests {
     use super::*;
 
-    /// Which files are damaged, of those that a node has.
+    /// Returns which files of a typical node are corrupted for `files`.
     fn damaged(files: Files) -> Vec<&'static str> {
         const NAMES: [&str; 11] = [
             "head/0000/0000000000000001-00000001.checkpoint",

@@ -1,7 +1,7 @@
-//! A node's disk: a folder, or an ext4 file system of its own in an image file.
+//! A node's disk, which is either a directory or a separate ext4 file system in an image file.
 //!
-//! The image is mounted so that nothing reaches it by accident: the journal is committed every five minutes, and a rename does not
-//! flush the file. What was not synced is lost when the power goes.
+//! The image is mounted so that no data becomes durable by accident: the journal is committed only every five minutes,
+//! and a rename does not flush the file. Data that was not synced is lost on power loss.
 
 use std::fs::{self, File};
 use std::os::unix::fs::MetadataExt;
@@ -12,7 +12,7 @@ use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setfla
 
 use super::command::run;
 
-/// Large enough for the log's segments (64 MiB each, up to three) and the data of a run.
+/// The size of an image, enough for up to three WAL segments of 64 MiB and the data of a run.
 const IMAGE_BYTES: u64 = 768 << 20;
 /// The file that fills a disk.
 const FILLER: &str = "filler";
@@ -21,9 +21,9 @@ const FILLER_STEP_BYTES_MIN: u64 = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum DiskKind {
-    /// A folder; keeps what was not synced, as long as the machine lives.
+    /// A plain directory, which retains unsynced data as long as the machine stays up.
     Folder,
-    /// An ext4 image on a loop device; needs root.
+    /// An ext4 image on a loop device. Needs root.
     Image,
 }
 
@@ -31,12 +31,12 @@ pub enum DiskKind {
 pub struct Disk {
     kind: DiskKind,
     image: PathBuf,
-    /// Where the file system is; the folder itself without an image.
+    /// The mount point, or the plain directory if there is no image.
     pub path: PathBuf,
 }
 
 impl Disk {
-    /// An empty disk below `home`.
+    /// Creates an empty disk below `home`.
     pub(super) async fn create(home: &Path, kind: DiskKind) -> Result<Self> {
         let disk = Self { kind, image: home.join("disk.img"), path: home.join("disk") };
         fs::create_dir_all(&disk.path)?;
@@ -65,20 +65,21 @@ impl Disk {
         Ok(())
     }
 
-    /// Nothing that was not synced reaches the disk from now on, and nothing else either. By xfs_io, which speaks ext4's call too.
+    /// Simulates a power loss: unsynced data is discarded, and no further write reaches the disk. It uses `xfs_io`,
+    /// whose shutdown ioctl also works on ext4.
     pub async fn cut_power(&self) -> Result<()> {
         self.need_image()?;
         run("xfs_io", &["-x", "-c", "shutdown", text(&self.path)?]).await?;
         Ok(())
     }
 
-    /// After [`Self::cut_power`], when no process uses the disk any more.
+    /// Remounts the disk after [`Self::cut_power`]. No process may be using it.
     pub async fn restore_power(&self) -> Result<()> {
         self.unmount().await?;
         self.mount().await
     }
 
-    /// An empty disk in place of this one, which no process uses.
+    /// Replaces the disk with an empty one. No process may be using it.
     pub async fn replace(&self) -> Result<()> {
         self.unmount().await?;
         fs::remove_dir_all(&self.path)?;
@@ -86,7 +87,7 @@ impl Disk {
         self.format().await
     }
 
-    /// Leaves no room. Blocks are set aside, not written.
+    /// Fills all free space, by allocating blocks without writing them.
     pub fn fill(&self) -> Result<()> {
         self.need_image()?;
         let filler = File::create(self.path.join(FILLER))?;
@@ -101,26 +102,27 @@ impl Disk {
         Ok(())
     }
 
-    /// Gives the room back, for good: the filler must not come back when the power goes.
+    /// Frees the space again. The deletion is synced, so that the filler does not reappear after a power loss.
     pub fn free(&self) -> Result<()> {
         fs::remove_file(self.path.join(FILLER))?;
         Ok(File::open(&self.path)?.sync_all()?)
     }
 
-    /// Nobody can delete the files that are there, not even root, or everybody can again. New ones are not concerned.
+    /// Sets or clears the immutable flag of all existing files, which keeps even root from deleting them. New files are
+    /// not affected.
     pub fn pin_files(&self, pinned: bool) -> Result<()> {
         self.need_image()?;
         pin_files(&self.path, pinned)
     }
 
-    /// Every write waits from now on.
+    /// Freezes the file system, so that every write blocks.
     pub async fn freeze(&self) -> Result<()> {
         self.need_image()?;
         run("fsfreeze", &["--freeze", text(&self.path)?]).await?;
         Ok(())
     }
 
-    /// Harmless when nothing is frozen.
+    /// Unfreezes the file system. Does nothing if it is not frozen.
     pub async fn thaw(&self) {
         if self.kind == DiskKind::Image
             && let Ok(path) = text(&self.path)
@@ -129,7 +131,7 @@ impl Disk {
         }
     }
 
-    /// The loop device, as `major:minor`.
+    /// Returns the loop device as `major:minor`.
     pub fn device(&self) -> Result<String> {
         self.need_image()?;
         let device = fs::metadata(&self.path)?.dev();
@@ -138,7 +140,7 @@ impl Disk {
 
     fn need_image(&self) -> Result<()> {
         if self.kind != DiskKind::Image {
-            bail!("only an image can do this");
+            bail!("this operation needs a disk image");
         }
         Ok(())
     }
@@ -147,7 +149,8 @@ impl Disk {
 fn pin_files(dir: &Path, pinned: bool) -> Result<()> {
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        // A draft is still to get its name, which such a file cannot. It may be gone by now, like others.
+        // Skip temporary files, because an immutable file cannot be renamed to its final name. Any file may also have
+        // been deleted since the listing.
         let Some(file) = File::open(&path).ok().filter(|_| !path.to_string_lossy().contains('#')) else { continue };
         if path.is_dir() {
             pin_files(&path, pinned)?;
@@ -161,5 +164,5 @@ fn pin_files(dir: &Path, pinned: bool) -> Result<()> {
 }
 
 fn text(path: &Path) -> Result<&str> {
-    path.to_str().context("a path that is not text")
+    path.to_str().context("the path is not valid UTF-8")
 }

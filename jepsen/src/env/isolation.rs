@@ -1,5 +1,5 @@
-//! A run gets namespaces of its own: when it ends, however it ends, its processes, mounts, loop devices, bridges and firewall
-//! rules end with it.
+//! Runs the harness in its own Linux namespaces, so that its processes, mounts, loop devices, bridges and firewall
+//! rules disappear however it exits.
 
 use std::convert::Infallible;
 use std::os::unix::process::CommandExt;
@@ -9,27 +9,27 @@ use anyhow::{Context, Result};
 
 use super::command;
 
-/// Set in the program that was started again inside.
+/// The environment variable that marks the process that was re-executed inside the namespaces.
 const INSIDE: &str = "PHAROS_JEPSEN_INSIDE";
-/// Where `ip` keeps names of network namespaces.
+/// The directory in which `ip` stores the names of network namespaces.
 const NAMES_DIR: &str = "/run/netns";
 
-/// All namespaces that a run gets.
+/// The arguments of `unshare` that create all namespaces of a run.
 const NAMESPACES: [&str; 9] =
     ["--mount", "--propagation", "private", "--net", "--pid", "--fork", "--kill-child", "--mount-proc", "--"];
 
-/// Whether this process may have namespaces of its own: as root, and not in every container.
+/// Returns whether this process can create namespaces. That needs root, and some containers forbid it.
 pub fn is_possible() -> bool {
     let tried = Command::new("unshare").args(NAMESPACES).arg("true").stderr(Stdio::null()).status();
     tried.is_ok_and(|status| status.success())
 }
 
-/// Whether this process is in namespaces of its own.
+/// Returns whether this process runs in its own namespaces.
 pub fn is_inside() -> bool {
     std::env::var_os(INSIDE).is_some()
 }
 
-/// Replaces this process by itself in new namespaces.
+/// Re-executes this process in new namespaces.
 pub fn enter() -> Result<Infallible> {
     let program = std::env::current_exe()?;
     let error =
@@ -37,7 +37,7 @@ pub fn enter() -> Result<Infallible> {
     Err(error).context("unshare")
 }
 
-/// What new namespaces lack: the loopback device, and a place for names that nobody else sees.
+/// Sets up what new namespaces lack: the loopback device, and a private directory for the names of network namespaces.
 pub async fn furnish() -> Result<()> {
     command::run("ip", &["link", "set", "lo", "up"]).await?;
     std::fs::create_dir_all(NAMES_DIR)?;

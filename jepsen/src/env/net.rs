@@ -1,6 +1,7 @@
-//! The network between nodes: this machine's loopback, or a namespace for each node on a bridge.
+//! The network between nodes, which is either this machine's loopback or a bridge with one network namespace per node.
 //!
-//! Firewall rules are in a node's own namespace and drop what comes from other nodes; clients and targets always get through.
+//! Firewall rules live in a node's own namespace and drop packets from other nodes. Traffic from clients and targets
+//! always passes.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -13,18 +14,18 @@ use super::command::{run, run_with_input};
 const BRIDGE: &str = "jepsen0";
 const API_PORT: u16 = 9090;
 const PEER_PORT: u16 = 9095;
-/// This process, seen from nodes.
+/// The address at which nodes reach this process.
 const HOST: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum NetKind {
-    /// All nodes at 127.0.0.1; no partitions.
+    /// All nodes listen on 127.0.0.1. Network partitions are not possible.
     Loopback,
-    /// A network namespace for each node; needs root.
+    /// Each node has its own network namespace. Needs root.
     Namespaces,
 }
 
-/// Where a node is.
+/// The network addresses of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeAddress {
     pub ip: Ipv4Addr,
@@ -56,11 +57,11 @@ impl Net {
         }
     }
 
-    /// The place of the node of this number, counted from 0.
+    /// Sets up the network for the node with the 0-based index `number`, and returns its addresses.
     pub(super) async fn add_node(&self, number: usize) -> Result<NodeAddress> {
         match self.kind {
             NetKind::Loopback => {
-                // Both are held until both are known, lest they be the same.
+                // Hold both listeners at once, so that the two ports differ.
                 let (api, peer) = (TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?);
                 let ip = Ipv4Addr::LOCALHOST;
                 Ok(NodeAddress { ip, api: api.local_addr()?, peer: peer.local_addr()?, namespace: None })
@@ -75,7 +76,7 @@ impl Net {
     }
 }
 
-/// Of the node of this number, counted from 0, and of its namespace.
+/// Returns the name of the node with the 0-based index `number`, which is also the name of its namespace.
 pub(super) fn node_name(number: usize) -> String {
     format!("n{}", number + 1)
 }
@@ -96,18 +97,18 @@ async fn add_namespace(name: &str, ip: Ipv4Addr) -> Result<()> {
     Ok(())
 }
 
-/// What a node does with packets of other nodes.
+/// The firewall rules for the packets that a node receives from other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Filter {
     /// Nodes whose packets are dropped.
     pub deaf_to: BTreeSet<Ipv4Addr>,
-    /// Percent of all nodes' packets that are dropped.
+    /// The percentage of packets from all other nodes that are dropped.
     pub loss_percent: u8,
-    /// What comes from all nodes together beyond so many kilobytes a second is dropped.
+    /// The limit in kilobytes per second for the combined traffic from all other nodes. Packets beyond it are dropped.
     pub kilobytes_max: Option<u32>,
 }
 
-/// Packets of nodes, and not of clients.
+/// The nft match for packets from nodes, which excludes those from clients.
 const OTHERS: &str = "ip saddr 10.77.0.0/24 ip saddr != 10.77.0.254";
 
 /// Replaces the node's rules.
@@ -117,7 +118,8 @@ pub async fn set_filter(namespace: &str, filter: &Filter) -> Result<()> {
     Ok(())
 }
 
-/// The script for nft. Made first and then flushed, so that it may or may not exist before.
+/// Returns the nft script for a filter. It creates the table before flushing it, so that it works whether or not the
+/// table exists.
 fn rules(filter: &Filter) -> String {
     let mut script =
         "table inet jepsen {}\nflush table inet jepsen\ntable inet jepsen {\n  chain incoming {\n".to_owned();

@@ -1,4 +1,5 @@
-//! One node: its process, disk and address. Started and ended here; when is decided by the nemesis.
+//! One node, with its process, disk and address. This module starts and stops the process, and the nemesis decides
+//! when.
 
 use std::convert::Infallible;
 use std::fs::{self, File};
@@ -23,46 +24,46 @@ use crate::history::ShutdownReport;
 /// Longest wait for a node to be ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 const READY_POLL: Duration = Duration::from_millis(20);
-/// How long a node of several answers after it was told to end, so that load balancers see that it is not ready.
+/// How long a clustered node keeps serving after SIGTERM, so that load balancers can see that it is not ready.
 const SHUTDOWN_DELAY: &str = "1s";
-/// Longest wait for a node that was asked to end.
+/// The longest wait for a node to exit after SIGTERM.
 const TERMINATE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Shifts the clock of a process that is started with it.
+/// The possible paths of libfaketime, which shifts the clock of a process that preloads it.
 pub(super) const CLOCK_LIBRARIES: [&str; 2] =
     ["/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1", "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1"];
 
-/// How every node is run.
+/// The options with which every node is run.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
     pub program: PathBuf,
-    /// The older release that the first nodes begin with.
+    /// The binary of the older release that the initial nodes start with.
     pub released: Option<PathBuf>,
-    /// `prometheus.yml`; `NODE` stands for the node's name.
+    /// The content of `prometheus.yml`. `NODE` is replaced by the node's name.
     pub config: String,
-    /// `alertmanager.yml`, if nodes are to notify; `NODE` stands for the node's name.
+    /// The content of `alertmanager.yml`, if nodes are to send notifications. `NODE` is replaced by the node's name.
     pub alertmanager: Option<String>,
-    /// Flags beside those that say where the node is.
+    /// Flags in addition to those that set the node's paths and addresses.
     pub flags: Vec<String>,
     /// Whether clocks can be shifted.
     pub shift_clocks: bool,
-    /// Who signs their certificates. Without it nodes of a cluster talk in plain text.
+    /// The authority that signs the nodes' certificates. Without one, the nodes of a cluster communicate in plaintext.
     pub authority: Option<Arc<Authority>>,
 }
 
-/// What a wall clock does.
+/// The deviation of a node's wall clock.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Clock {
-    /// Off by so many seconds.
+    /// The clock is offset by this many seconds.
     Off(i64),
     Rate(f64),
 }
 
-/// How a node of several takes part.
+/// The settings of a node that is part of a cluster.
 #[derive(Clone, Debug)]
 pub struct Clustered {
-    /// The flag by which it finds the others.
+    /// The flag with which the node finds the other nodes.
     pub entry: String,
-    /// The object store of all.
+    /// The directory of the shared object store.
     pub objects: PathBuf,
 }
 
@@ -75,13 +76,13 @@ pub struct Node {
     pub disk: Disk,
     pub(super) clustered: Option<Clustered>,
     certificate: Validity,
-    /// Whether it runs the older release, if there is one.
+    /// Whether the node runs the older release, if there is one.
     pub is_old: bool,
     child: Option<Child>,
 }
 
 impl Node {
-    /// The node of this number, counted from 0, in a folder of its own below `home`.
+    /// Creates the node with the 0-based index `number`, in its own directory below `home`.
     pub(super) async fn create(
         number: usize,
         home: &Path,
@@ -159,11 +160,11 @@ impl Node {
         Ok(())
     }
 
-    /// Lets the running node read its configuration again, which has changed.
+    /// Rewrites the configuration files and makes the running node reload them.
     pub(super) async fn reload(&self, options: &NodeOptions, client: &Client) -> Result<()> {
         self.write_configuration(options)?;
         let reloaded = client.reload(&self.address.api.to_string()).await;
-        reloaded.map_err(|reason| anyhow!("{} does not reload: {reason}", self.name))
+        reloaded.map_err(|reason| anyhow!("{} failed to reload: {reason}", self.name))
     }
 
     fn config(&self) -> PathBuf {
@@ -174,12 +175,12 @@ impl Node {
         self.home.join("alertmanager.yml")
     }
 
-    /// Its storage path.
+    /// Returns the node's storage path.
     pub(super) fn data(&self) -> PathBuf {
         self.disk.path.join("data")
     }
 
-    /// A file beside its configuration.
+    /// Returns the path of a file next to the node's configuration.
     pub fn file(&self, name: &str) -> PathBuf {
         self.home.join(name)
     }
@@ -192,7 +193,8 @@ impl Node {
         self.home.join("clock")
     }
 
-    /// Sets the wall clock of the node off the machine's; a rate counts from the node's start. It is read again within a second.
+    /// Sets the deviation of the node's wall clock from the machine's. A rate applies from the node's start. The change
+    /// takes effect within a second.
     pub fn set_clock(&self, clock: Clock) -> Result<()> {
         let draft = self.home.join("clock.tmp");
         let text = match clock {
@@ -203,7 +205,7 @@ impl Node {
         Ok(fs::rename(draft, self.clock_file())?)
     }
 
-    /// Gives it another certificate, whether it runs or not.
+    /// Issues a new certificate to the node, whether it is running or not.
     pub(super) fn certify(&mut self, options: &NodeOptions, certificate: Validity) -> Result<()> {
         self.certificate = certificate;
         let authority = options.authority.as_ref().context("nodes have no certificates")?;
@@ -218,14 +220,14 @@ impl Node {
                 return Ok(());
             }
             if let Some(status) = self.ended()? {
-                bail!("{} ended before it was ready: {status}; see {}", self.name, self.log().display());
+                bail!("{} exited before it was ready: {status}; see {}", self.name, self.log().display());
             }
             sleep(READY_POLL).await;
         }
         bail!("{} was not ready within {READY_TIMEOUT:?}; see {}", self.name, self.log().display())
     }
 
-    /// Whether a process that was started, and not ended by us, has ended.
+    /// Returns the exit status if the process has exited by itself.
     pub fn ended(&mut self) -> Result<Option<ExitStatus>> {
         let Some(child) = &mut self.child else { return Ok(None) };
         let status = child.try_wait()?;
@@ -235,10 +237,10 @@ impl Node {
         Ok(status)
     }
 
-    /// At once, and waits until it is gone.
+    /// Kills the process and waits for it to exit.
     pub async fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // It may have ended by itself.
+            // The process may already have exited.
             drop(child.kill().await);
             throttle::remove(&self.name);
         }
@@ -252,7 +254,7 @@ impl Node {
         self.signal(Signal::CONT)
     }
 
-    /// Asks it to end, and looks on until it did.
+    /// Sends SIGTERM, and records the node's readiness until it exits.
     pub(super) async fn terminate(&mut self, client: &Client) -> Result<ShutdownReport> {
         self.signal(Signal::TERM)?;
         let signalled = Instant::now();
@@ -265,21 +267,21 @@ impl Node {
                 never = look_on(client, &api, signalled, &mut report) => match never {},
             }
         });
-        let status = ended.await.with_context(|| format!("{} does not end when asked to", self.name))??;
+        let status = ended.await.with_context(|| format!("{} did not exit after SIGTERM", self.name))??;
         if !status.success() {
-            bail!("{} was asked to end and ended with {status}", self.name);
+            bail!("{} exited with {status} after SIGTERM", self.name);
         }
         report.ended_ms = signalled.elapsed().as_millis() as u64;
         Ok(report)
     }
 
-    /// Slows its writes to so many bytes a second; `None` lifts it.
+    /// Limits the node's disk writes to `bytes_per_second`. `None` removes the limit.
     pub fn throttle(&self, bytes_per_second: Option<u64>) -> Result<()> {
         let process = self.child.as_ref().and_then(Child::id).context("no process")?;
         throttle::set(&self.name, process, &self.disk.device()?, bytes_per_second)
     }
 
-    /// Lets it have so many open files for each one that it has now.
+    /// Sets the node's limit of open files to `factor` times the number that it has open.
     pub async fn limit_descriptors(&self, factor: f64) -> Result<()> {
         let process = self.child.as_ref().and_then(Child::id).context("no process")?;
         let limit = (fs::read_dir(format!("/proc/{process}/fd"))?.count() as f64 * factor) as u64;
@@ -294,7 +296,7 @@ impl Node {
     }
 }
 
-/// Asks a node over and over whether it is ready.
+/// Polls a node's readiness indefinitely and records it in `report`.
 async fn look_on(client: &Client, api: &str, signalled: Instant, report: &mut ShutdownReport) -> Infallible {
     loop {
         if let Some(ready) = client.readiness(api).await {

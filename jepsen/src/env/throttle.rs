@@ -1,4 +1,4 @@
-//! Slows a process' disk by a control group (blkio, version 1).
+//! Throttles the disk writes of a process with a control group (blkio, version 1).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,8 @@ use anyhow::{Context, Result};
 
 pub(super) const CONTROLLER: &str = "/sys/fs/cgroup/blkio";
 
-/// Writes of the process to the device (`major:minor`) take turns at this rate; `None` lifts it. Applies to what is synced.
+/// Limits the writes of `process` to `device` (`major:minor`). `None` removes the limit. The limit applies to synced
+/// writes.
 pub(super) fn set(node: &str, process: u32, device: &str, bytes_per_second: Option<u64>) -> Result<()> {
     let group = group_of(node);
     fs::create_dir_all(&group)?;
@@ -15,13 +16,14 @@ pub(super) fn set(node: &str, process: u32, device: &str, bytes_per_second: Opti
     write(&group.join("blkio.throttle.write_bps_device"), &format!("{device} {}", bytes_per_second.unwrap_or(0)))
 }
 
-/// Removes the group, once its process has ended.
+/// Removes the node's control group. Its process must have exited.
 pub(super) fn remove(node: &str) {
-    // Not there unless it was used.
+    // The group exists only if the node was throttled.
     drop(fs::remove_dir(group_of(node)));
 }
 
-/// Control groups are the machine's: the name carries the harness' own process to keep runs apart.
+/// Returns the path of a node's control group. Control groups are machine-wide, so the name includes the harness's
+/// process id to keep runs apart.
 fn group_of(node: &str) -> PathBuf {
     Path::new(CONTROLLER).join(format!("pharos-jepsen-{}-{node}", std::process::id()))
 }

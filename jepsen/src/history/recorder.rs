@@ -1,4 +1,4 @@
-//! Takes events from all tasks of a run, stamps them, and keeps them in memory and in a file.
+//! Collects events from all tasks of a run, timestamps them, and stores them in memory and in a file.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use super::{Action, Event, Kind};
 
-/// Clones share the history.
+/// A recorder of events. Clones share one history.
 #[derive(Clone, Debug)]
 pub struct Recorder {
     started: Instant,
@@ -27,14 +27,14 @@ impl Recorder {
         Ok(Self { started: Instant::now(), state: Arc::new(Mutex::new(state)) })
     }
 
-    /// Stamped and written under one lock, so that the order of events is that of their times.
+    /// Records an event. It is timestamped and written under one lock, so that events are ordered by time.
     pub fn record(&self, process: u32, kind: Kind, action: Action, about: EventDetails<'_>) {
         let mut state = self.lock();
         let t_ns = u64::try_from(self.started.elapsed().as_nanos()).expect("a run is shorter than 500 years");
         let (node, error) = (about.node.map(str::to_owned), about.error);
         let event = Event { process, kind, action, t_ns, node, error };
         let line = serde_json::to_string(&event).expect("an event is plain data");
-        // A full disk of the harness shows when the file is closed.
+        // If the harness's disk is full, the final flush reports it.
         drop(writeln!(state.file, "{line}"));
         state.events.push(event);
     }
@@ -43,7 +43,7 @@ impl Recorder {
         self.started.elapsed().as_nanos() as u64
     }
 
-    /// All events so far, and an error when the file does not hold them.
+    /// Flushes the file and returns all events so far. Fails if the flush fails.
     pub fn finish(&self) -> io::Result<Vec<Event>> {
         let mut state = self.lock();
         state.file.flush()?;
@@ -55,7 +55,7 @@ impl Recorder {
     }
 }
 
-/// What an event may say beside its action.
+/// The optional fields of an event.
 #[derive(Clone, Debug, Default)]
 pub struct EventDetails<'a> {
     pub node: Option<&'a str>,
@@ -68,7 +68,7 @@ impl<'a> EventDetails<'a> {
     }
 }
 
-/// Reads a history back.
+/// Reads a history from a file.
 pub fn read(path: &Path) -> io::Result<Vec<Event>> {
     let lines = BufReader::new(File::open(path)?).lines();
     lines.map(|line| serde_json::from_str(&line?).map_err(io::Error::from)).collect()

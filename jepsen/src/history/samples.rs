@@ -1,18 +1,19 @@
-//! Lists of samples that take the room of their runs: what a writer sends at once is one, and so is what comes of it in an answer.
+//! Run-length encoded lists of samples. One write request is a single run, and so are its samples when they are read
+//! back.
 
 use serde::{Deserialize, Serialize};
 
 use super::Sample;
 
-/// Samples in order, duplicates included.
+/// An ordered list of samples, which may contain duplicates.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Samples {
     runs: Vec<Run>,
 }
 
-/// Samples of which each is one step further than the one before. Written as `[series, ts_ms, value]`, then the number and the
-/// step's kind if there are several.
+/// A run of samples, each one step after the previous one. It is serialized as `[series, ts_ms, value]`, followed by
+/// the length and the kind of step if there are several samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<i64>", into = "Vec<i64>")]
 struct Run {
@@ -21,12 +22,13 @@ struct Run {
     step: Step,
 }
 
-/// How two samples of a run differ: values count up, and either the series or the time does.
+/// The difference between consecutive samples of a run. The value increases by one, and so does either the series or
+/// the timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// The next series at the same time: a request of W-set.
+    /// The next series at the same timestamp, as in a W-set request.
     Series,
-    /// The next millisecond of the same series: a request of W-append.
+    /// The next millisecond of the same series, as in a W-append request.
     Time,
 }
 
@@ -57,7 +59,7 @@ impl FromIterator<Sample> for Samples {
 }
 
 impl Run {
-    /// Takes in the sample that comes after those it has, if it is that.
+    /// Extends the run if `sample` continues it, and returns whether it did.
     fn take(&mut self, sample: Sample) -> bool {
         let steps = if self.len == 1 { &[Step::Series, Step::Time][..] } else { &[self.step] };
         let fits = |step: &&Step| step.apply(self.first, self.len) == sample;

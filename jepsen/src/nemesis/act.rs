@@ -1,4 +1,4 @@
-//! Does a step to the environment, waits, and undoes it.
+//! Executes the steps of the nemesis: injects a fault into the environment, waits, and heals it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,18 +15,19 @@ use crate::env::net::{Filter, set_filter};
 use crate::env::node::{Clock, Node};
 use crate::history::{Action, EventDetails, FaultEvent, Kind, Recorder};
 
-/// Clocks are so far ahead while objects cannot be deleted: those are deleted a quarter of an hour after the last use.
+/// The seconds by which clocks are set ahead while objects are undeletable. Objects are due for deletion 15 minutes
+/// after their last use.
 const OBJECTS_DUE_S: i64 = 3600;
-/// The first node's clock and the last one's differ by so much.
+/// The difference in seconds between the clocks of the first and the last node.
 const CLOCKS_APART_S: i64 = 30;
-/// How often a flapping link changes.
+/// The interval at which a flapping link changes state.
 const FLAP_PERIOD: Duration = Duration::from_secs(2);
 
-/// What a nemesis did.
+/// The faults that a nemesis injected, and the crashes that it found.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
     pub steps: BTreeMap<&'static str, u64>,
-    /// Nodes that ended though nobody ended them.
+    /// The nodes that exited without being stopped.
     pub crashes: Vec<String>,
 }
 
@@ -43,8 +44,8 @@ impl Nemesis {
         Self { schedule, recorder, process, outcome: Outcome::default() }
     }
 
-    /// Steps until the deadline; the last one ends after it. Dropped in the middle, it leaves its fault to
-    /// [`Environment::tear_down`].
+    /// Executes steps until the deadline. The last step may finish after it. If the future is dropped during a step,
+    /// [`Environment::tear_down`] cleans up the fault.
     pub async fn run(&mut self, environment: &mut Environment, deadline: Instant) -> Result<()> {
         while let Some(step) = self.schedule.next(environment.nodes.len()) {
             if Instant::now() + step.quiet >= deadline {
@@ -64,7 +65,7 @@ impl Nemesis {
         self.look_for_crashes(environment).await
     }
 
-    /// One step from beginning to end.
+    /// Executes one step, from injection to healing.
     pub async fn step(&mut self, environment: &mut Environment, step: &Step) -> Result<()> {
         let trouble = self.trouble(environment, step).await;
         environment.observe().await;
@@ -88,7 +89,7 @@ impl Nemesis {
         let (victims, nodes) = (step.victims(), environment.nodes.len());
         let leads = environment.leads().await;
         let many = step.fault.reach() != Reach::Across && 2 * victims.len() >= nodes;
-        // One is gone for ever already.
+        // One node is already permanently gone when the second one is killed.
         let disturbed = matches!(step.detail, Detail::Leave { disturbed: true, .. });
         FaultEvent {
             fault: step.fault.name().to_owned(),
@@ -98,11 +99,11 @@ impl Nemesis {
         }
     }
 
-    /// A node that ended by itself is noted, and started again so that the run can go on.
+    /// Records every node that has exited by itself, and restarts it so that the run can continue.
     pub async fn look_for_crashes(&mut self, environment: &mut Environment) -> Result<()> {
         for at in 0..environment.nodes.len() {
             if let Some(status) = environment.nodes[at].ended()? {
-                self.outcome.crashes.push(format!("{} ended by itself: {status}", environment.nodes[at].name));
+                self.outcome.crashes.push(format!("{} exited by itself: {status}", environment.nodes[at].name));
                 environment.start(at).await?;
             }
         }
@@ -113,7 +114,7 @@ impl Nemesis {
 pub(crate) async fn inject(environment: &mut Environment, step: &Step) -> Result<()> {
     match (step.fault, &step.detail) {
         (Fault::PowerLoss(_), _) => {
-            // All disks first: nothing may be written on the way down.
+            // Cut the power of all disks first, so that nothing is written while the processes are killed.
             for &at in step.victims() {
                 environment.nodes[at].disk.cut_power().await?;
             }
@@ -218,7 +219,7 @@ pub(crate) async fn heal(environment: &mut Environment, step: &Step) -> Result<(
     if is_over(step.fault) {
         return Ok(());
     }
-    // The one without power comes back while the other still sleeps.
+    // The node that lost power restarts while the other one is still paused.
     if step.fault == Fault::PowerLossAndPause {
         let [first, second] = pair(step);
         environment.nodes[first].disk.restore_power().await?;
@@ -228,7 +229,7 @@ pub(crate) async fn heal(environment: &mut Environment, step: &Step) -> Result<(
     }
     if step.fault == Fault::Certificate {
         let victim = step.order[0];
-        ensure!(!environment.is_reachable(victim).await?, "a node with an expired certificate is let in");
+        ensure!(!environment.is_reachable(victim).await?, "a node with an expired certificate was admitted");
         environment.certify(victim, Validity::Valid)?;
         environment.wait_ready().await?;
         return environment.settle().await.context("after a certificate was renewed");
@@ -254,20 +255,20 @@ pub(crate) async fn heal(environment: &mut Environment, step: &Step) -> Result<(
     }
     let is_damage = matches!(step.fault, Fault::Damage(_));
     if step.fault.is_death() || matches!(step.fault, Fault::Terminate | Fault::Upgrade) || is_damage {
-        // All at once: nodes may wait for each other.
+        // Start all nodes before waiting for any, because they may wait for each other.
         for &at in step.victims() {
             environment.start(at).await?;
         }
     }
     if is_damage {
-        // Until what was lost is copied from others, these must not be lost.
+        // No further fault may occur until the lost data has been restored from the other replicas.
         environment.wait_ready().await?;
         environment.settle().await.context("after damage")?;
     }
     Ok(())
 }
 
-/// Whether it takes its own time, and nothing is left to heal.
+/// Returns whether a fault is complete once it has been injected, so that there is nothing to hold or heal.
 fn is_over(fault: Fault) -> bool {
     matches!(fault, Fault::Rolling | Fault::Reload | Fault::Replace | Fault::Resize)
 }

@@ -1,4 +1,5 @@
-//! Nodes that come and go while clients work. All of it takes as long as the nodes do, and ends with everything in its place.
+//! Faults that change the membership or restart all nodes under load. Each takes as long as the nodes need, and returns
+//! once the cluster has recovered.
 
 use anyhow::{Context, Result};
 use tokio::time::sleep;
@@ -6,7 +7,7 @@ use tokio::time::sleep;
 use super::schedule::{Detail, Step};
 use crate::env::Environment;
 
-/// A node and its disk are gone for ever, an empty one comes at its address.
+/// Permanently removes a node and its disk, and starts an empty node at the same address.
 pub(super) async fn replace(environment: &mut Environment, step: &Step) -> Result<()> {
     let victim = step.order[0];
     environment.nodes[victim].kill().await;
@@ -17,7 +18,7 @@ pub(super) async fn replace(environment: &mut Environment, step: &Step) -> Resul
     environment.settle().await
 }
 
-/// One joins, and when it has its part one of all leaves for ever.
+/// Adds a node, waits until it has its share of the replicas, and then permanently removes one node.
 pub(super) async fn resize(environment: &mut Environment, step: &Step) -> Result<()> {
     environment.grow().await?;
     disturb(environment, step, step.order[1]).await?;
@@ -34,7 +35,7 @@ pub(super) async fn resize(environment: &mut Environment, step: &Step) -> Result
     environment.settle().await.context("after a node has left")
 }
 
-/// All end and start again, one after the other, as in an upgrade.
+/// Restarts all nodes gracefully, one after another, as in an upgrade.
 pub(super) async fn roll(environment: &mut Environment, step: &Step) -> Result<()> {
     for &at in &step.order {
         environment.terminate(at).await?;
@@ -44,7 +45,7 @@ pub(super) async fn roll(environment: &mut Environment, step: &Step) -> Result<(
     Ok(())
 }
 
-/// Perhaps kills a node in the middle of a change of members.
+/// Kills and restarts a node during a membership change, if the step asks for it.
 async fn disturb(environment: &mut Environment, step: &Step, at: usize) -> Result<()> {
     if matches!(step.detail, Detail::Leave { disturbed: true, .. }) {
         sleep(step.hold).await;

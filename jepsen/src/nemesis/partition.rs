@@ -1,21 +1,21 @@
-//! Who does not hear whom. Pure.
+//! Pure functions that compute which nodes drop each other's packets in a network partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How a cluster is cut.
+/// The shape of a network partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// Two parts that do not hear each other, one of them with a majority.
+    /// Two sides that cannot reach each other. One of them has a quorum.
     Halves,
-    /// A minority is heard, but hears nothing.
+    /// A minority can send to the other nodes, but receives nothing from them.
     Deaf,
-    /// A minority hears, but is not heard.
+    /// A minority receives from the other nodes, but cannot send to them.
     Mute,
-    /// Each node hears its two neighbours only.
+    /// Each node reaches only its two neighbours.
     Ring,
-    /// One node alone.
+    /// One node is isolated.
     Alone,
-    /// Two halves, cut and joined again and again.
+    /// Two sides that are repeatedly separated and reconnected.
     Flapping,
 }
 
@@ -23,10 +23,10 @@ impl Shape {
     pub const ALL: [Self; 6] = [Self::Halves, Self::Deaf, Self::Mute, Self::Ring, Self::Alone, Self::Flapping];
 }
 
-/// For each node those whose packets it drops.
+/// For each node, the nodes whose packets it drops.
 pub type Grudges = BTreeMap<usize, BTreeSet<usize>>;
 
-/// The cut of nodes in this order: the first ones are in the minority.
+/// Computes the packet drops for a shape. The first nodes in `order` form the minority.
 pub fn grudges(shape: Shape, order: &[usize]) -> Grudges {
     let minority = match shape {
         Shape::Alone => 1,

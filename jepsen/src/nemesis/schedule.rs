@@ -1,4 +1,4 @@
-//! The order of faults, drawn from the seed. Pure: the same seed and setting give the same steps.
+//! Generates the sequence of faults from the seed. The same seed and settings always give the same steps.
 
 use std::time::Duration;
 
@@ -6,30 +6,30 @@ use super::partition::Shape;
 use super::{Extent, Fault, Reach};
 use crate::env::node::Clock;
 
-/// Clocks jump by one of these.
+/// The offsets in seconds by which one node's clock can jump.
 const CLOCK_JUMPS_S: [i64; 7] = [1800, -3600, 86_400, -86_400, -100 * 86_400, 30, -30];
-/// Or they run at one of these rates.
+/// The rates at which one node's clock can run instead.
 const CLOCK_RATES: [f64; 2] = [1.1, 0.9];
-/// All together jump by one of these.
+/// The offsets in seconds by which all clocks can jump together.
 const CLOCKS_JUMPS_S: [i64; 2] = [86_400, -86_400];
 const SLOW_BYTES_PER_SECOND: std::ops::Range<u64> = 256 << 10..1 << 20;
 const SLOW_LINK_KILOBYTES: std::ops::Range<u32> = 64..512;
 const LOSS_PERCENT: std::ops::Range<u8> = 5..40;
 
-/// One fault from beginning to end.
+/// One fault, from injection to healing.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step {
-    /// Nothing goes wrong for so long before.
+    /// The fault-free time before the step.
     pub quiet: Duration,
     pub fault: Fault,
-    /// Indexes of all nodes, those first that are struck. Where two are struck, the first loses its power; where links are cut, the
-    /// first ones are in the minority.
+    /// The indexes of all nodes, with the affected ones first. If two are affected, the first loses power. In a network
+    /// partition, the first nodes form the minority.
     pub order: Vec<usize>,
     pub hold: Duration,
     pub detail: Detail,
 }
 
-/// What else was drawn for a fault.
+/// The randomly drawn parameters of a fault.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Detail {
     None,
@@ -38,7 +38,7 @@ pub enum Detail {
     LinkKilobytes(u32),
     BytesPerSecond(u64),
     Clock(Clock),
-    /// How a node leaves, and whether another one is killed meanwhile.
+    /// Whether the leaving node is killed instead of drained, and whether another node is killed in the meantime.
     Leave {
         dead: bool,
         disturbed: bool,
@@ -57,7 +57,7 @@ impl Step {
         &self.order[..count]
     }
 
-    /// The same with this node struck first.
+    /// Returns this step with `node` as the first affected node.
     pub fn aimed_at(mut self, node: usize) -> Self {
         self.order.retain(|&other| other != node);
         self.order.insert(0, node);
@@ -65,23 +65,24 @@ impl Step {
     }
 }
 
-/// Steps without end.
+/// An endless sequence of steps.
 #[derive(Debug)]
 pub struct Schedule {
     rng: fastrand::Rng,
     faults: Vec<Fault>,
     quiet: Duration,
-    /// Drawn from until empty, so that a short run has every fault too.
+    /// The faults that have not occurred in this cycle. Drawing without replacement lets even a short run cover every
+    /// fault.
     left: Vec<Fault>,
 }
 
 impl Schedule {
-    /// `quiet` is the mean time between faults.
+    /// Creates a schedule. `quiet` is the mean time between faults.
     pub fn new(rng: fastrand::Rng, faults: Vec<Fault>, quiet: Duration) -> Self {
         Self { rng, faults, quiet, left: Vec::new() }
     }
 
-    /// The next step among so many nodes; `None` without faults.
+    /// Returns the next step for a cluster of `nodes` nodes, or `None` if no faults are selected.
     pub fn next(&mut self, nodes: usize) -> Option<Step> {
         if self.left.is_empty() {
             self.left = self.faults.clone();

@@ -1,4 +1,4 @@
-//! Lines over time as SVG, with what went wrong as bands behind them.
+//! Renders time series as SVG line charts, with faults as bands in the background.
 
 use std::fmt::Write;
 
@@ -11,7 +11,7 @@ const BOTTOM: f64 = 24.0;
 const TOP: f64 = 10.0;
 const GRID_LINES: u32 = 4;
 
-/// One line; a missing value breaks it.
+/// One line of a chart. A missing value leaves a gap.
 #[derive(Clone, Debug)]
 pub(super) struct Line {
     pub name: &'static str,
@@ -19,15 +19,15 @@ pub(super) struct Line {
     pub values: Vec<Option<f64>>,
 }
 
-/// How high values are drawn.
+/// The scale of the vertical axis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Scale {
     Linear,
-    /// From 0.1 on.
+    /// A logarithmic scale that starts at 0.1.
     Log,
 }
 
-/// A chart of one value a second.
+/// Renders a chart with one value per second.
 pub(super) fn chart(title: &str, lines: &[Line], bands: &[Band], scale: Scale) -> String {
     let seconds = lines.iter().map(|line| line.values.len()).max().unwrap_or(0).max(1) as f64;
     let top = lines.iter().flat_map(|line| line.values.iter().flatten()).fold(1.0_f64, |top, &value| top.max(value));
@@ -93,7 +93,7 @@ fn path(values: &[Option<f64>], x: &dyn Fn(f64) -> f64, y: &dyn Fn(f64) -> f64) 
     for (second, value) in values.iter().enumerate() {
         if let Some(value) = value {
             let step = if drawing { 'L' } else { 'M' };
-            // The second's middle; twice, so that one alone shows.
+            // Draw at the middle of the second, with a short segment so that an isolated point is visible.
             push(&mut path, format_args!("{step}{:.1} {:.1}h0.1", x(second as f64 + 0.5), y(*value)));
         }
         drawing = value.is_some();

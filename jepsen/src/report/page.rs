@@ -1,4 +1,4 @@
-//! The page: one file that needs nothing else.
+//! Renders the report as a self-contained HTML page.
 
 use std::fmt::Write;
 
@@ -40,7 +40,7 @@ pub(super) fn page(report: &Report, timeline: &Timeline) -> String {
     for (name, Ends { ok, fail, info }) in &report.operations {
         push(&mut page, format_args!("<tr><td>{name}<td>{ok}<td>{fail}<td>{info}</tr>"));
     }
-    page += "</table><h2>Longest silence of a series after a fault that spared a majority</h2><table><tr><th>fault<th>times<th>p50 ms<th>p90 ms<th>max ms</tr>";
+    page += "</table><h2>Longest write gap of a series after a fault that left a quorum intact</h2><table><tr><th>fault<th>times<th>p50 ms<th>p90 ms<th>max ms</tr>";
     for (fault, Spread { count, p50, p90, max }) in by_fault(report.resumptions.iter()) {
         push(&mut page, format_args!("<tr><td>{fault}<td>{count}<td>{p50}<td>{p90}<td>{max}</tr>"));
     }
@@ -95,8 +95,8 @@ fn charts(timeline: &Timeline) -> String {
         line("read p50", "#34a853", |second| second.read_ms.map(|latency| latency.p50)),
         line("read p99", "#0d652d", |second| second.read_ms.map(|latency| latency.p99)),
     ];
-    chart("A second's work", &work, &timeline.bands, Scale::Linear)
-        + &chart("Milliseconds to an answer", &time, &timeline.bands, Scale::Log)
+    chart("Throughput per second", &work, &timeline.bands, Scale::Linear)
+        + &chart("Latency in milliseconds", &time, &timeline.bands, Scale::Log)
 }
 
 fn escape(text: &str) -> String {

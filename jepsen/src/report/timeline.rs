@@ -1,4 +1,4 @@
-//! A history second by second.
+//! Aggregates a history by second.
 
 use std::collections::HashMap;
 
@@ -7,15 +7,15 @@ use crate::history::{Action, Event, Kind};
 
 const SECOND_NS: u64 = 1_000_000_000;
 
-/// One second of clients' work.
+/// The client operations that completed in one second.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Second {
-    /// Samples.
+    /// The number of acknowledged samples.
     pub acked: u64,
-    /// Operations.
+    /// The number of failed operations.
     pub failed: u64,
     pub unknown: u64,
-    /// Of acknowledged writes, in milliseconds; `None` without any.
+    /// The latency of acknowledged writes in milliseconds, or `None` if there were none.
     pub write_ms: Option<Latency>,
     pub read_ms: Option<Latency>,
 }
@@ -26,7 +26,7 @@ pub(super) struct Latency {
     pub p99: f64,
 }
 
-/// When something was wrong, in seconds.
+/// The period of a fault, in seconds.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Band {
     pub name: String,
@@ -96,7 +96,7 @@ impl Timeline {
         }
     }
 
-    /// The longest time without an acknowledged write, among whole seconds.
+    /// Returns the longest run of whole seconds without an acknowledged write.
     pub(super) fn longest_silence(&self) -> usize {
         self.seconds.split(|second| second.acked > 0).map(<[_]>::len).max().unwrap_or(0)
     }

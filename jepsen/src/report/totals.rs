@@ -1,4 +1,4 @@
-//! Many runs added up: what was done to nodes, what was acknowledged, and what became of it.
+//! Totals over many runs: injected faults, acknowledged samples, violations and recovery times.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -14,7 +14,7 @@ use crate::check::quantile;
 use crate::check::resumption::Resumption;
 use crate::facts::Facts;
 
-/// A run's `summary.json`, as far as it is added up.
+/// The fields of a run's `summary.json` that contribute to the totals.
 #[derive(Clone, Debug, Deserialize)]
 struct Summary {
     facts: Facts,
@@ -44,28 +44,28 @@ struct Counted {
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Totals {
     pub runs: u64,
-    /// Runs in which every promise was kept.
+    /// The number of runs in which every promise was kept.
     pub held: u64,
     pub seconds: f64,
     pub faults: BTreeMap<String, u64>,
     /// Acknowledged samples, by checker.
     pub acked: BTreeMap<String, f64>,
     pub operations: BTreeMap<String, Ends>,
-    /// What nodes did, by their own metrics.
+    /// Counts of what the nodes did, from their own metrics.
     pub coverage: BTreeMap<String, f64>,
-    /// By checker and kind.
+    /// The number of violations, by checker and kind.
     pub violations: BTreeMap<String, u64>,
-    /// Seeds of runs that did not hold, with the checkers that say so.
+    /// The seeds of the runs that did not pass, each with the checkers that did not hold.
     pub seeds: BTreeMap<u64, Vec<String>>,
-    /// Until all series were written again, by fault.
+    /// The time until all series accepted writes again, by fault.
     pub resumptions: BTreeMap<String, Spread>,
-    /// The same after all deaths of nodes that led something: what M3 is about.
+    /// The same time over all deaths of nodes that led a partition. Promise M3 refers to this figure.
     pub leaders_deaths: Spread,
-    /// Windows in which queries failed.
+    /// The lengths of the periods in which queries failed.
     pub query_failures: Spread,
 }
 
-/// Times in milliseconds.
+/// The distribution of durations, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Spread {
     pub count: usize,
@@ -82,7 +82,7 @@ impl Spread {
     }
 }
 
-/// Times until writes went on, by fault.
+/// Returns the distribution of the time until writes resumed, for each fault.
 pub(super) fn by_fault<'a>(resumptions: impl Iterator<Item = &'a Resumption>) -> BTreeMap<String, Spread> {
     let mut millis: BTreeMap<String, Vec<u64>> = BTreeMap::new();
     for one in resumptions {
@@ -91,14 +91,14 @@ pub(super) fn by_fault<'a>(resumptions: impl Iterator<Item = &'a Resumption>) ->
     millis.into_iter().map(|(fault, millis)| (fault, Spread::of(millis))).collect()
 }
 
-/// Adds up the summaries in these files, and in all folders below.
+/// Adds up the summaries at `paths`, searching directories recursively.
 pub fn add_up(paths: &[PathBuf]) -> Result<Totals> {
     let mut files = Vec::new();
     for path in paths {
         find(path, &mut files)?;
     }
-    ensure!(!files.is_empty(), "no summary there");
-    // A run's own folder and what `--results` left of it hold the same.
+    ensure!(!files.is_empty(), "no run summary found");
+    // Deduplicate, because a run's directory and the `--results` directory hold the same summary.
     let (mut summaries, mut seen) = (Vec::new(), BTreeSet::new());
     for file in files {
         let bytes = fs::read(&file)?;
@@ -110,7 +110,8 @@ pub fn add_up(paths: &[PathBuf]) -> Result<Totals> {
     Ok(sum(&summaries))
 }
 
-/// A file that is named is a summary; in folders `summary.json` is, and all that `--results` left.
+/// Collects summary files. A file that is named directly always counts. In directories, `summary.json` and the files
+/// stored by `--results` count.
 fn find(path: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     if path.is_file() {
         files.push(path.to_owned());
@@ -120,7 +121,7 @@ fn find(path: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
         let inner = entry?.path();
         let name = inner.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let kept = name.starts_with("run-") && name.ends_with(".json");
-        // Nodes' own folders may be large, or mounted and broken.
+        // Skip the directories of nodes, which may be large or contain a broken mount.
         let holds_runs = inner.is_dir() && !inner.join("log").exists() && name != "objects";
         if name == "summary.json" || kept || holds_runs {
             find(&inner, files)?;
@@ -171,12 +172,13 @@ fn add<T: Copy + Default + std::ops::AddAssign>(all: &mut BTreeMap<String, T>, m
 }
 
 impl Totals {
-    /// Whether writes resumed in time after half of the deaths of leaders (M3), as far as there were any.
+    /// Returns whether the median time to resume writes after a leader's death is within the promise (M3). It is true
+    /// if no leader died.
     pub fn resumed_in_time(&self) -> bool {
         u128::from(self.leaders_deaths.p50) <= RESUMPTION_MEDIAN_MAX.as_millis()
     }
 
-    /// For the terminal.
+    /// Formats the totals for the terminal.
     pub fn text(&self) -> String {
         let mut text = format!("{} runs, {} held, {:.0} s\n", self.runs, self.held, self.seconds);
         let list = |title: &str, values: &mut dyn Iterator<Item = (String, String)>| {

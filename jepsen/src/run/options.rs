@@ -1,4 +1,4 @@
-//! What a run is asked to be.
+//! The options of a run.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,19 +18,20 @@ use crate::workload::{Family, Paths, SERIES_PER_WRITER_MAX};
 /// Flags of `jepsen run`.
 #[derive(Clone, Debug, Args)]
 pub struct RunOptions {
-    /// The program under test.
+    /// The binary under test.
     #[arg(long, default_value = "target/release/pharos")]
     pub pharos: PathBuf,
-    /// An older release: nodes are started with it, and `upgrade` brings them to the other.
+    /// The binary of an older release. Nodes start with it, and the `upgrade` fault moves them to the binary under
+    /// test.
     #[arg(long)]
     pub released: Option<PathBuf>,
-    /// Folder for nodes, history and report.
+    /// Directory for the nodes, the history and the report.
     #[arg(long, default_value = "target/jepsen")]
     pub out: PathBuf,
-    /// Folder in which summaries of many runs are kept, for `jepsen sum`.
+    /// Directory that collects the summaries of many runs, for `jepsen sum`.
     #[arg(long)]
     pub results: Option<PathBuf>,
-    /// Every random choice comes from it; drawn and printed when not given.
+    /// Seed for all random choices. If omitted, one is generated and printed.
     #[arg(long)]
     pub seed: Option<u64>,
     #[arg(long, default_value_t = 1)]
@@ -42,37 +43,37 @@ pub struct RunOptions {
     /// Names from `jepsen faults`, `all` or `none`.
     #[arg(long, value_delimiter = ',', default_value = "all")]
     pub faults: Vec<String>,
-    /// Lists of samples that are written: `set`, `append`.
+    /// Write workloads to run: `set`, `append`.
     #[arg(long, value_delimiter = ',', default_value = "set,append")]
     pub workloads: Vec<FamilyName>,
-    /// How long faults strike.
+    /// Seconds during which faults are injected.
     #[arg(long, default_value_t = 60)]
     pub seconds: u64,
     /// Mean time between faults, in milliseconds.
     #[arg(long, default_value_t = 2000)]
     pub quiet_ms: u64,
-    /// Clients that write; they share the workloads.
+    /// Number of writing clients, which are divided among the workloads.
     #[arg(long, default_value_t = 8)]
     pub writers: u32,
-    /// Writes a second, of all clients together.
+    /// Writes per second, over all clients.
     #[arg(long, default_value_t = 200.0)]
     pub rate: f64,
-    /// Reads a second.
+    /// Reads per second.
     #[arg(long, default_value_t = 5.0)]
     pub read_rate: f64,
-    /// Series of one of the set's writers: so many samples in a request.
+    /// Number of series per `set` writer, which is also the number of samples per request.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=i64::from(SERIES_PER_WRITER_MAX)))]
     pub width: u32,
-    /// Scrape targets. Default 4, none with --hours-of-samples.
+    /// Number of scrape targets. The default is 4, or 0 with --hours-of-samples.
     #[arg(long)]
     pub targets: Option<usize>,
     /// Seconds between two scrapes.
     #[arg(long, default_value_t = 2)]
     pub scrape_interval: u64,
-    /// How times are judged: by what is promised, or, where others use the machine too, by what that does not explain.
+    /// How strictly time limits are enforced. Use `lenient` on a machine that is shared with other work.
     #[arg(long, value_enum, default_value = "strict")]
     pub time_bounds: TimeBounds,
-    /// New alerts a second, of all sources together. With 0 nodes have no Alertmanager.
+    /// New alerts per second, over all sources. With 0, nodes run without an Alertmanager.
     #[arg(long, default_value_t = 0.0)]
     pub alert_rate: f64,
     /// Which nodes clients write to.
@@ -81,7 +82,7 @@ pub struct RunOptions {
     /// `storage.tsdb.out_of_order_time_window` of the nodes.
     #[arg(long, default_value = "0s")]
     pub late_window: String,
-    /// Samples' time begins so many hours ago and reaches the present at the end of the run.
+    /// Start sample timestamps this many hours in the past. They reach the present at the end of the run.
     #[arg(long, default_value_t = 0.0)]
     pub hours_of_samples: f64,
     /// A flag for `pharos server`. Repeatable.
@@ -104,21 +105,22 @@ impl RunOptions {
         self.workloads.iter().map(family).collect()
     }
 
-    /// What is scraped has the present time, and a head that has seen it takes nothing from hours ago.
+    /// Returns the number of scrape targets. Scraped samples have current timestamps, and a head that has seen those
+    /// rejects samples from hours ago.
     pub(super) fn targets(&self) -> usize {
         self.targets.unwrap_or(if self.hours_of_samples > 0.0 { 0 } else { 4 })
     }
 
     pub(super) fn pharos_text(&self) -> Result<&str> {
-        self.pharos.to_str().context("the program's path is not text")
+        self.pharos.to_str().context("the path of the binary is not valid UTF-8")
     }
 
-    /// `help` is what the program prints when asked for help.
+    /// Returns the settings that determine which faults are possible. `help` is the `--help` output of the binary.
     pub(super) fn setting<'a>(&self, help: &'a str) -> Setting<'a> {
         Setting { nodes: self.nodes, net: self.net, disk: self.disk, help, released: self.released.is_some() }
     }
 
-    /// How nodes are run, so that these faults can strike them.
+    /// Returns the node options that are needed to inject `faults`.
     pub(super) fn node_options(&self, faults: &[Fault]) -> Result<NodeOptions> {
         let authority = if faults.contains(&Fault::Certificate) { Some(Arc::new(Authority::new()?)) } else { None };
         Ok(NodeOptions {

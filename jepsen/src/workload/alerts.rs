@@ -1,5 +1,5 @@
-//! Sources of alerts, to any node that takes them: each says again and again what fires, as a Prometheus does, or measures what a rule of the
-//! nodes has to find.
+//! Alert sources, which send to any node that accepts the request. A source either posts its firing alerts repeatedly,
+//! as Prometheus does, or writes samples from which a rule on the nodes raises the alerts.
 
 use std::time::Duration;
 
@@ -12,31 +12,32 @@ use crate::client::{WriteOutcome, encode};
 use crate::history::{Action, AlertOp, EventDetails, Kind, Sample};
 use crate::receiver::NUMBER;
 
-/// How often a source says what fires, and how long each of its words counts.
+/// An upper bound on the interval at which a source resends its firing alerts. Each posted alert is valid for `LASTS`.
 const RESEND: Duration = Duration::from_secs(5);
 const LASTS: Duration = Duration::from_secs(120);
-/// An end is said again after that, when it is past on every clock. Prometheus says it for a quarter of an hour.
+/// The delay after which a resolution is sent again, when its end time has passed on every clock. Prometheus resends
+/// resolutions for 15 minutes.
 const END_REPEATED_AFTER: Duration = Duration::from_secs(35);
-/// Longest wait at the end for a node that takes a source's last words.
+/// The longest wait, at the end of a run, for a node to accept a source's final updates.
 const LAST_WORDS_MAX: Duration = Duration::from_secs(60);
-/// Alerts of one group come one after the other, from one source.
+/// The number of alert groups per source. All alerts of a group come from one source, one after another.
 const GROUPS_OF_SOURCE: u32 = 5;
-/// 1 while an alert fires, then 0.
+/// The metric that is 1 while an alert fires, and 0 afterwards.
 const METRIC: &str = "jepsen_alert";
 
-/// Alerts of one source.
+/// One source of alerts.
 #[derive(Debug)]
 pub struct Source {
-    /// Counted from 0; its alerts are numbered from a multiple of [`ALERTS_OF_SOURCE`] on.
+    /// The 0-based number of the source. Its alert numbers start at this multiple of `ALERTS_OF_SOURCE`.
     pub number: u32,
-    /// New alerts a second.
+    /// New alerts per second.
     pub rate: f64,
-    /// Whether it measures, and leaves the rest to rules.
+    /// Whether the source writes samples for alerting rules instead of posting alerts.
     pub by_rules: bool,
     pub rng: fastrand::Rng,
 }
 
-/// A rule file that finds what these sources measure, each in a group of rules of its own.
+/// Returns a rule file that raises alerts from the samples of `sources`, with one rule group per source.
 pub fn rules(sources: impl Iterator<Item = u32>, interval: Duration) -> String {
     let interval = interval.as_secs();
     let group = |source| {
@@ -56,9 +57,9 @@ struct Alert {
     began_ms: i64,
     ends_at: Instant,
     ended_ms: Option<i64>,
-    /// A node has heard that it fires.
+    /// Whether a node has accepted the alert.
     is_known: bool,
-    /// A node has heard that it is over. Then it is said once more.
+    /// Whether a node has accepted the resolution. The resolution is then sent once more.
     is_known_over: bool,
     end_repeated_at: Instant,
 }
@@ -70,13 +71,13 @@ impl Alert {
         Self { number, began_ms, ends_at, ended_ms: None, is_known: false, is_known_over: false, end_repeated_at }
     }
 
-    /// Whether its source has something to say of it.
+    /// Returns whether the alert belongs in a request at `now`.
     fn is_sent(&self, now: Instant) -> bool {
         !self.is_known_over || now >= self.end_repeated_at
     }
 }
 
-/// Until stopped; then most of its alerts end, and some go on firing.
+/// Fires alerts until the run stops. Then it resolves most of them and leaves some firing.
 pub async fn fire_until_stopped(mut source: Source, shared: Shared) {
     let (mut alerts, mut made): (Vec<Alert>, u32) = (Vec::new(), 0);
     let started = Instant::now();
@@ -108,7 +109,8 @@ pub async fn fire_until_stopped(mut source: Source, shared: Shared) {
 }
 
 impl Source {
-    /// Says what fires and what is over. An end that was heard is said once more, and forgotten.
+    /// Sends the firing and the resolved alerts. An accepted resolution is sent once more, and the alert is then
+    /// forgotten.
     async fn tell(&mut self, alerts: &mut Vec<Alert>, now: Instant, shared: &Shared) {
         if !alerts.iter().any(|alert| alert.is_sent(now)) {
             return;
@@ -167,7 +169,7 @@ fn posted(alerts: &[Alert], wall: i64) -> Bytes {
         let group = format!("{source}-{}", alert.number % GROUPS_OF_SOURCE);
         let ends = alert.ended_ms.unwrap_or(wall + LASTS.as_millis() as i64);
         let labels = json!({"alertname": "Jepsen", "group": group, NUMBER: alert.number.to_string()});
-        // Prometheus says when an alert began, scripts often do not.
+        // Prometheus sends `startsAt`, and scripts often omit it.
         match source {
             0 => json!({"labels": labels, "startsAt": rfc3339(alert.began_ms), "endsAt": rfc3339(ends)}),
             _ => json!({"labels": labels, "endsAt": rfc3339(ends)}),
@@ -177,7 +179,7 @@ fn posted(alerts: &[Alert], wall: i64) -> Bytes {
     serde_json::to_vec(&body).expect("plain data").into()
 }
 
-/// `2026-01-02T03:04:05.678Z`
+/// Formats a timestamp as in `2026-01-02T03:04:05.678Z`.
 fn rfc3339(ms: i64) -> String {
     let (days, in_day) = (ms.div_euclid(86_400_000), ms.rem_euclid(86_400_000));
     // Days since 0000-03-01, in eras of 400 years.

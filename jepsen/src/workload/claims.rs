@@ -1,4 +1,4 @@
-//! M-lease: asks all nodes, over and over, who leads what.
+//! The M-lease workload, which polls all nodes for the leader of each partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use super::pace::Pace;
 use crate::client::cluster::Status;
 use crate::history::{Action, Claim, EventDetails, Kind};
 
-/// Notes what each node says for the first time.
+/// Polls the nodes until the run stops, and records each claim the first time that a node makes it.
 pub async fn ask_until_stopped(rate: f64, shared: Shared) {
     let mut pace = Pace::new(rate, shared.stop.clone());
     let process = shared.processes.next();
@@ -18,7 +18,7 @@ pub async fn ask_until_stopped(rate: f64, shared: Shared) {
         let endpoints = shared.endpoints.borrow().clone();
         let asked = endpoints.iter().map(|endpoint| shared.client.status(&endpoint.api));
         for (endpoint, status) in endpoints.iter().zip(join_all(asked).await) {
-            // Who does not answer claims nothing.
+            // A node that does not respond makes no claims.
             let Ok(status) = status else { continue };
             let known = known.entry(endpoint.node.clone()).or_default();
             let news: Vec<Claim> = claims(status).filter(|claim| known.insert(claim.clone())).collect();

@@ -1,4 +1,5 @@
-//! A-told: when nodes lose contact to each other, by their logs. What one of them sends then, others do not know.
+//! Watches the process logs for nodes that lose contact with each other, for A-told. During that time, the other nodes
+//! do not know what such a node sends.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,11 +12,12 @@ use tokio::time::sleep;
 use super::Shared;
 use crate::history::{Action, EventDetails, Kind};
 
-/// What a node writes then.
+/// The log message of a node that has lost contact.
 const LOST: &str = "no contact for";
 const LOOK_EACH: Duration = Duration::from_millis(250);
 
-/// Until it is dropped: notifications go on when clients have ended.
+/// Records losses of contact until the future is dropped. It ignores the stop signal, because notifications continue
+/// after the clients have stopped.
 pub async fn note_lost_contacts(shared: Shared) {
     let process = shared.processes.next();
     let mut read: BTreeMap<String, u64> = BTreeMap::new();
@@ -23,7 +25,7 @@ pub async fn note_lost_contacts(shared: Shared) {
         let endpoints = shared.endpoints.borrow().clone();
         for endpoint in endpoints {
             let from = read.entry(endpoint.node.clone()).or_default();
-            // One that was never started has no log.
+            // A node that was never started has no process log.
             let Ok(text) = whole_lines(&endpoint.log, from) else { continue };
             if text.contains(LOST) {
                 shared.recorder.record(process, Kind::Info, Action::ContactLost, EventDetails::node(&endpoint.node));
@@ -33,7 +35,7 @@ pub async fn note_lost_contacts(shared: Shared) {
     }
 }
 
-/// What has come to a log, up to its last whole line.
+/// Reads the complete lines of a process log after the offset `from`, and advances the offset.
 fn whole_lines(log: &Path, from: &mut u64) -> io::Result<String> {
     let mut file = File::open(log)?;
     file.seek(SeekFrom::Start(*from))?;

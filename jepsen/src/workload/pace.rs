@@ -1,11 +1,11 @@
-//! A bounded rate: so many operations a second and no more, also after a pause.
+//! A rate limiter that does not burst to catch up after a pause.
 
 use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-/// Lets one worker do its part.
+/// The rate limiter of one worker.
 #[derive(Debug)]
 pub struct Pace {
     ticks: Interval,
@@ -13,14 +13,14 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// `rate` operations a second.
+    /// Creates a limiter for `rate` operations per second.
     pub fn new(rate: f64, stop: watch::Receiver<bool>) -> Self {
         let mut ticks = interval(Duration::from_secs_f64(1.0 / rate.max(0.001)));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         Self { ticks, stop }
     }
 
-    /// Waits for the next turn; false when the run is to stop.
+    /// Waits for the next turn. Returns false when the run is stopping.
     pub async fn turn(&mut self) -> bool {
         tokio::select! {
             biased;

@@ -1,13 +1,13 @@
-//! PromQL that reads a workload back exactly: raw samples, no interpolation.
+//! PromQL queries that read a workload back exactly, as raw samples without interpolation.
 
 use super::Family;
 
-/// Samples of a writer in the last `range_ms` before the query's time.
+/// Returns a query for a writer's samples in the `range_ms` before the evaluation time.
 pub fn read_query(family: Family, writer: u32, range_ms: i64) -> String {
     format!("{}{{writer=\"{writer}\"}}[{range_ms}ms]", family.metric())
 }
 
-/// How many samples of W-set there are in the last `range_ms`.
+/// Returns a query that counts the W-set samples in the last `range_ms`.
 pub fn count_query(range_ms: i64) -> String {
     format!("sum(count_over_time({}[{range_ms}ms]))", Family::Set.metric())
 }

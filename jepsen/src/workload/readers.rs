@@ -1,4 +1,4 @@
-//! Reads while the run goes on, and the reading of everything at its end.
+//! The reads during a run, and the final read of all data.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -13,19 +13,19 @@ use crate::client::Reading;
 use crate::env::Endpoint;
 use crate::history::{Action, Count, EventDetails, Kind, QueryPath, Read, Sample, Samples};
 
-/// How far back a read goes while the run goes on.
+/// The time range of a read during the run.
 const RECENT: Duration = Duration::from_secs(20);
-/// How much one of the last reads takes at once.
+/// The time range of each final read.
 const SLICE: Duration = Duration::from_secs(60);
-/// Samples that come close together are ahead of the clock, by less than this.
+/// An upper bound on how far timestamps run ahead of the clock when samples are written in quick succession.
 const AHEAD_MS: i64 = 5_000;
-/// How often a load balancer looks which nodes are ready; a part of the time that a node answers on for it.
+/// The interval of the simulated load balancer's readiness checks. It is a fraction of the nodes' shutdown delay.
 const LOOK_PAUSE: Duration = Duration::from_millis(200);
-/// The last reads are tried so often.
+/// The maximum number of attempts for each final read.
 const LAST_ATTEMPTS_MAX: usize = 20;
 const LAST_PAUSE: Duration = Duration::from_millis(500);
 
-/// Reads the newest samples of one writer after the other through any node, and through the next one where there is no answer.
+/// Repeatedly reads the newest samples of a random writer from any node, and retries on the next node after a failure.
 pub async fn read_until_stopped(writers: Vec<(Family, u32)>, rate: f64, mut rng: fastrand::Rng, shared: Shared) {
     let mut pace = Pace::new(rate, shared.stop.clone());
     let mut process = shared.processes.next();
@@ -47,7 +47,7 @@ pub async fn read_until_stopped(writers: Vec<(Family, u32)>, rate: f64, mut rng:
     }
 }
 
-/// A query as its user sees it.
+/// A query as its user sees it, including any retries.
 struct QueryRequest {
     process: u32,
     path: QueryPath,
@@ -66,7 +66,7 @@ impl QueryRequest {
     }
 }
 
-/// Reads all that was ever written from every node; false when a read never had an answer.
+/// Reads all written data from every node. Returns false if any read failed in all its attempts.
 pub async fn read_everything(writers: &[(Family, u32)], shared: &Shared) -> bool {
     let end_ms = shared.clock.now_ms() + AHEAD_MS;
     let endpoints = shared.endpoints.borrow().clone();
@@ -95,7 +95,7 @@ async fn read_patiently(family: Family, wanted: &Read, endpoint: &Endpoint, shar
     false
 }
 
-/// One read; false when it has no answer.
+/// Performs and records one read. Returns false if it failed.
 async fn read(process: u32, family: Family, wanted: Read, endpoint: &Endpoint, shared: &Shared) -> bool {
     let action = |read: Read| match family {
         Family::Set => Action::ReadSet(read),
@@ -113,7 +113,8 @@ async fn read(process: u32, family: Family, wanted: Read, endpoint: &Endpoint, s
     done
 }
 
-/// Samples as a history has them. Those of a set, as they were sent: so they are runs again.
+/// Converts samples to their form in a history. W-set samples are sorted into the order in which they were sent, so
+/// that they form runs again.
 fn in_order(family: Family, mut samples: Vec<Sample>) -> Samples {
     if family == Family::Set {
         samples.sort_unstable_by_key(|sample| (sample.ts_ms, sample.series));
@@ -121,7 +122,7 @@ fn in_order(family: Family, mut samples: Vec<Sample>) -> Samples {
     samples.into_iter().collect()
 }
 
-/// Counts all samples of the set through any node, and through the next one where there is no answer.
+/// Repeatedly counts all W-set samples on any node, and retries on the next node after a failure.
 pub async fn count_until_stopped(rate: f64, mut rng: fastrand::Rng, shared: Shared) {
     let mut pace = Pace::new(rate, shared.stop.clone());
     let mut process = shared.processes.next();
@@ -139,7 +140,8 @@ pub async fn count_until_stopped(rate: f64, mut rng: fastrand::Rng, shared: Shar
     }
 }
 
-/// Counts through nodes that were ready when they were looked at last, and through no other: what a load balancer's clients see.
+/// Repeatedly counts all W-set samples on a node that was ready at its last check, without retries, as clients behind a
+/// load balancer would.
 pub async fn count_balanced_until_stopped(rate: f64, rng: fastrand::Rng, shared: Shared) {
     let ready = Mutex::default();
     tokio::select! {
@@ -167,7 +169,7 @@ async fn count_balanced(rate: f64, mut rng: fastrand::Rng, ready: &Ready, shared
     }
 }
 
-/// Looks over and over which nodes are ready.
+/// Polls the readiness of all nodes indefinitely.
 async fn look(ready: &Ready, shared: &Shared) -> Infallible {
     loop {
         let endpoints = shared.endpoints.borrow().clone();
@@ -186,14 +188,14 @@ async fn look_at(endpoint: &Endpoint, ready: &Ready, shared: &Shared) {
     }
 }
 
-/// Names of nodes.
+/// The names of the nodes that were ready at their last check.
 type Ready = Mutex<BTreeSet<String>>;
 
 fn lock(ready: &Ready) -> MutexGuard<'_, BTreeSet<String>> {
     ready.lock().expect("nobody panics while holding it")
 }
 
-/// One count; false when it has no answer.
+/// Performs and records one count. Returns false if it failed.
 async fn count(process: u32, endpoint: &Endpoint, shared: &Shared) -> bool {
     let invoked = Action::Count(Count::default());
     shared.recorder.record(process, Kind::Invoke, invoked.clone(), EventDetails::node(&endpoint.node));

@@ -1,4 +1,5 @@
-//! M-reg: registers are configuration documents, changed by compare-and-set through any node.
+//! The M-reg workload, which uses configuration documents as registers and changes them by compare-and-swap through any
+//! node.
 
 use super::Shared;
 use super::pace::Pace;
@@ -6,10 +7,10 @@ use crate::client::cluster::{Document, PutOutcome};
 use crate::env::Endpoint;
 use crate::history::{Action, EventDetails, Kind, RegisterCall, RegisterOp};
 
-/// Registers; few, so that clients meet.
+/// The number of registers, which is small so that clients contend.
 const REGISTERS: usize = 5;
 
-/// One client. It swaps the value that it last saw for a new one, that nobody else writes, and reads now and then.
+/// Runs one client. It swaps the value that it last saw for a globally unique one, and occasionally reads.
 pub async fn swap_until_stopped(client: u64, rate: f64, mut rng: fastrand::Rng, shared: Shared) {
     let mut pace = Pace::new(rate, shared.stop.clone());
     let mut process = shared.processes.next();
@@ -33,7 +34,7 @@ pub async fn swap_until_stopped(client: u64, rate: f64, mut rng: fastrand::Rng, 
     }
 }
 
-/// One call.
+/// The context of one call on a register.
 struct RegisterClient<'a> {
     process: u32,
     register: usize,
@@ -42,7 +43,7 @@ struct RegisterClient<'a> {
 }
 
 impl RegisterClient<'_> {
-    /// How it ended, and what the register is known to hold.
+    /// Reads the register, and returns the outcome and the document if it is known.
     async fn read(&self) -> (Kind, Option<Document>) {
         self.note(Kind::Invoke, RegisterCall::Read(None), None);
         match self.shared.client.document(&self.endpoint.api, &name(self.register)).await {
@@ -87,7 +88,7 @@ fn name(register: usize) -> String {
     format!("jepsen-register-{register}")
 }
 
-/// Nothing at first; what nobody wrote is a value that nobody can have written.
+/// Returns the value of a register, or `None` if it is empty. Unparsable content maps to a value that no client writes.
 fn value_of(document: &Document) -> Option<u64> {
     (document.version > 0).then(|| document.content.trim().parse().unwrap_or(u64::MAX))
 }

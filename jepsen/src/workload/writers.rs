@@ -1,4 +1,5 @@
-//! W-set's and W-append's writers. A sample is sent until it is acknowledged or the timeout ends, so it is often sent again.
+//! The writers of W-set and W-append. A write is retried until it is acknowledged or its attempts are used up, so
+//! samples are often sent more than once.
 
 use std::time::Duration;
 
@@ -9,21 +10,21 @@ use super::{Family, Shared, series_of};
 use crate::client::{WriteOutcome, encode};
 use crate::history::{Action, EventDetails, Kind, Sample, Samples};
 
-/// Requests for one operation, at most.
+/// The maximum number of requests for one operation.
 const ATTEMPTS_MAX: usize = 6;
-/// Pause before an unanswered request is sent again.
+/// The pause before a failed request is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// One operation in so many is sent again at once, and one after the next.
+/// One in this many operations is resent immediately, and one in this many after the next operation.
 const RESEND_ONE_IN: u32 = 20;
 
-/// One client that writes.
+/// One writing client.
 #[derive(Debug)]
 pub struct Writer {
     pub family: Family,
     pub number: u32,
-    /// Series of a set's writer, or samples in one request of a list's.
+    /// The number of series for a W-set writer, or the number of samples per request for a W-append writer.
     pub width: u32,
-    /// Operations a second.
+    /// Operations per second.
     pub rate: f64,
     pub rng: fastrand::Rng,
 }
@@ -41,7 +42,7 @@ pub async fn write_until_stopped(mut writer: Writer, shared: Shared) {
         if kind == Kind::Info {
             process = shared.processes.next();
         }
-        // What certainly failed must not come about by being sent again.
+        // A write that certainly failed must not take effect through a resend.
         let newest = Some(body).filter(|_| kind != Kind::Fail);
         for again in [older.take(), newest.clone()].into_iter().flatten() {
             writer.send_again(again, &shared).await;
@@ -72,13 +73,13 @@ impl Writer {
         samples
     }
 
-    /// Sends until the outcome is certain or the timeout ends; gives how it ended.
+    /// Sends a write until it is acknowledged or its attempts are used up, and returns the outcome.
     async fn operation(&mut self, process: u32, samples: Samples, body: &Bytes, shared: &Shared) -> Kind {
         let action = match self.family {
             Family::Set => Action::Add(samples),
             Family::Append => Action::Append(samples),
         };
-        // One after the other, so that a node that hangs costs an operation its timeout once.
+        // Rotate through the nodes, so that an operation does not wait for the same hung node on every attempt.
         let endpoints = shared.path_of(self.number, &mut self.rng);
         let mut endpoint = &endpoints[0];
         shared.recorder.record(process, Kind::Invoke, action.clone(), EventDetails::node(&endpoint.node));
@@ -107,7 +108,8 @@ impl Writer {
         Kind::Info
     }
 
-    /// Now and then, something that was written before. Whatever the answer, nothing may change: not part of the history.
+    /// Occasionally resends an earlier write. It must change nothing whatever the response, so it is not recorded in
+    /// the history.
     async fn send_again(&mut self, body: Bytes, shared: &Shared) {
         if self.rng.u32(0..RESEND_ONE_IN) == 0 {
             shared.client.write(&shared.endpoint(&mut self.rng).api, body).await;

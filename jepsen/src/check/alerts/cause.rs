@@ -1,44 +1,47 @@
-//! Why a notification came twice: the causes after which nobody can know that the receiver has it.
+//! The accepted causes of a duplicate notification. After each of them, the cluster cannot know whether the receiver
+//! got the first one.
 
 use std::ops::Range;
 
 use crate::history::{Action, Event, Kind};
 use crate::nemesis::Fault;
 
-/// Longest attempt, and a while until the others know of it.
+/// The duration of the longest delivery attempt, plus the time for the other nodes to learn of it.
 const ATTEMPT_NS: u64 = 35_000_000_000;
-/// A fault is noted before it strikes, and some take a while to.
+/// The allowed delay between the recording of a fault and its effect. Some faults take a while to inject.
 const STRIKES_NS: u64 = 10_000_000_000;
-/// After a split the two sides need so long to agree on what was sent: gossip, and an attempt that was under way.
+/// The time that both sides of a network partition need after it heals to agree on what was sent. It covers gossip and
+/// an attempt in flight.
 const AGREE_NS: u64 = 40_000_000_000;
-/// A node says that it has lost contact so long after it did.
+/// The delay with which a node reports that it has lost contact.
 const CONTACT_NS: u64 = 15_000_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
-    /// The receiver broke the connection, or never answered.
+    /// The receiver closed the connection or never responded.
     NoAnswer,
-    /// Before others knew what it had sent.
+    /// The sender died before the other nodes learned what it had sent.
     SenderDied,
-    /// It went on, and others did not hear it meanwhile.
+    /// The sender stalled and later resumed, and the other nodes did not hear from it in between.
     SenderStoodStill,
-    /// Each side sends once.
+    /// Each side of a network partition sends the notification once.
     Split,
-    /// As in a split, but nobody has cut them off: a busy machine does that.
+    /// Nodes lost contact without an injected fault, as happens on a busy machine.
     NoContact,
 }
 
-/// What may explain something, from its beginning until all is healed.
+/// A fault that may explain a duplicate, with the time from its injection until it is healed.
 #[derive(Clone, Debug)]
 pub(super) struct FaultSpan<'a> {
     cause: Cause,
     nodes: &'a [String],
-    /// Whether it may have struck others too.
+    /// Whether the fault may also have affected nodes other than `nodes`.
     may_strike_any: bool,
     times: Range<u64>,
 }
 
-/// Faults first: they explain more than the contact that was lost by them.
+/// Returns the spans of all faults, followed by those of lost contact. Faults come first, because they are a better
+/// explanation than the loss of contact that they cause.
 pub(super) fn troubles(events: &[Event]) -> Vec<FaultSpan<'_>> {
     let mut troubles: Vec<FaultSpan<'_>> = Vec::new();
     for event in events {
@@ -89,7 +92,8 @@ impl Cause {
             | Fault::Resize => Some(Self::SenderDied),
             Fault::Pause(_) | Fault::HungDisk | Fault::SlowDisk | Fault::DiskFull => Some(Self::SenderStoodStill),
             Fault::Partition | Fault::LeaderAlone | Fault::Loss(_) | Fault::SlowLink(_) => Some(Self::Split),
-            // Who is told to end has time to tell the others, and clocks decide nothing.
+            // A node that shuts down gracefully has time to inform the others, and notifications do not depend on
+            // clocks.
             Fault::Terminate
             | Fault::Rolling
             | Fault::Upgrade
@@ -100,7 +104,7 @@ impl Cause {
         }
     }
 
-    /// Why `event` says again what `before` has said.
+    /// Returns the cause for which `event` repeats the notification `before`, if there is one.
     pub(super) fn find(before: &Event, event: &Event, troubles: &[FaultSpan<'_>]) -> Option<Self> {
         if before.kind == Kind::Info {
             return Some(Self::NoAnswer);
@@ -115,7 +119,7 @@ impl FaultSpan<'_> {
         if matches!(self.cause, Cause::Split | Cause::NoContact) {
             return self.times.start <= event.t_ns && before.t_ns <= self.times.end.saturating_add(AGREE_NS);
         }
-        // While it sent, or before others knew.
+        // The fault must have begun during the delivery, or before the other nodes learned of it.
         let sent = before.t_ns.saturating_sub(STRIKES_NS)..before.t_ns + ATTEMPT_NS;
         let is_struck = self.may_strike_any || self.nodes.iter().any(|node| Some(node) == before.node.as_ref());
         sent.contains(&self.times.start) && is_struck

@@ -1,26 +1,26 @@
-//! Wing and Gong's search for an order that explains a history, with Lowe's memory of what was tried.
+//! Wing and Gong's search for a linearization of a history, with Lowe's memoization of visited states.
 //!
-//! Calls and returns are one list in order of time. The first call that the register allows is taken out of the list, with its
-//! return; a return that is met first belongs to a call that should have come before, so the last choice is undone. A call
-//! without a return may happen at any time after it, or never.
+//! Calls and returns form one list in time order. The search removes the first call that the register allows from the
+//! list, together with its return. If it meets a return first, that call should have been linearized earlier, so it
+//! backtracks. A call without a return may take effect at any later time, or never.
 
 use std::collections::HashSet;
 
 use crate::history::RegisterCall;
 
-/// A call with its answer.
+/// A register call with its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Call {
     pub call: RegisterCall,
     pub called_ns: u64,
-    /// `None`: it may have happened, or not.
+    /// When the call returned, or `None` if it may or may not have taken effect.
     pub returned_ns: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Linearizable,
-    /// No order exists; `stuck` is the call whose return could be passed least.
+    /// No linearization exists. `stuck` is the call whose return blocked the deepest attempt.
     Impossible {
         stuck: usize,
     },
@@ -29,7 +29,7 @@ pub(super) enum Answer {
 
 type State = Option<u64>;
 
-/// The register after the call; `None` when it could not have answered so.
+/// Returns the state of the register after the call, or `None` if the call's result is impossible in `state`.
 pub(super) fn step(state: State, call: RegisterCall) -> Option<State> {
     match call {
         RegisterCall::Read(seen) => (seen == state).then_some(state),
@@ -90,7 +90,7 @@ struct ListNode {
     next: Option<usize>,
 }
 
-/// A doubly linked list that gives calls out and takes them back where they were.
+/// A doubly linked list from which calls can be removed and later restored to their positions.
 #[derive(Debug)]
 struct List {
     nodes: Vec<ListNode>,
@@ -104,7 +104,7 @@ impl List {
     fn new(calls: &[Call]) -> Self {
         let called = calls.iter().enumerate().map(|(id, call)| (call.called_ns, 0, ListEvent::Call(id)));
         let returned = calls.iter().enumerate();
-        // At the same instant calls come first: then they may overlap.
+        // At equal times, calls sort before returns, so that the operations count as concurrent.
         let returned = returned.filter_map(|(id, call)| Some((call.returned_ns?, 1, ListEvent::Return(id))));
         let mut events: Vec<_> = called.chain(returned).collect();
         events.sort_by_key(|&(at, order, _)| (at, order));
@@ -141,7 +141,7 @@ impl List {
         }
     }
 
-    /// Undoes the last [`Self::lift`] that was not undone.
+    /// Undoes the most recent [`Self::lift`] that is still in effect.
     fn unlift(&mut self, id: usize) {
         if let Some(at) = self.return_of[id] {
             self.link(at);
@@ -177,7 +177,7 @@ impl List {
     }
 }
 
-/// Which calls are done.
+/// The set of calls that have been linearized.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Bits(Vec<u64>);
 

@@ -1,4 +1,5 @@
-//! Planted violations, and random histories judged by three checkers: ours, one that tries every order, and a published one.
+//! Tests with planted violations, and with random histories on which three checkers must agree: this one, a brute-force
+//! one and a published one.
 
 use todc_utils::linearizability::WGLChecker;
 use todc_utils::linearizability::history::{Action as TheirAction, History};
@@ -106,7 +107,8 @@ fn any_order(calls: &[Call], done: u32, state: Option<u64>) -> bool {
     })
 }
 
-/// Calls of random length on a small set of values; answers are those of a real register, a few of them wrong.
+/// Generates calls of random duration over a small set of values. The results come from a real register, except that a
+/// few are made wrong.
 fn random_calls(rng: &mut fastrand::Rng, count: usize, unknowns: bool) -> Vec<Call> {
     let mut state = None;
     let mut now = 0;
@@ -125,7 +127,7 @@ fn random_calls(rng: &mut fastrand::Rng, count: usize, unknowns: bool) -> Vec<Ca
             RegisterCall::Cas { from: Some(from), to, swapped } if rng.u8(0..8) == 0 => cas(from, to, !swapped),
             call => call,
         };
-        // Effects lie at `now`; an interval around it leaves room for other orders.
+        // The call takes effect at `now`. The interval around that time allows other orders.
         let called_ns = 1000 + now - rng.u64(0..8).min(now);
         let unknown = unknowns && !matches!(call, RegisterCall::Read(_)) && rng.u8(0..5) == 0;
         let returned_ns = (!unknown).then(|| 1000 + now + rng.u64(1..8));
@@ -166,7 +168,7 @@ impl Specification for Theirs {
     }
 }
 
-/// As the published checker wants it: every call is its own process, and has a return.
+/// Runs the published checker, which needs every call to be a separate process and to have a return.
 fn their_verdict(calls: &[Call]) -> bool {
     let called = calls.iter().enumerate().map(|(id, call)| (call.called_ns, 0, id, TheirAction::Call(call.call)));
     let returned = calls

@@ -1,11 +1,16 @@
 //! The syntax tree of a PromQL expression.
 //!
-//! Every [`Expr`] carries the span of text it was written in. Equality and hashing ignore spans and compare
-//! floats by their bits, so that equal expressions at different places are equal.
+//! Every [`Expr`] carries the span of its source text. Equality and hashing ignore spans and compare floats by their
+//! bits, so that identical expressions at different positions are equal.
 //!
-//! Invariants of a tree from [`crate::parse_expr`]: types of operands and arguments are checked, no path is longer than
-//! [`crate::DEPTH_MAX`], [`VectorSelector::matchers`] holds the metric name's matcher too. Durations are kept as written:
-//! those that name `step()` or `range()` have no value before the query's times are known, see [`crate::duration`].
+//! A tree from [`crate::parse_expr`] has these invariants:
+//!
+//! - The types of operands and arguments have been checked.
+//! - Its depth is at most [`crate::DEPTH_MAX`].
+//! - [`VectorSelector::matchers`] includes the matcher for the metric name.
+//!
+//! Durations are stored as written. Those that use `step()` or `range()` have no value until the query's times are
+//! known. See [`crate::duration`].
 
 use std::hash::{Hash, Hasher};
 
@@ -18,7 +23,7 @@ pub use crate::operators::{AggregateOp, BinaryOp, UnaryOp};
 use crate::span::Span;
 pub use crate::value_type::ValueType;
 
-/// One node and where it was written.
+/// A node of the syntax tree, with its position in the source text.
 #[derive(Clone, Debug)]
 pub struct Expr {
     pub span: Span,
@@ -39,23 +44,23 @@ pub enum ExprKind {
     Paren(Box<Expr>),
 }
 
-/// The string between quotes, with escapes resolved.
+/// A quoted string, with its escapes resolved.
 ///
-/// Bytes rather than text: `"\xff"` is the single byte 0xff, as in Go. Where a string becomes a label name or a
-/// matcher the parser refuses what is not UTF-8.
+/// The value is a byte string, because `"\xff"` is the single byte 0xff, as in Go. The parser rejects invalid UTF-8
+/// where a string is used as a label name or in a matcher.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct StringLiteral {
     pub value: Vec<u8>,
 }
 
 impl StringLiteral {
-    /// The text, with U+FFFD for bytes that are not UTF-8.
+    /// Returns the value as a string, with U+FFFD in place of invalid UTF-8.
     pub fn text(&self) -> std::borrow::Cow<'_, str> {
         String::from_utf8_lossy(&self.value)
     }
 }
 
-/// `@`: the time at which a selector or subquery is evaluated, whatever the query's time.
+/// The `@` modifier, which fixes the evaluation time of a selector or subquery independently of the query's time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AtModifier {
     Timestamp(TimestampMs),
@@ -65,79 +70,79 @@ pub enum AtModifier {
     End,
 }
 
-/// `name{label="value"} offset 5m @ 10`.
+/// An instant vector selector, such as `name{label="value"} offset 5m @ 10`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct VectorSelector {
-    /// The metric name as written before the braces; `None` when there is none, even if a matcher fixes the name.
+    /// The metric name written before the braces. It is `None` if there is none, even if a matcher fixes the name.
     pub name: Option<String>,
-    /// All conditions in the order written; the name's own, when there is one, comes last.
+    /// All matchers in source order. The matcher for `name`, if there is one, comes last.
     pub matchers: Vec<Matcher>,
-    /// Zero when absent; negative looks ahead.
+    /// The offset, or zero if there is none. A negative offset looks into the future.
     pub offset: DurationValue,
     pub at: Option<AtModifier>,
     pub anchored: bool,
     pub smoothed: bool,
-    /// Set on the second argument of `info()`, which may match everything.
+    /// Whether the selector may match all series. This is set on the second argument of `info()`.
     pub bypass_empty_matcher_check: bool,
 }
 
-/// `selector[range]`. The offset and `@` written after the brackets are those of the selector.
+/// A range selector, `selector[range]`. An offset or `@` after the brackets is stored in the selector.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MatrixSelector {
     pub selector: VectorSelector,
     pub range: DurationValue,
 }
 
-/// `expr[range:step]`.
+/// A subquery, `expr[range:step]`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Subquery {
     pub expr: Box<Expr>,
     pub range: DurationValue,
-    /// `None` when left out: the engine's default evaluation interval.
+    /// The step, or `None` to use the engine's default evaluation interval.
     pub step: Option<DurationValue>,
     pub offset: DurationValue,
     pub at: Option<AtModifier>,
 }
 
-/// `function(args)`.
+/// A function call, `function(args)`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Call {
     pub function: &'static Function,
     pub args: Vec<Expr>,
 }
 
-/// `op by (grouping) (param, expr)`.
+/// An aggregation, `op by (grouping) (param, expr)`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Aggregate {
     pub op: AggregateOp,
     pub expr: Box<Expr>,
-    /// Present exactly when [`AggregateOp::has_param`].
+    /// The parameter, which is present exactly if [`AggregateOp::has_param`] is true.
     pub param: Option<Box<Expr>>,
     pub grouping: Vec<String>,
-    /// `without (grouping)` rather than `by (grouping)`.
+    /// Whether the clause is `without (grouping)` instead of `by (grouping)`.
     pub without: bool,
 }
 
-/// `lhs op rhs`.
+/// A binary operation, `lhs op rhs`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Binary {
     pub op: BinaryOp,
     pub lhs: Box<Expr>,
     pub rhs: Box<Expr>,
-    /// `bool`: a comparison that answers 0 or 1 rather than filtering.
+    /// Whether the `bool` modifier is set, which makes a comparison return 0 or 1 instead of filtering.
     pub return_bool: bool,
-    /// Present exactly when both sides are instant vectors.
+    /// The vector matching, which is present exactly if both operands are instant vectors.
     pub matching: Option<VectorMatching>,
 }
 
-/// `op expr`; a sign before a number literal is part of the literal instead.
+/// A unary operation, `op expr`. A sign before a number literal becomes part of the literal instead.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Unary {
     pub op: UnaryOp,
     pub expr: Box<Expr>,
 }
 
-/// How many series of each side one match group may hold.
+/// The number of series from each side that one match group may contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Cardinality {
     OneToOne,
@@ -160,19 +165,19 @@ impl Cardinality {
     }
 }
 
-/// How series of the two sides of a binary operator find each other.
+/// The rules by which a binary operator matches the series of its two operands.
 #[derive(Clone, Debug)]
 pub struct VectorMatching {
     pub card: Cardinality,
     /// Labels of `on (...)` or `ignoring (...)`.
     pub labels: Vec<String>,
-    /// `on` rather than `ignoring`.
+    /// Whether the clause is `on` instead of `ignoring`.
     pub on: bool,
     /// Labels that `group_left (...)` or `group_right (...)` copies from the "one" side.
     pub include: Vec<String>,
-    /// Value of a left side that has no series for a right one.
+    /// The value to use for the left operand when a right series has no match.
     pub fill_left: Option<f64>,
-    /// Value of a right side that has no series for a left one.
+    /// The value to use for the right operand when a left series has no match.
     pub fill_right: Option<f64>,
 }
 
@@ -197,7 +202,8 @@ impl Expr {
         }
     }
 
-    /// The direct children that are expressions, in Prometheus' order: an aggregation's operand precedes its parameter.
+    /// Returns the direct child expressions in Prometheus' order, in which an aggregation's operand precedes its
+    /// parameter.
     pub fn children(&self) -> Vec<&Expr> {
         match &self.kind {
             ExprKind::Number(_) | ExprKind::String(_) | ExprKind::Vector(_) | ExprKind::Matrix(_) => Vec::new(),
@@ -212,7 +218,7 @@ impl Expr {
         }
     }
 
-    /// As [`Expr::children`], for change in place.
+    /// Returns the same children as [`Expr::children`], mutably.
     pub fn children_mut(&mut self) -> Vec<&mut Expr> {
         match &mut self.kind {
             ExprKind::Number(_) | ExprKind::String(_) | ExprKind::Vector(_) | ExprKind::Matrix(_) => Vec::new(),
@@ -227,7 +233,7 @@ impl Expr {
         }
     }
 
-    /// Calls `visit` on this node, then on all below it, depth first and left to right.
+    /// Calls `visit` on this node and then on all its descendants, depth first and left to right.
     pub fn walk<'a>(&'a self, visit: &mut dyn FnMut(&'a Expr)) {
         visit(self);
         for child in self.children() {
@@ -235,7 +241,7 @@ impl Expr {
         }
     }
 
-    /// As [`Expr::walk`], for change in place. `visit` sees a node before its children.
+    /// Visits the nodes like [`Expr::walk`], mutably. `visit` sees a node before its children.
     pub fn walk_mut(&mut self, visit: &mut dyn FnMut(&mut Expr)) {
         visit(self);
         for child in self.children_mut() {
@@ -243,7 +249,7 @@ impl Expr {
         }
     }
 
-    /// The selector of a vector or matrix selector node.
+    /// Returns the selector of a vector or matrix selector node.
     pub fn selector(&self) -> Option<&VectorSelector> {
         match &self.kind {
             ExprKind::Vector(selector) => Some(selector),
@@ -252,7 +258,7 @@ impl Expr {
         }
     }
 
-    /// As [`Expr::selector`], for change in place.
+    /// Returns the same selector as [`Expr::selector`], mutably.
     pub fn selector_mut(&mut self) -> Option<&mut VectorSelector> {
         match &mut self.kind {
             ExprKind::Vector(selector) => Some(selector),
@@ -261,7 +267,7 @@ impl Expr {
         }
     }
 
-    /// The expression inside any number of parentheses.
+    /// Returns the expression inside any number of parentheses.
     pub fn without_parens(&self) -> &Expr {
         let mut expr = self;
         while let ExprKind::Paren(inner) = &expr.kind {

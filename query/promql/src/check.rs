@@ -1,7 +1,8 @@
-//! Types and other rules that the grammar does not say, checked over a whole tree.
+//! Checks a whole tree for types and other rules that the grammar does not express.
 //!
-//! Also settles what depends on types: only operators between two vectors keep their matching, set operators match many to
-//! many, and the second argument of `info()` may select everything.
+//! The check also finalizes the parts of the tree that depend on types. Only operators between two vectors keep their
+//! vector matching, set operators become many-to-many, and the second argument of `info()` is allowed to match all
+//! series.
 
 use pharos_model::labels::{METRIC_NAME, quote};
 
@@ -10,7 +11,7 @@ use crate::error::{ParseError, ParseErrors};
 use crate::functions::{Arity, FunctionId};
 use crate::span::Span;
 
-/// Checks an expression; all complaints come together.
+/// Checks an expression, and returns all its errors together.
 pub(crate) fn check(mut expr: Expr, input: &str) -> Result<Expr, ParseErrors> {
     let mut checker = Checker { input, errors: Vec::new() };
     checker.expr(&mut expr);
@@ -101,7 +102,7 @@ impl Checker<'_> {
         for (i, arg) in call.args.iter_mut().enumerate() {
             let wanted = match (function.args.get(i), function.arity) {
                 (Some(wanted), _) => *wanted,
-                // There are too many, which was said above.
+                // The excess arguments were already reported above.
                 (None, Arity::Exact) => break,
                 (None, _) => function.args[listed - 1],
             };
@@ -109,7 +110,7 @@ impl Checker<'_> {
         }
     }
 
-    /// The second argument of `info()` says which labels to add, and selects no metric of its own.
+    /// Checks the second argument of `info()`, which selects the labels to add and must not name a metric.
     fn info_selector(&mut self, span: Span, call: &mut Call) {
         let Some(arg) = call.args.get_mut(1) else {
             return;
@@ -130,7 +131,7 @@ impl Checker<'_> {
 
     fn selector(&mut self, span: Span, selector: &VectorSelector) {
         if let Some(name) = &selector.name {
-            // The last matcher is that of the name itself.
+            // The last matcher was generated from the metric name.
             let written = &selector.matchers[..selector.matchers.len() - 1];
             for matcher in written.iter().filter(|matcher| matcher.name == METRIC_NAME) {
                 let (name, other) = (quote(name), quote(&matcher.value));
@@ -193,7 +194,7 @@ impl Checker<'_> {
         }
     }
 
-    /// What stands between the two sides, without the space around it.
+    /// Returns the span between the two operands, without the surrounding whitespace.
     fn operator_span(&self, binary: &Binary) -> Span {
         let (start, end) = (binary.lhs.span.end as usize, binary.rhs.span.start as usize);
         let between = self.input.get(start..end).unwrap_or_default();

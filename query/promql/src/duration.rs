@@ -1,4 +1,4 @@
-//! Durations inside brackets and after `offset`, some of which are known only when the query's times are.
+//! Durations inside brackets and after `offset`. Some can be evaluated only once the query's times are known.
 
 use crate::literal::NumberLiteral;
 use crate::span::Span;
@@ -6,7 +6,7 @@ use crate::span::Span;
 /// A range, a subquery step or an offset.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum DurationValue {
-    /// A literal, in milliseconds; only an offset may be negative.
+    /// A literal in milliseconds. Only an offset may be negative.
     Ms(i64),
     /// Arithmetic on durations, evaluated when start, end and step of the query are known.
     Expr(DurationExpr),
@@ -20,20 +20,21 @@ impl DurationValue {
 #[derive(Clone, Debug)]
 pub struct DurationExpr {
     pub span: Span,
-    /// Whether it was written in parentheses.
+    /// Whether the node was written in parentheses.
     pub wrapped: bool,
     pub kind: DurationExprKind,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum DurationExprKind {
-    /// Seconds.
+    /// A literal in seconds.
     Number(NumberLiteral),
     /// `step()`: the query's step, zero for an instant query.
     Step,
     /// `range()`: end minus start of the query.
     Range,
-    /// What is inside, unchanged: carries the parentheses around a literal. A plus that is written is dropped.
+    /// The inner value, unchanged. This node exists only to carry the parentheses around a literal. A unary plus in the
+    /// source is dropped.
     Plus(Box<DurationExpr>),
     Minus(Box<DurationExpr>),
     Binary {

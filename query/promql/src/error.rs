@@ -1,10 +1,10 @@
-//! Why a text is no PromQL, in Prometheus' words and with its positions.
+//! Parse errors, with the same messages and positions as in Prometheus.
 
 use std::fmt;
 
 use crate::span::Span;
 
-/// One thing wrong with a text, and where.
+/// One parse error and its position.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{position}: parse error: {message}")]
 pub struct ParseError {
@@ -14,15 +14,15 @@ pub struct ParseError {
     pub message: String,
 }
 
-/// Everything found wrong with a text, at least one error, in the order in which it was found.
+/// All errors in an input, in the order in which they were found. There is at least one.
 ///
-/// Displays only the first, as Prometheus does. A syntax error ends the parse, so what follows it is not reported;
-/// type errors are reported together, and only when the syntax is right.
+/// Only the first is displayed, as in Prometheus. A syntax error stops the parser, so later errors are not reported.
+/// Type errors are reported together, and only if the syntax is valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParseErrors(pub(crate) Vec<ParseError>);
 
 impl ParseErrors {
-    /// The error that [`fmt::Display`] shows.
+    /// Returns the error that [`fmt::Display`] shows.
     pub fn first(&self) -> &ParseError {
         &self.0[0]
     }

@@ -1,4 +1,4 @@
-//! Every function of PromQL with its signature. What they compute is left to the engine.
+//! The signatures of all PromQL functions. The query engine implements them.
 
 use std::hash::{Hash, Hasher};
 
@@ -9,11 +9,11 @@ use crate::value_type::ValueType;
 pub struct Function {
     pub id: FunctionId,
     pub name: &'static str,
-    /// Types of the arguments. The last one is that of all further arguments too.
+    /// The types of the arguments. The last type also applies to any further arguments.
     pub args: &'static [ValueType],
     pub arity: Arity,
     pub returns: ValueType,
-    /// Whether it must be switched on, see [`crate::ParserOptions::experimental_functions`].
+    /// Whether the function must be enabled with [`crate::ParserOptions::experimental_functions`].
     pub experimental: bool,
 }
 
@@ -21,9 +21,9 @@ pub struct Function {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arity {
     Exact,
-    /// The last listed argument may be missing, and up to this many may come in its place.
+    /// The last listed argument may be omitted, or given up to this many times.
     Optional(usize),
-    /// The last listed argument may be missing or repeated at will.
+    /// The last listed argument may be omitted, or given any number of times.
     Unbounded,
 }
 
@@ -33,13 +33,13 @@ impl Function {
         FUNCTIONS.binary_search_by(|function| function.name.cmp(name)).ok().map(|at| &FUNCTIONS[at])
     }
 
-    /// All functions, sorted by name.
+    /// Returns all functions, sorted by name.
     pub fn all() -> &'static [Self] {
         FUNCTIONS
     }
 }
 
-/// A function is itself: there is one entry for each.
+/// Compares by id, because the table has exactly one entry per function.
 impl PartialEq for Function {
     fn eq(&self, other: &Self) -> bool {
         self.id == other.id
@@ -56,13 +56,13 @@ impl Hash for Function {
 
 macro_rules! functions {
     ($($id:ident $name:literal ($($arg:ident),*) $arity:ident $(($count:literal))? -> $returns:ident, $stage:ident;)*) => {
-        /// Names a function, for `match`.
+        /// The identifier of a function, for use in `match`.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
         pub enum FunctionId {
             $(#[doc = concat!("`", $name, "()`")] $id,)*
         }
 
-        /// Sorted by name.
+        /// All functions, sorted by name.
         const FUNCTIONS: &[Function] = &[
             $(Function {
                 id: FunctionId::$id,

@@ -1,4 +1,4 @@
-//! Expressions as the JSON tree that the query API's `parse_query` answers and user interfaces draw.
+//! Converts expressions to the JSON tree that the `parse_query` endpoint returns and that user interfaces display.
 
 use pharos_model::{Matcher, number};
 use serde_json::{Value, json};
@@ -11,9 +11,9 @@ use crate::duration::DurationValue;
 use crate::functions::{Arity, Function};
 
 impl Expr {
-    /// The tree as JSON. Durations are milliseconds; those that depend on the query's times are 0.
+    /// Returns the tree as JSON. Durations are in milliseconds, and those that depend on the query's times are 0.
     pub fn to_json(&self) -> Value {
-        // A function for each kind keeps the frame of this recursion small.
+        // Each kind has its own function, to keep the stack frame of this recursion small.
         match &self.kind {
             ExprKind::Number(literal) => number_json(literal),
             ExprKind::String(literal) => json!({"type": "stringLiteral", "val": literal.text()}),
@@ -29,7 +29,7 @@ impl Expr {
     }
 }
 
-/// An object of a type with further fields.
+/// Builds a JSON object with `type` set to `kind`, followed by `fields`.
 fn object<const N: usize>(kind: &str, fields: [(&str, Value); N]) -> Value {
     let kind = std::iter::once(("type".to_owned(), Value::from(kind)));
     Value::Object(kind.chain(fields.map(|(name, value)| (name.to_owned(), value))).collect())

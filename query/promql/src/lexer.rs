@@ -1,8 +1,9 @@
-//! Cuts a text into words. What a character means depends on where it stands: there are states for the
-//! expression itself, the inside of braces, the duration language inside brackets, and (in [`series`]) the values of a series
-//! description and its histogram literals.
+//! The lexer, which splits the input into tokens. The meaning of a character depends on the lexer's state. There are
+//! states for the expression itself, for the inside of braces, for duration expressions inside brackets, and (in
+//! [`series`]) for the values of a series description and its histogram literals.
 //!
-//! Positions and texts of errors are Prometheus'; a few of its positions lie behind the offending character, and are kept so.
+//! Error messages and positions match those of Prometheus, including a few positions that lie after the offending
+//! character.
 
 mod number;
 mod series;
@@ -11,43 +12,43 @@ mod string;
 use crate::operators::BinaryOp;
 use crate::token::{Keyword, Token, TokenKind};
 
-/// A text that is not made of words. Where it begins, and what to tell the user.
+/// A lexical error, with its start offset and the message for the user.
 #[derive(Debug)]
 pub(crate) struct LexError {
     pub(crate) start: usize,
     pub(crate) message: String,
 }
 
-/// Where the next word stands.
+/// The context in which the next token is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Statements,
     InsideBraces,
-    /// Inside `[...]`, as long as only operators, parentheses and `step()` and its kind were seen.
+    /// Inside `[...]`, as long as only operators, parentheses and duration functions such as `step()` have been read.
     Duration,
     ValueSequence,
     Histogram,
     Buckets,
 }
 
-/// What a state answers: a word, or that it only skipped something.
+/// The result of one scan: a token, or `None` if input was only skipped.
 type Scanned = Result<Option<TokenKind>, String>;
 
 #[derive(Debug)]
 pub(crate) struct Lexer<'a> {
     input: &'a str,
     state: State,
-    /// Everything before is consumed.
+    /// The byte offset of the first unconsumed character.
     pos: usize,
-    /// Where the word being read began.
+    /// The byte offset at which the current token starts.
     start: usize,
     paren_depth: usize,
     bracket_open: bool,
-    /// A colon was seen since `[`.
+    /// Whether a colon has been read since `[`.
     got_colon: bool,
-    /// A number or duration was seen inside brackets.
+    /// Whether a number or duration has been read inside brackets.
     got_duration: bool,
-    /// The text is a series description.
+    /// Whether the input is a series description.
     series: bool,
 }
 
@@ -66,12 +67,12 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// For `metric{labels} value value ...`.
+    /// Creates a lexer for a series description, `metric{labels} value value ...`.
     pub(crate) fn for_series(input: &'a str) -> Self {
         Self { series: true, ..Self::new(input) }
     }
 
-    /// The next word; [`TokenKind::Eof`] for ever once the text has ended.
+    /// Returns the next token. At the end of the input, every call returns [`TokenKind::Eof`].
     pub(crate) fn next_token(&mut self) -> Result<Token<'a>, LexError> {
         loop {
             self.start = self.pos;
@@ -124,7 +125,7 @@ impl<'a> Lexer<'a> {
         while self.take_if(&wanted) {}
     }
 
-    /// An error whose place is behind what was read, not at its start.
+    /// Returns an error that is positioned after the consumed input instead of at the start of the token.
     fn error_behind(&mut self, message: String) -> Scanned {
         self.start = self.pos;
         Err(message)
@@ -219,7 +220,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// Inside `{...}`: no keywords, other operators.
+    /// Scans a token inside `{...}`, where there are no keywords and the operators differ.
     fn inside_braces(&mut self) -> Scanned {
         use TokenKind as T;
         if self.peek() == Some('#') {
@@ -255,7 +256,7 @@ impl<'a> Lexer<'a> {
         }))
     }
 
-    /// Inside `[...]`.
+    /// Scans a token inside `[...]`.
     fn duration_expression(&mut self) -> Scanned {
         use {BinaryOp as B, TokenKind as T};
         let Some(c) = self.advance() else {
@@ -308,7 +309,7 @@ impl<'a> Lexer<'a> {
         }))
     }
 
-    /// `step`, `range`, `min_of` or `max_of`, the first letter of which is read.
+    /// Scans `step`, `range`, `min_of` or `max_of`. The first letter has already been consumed.
     fn duration_word(&mut self, first: char) -> Option<TokenKind> {
         if !matches!(first.to_ascii_lowercase(), 's' | 'r' | 'm') {
             return None;
@@ -317,19 +318,19 @@ impl<'a> Lexer<'a> {
         TokenKind::of_duration_word(&self.input[self.start..self.pos])
     }
 
-    /// A comment up to the end of its line.
+    /// Scans a comment up to the end of its line.
     fn comment(&mut self) -> Scanned {
         self.take_while(|c| c != '\n' && c != '\r');
         Ok(Some(TokenKind::Comment))
     }
 
-    /// An identifier or keyword, the first character of which is read.
+    /// Scans an identifier or keyword. The first character has already been consumed.
     fn word(&mut self) -> Scanned {
         self.take_while(|c| is_alphanumeric(c) || c == ':');
         let word = &self.input[self.start..self.pos];
         let plain = if word.contains(':') { TokenKind::MetricIdentifier } else { TokenKind::Identifier };
         let kind = match TokenKind::of_word(word) {
-            // These came late to the language: metrics of that name must go on working.
+            // These keywords are recent additions to PromQL, so metrics with the same names must keep working.
             Some(TokenKind::Keyword(Keyword::Fill | Keyword::FillLeft | Keyword::FillRight))
                 if !self.rest().trim_start_matches(is_space).starts_with('(') =>
             {
@@ -357,7 +358,7 @@ fn is_alphanumeric(c: char) -> bool {
     is_alpha(c) || c.is_ascii_digit()
 }
 
-/// A character in single quotes as Go's `%q` writes it; the end of the text shows as U+FFFD.
+/// Formats a character in single quotes like Go's `%q`. The end of the input is shown as U+FFFD.
 fn quote_char(c: Option<char>) -> String {
     match c.unwrap_or(char::REPLACEMENT_CHARACTER) {
         '\'' => "'\\''".into(),

@@ -1,6 +1,6 @@
-//! PromQL: lexer, parser, spanned syntax tree, printer, and the test-script language.
+//! The PromQL lexer, parser, syntax tree with spans, printer and test-script language.
 //!
-//! Nothing is evaluated here, and nothing is read or written: text in, trees and errors out.
+//! This crate evaluates nothing and performs no I/O. It turns text into trees or errors.
 
 pub mod ast;
 pub mod duration;
@@ -31,21 +31,21 @@ pub use script::Script;
 pub use span::Span;
 pub use value_type::ValueType;
 
-/// Longest path from the root of an expression to a leaf, in nodes. Deeper ones are refused, so that whoever walks
-/// a tree may recurse. A chain of operators, `a + b + c`, is as deep as it has operands.
+/// The maximum depth of an expression, in nodes. Deeper expressions are rejected, so that code can walk a tree
+/// recursively. A chain of operators such as `a + b + c` is as deep as it has operands.
 pub const DEPTH_MAX: usize = 256;
 
-/// Most parentheses, calls, brackets and signs around any part of an expression.
+/// The maximum number of parentheses, calls, brackets and signs around any part of an expression.
 pub const NESTING_MAX: usize = 100;
 
-/// Longest text that is parsed, in bytes.
+/// The maximum length of the input in bytes.
 pub const TEXT_BYTES_MAX: usize = 512 * 1024;
 
-/// Parts of the language that can be switched, each with the feature flag that Prometheus has for it.
-/// The default is that of Prometheus 3.14: only duration expressions are on.
+/// Optional language features, each corresponding to a Prometheus feature flag. The default matches Prometheus 3.14,
+/// where only duration expressions are enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ParserOptions {
-    /// `promql-experimental-functions`: functions marked so, `limitk` and `limit_ratio`.
+    /// `promql-experimental-functions`: the functions marked as experimental, `limitk` and `limit_ratio`.
     pub experimental_functions: bool,
     /// `promql-duration-expr`: arithmetic on durations in brackets and offsets.
     pub duration_expressions: bool,
@@ -56,14 +56,14 @@ pub struct ParserOptions {
 }
 
 impl ParserOptions {
-    /// Everything on.
+    /// All features enabled.
     pub const ALL: Self = Self {
         experimental_functions: true,
         duration_expressions: true,
         extended_range_selectors: true,
         binop_fill_modifiers: true,
     };
-    /// Everything off.
+    /// All features disabled.
     pub const NONE: Self = Self {
         experimental_functions: false,
         duration_expressions: false,
@@ -80,21 +80,22 @@ impl Default for ParserOptions {
 
 /// Parses an expression and checks its types.
 ///
-/// Errors read as Prometheus': `1:5: parse error: unexpected identifier "b" in aggregation`. A text longer than
-/// [`TEXT_BYTES_MAX`], nested deeper than [`NESTING_MAX`] or of a tree deeper than [`DEPTH_MAX`] is refused.
+/// Errors read like those of Prometheus: `1:5: parse error: unexpected identifier "b" in aggregation`. The input is
+/// rejected if it is longer than [`TEXT_BYTES_MAX`], is nested deeper than [`NESTING_MAX`], or yields a tree deeper
+/// than [`DEPTH_MAX`].
 pub fn parse_expr(text: &str, options: &ParserOptions) -> Result<Expr, ParseErrors> {
     parser::parse(text, options)
 }
 
-/// Parses a selector such as `up{job="x"}`, as the `match[]` parameters of the API have it. One that every series satisfies
-/// is taken: only some callers have to refuse that.
+/// Parses a selector such as `up{job="x"}`, as used in the API's `match[]` parameters. A selector that matches every
+/// series is accepted, because only some callers need to reject it.
 pub fn parse_metric_selector(text: &str, options: &ParserOptions) -> Result<Vec<Matcher>, ParseErrors> {
     parser::parse_selector(text, options)
 }
 
 /// Parses one line of a series description.
 ///
-/// `AxN` stands for N+1 times A, `A+BxN` for A and N more values that each add B, `_xN` for N gaps.
+/// `AxN` expands to N+1 times A. `A+BxN` expands to A followed by N values that each add B. `_xN` expands to N gaps.
 pub fn parse_series_description(text: &str) -> Result<SeriesDescription, ParseErrors> {
     parser::parse_series(text)
 }

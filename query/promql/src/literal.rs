@@ -1,4 +1,4 @@
-//! What number and string literals stand for, with Go's rules and error texts.
+//! Parses number and string literals, with Go's rules and error messages.
 
 use std::hash::{Hash, Hasher};
 
@@ -6,24 +6,24 @@ use pharos_model::escapes::unescape;
 use pharos_model::labels::quote;
 use pharos_model::number::{parse_float_checked, parse_uint};
 
-/// `1.5`, `0x1f`, `Inf`, and a duration in the place of a number: `5m` is 300.
+/// A number literal such as `1.5`, `0x1f` or `Inf`, or a duration used as a number (`5m` is 300).
 #[derive(Clone, Copy, Debug)]
 pub struct NumberLiteral {
     /// A number's value, or a duration in seconds.
     pub value: f64,
-    /// Whether it was written as a duration, which is how it is printed again.
+    /// Whether the literal was written as a duration, in which case it is also printed as one.
     pub is_duration: bool,
 }
 
 impl NumberLiteral {
-    /// The literal behind a minus. A NaN keeps its bits, since it has no sign to print.
+    /// Returns the negated literal. NaN keeps its bits, because it is printed without a sign.
     pub(crate) fn negated(self) -> Self {
         let value = if self.value.is_nan() { self.value } else { -self.value };
         Self { value, ..self }
     }
 }
 
-/// By its bits, as all floats of a tree.
+/// Compares the value by its bits, like all floats in a syntax tree.
 impl PartialEq for NumberLiteral {
     fn eq(&self, other: &Self) -> bool {
         (self.value.to_bits(), self.is_duration) == (other.value.to_bits(), other.is_duration)
@@ -38,8 +38,8 @@ impl Hash for NumberLiteral {
     }
 }
 
-/// The value of a number literal: an integer in base 2, 8 (also by a leading zero), 10 or 16, or else a float.
-/// `Err` says why as Go's `strconv.ParseFloat` does.
+/// Parses a number literal: an integer in base 2, 8 (also with just a leading zero), 10 or 16, or else a float. The
+/// error message matches that of Go's `strconv.ParseFloat`.
 pub(crate) fn parse_number(text: &str) -> Result<f64, String> {
     if let Some(integer) = parse_uint(text).filter(|integer| i64::try_from(*integer).is_ok()) {
         return Ok(integer as f64);
@@ -47,7 +47,7 @@ pub(crate) fn parse_number(text: &str) -> Result<f64, String> {
     parse_float_checked(text).map_err(|error| format!("strconv.ParseFloat: parsing {}: {error}", quote(text)))
 }
 
-/// The bytes of a quoted string.
+/// Returns the bytes of a quoted string, with escapes resolved.
 pub(crate) fn unquote(quoted: &str) -> Vec<u8> {
     let (quote, inner) = (quoted.as_bytes()[0], &quoted[1..quoted.len() - 1]);
     match quote {
@@ -56,7 +56,7 @@ pub(crate) fn unquote(quoted: &str) -> Vec<u8> {
     }
 }
 
-/// A string as Go's `strconv.Quote` writes it, bytes that are no UTF-8 as `\xff`.
+/// Quotes a string like Go's `strconv.Quote`. Bytes that are not valid UTF-8 are written in the form `\xff`.
 pub(crate) fn quote_bytes(bytes: &[u8]) -> String {
     let mut out = String::from("\"");
     for chunk in bytes.utf8_chunks() {

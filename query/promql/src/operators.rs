@@ -1,4 +1,4 @@
-//! The operators and aggregations of PromQL: names, precedence, classes.
+//! The operators and aggregations of PromQL, with their names and classes.
 
 /// A sign before an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -69,7 +69,7 @@ impl BinaryOp {
         matches!(self, Self::Eq | Self::NotEq | Self::Less | Self::LessEq | Self::Greater | Self::GreaterEq)
     }
 
-    /// `and`, `or`, `unless`.
+    /// Returns whether this is `and`, `or` or `unless`.
     pub fn is_set(self) -> bool {
         matches!(self, Self::And | Self::Or | Self::Unless)
     }
@@ -114,7 +114,7 @@ impl AggregateOp {
         }
     }
 
-    /// Whether a parameter comes before the operand. It is a scalar, or a string for `count_values`.
+    /// Returns whether a parameter precedes the operand. The parameter is a scalar, or a string for `count_values`.
     pub fn has_param(self) -> bool {
         matches!(
             self,
@@ -122,7 +122,7 @@ impl AggregateOp {
         )
     }
 
-    /// Whether it needs the experimental functions switched on.
+    /// Returns whether the aggregation requires experimental functions to be enabled.
     pub fn is_experimental(self) -> bool {
         matches!(self, Self::Limitk | Self::LimitRatio)
     }

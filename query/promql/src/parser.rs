@@ -1,12 +1,12 @@
-//! From words to a tree: recursive descent, operators by precedence.
+//! A recursive descent parser, with precedence climbing for operators.
 //!
-//! A syntax error is reported with what encloses it ("in aggregation", "in offset"), which is what the innermost
-//! construct with a message of its own says; the others inherit. Words are read only when they are needed, so that errors
-//! come in Prometheus' order. The first syntax error ends the parse, complaints about meaning do not.
+//! A syntax error names its context, such as "in aggregation" or "in offset". The innermost construct that defines a
+//! context sets it, and other constructs inherit it. Tokens are read lazily, so that errors occur in the same order as
+//! in Prometheus. The first syntax error stops the parser, but semantic errors do not.
 //!
-//! [`expr`] has the operators, [`call`] calls and aggregations, [`modifier`] what is written behind a selector, [`selector`] what
-//! stands in braces, [`duration`] the duration language, [`series`] the series descriptions of test scripts. Types are
-//! left to [`crate::check`].
+//! [`expr`] parses operators, [`call`] calls and aggregations, [`modifier`] the modifiers after a selector,
+//! [`selector`] label matchers, [`duration`] duration expressions, and [`series`] the series descriptions of test
+//! scripts. Types are checked in [`crate::check`].
 
 mod call;
 mod duration;
@@ -24,13 +24,13 @@ use crate::{DEPTH_MAX, NESTING_MAX, ParserOptions, TEXT_BYTES_MAX};
 
 pub(crate) use series::parse_series;
 
-/// The parse cannot go on; the reason is in [`Parser::errors`].
+/// The marker that parsing cannot continue. The reason is in [`Parser::errors`].
 #[derive(Debug)]
 struct ParseAborted;
 
 type Parse<T> = Result<T, ParseAborted>;
 
-/// What a syntax error is said to be in, and what was expected there; both may be empty.
+/// The context that a syntax error names, and the input that was expected. Either may be empty.
 #[derive(Clone, Copy, Debug)]
 struct Context {
     within: &'static str,
@@ -45,7 +45,7 @@ impl Context {
     }
 }
 
-/// An expression and the number of nodes on its longest path. Boxed early, since it is moved through every level of the descent.
+/// An expression and its depth in nodes. It is boxed early, because it is moved through every level of the descent.
 struct MeasuredExpr {
     expr: Box<Expr>,
     depth: usize,
@@ -55,12 +55,13 @@ struct Parser<'a> {
     lexer: Lexer<'a>,
     input: &'a str,
     options: ParserOptions,
-    /// The word after the last one taken, once somebody asked for it.
+    /// The next token, if it has been peeked at.
     lookahead: Option<Token<'a>>,
-    /// End of the last number, duration or closing bracket read: where selectors, calls and aggregations end.
+    /// The end offset of the last number, duration or closing bracket that was read. Selectors, calls and aggregations
+    /// end there.
     last_closing: usize,
     context: Context,
-    /// Expressions being parsed around the current one.
+    /// The number of unfinished expressions that enclose the current one.
     nesting: usize,
     errors: Vec<ParseError>,
 }
@@ -99,7 +100,7 @@ impl<'a> Parser<'a> {
         Ok(parser)
     }
 
-    /// The result, unless there was anything to complain about.
+    /// Returns the result, or the errors if any were recorded.
     fn finish<T>(self, parsed: Parse<T>) -> Result<T, ParseErrors> {
         match parsed {
             Ok(result) if self.errors.is_empty() => Ok(result),
@@ -111,7 +112,7 @@ impl<'a> Parser<'a> {
         self.errors.push(ParseError { span, position: span.position(self.input), message: message.into() });
     }
 
-    /// The next word, without taking it.
+    /// Returns the next token without consuming it.
     fn peek(&mut self) -> Parse<Token<'a>> {
         if let Some(token) = self.lookahead {
             return Ok(token);
@@ -139,19 +140,19 @@ impl<'a> Parser<'a> {
         Ok(self.peek()?.kind)
     }
 
-    /// Takes the next word, whatever it is.
+    /// Consumes the next token.
     fn take(&mut self) -> Parse<Token<'a>> {
         let token = self.peek()?;
         self.lookahead = None;
         Ok(token)
     }
 
-    /// Takes the next word if it is of this kind.
+    /// Consumes the next token if it is of the given kind.
     fn take_if(&mut self, kind: TokenKind) -> Parse<Option<Token<'a>>> {
         if self.peek_kind()? == kind { self.take().map(Some) } else { Ok(None) }
     }
 
-    /// Takes a word of this kind; anything else is an error of the current context.
+    /// Consumes a token of the given kind. Any other token is an error in the current context.
     fn expect(&mut self, kind: TokenKind) -> Parse<Token<'a>> {
         match self.take_if(kind)? {
             Some(token) => Ok(token),
@@ -159,7 +160,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// As [`Self::expect`], with a context for this word only.
+    /// Consumes a token like [`Self::expect`], but reports an error in `context`.
     fn expect_in(&mut self, kind: TokenKind, context: Context) -> Parse<Token<'a>> {
         match self.take_if(kind)? {
             Some(token) => Ok(token),
@@ -167,7 +168,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The next word has no place here.
+    /// Reports the next token as unexpected and aborts the parse.
     fn unexpected<T>(&mut self) -> Parse<T> {
         self.unexpected_in(self.context)
     }
@@ -185,7 +186,7 @@ impl<'a> Parser<'a> {
         Err(ParseAborted)
     }
 
-    /// Runs `parse` with the context that its errors are reported in.
+    /// Runs `parse` with `context` as the context of its errors.
     fn within<T>(&mut self, context: Context, parse: impl FnOnce(&mut Self) -> Parse<T>) -> Parse<T> {
         let outer = std::mem::replace(&mut self.context, context);
         let result = parse(self);
@@ -193,7 +194,7 @@ impl<'a> Parser<'a> {
         result
     }
 
-    /// Begins an expression inside another, unless that is too deep; [`Self::leave`] ends it.
+    /// Enters a nested expression, or fails if the nesting is too deep. [`Self::leave`] exits it.
     fn enter(&mut self) -> Parse<()> {
         if self.nesting == NESTING_MAX {
             let span = self.peek()?.span();
@@ -213,7 +214,7 @@ impl<'a> Parser<'a> {
         Err(ParseAborted)
     }
 
-    /// A node over children of which the deepest has `depth` levels.
+    /// Builds a node whose deepest child has `depth` levels. Fails if the tree becomes too deep.
     fn tree(&mut self, span: Span, kind: ExprKind, depth: usize) -> Parse<MeasuredExpr> {
         if depth >= DEPTH_MAX {
             return self.too_deep(span);
@@ -221,7 +222,7 @@ impl<'a> Parser<'a> {
         Ok(MeasuredExpr { expr: Box::new(Expr::new(span, kind)), depth: depth + 1 })
     }
 
-    /// Stands in for an expression that was complained about, so that the parse can go on.
+    /// Returns a substitute for an expression whose error was already recorded, so that parsing can continue.
     fn placeholder(&mut self, span: Span) -> MeasuredExpr {
         debug_assert!(!self.errors.is_empty(), "a placeholder never reaches a caller");
         let zero = ExprKind::Number(NumberLiteral { value: 0.0, is_duration: false });

@@ -1,17 +1,17 @@
-//! Expressions over several lines, as the query API's `format_query` lays them out: what fits into a line stays in
-//! one, what does not is split at its operator, parentheses or arguments and indented.
+//! Formats expressions over several lines, as the `format_query` endpoint does. An expression that fits on one line
+//! stays on it. A longer one is split at its operator, parentheses or arguments, and indented.
 
 use std::fmt::{self, Display, Write};
 
 use crate::ast::{Aggregate, Binary, Call, Expr, ExprKind, Subquery, Unary};
 use crate::printer::{Head, Left, Operator, Suffix};
 
-/// Longest text that is left in one line, without its indentation, in bytes.
+/// The maximum length in bytes of an expression that stays on one line, excluding its indentation.
 const LINE_BYTES_MAX: usize = 100;
 const INDENT: &str = "  ";
 
 impl Expr {
-    /// The expression laid out over lines.
+    /// Returns the expression formatted over one or more lines.
     pub fn pretty(&self) -> String {
         let mut layout = Layout { out: String::new() };
         layout.expr(self, 0);
@@ -19,7 +19,8 @@ impl Expr {
     }
 }
 
-/// Writes lines into one text. A function for each kind of node keeps the frames of the recursion small.
+/// The writer of the formatted text. Each kind of node has its own method, to keep the stack frames of the recursion
+/// small.
 struct Layout {
     out: String,
 }
@@ -29,11 +30,11 @@ impl Layout {
         self.out.extend(std::iter::repeat_n(INDENT, level));
     }
 
-    /// One expression, indented unless its parent goes on in the same line (level 0).
+    /// Writes one expression at an indentation level. Level 0 is used when it continues its parent's line.
     fn expr(&mut self, expr: &Expr, level: usize) {
         match &expr.kind {
             ExprKind::Unary(unary) => self.unary(unary, level),
-            // Prometheus does not indent it either.
+            // Prometheus does not indent a short subquery either.
             ExprKind::Subquery(_) if fits(expr) => self.plain(expr, 0),
             _ if fits(expr) => self.plain(expr, level),
             ExprKind::Aggregate(aggregate) => self.aggregate(aggregate, level),
@@ -54,7 +55,7 @@ impl Layout {
         write!(self.out, "{text}").expect("a string takes all text");
     }
 
-    /// Parts on lines of their own between `open` and a closing parenthesis.
+    /// Writes `open`, then each part on its own line, then a closing parenthesis.
     fn enclosed(&mut self, open: impl Display, parts: &[&Expr], level: usize) {
         self.plain(open, level);
         for (i, part) in parts.iter().enumerate() {
@@ -91,7 +92,7 @@ impl Layout {
         self.write(Suffix(subquery));
     }
 
-    /// The sign goes between the indentation and the text of the operand.
+    /// Writes a unary expression, with the sign between the indentation and the text of the operand.
     fn unary(&mut self, unary: &Unary, level: usize) {
         let begin = self.out.len();
         self.expr(&unary.expr, level);
@@ -101,7 +102,7 @@ impl Layout {
     }
 }
 
-/// Whether the text of an expression is short enough for one line. Prints no more of it than that takes.
+/// Returns whether an expression fits on one line. It stops formatting as soon as the limit is exceeded.
 fn fits(expr: &Expr) -> bool {
     struct Line {
         left: usize,

@@ -1,5 +1,5 @@
-//! Expressions as text, in Prometheus' one normal form. What is printed parses to the same expression, but for the
-//! order of its matchers, which are sorted.
+//! Prints expressions in the canonical form of Prometheus. The output parses to the same expression, except that
+//! matchers are sorted.
 
 use std::fmt::{self, Display, Formatter, Write as _};
 
@@ -101,7 +101,7 @@ impl Display for DurationExpr {
     }
 }
 
-/// An aggregation up to its arguments: `sum by (a) `.
+/// The part of an aggregation before its arguments, such as `sum by (a) `.
 pub(crate) struct Head<'a>(pub(crate) &'a Aggregate);
 
 impl Display for Head<'_> {
@@ -117,8 +117,8 @@ impl Display for Head<'_> {
     }
 }
 
-/// The left side of a binary operator. Infinity prints as `+Inf`, but as the base of a power its sign would be read as one of the
-/// whole power.
+/// The left operand of a binary operator. Infinity normally prints as `+Inf`, but as the base of a power it prints
+/// without the sign, which would otherwise apply to the whole power.
 pub(crate) struct Left<'a>(pub(crate) &'a Binary);
 
 impl Display for Left<'_> {
@@ -131,7 +131,7 @@ impl Display for Left<'_> {
     }
 }
 
-/// A binary operator and its modifiers: `== bool on (a) group_left ()`.
+/// A binary operator and its modifiers, such as `== bool on (a) group_left ()`.
 pub(crate) struct Operator<'a>(pub(crate) &'a Binary);
 
 impl Display for Operator<'_> {
@@ -148,7 +148,7 @@ impl Display for Operator<'_> {
     }
 }
 
-/// What a subquery writes behind its expression.
+/// The part of a subquery after its expression.
 pub(crate) struct Suffix<'a>(pub(crate) &'a Subquery);
 
 impl Display for Suffix<'_> {
@@ -208,7 +208,7 @@ fn write_labels(f: &mut Formatter<'_>, labels: &[String]) -> fmt::Result {
     f.write_char(')')
 }
 
-/// The name and the matchers, sorted by their text.
+/// Writes the metric name and the matchers, sorted by their text.
 fn write_metric(f: &mut Formatter<'_>, selector: &VectorSelector) -> fmt::Result {
     let name = selector.name.as_deref().unwrap_or_default();
     f.write_str(name)?;

@@ -1,7 +1,7 @@
-//! Test scripts: samples to load, expressions to evaluate, and what must come out.
+//! Parses test scripts, which contain samples to load, expressions to evaluate and the expected results.
 //!
-//! The language is that of Prometheus' `promqltest`. A script is a list of commands, each of which ends at an empty line; `#`
-//! starts a comment line. Nothing is run here: whoever has an engine walks the commands.
+//! The language is that of Prometheus' `promqltest`. A script is a list of commands, each of which ends at an empty
+//! line. `#` starts a comment line. This module runs nothing: the caller executes the commands against an engine.
 //!
 //! ```text
 //! load 1m
@@ -28,7 +28,7 @@ pub struct Script {
     pub commands: Vec<Command>,
 }
 
-/// One command and the line it starts at, counted from one.
+/// One command and the 1-based number of its first line.
 #[derive(Debug)]
 pub struct Command {
     pub line: usize,
@@ -37,13 +37,13 @@ pub struct Command {
 
 #[derive(Debug)]
 pub enum CommandKind {
-    /// Forget all samples.
+    /// Deletes all samples.
     Clear,
     Load(Load),
     Eval(Box<Eval>),
 }
 
-/// Why a text is no script, and the line, counted from one.
+/// An error in a script, with its 1-based line number.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct ScriptError {
@@ -52,7 +52,7 @@ pub struct ScriptError {
     pub problem: ScriptErrorKind,
 }
 
-/// What is wrong with a line of a script.
+/// The kind of error in a line of a script.
 #[derive(Debug, thiserror::Error)]
 pub enum ScriptErrorKind {
     #[error("invalid command {0:?}")]
@@ -72,7 +72,7 @@ pub enum ScriptErrorKind {
     Parse(#[from] ParseErrors),
     #[error("invalid `@st` item {item:?}: {why}")]
     StartTimestamp { item: String, why: &'static str },
-    #[error("`@st` line has no sample line of the same labels behind it")]
+    #[error("`@st` line is not followed by a sample line with the same labels")]
     LoneStartTimestamps,
     #[error("`@st` line has {starts} values but the sample line has {samples}")]
     StartTimestampCount { starts: usize, samples: usize },
@@ -91,7 +91,7 @@ pub enum ScriptErrorKind {
 }
 
 impl Script {
-    /// Parses a whole script; expressions are parsed with everything experimental switched on.
+    /// Parses a whole script, with all experimental PromQL features enabled.
     pub fn parse(text: &str) -> Result<Self, ScriptError> {
         let mut lines = Lines::new(text);
         let mut commands = Vec::new();
@@ -112,7 +112,7 @@ impl Script {
     }
 }
 
-/// The lines of a script without comments and the space around them.
+/// The trimmed lines of a script. Comment lines are returned as empty.
 struct Lines<'a> {
     lines: std::iter::Enumerate<std::str::Split<'a, char>>,
 }
@@ -122,20 +122,20 @@ impl<'a> Lines<'a> {
         Self { lines: text.split('\n').enumerate() }
     }
 
-    /// The next line and its number.
+    /// Returns the next line and its number.
     fn next_line(&mut self) -> Option<(usize, &'a str)> {
         let (index, line) = self.lines.next()?;
         let line = line.trim();
         Some((index + 1, if line.starts_with('#') { "" } else { line }))
     }
 
-    /// The next line that belongs to the current command; an empty line ends the command and is taken.
+    /// Returns the next line of the current command. An empty line ends the command and is consumed.
     fn next_in_command(&mut self) -> Option<(usize, &'a str)> {
         self.next_line().filter(|(_, line)| !line.is_empty())
     }
 }
 
-/// A duration of a command, in milliseconds.
+/// Parses a duration in a command into milliseconds.
 fn duration_ms(line: usize, what: &'static str, text: &str) -> Result<i64, ScriptError> {
     pharos_model::duration::parse_ms(text).map_err(|source| ScriptError {
         line,
@@ -143,13 +143,13 @@ fn duration_ms(line: usize, what: &'static str, text: &str) -> Result<i64, Scrip
     })
 }
 
-/// Splits off the first word; what follows has no space in front.
+/// Splits off the first word, and trims leading whitespace from the rest.
 fn split_word(text: &str) -> (&str, &str) {
     let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
     (word, rest.trim_start())
 }
 
-/// Takes a word that must be `word`.
+/// Returns the rest of `text` if its first word is `word`.
 fn strip_word<'a>(text: &'a str, word: &str) -> Option<&'a str> {
     let (first, rest) = split_word(text);
     (first == word).then_some(rest)

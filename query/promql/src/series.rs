@@ -1,5 +1,5 @@
-//! Series descriptions, the language in which test scripts and rule tests write down samples:
-//! `up{job="a"} 1 _ 1x3 0+10x4 stale {{schema:0 sum:5 count:4 buckets:[1 2 1]}}`.
+//! Series descriptions, the notation for samples in test scripts and rule tests: `up{job="a"} 1 _ 1x3 0+10x4 stale
+//! {{schema:0 sum:5 count:4 buckets:[1 2 1]}}`.
 
 pub(crate) mod histogram;
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use pharos_model::{FloatHistogram, LabelSet};
 
-/// Most values that one description may stand for, repetitions counted.
+/// The maximum number of values in one description, after repetitions are expanded.
 pub const SEQUENCE_VALUES_MAX: usize = 1_000_000;
 
 /// One series and its values, one for each interval.
@@ -22,16 +22,16 @@ pub struct SeriesDescription {
 pub enum SequenceValue {
     /// `_`: no sample.
     Omitted,
-    /// A float; `stale` is the staleness marker.
+    /// A float sample. `stale` is parsed as the staleness marker.
     Float(f64),
     Histogram {
         histogram: Arc<FloatHistogram>,
-        /// Whether the counter reset hint was written down, so that an expectation must look at it.
+        /// Whether the counter reset hint was written explicitly, in which case an expectation must check it.
         hint_given: bool,
     },
 }
 
-/// Floats by their bits, so that NaNs compare.
+/// Compares floats by their bits, so that NaN equals itself.
 impl PartialEq for SequenceValue {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {

@@ -1,7 +1,6 @@
-//! Where in the query text a node was written.
-//! Warnings of the engine and all parse errors name the place as `line:column`.
+//! Positions in the query text. Engine warnings and all parse errors report them as `line:column`.
 
-/// Byte offsets into the query text: `start` in, `end` out.
+/// A range of byte offsets in the query text. `start` is inclusive and `end` is exclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Span {
     pub start: u32,
@@ -14,12 +13,12 @@ impl Span {
         Self { start: offset(start), end: offset(end) }
     }
 
-    /// From the start of this span to the end of `last`.
+    /// Returns the span from the start of this one to the end of `last`.
     pub fn to(self, last: Self) -> Self {
         Self { start: self.start, end: last.end }
     }
 
-    /// `line:column` of the start, both counted from one and the column in bytes, as Prometheus puts it.
+    /// Formats the start as `line:column`, as Prometheus does. Both are 1-based, and the column is in bytes.
     pub fn position(self, text: &str) -> String {
         let start = self.start as usize;
         if text.is_empty() {

@@ -1,4 +1,4 @@
-//! The words of PromQL, and how error texts call them.
+//! The tokens of PromQL, and their descriptions in error messages.
 
 use pharos_model::CounterResetHint;
 use pharos_model::labels::quote;
@@ -6,10 +6,10 @@ use pharos_model::labels::quote;
 use crate::operators::{AggregateOp, BinaryOp};
 use crate::span::Span;
 
-/// Longest value that an error text shows whole, in characters.
+/// The maximum number of characters of a value that an error message shows.
 const SHOWN_CHARS_MAX: usize = 10;
 
-/// A word and the text it was written as.
+/// A token and its source text.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Token<'a> {
     pub(crate) kind: TokenKind,
@@ -22,7 +22,7 @@ pub(crate) enum TokenKind {
     Eof,
     Comment,
     Identifier,
-    /// An identifier with a colon in it: can only be a metric's name.
+    /// An identifier that contains a colon, and so can only be a metric name.
     MetricIdentifier,
     Number,
     Duration,
@@ -47,7 +47,7 @@ pub(crate) enum TokenKind {
     Aggregate(AggregateOp),
     Keyword(Keyword),
     Preprocessor(Preprocessor),
-    /// Between the values of a series description, where space has a meaning.
+    /// Whitespace between the values of a series description, where it is significant.
     Space,
     /// `_` in a series description.
     Blank,
@@ -61,7 +61,7 @@ pub(crate) enum TokenKind {
     ResetHint(CounterResetHint),
 }
 
-/// Words with a meaning of their own that may still be label or metric names.
+/// Keywords, which may also be label or metric names in some positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keyword {
     Anchored,
@@ -79,7 +79,7 @@ pub(crate) enum Keyword {
     Without,
 }
 
-/// Words that stand for the query's own times, or compute with durations.
+/// Keywords that refer to the query's own times or compute with durations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Preprocessor {
     Start,
@@ -107,7 +107,7 @@ pub(crate) enum Descriptor {
 }
 
 impl TokenKind {
-    /// The word with a meaning of its own that an identifier is, in any case of its letters.
+    /// Returns the token kind of a reserved word, ignoring case, or `None` for an ordinary identifier.
     pub(crate) fn of_word(word: &str) -> Option<Self> {
         use {AggregateOp as A, BinaryOp as B, Keyword as K, Preprocessor as P};
         Some(match word.to_ascii_lowercase().as_str() {
@@ -149,7 +149,7 @@ impl TokenKind {
         })
     }
 
-    /// The words that are also known inside brackets, where no other word is.
+    /// Returns the token kind of a duration function's name. These are the only words that are valid inside brackets.
     pub(crate) fn of_duration_word(word: &str) -> Option<Self> {
         Some(Self::Preprocessor(match word.to_ascii_lowercase().as_str() {
             "step" => Preprocessor::Step,
@@ -160,7 +160,7 @@ impl TokenKind {
         }))
     }
 
-    /// Whether the word may name a metric.
+    /// Returns whether the token can be a metric name.
     pub(crate) fn is_metric_name(self) -> bool {
         use Keyword as K;
         match self {
@@ -174,7 +174,7 @@ impl TokenKind {
         }
     }
 
-    /// Whether the word may be a label's name in `by (...)` and its kind.
+    /// Returns whether the token can be a label name in `by (...)` and similar clauses.
     pub(crate) fn is_grouping_label(self) -> bool {
         match self {
             Self::Identifier | Self::MetricIdentifier | Self::Aggregate(_) | Self::Preprocessor(_) => true,
@@ -184,7 +184,7 @@ impl TokenKind {
         }
     }
 
-    /// Whether an expression can begin with it.
+    /// Returns whether an expression can begin with this token.
     pub(crate) fn begins_expression(self) -> bool {
         self.is_metric_name()
             || matches!(
@@ -204,7 +204,7 @@ impl Token<'_> {
         Span::new(self.start, self.start + self.text.len())
     }
 
-    /// What an error text calls it.
+    /// Returns the description of the token for error messages.
     pub(crate) fn description(self) -> String {
         let quoted = || {
             if self.text.chars().count() > SHOWN_CHARS_MAX {

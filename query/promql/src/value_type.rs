@@ -1,6 +1,6 @@
-//! The types of expressions, of functions' arguments and of their results.
+//! The types of expressions, function arguments and function results.
 
-/// What an expression evaluates to.
+/// The type of the value that an expression evaluates to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ValueType {
     Scalar,
@@ -12,7 +12,7 @@ pub enum ValueType {
 }
 
 impl ValueType {
-    /// The name the query API uses.
+    /// Returns the name that the query API uses.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Scalar => "scalar",
@@ -22,7 +22,7 @@ impl ValueType {
         }
     }
 
-    /// The name error texts use.
+    /// Returns the name that error messages use.
     pub fn documented(self) -> &'static str {
         match self {
             Self::Scalar => "scalar",

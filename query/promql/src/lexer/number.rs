@@ -1,15 +1,15 @@
-//! Numbers and durations.
+//! Scans numbers and durations.
 
 use super::{Lexer, Scanned, State, is_alphanumeric};
 use crate::token::TokenKind;
 
 impl Lexer<'_> {
-    /// Whether a number starts with `c`, which is read.
+    /// Returns whether `c`, which has already been consumed, starts a number.
     pub(super) fn begins_number(&self, c: char) -> bool {
         c.is_ascii_digit() || (c == '.' && self.peek().is_some_and(|next| next.is_ascii_digit()))
     }
 
-    /// A number or duration, the first character of which is read.
+    /// Scans a number or duration. The first character has already been consumed.
     pub(super) fn number_or_duration(&mut self) -> Scanned {
         self.pos = self.start;
         if self.state == State::Duration {
@@ -24,17 +24,17 @@ impl Lexer<'_> {
         Err(format!("bad number or duration syntax: {}", self.quoted_word()))
     }
 
-    /// What was read of the current word, for an error text.
+    /// Returns the consumed part of the current token in quotes, for an error message.
     pub(super) fn quoted_word(&self) -> String {
         pharos_model::labels::quote(&self.input[self.start..self.pos])
     }
 
-    /// Reads on from where [`Self::scan_number`] gave up, at a unit.
+    /// Scans the rest of a duration, starting at the unit at which [`Self::scan_number`] stopped.
     fn scan_duration_rest(&mut self) -> bool {
         if !self.take_if(|c| "smhdwy".contains(c)) {
             return false;
         }
-        // For `ms`. Units that do not exist, such as `hs`, are found when the duration is evaluated.
+        // Accept the `s` of `ms`. Invalid units such as `hs` are rejected when the duration is evaluated.
         self.take('s');
         while self.take_if(|c| c.is_ascii_digit()) {
             self.take_while(|c| c.is_ascii_digit());
@@ -43,15 +43,16 @@ impl Lexer<'_> {
             }
             self.take('s');
         }
-        // The character that spoils it shows in the error text.
+        // Consume the offending character, so that it appears in the error message.
         !self.take_if(is_alphanumeric)
     }
 
-    /// Reads what looks like a number. `false` when it is none; then what was read shows in the error text.
+    /// Scans a number. Returns `false` if the input is not a number, in which case the consumed part appears in the
+    /// error message.
     pub(super) fn scan_number(&mut self) -> bool {
         let begin = self.pos;
         let mut hexadecimal = false;
-        // `0x` would be ambiguous in a series description, where `x` repeats.
+        // `0x` would be ambiguous in a series description, where `x` means repetition.
         if !self.series && self.take('0') && self.take_if(|c| matches!(c, 'x' | 'X')) {
             self.take('_');
             hexadecimal = true;

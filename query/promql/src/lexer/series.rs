@@ -1,4 +1,4 @@
-//! Words of series descriptions: the values behind the labels, and histogram literals `{{...}}` among them.
+//! Scans the tokens of series descriptions: the values after the labels, including histogram literals `{{...}}`.
 
 use pharos_model::CounterResetHint;
 
@@ -7,7 +7,7 @@ use crate::operators::BinaryOp;
 use crate::token::{Descriptor, TokenKind};
 
 impl Lexer<'_> {
-    /// Between values, where space separates and is a word.
+    /// Scans a token in the value sequence, where whitespace is a separator token.
     pub(super) fn value_sequence(&mut self) -> Scanned {
         use TokenKind as T;
         let Some(c) = self.advance() else {
@@ -25,19 +25,19 @@ impl Lexer<'_> {
             'x' => T::Times,
             '_' => T::Blank,
             c if self.begins_number(c) => return self.plain_number(),
-            // What is no word here is found by the parser.
+            // The parser rejects identifiers that are invalid here.
             c if is_alpha(c) => return self.word(),
             c => return Err(format!("unexpected character in series sequence: {}", quote_char(Some(c)))),
         }))
     }
 
-    /// A run of space, the first of which is read: one word, shown as its first character.
+    /// Scans a run of whitespace as one token. The first character has already been consumed.
     fn space(&mut self) -> Scanned {
         self.take_while(is_space);
         Ok(Some(TokenKind::Space))
     }
 
-    /// A number without unit, the first character of which is read.
+    /// Scans a number without a unit. The first character has already been consumed.
     fn plain_number(&mut self) -> Scanned {
         self.pos = self.start;
         if self.scan_number() {
@@ -47,7 +47,7 @@ impl Lexer<'_> {
         }
     }
 
-    /// Between `{{` and `}}`, outside brackets.
+    /// Scans a token between `{{` and `}}`, outside brackets.
     pub(super) fn histogram(&mut self) -> Scanned {
         use TokenKind as T;
         let incomplete = |c| Err(format!("histogram description incomplete unexpected: {}", quote_char(c)));
@@ -72,7 +72,7 @@ impl Lexer<'_> {
         }))
     }
 
-    /// A key of a histogram literal or one of its words, the first character of which is read.
+    /// Scans a key or a keyword value of a histogram literal. The first character has already been consumed.
     fn histogram_word(&mut self) -> Scanned {
         use Descriptor as D;
         self.take_while(is_alpha);
@@ -102,7 +102,7 @@ impl Lexer<'_> {
         Ok(Some(TokenKind::Descriptor(key)))
     }
 
-    /// Between `[` and `]` of a histogram literal.
+    /// Scans a token between `[` and `]` of a histogram literal.
     pub(super) fn buckets(&mut self) -> Scanned {
         use TokenKind as T;
         let invalid = |c| Err(format!("invalid character in buckets description: {}", quote_char(c)));

@@ -1,10 +1,11 @@
-//! Strings and their escape sequences.
+//! Scans strings and their escape sequences.
 
 use super::{Lexer, Scanned};
 use crate::token::TokenKind;
 
 impl Lexer<'_> {
-    /// A string, the opening quote of which is read. Checks escapes, and leaves resolving them to [`crate::literal`].
+    /// Scans a string whose opening quote has already been consumed. Escapes are validated here and resolved in
+    /// [`crate::literal`].
     pub(super) fn string(&mut self, quote: char) -> Scanned {
         let raw = quote == '`';
         loop {
@@ -12,7 +13,7 @@ impl Lexer<'_> {
                 None if raw => return Err("unterminated raw string".into()),
                 None => return Err("unterminated quoted string".into()),
                 Some('\n') if !raw => return Err("unterminated quoted string".into()),
-                // What could not be decoded was replaced by this before it came here.
+                // Invalid UTF-8 was replaced by this character before the input reached the lexer.
                 Some(char::REPLACEMENT_CHARACTER) => return Err("invalid UTF-8 rune".into()),
                 Some('\\') if !raw => self.escape(quote)?,
                 Some(c) if c == quote => return Ok(Some(TokenKind::String)),
@@ -21,7 +22,7 @@ impl Lexer<'_> {
         }
     }
 
-    /// An escape sequence, the backslash of which is read.
+    /// Scans an escape sequence whose backslash has already been consumed.
     fn escape(&mut self, quote: char) -> Result<(), String> {
         let (digits, base, max) = match self.peek() {
             Some('a' | 'b' | 'f' | 'n' | 'r' | 't' | 'v' | '\\') => {
@@ -59,7 +60,7 @@ impl Lexer<'_> {
     }
 }
 
-/// A character as Go's `%#U` writes it: `U+0078 'x'`.
+/// Formats a character like Go's `%#U`, for example `U+0078 'x'`.
 fn unicode_name(c: char) -> String {
     if c.is_control() { format!("U+{:04X}", u32::from(c)) } else { format!("U+{:04X} '{c}'", u32::from(c)) }
 }

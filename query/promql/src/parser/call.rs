@@ -1,4 +1,4 @@
-//! Function calls and aggregations.
+//! Parses function calls and aggregations.
 
 use pharos_model::labels::quote;
 
@@ -14,7 +14,7 @@ const GROUPING_OPEN: Context = Context::new("grouping opts", "\"(\"");
 const GROUPING_LABEL: Context = Context::new("grouping opts", "label");
 const GROUPING_NEXT: Context = Context::new("grouping opts", "\",\" or \")\"");
 
-/// `by (labels)` or `without (labels)`; the default groups by no label.
+/// A `by (labels)` or `without (labels)` clause. The default groups by no labels.
 #[derive(Default)]
 struct Grouping {
     without: bool,
@@ -22,7 +22,7 @@ struct Grouping {
 }
 
 impl Parser<'_> {
-    /// A name that may be that of a function.
+    /// Parses a function call, or a selector if no parenthesis follows the name.
     pub(super) fn call_or_selector(&mut self) -> Parse<MeasuredExpr> {
         let name = self.take()?;
         if self.peek_kind()? != TokenKind::LeftParen {
@@ -40,7 +40,7 @@ impl Parser<'_> {
         self.tree(span, ExprKind::Call(Call { function, args }), depth)
     }
 
-    /// Arguments in parentheses, and the depth of the deepest.
+    /// Parses arguments in parentheses, and returns them with the depth of the deepest one.
     fn arguments(&mut self) -> Parse<(Vec<Expr>, usize)> {
         self.expect(TokenKind::LeftParen)?;
         let (mut args, mut depth) = (Vec::new(), 0);
@@ -65,7 +65,7 @@ impl Parser<'_> {
         }
     }
 
-    /// The name of an aggregation, which names a metric when nothing of an aggregation follows.
+    /// Parses an aggregation. If no parenthesis or grouping clause follows, the name is parsed as a metric name.
     pub(super) fn aggregate_or_selector(&mut self, op: AggregateOp) -> Parse<MeasuredExpr> {
         use TokenKind as T;
         let name = self.take()?;
@@ -98,7 +98,7 @@ impl Parser<'_> {
         self.tree(span, ExprKind::Aggregate(Aggregate { op, expr, param, grouping, without }), depth)
     }
 
-    /// What is wrong with an aggregation of so many arguments.
+    /// Returns the error, if any, for the aggregation `op` with `given` arguments.
     fn aggregate_complaint(&self, op: AggregateOp, given: usize) -> Option<String> {
         let wanted = if op.has_param() { 2 } else { 1 };
         match () {
@@ -124,7 +124,7 @@ impl Parser<'_> {
         Ok(Some(Grouping { without, labels: self.grouping_labels()? }))
     }
 
-    /// Label names in parentheses; a comma may come last.
+    /// Parses label names in parentheses. A trailing comma is allowed.
     pub(super) fn grouping_labels(&mut self) -> Parse<Vec<String>> {
         self.expect_in(TokenKind::LeftParen, GROUPING_OPEN)?;
         let mut labels = Vec::new();
@@ -159,7 +159,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Takes a keyword if it is next.
+    /// Consumes `keyword` if it is the next token.
     pub(super) fn take_keyword(&mut self, keyword: Keyword) -> Parse<bool> {
         Ok(self.take_if(TokenKind::Keyword(keyword))?.is_some())
     }

@@ -1,7 +1,7 @@
-//! Numbers, durations, and arithmetic on durations in brackets and behind `offset`.
+//! Parses numbers, durations, and duration arithmetic in brackets and after `offset`.
 //!
-//! Behind `offset` a number, `step()` and its kind end the duration, so that `x offset 5m * 2` multiplies `x`; only
-//! what begins with a parenthesis goes on.
+//! After `offset`, a number or a duration function such as `step()` ends the duration, so `x offset 5m * 2` multiplies
+//! `x`. Only a duration that starts with a parenthesis continues with further operators.
 
 use super::expr::Precedence;
 use super::{Parse, Parser};
@@ -12,16 +12,16 @@ use crate::literal;
 use crate::span::Span;
 use crate::token::{Preprocessor, TokenKind};
 
-/// Most seconds of a duration: 2^63 nanoseconds.
+/// The maximum duration in seconds, which is 2^63 nanoseconds.
 const SECONDS_MAX: f64 = 9_223_372_036_854_775_808.0 / 1e9;
 
-/// A duration and the number of nodes on its longest path.
+/// A duration expression and its depth in nodes.
 struct Duration {
     expr: DurationExpr,
     depth: usize,
 }
 
-/// A plus or minus, and where.
+/// A unary plus or minus and its position.
 #[derive(Clone, Copy)]
 struct Sign {
     span: Span,
@@ -29,7 +29,7 @@ struct Sign {
 }
 
 impl Parser<'_> {
-    /// A number, or a duration in seconds.
+    /// Parses a number, or a duration as seconds.
     pub(super) fn number_literal(&mut self) -> Parse<(Span, NumberLiteral)> {
         let token = match self.peek_kind()? {
             TokenKind::Number | TokenKind::Duration => self.take()?,
@@ -48,7 +48,7 @@ impl Parser<'_> {
         Ok((token.span(), NumberLiteral { value, is_duration }))
     }
 
-    /// A number or duration with or without a sign.
+    /// Parses a number or duration with an optional sign.
     pub(super) fn signed_number(&mut self) -> Parse<f64> {
         let sign = self.take_sign()?;
         let (_, number) = self.number_literal()?;
@@ -64,7 +64,7 @@ impl Parser<'_> {
         Ok(Some(Sign { span: self.take()?.span(), negative }))
     }
 
-    /// A range or a step.
+    /// Parses a range or a step. A literal must be greater than 0.
     pub(super) fn positive_duration(&mut self) -> Parse<DurationValue> {
         let duration = self.duration(Precedence::Or)?.expr;
         if let DurationExprKind::Number(number) = duration.kind
@@ -75,7 +75,7 @@ impl Parser<'_> {
         Ok(value_of(duration))
     }
 
-    /// What stands behind `offset`.
+    /// Parses the duration after `offset`.
     pub(super) fn offset_duration(&mut self) -> Parse<DurationValue> {
         let duration = match self.take_sign()? {
             Some(sign) => self.signed_offset(sign)?,
@@ -87,7 +87,7 @@ impl Parser<'_> {
         Ok(value_of(duration.expr))
     }
 
-    /// What stands behind `offset` and a sign.
+    /// Parses the duration after `offset` and a sign.
     fn signed_offset(&mut self, sign: Sign) -> Parse<Duration> {
         match self.peek_kind()? {
             TokenKind::LeftParen => {
@@ -102,7 +102,8 @@ impl Parser<'_> {
                 let operand = self.duration(Precedence::Product.of_right_side())?;
                 let signed = self.signed(sign, operand)?;
                 let mut duration = self.duration_from(signed, Precedence::Or)?;
-                // Once the two signs are folded into a literal, only parentheses keep what follows it in the offset.
+                // The two signs are folded into the literal, so only parentheses keep the following operators inside
+                // the offset when it is printed.
                 duration.expr.wrapped |= matches!(duration.expr.kind, DurationExprKind::Binary { .. });
                 Ok(duration)
             }
@@ -113,7 +114,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Arithmetic of operators that bind at least as strongly as `weakest`.
+    /// Parses duration arithmetic with operators that bind at least as strongly as `weakest`.
     fn duration(&mut self, weakest: Precedence) -> Parse<Duration> {
         self.enter()?;
         let operand = match self.take_sign()? {
@@ -128,7 +129,7 @@ impl Parser<'_> {
         Ok(duration)
     }
 
-    /// As [`Self::duration`], the first operand being parsed.
+    /// Continues [`Self::duration`] after the first operand has been parsed.
     fn duration_from(&mut self, mut lhs: Duration, weakest: Precedence) -> Parse<Duration> {
         while let TokenKind::Operator(operator) = self.peek_kind()?
             && let Some(op) = duration_op(operator)
@@ -149,7 +150,7 @@ impl Parser<'_> {
         Ok(lhs)
     }
 
-    /// A literal, `step()`, `range()`, `min_of(a, b)`, `max_of(a, b)` or a duration in parentheses.
+    /// Parses a literal, `step()`, `range()`, `min_of(a, b)`, `max_of(a, b)` or a duration in parentheses.
     fn duration_operand(&mut self) -> Parse<Duration> {
         match self.peek_kind()? {
             TokenKind::Number | TokenKind::Duration => {
@@ -196,7 +197,7 @@ impl Parser<'_> {
         self.duration_binary(span, op, lhs, rhs)
     }
 
-    /// A sign before a duration: part of a literal, and dropped when it is a plus before anything else.
+    /// Applies a sign to a duration. The sign is folded into a literal, and a plus before anything else is dropped.
     fn signed(&mut self, sign: Sign, mut operand: Duration) -> Parse<Duration> {
         let span = sign.span.to(operand.expr.span);
         if let DurationExprKind::Number(number) = &mut operand.expr.kind {
@@ -212,7 +213,8 @@ impl Parser<'_> {
         self.duration_node(span, DurationExprKind::Minus(Box::new(operand.expr)), operand.depth)
     }
 
-    /// Marks a duration as written in parentheses. A literal cannot carry the mark, so it gets a plus that does.
+    /// Marks a duration as written in parentheses. A literal cannot carry the mark, so it is wrapped in a `Plus` node
+    /// that does.
     fn wrapped(&mut self, mut inner: Duration, span: Span) -> Parse<Duration> {
         if matches!(inner.expr.kind, DurationExprKind::Number(_)) {
             inner = self.duration_node(span, DurationExprKind::Plus(Box::new(inner.expr)), inner.depth)?;
@@ -253,7 +255,7 @@ fn duration_op(op: BinaryOp) -> Option<DurationOp> {
     })
 }
 
-/// A literal becomes milliseconds, by way of Go's nanoseconds; everything else stays as it is.
+/// Converts a literal to milliseconds, rounding through nanoseconds as Go does. Any other expression stays unevaluated.
 fn value_of(duration: DurationExpr) -> DurationValue {
     match duration.kind {
         DurationExprKind::Number(number) => DurationValue::Ms((number.value * 1e9).round() as i64 / 1_000_000),
@@ -261,7 +263,8 @@ fn value_of(duration: DurationExpr) -> DurationValue {
     }
 }
 
-/// Go's `time.Duration.Seconds`: the whole seconds and the rest are converted apart.
+/// Converts milliseconds to seconds like Go's `time.Duration.Seconds`, which converts the whole seconds and the
+/// remainder separately.
 fn seconds_of_ms(ms: i64) -> f64 {
     (ms / 1000) as f64 + (ms % 1000 * 1_000_000) as f64 / 1e9
 }

@@ -1,11 +1,11 @@
-//! Operators and their modifiers, signs, parentheses and literals.
+//! Parses operators and their modifiers, signs, parentheses and literals.
 
 use super::{MeasuredExpr, Parse, Parser};
 use crate::ast::{Binary, BinaryOp, Cardinality, ExprKind, StringLiteral, Unary, UnaryOp, VectorMatching};
 use crate::literal;
 use crate::token::{Keyword, TokenKind};
 
-/// How strongly operators bind, weakest first. Signs bind like [`Precedence::Product`].
+/// The precedence levels of operators, weakest first. Signs bind like [`Precedence::Product`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Precedence {
     Or,
@@ -13,7 +13,7 @@ pub(super) enum Precedence {
     Comparison,
     Sum,
     Product,
-    /// Right-associative, all others are left-associative.
+    /// The only right-associative level. All others are left-associative.
     Power,
 }
 
@@ -30,7 +30,7 @@ impl Precedence {
         }
     }
 
-    /// The weakest operator that may appear on the right side of one of this precedence.
+    /// Returns the weakest precedence that may appear in the right operand of an operator with this precedence.
     pub(super) fn of_right_side(self) -> Self {
         match self {
             Self::Or => Self::And,
@@ -42,7 +42,7 @@ impl Precedence {
     }
 }
 
-/// What stands between a binary operator and its right side.
+/// The modifiers between a binary operator and its right operand.
 struct BinaryModifiers {
     return_bool: bool,
     matching: VectorMatching,
@@ -53,7 +53,7 @@ impl Parser<'_> {
         self.binary(Precedence::Or)
     }
 
-    /// An expression of operators that bind at least as strongly as `weakest`.
+    /// Parses an expression with operators that bind at least as strongly as `weakest`.
     fn binary(&mut self, weakest: Precedence) -> Parse<MeasuredExpr> {
         self.enter()?;
         let mut lhs = self.operand()?;
@@ -118,7 +118,7 @@ impl Parser<'_> {
         Ok(BinaryModifiers { return_bool, matching })
     }
 
-    /// `fill (1)`, or `fill_left (1)` and `fill_right (1)` in any order, each at most once.
+    /// Parses `fill (1)`, or `fill_left (1)` and `fill_right (1)` in any order and each at most once.
     fn fill_modifiers(&mut self, matching: &mut VectorMatching) -> Parse<()> {
         if self.take_keyword(Keyword::Fill)? {
             let value = self.fill_value()?;
@@ -143,7 +143,7 @@ impl Parser<'_> {
         Ok(value)
     }
 
-    /// A sign and its operand, or a primary expression with what is written behind it.
+    /// Parses a sign and its operand, or a primary expression with its modifiers.
     fn operand(&mut self) -> Parse<MeasuredExpr> {
         let op = match self.peek_kind()? {
             TokenKind::Operator(BinaryOp::Add) => UnaryOp::Plus,
@@ -164,7 +164,7 @@ impl Parser<'_> {
         self.tree(span, ExprKind::Unary(Unary { op, expr: operand.expr }), depth)
     }
 
-    /// A primary expression, then any number of `[...]`, `offset`, `@`, `anchored` and `smoothed`.
+    /// Parses a primary expression followed by any number of `[...]`, `offset`, `@`, `anchored` and `smoothed`.
     fn modified(&mut self) -> Parse<MeasuredExpr> {
         let mut tree = self.primary()?;
         loop {

@@ -1,4 +1,4 @@
-//! What is written behind a selector: `[range]`, `[range:step]`, `offset`, `@`, `anchored` and `smoothed`.
+//! Parses the modifiers after a selector: `[range]`, `[range:step]`, `offset`, `@`, `anchored` and `smoothed`.
 
 use super::{Context, MeasuredExpr, Parse, Parser};
 use crate::ast::{AtModifier, Expr, ExprKind, MatrixSelector, Subquery};
@@ -16,7 +16,7 @@ const SELECTOR_NEEDED: &str =
     "modifier must be preceded by an instant vector selector or range vector selector or a subquery";
 
 impl Parser<'_> {
-    /// `[range]` or `[range:step]` behind `tree`.
+    /// Parses `[range]` or `[range:step]` after `tree`.
     pub(super) fn brackets(&mut self, tree: MeasuredExpr) -> Parse<MeasuredExpr> {
         let open = self.take()?;
         let range = self.within(BRACKETS, Self::positive_duration)?;
@@ -49,7 +49,7 @@ impl Parser<'_> {
         self.tree(span, ExprKind::Subquery(subquery), tree.depth)
     }
 
-    /// The duration behind `offset`, which is taken.
+    /// Parses the duration after `offset`, which has already been consumed, and applies it to `expr`.
     pub(super) fn offset(&mut self, expr: &mut Expr) -> Parse<()> {
         let value = self.within(OFFSET, Self::offset_duration)?;
         let span = expr.span;
@@ -66,12 +66,12 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// The time behind `@`, which is taken.
+    /// Parses the time after `@`, which has already been consumed, and applies it to `expr`.
     pub(super) fn at_modifier(&mut self, expr: &mut Expr) -> Parse<()> {
         let at = self.within(AT, Self::at_time)?;
         let span = expr.span;
         let at = match at {
-            // As Prometheus, which goes on to complain about the rest.
+            // Continue as Prometheus does, so that further errors are reported too.
             Err(seconds) => {
                 self.error(span, format!("timestamp out of bounds for @ modifier: {}", fixed_point(seconds)));
                 AtModifier::Timestamp(0)
@@ -91,7 +91,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// A time in seconds, `start()` or `end()`. The inner error is a time out of range.
+    /// Parses a time in seconds, `start()` or `end()`. The inner error holds a time that is out of range.
     fn at_time(&mut self) -> Parse<Result<AtModifier, f64>> {
         let at = match self.peek_kind()? {
             TokenKind::Preprocessor(Preprocessor::Start) => AtModifier::Start,
@@ -99,7 +99,8 @@ impl Parser<'_> {
             _ => {
                 let seconds = self.signed_number()?;
                 let in_range = seconds > i64::MIN as f64 && seconds < i64::MAX as f64;
-                // Milliseconds beyond 64 bits wrap to the smallest time, as Go's conversion does on common machines.
+                // Milliseconds that overflow 64 bits become the smallest time, as in Go's conversion on common
+                // machines.
                 let ms = (seconds * 1000.0).round();
                 let ms = if ms.abs() < i64::MAX as f64 { ms as i64 } else { i64::MIN };
                 return Ok(if in_range { Ok(AtModifier::Timestamp(ms)) } else { Err(seconds) });
@@ -111,7 +112,7 @@ impl Parser<'_> {
         Ok(Ok(at))
     }
 
-    /// `anchored` or `smoothed` behind `expr`.
+    /// Applies `anchored` or `smoothed` to `expr`.
     pub(super) fn extend(&mut self, expr: &mut Expr, anchored: bool) {
         let (span, name) = (expr.span, if anchored { "anchored" } else { "smoothed" });
         if !self.options.extended_range_selectors {
@@ -137,7 +138,7 @@ impl Parser<'_> {
     }
 }
 
-/// The offset and `@` of an expression that can have them.
+/// Returns the offset and `@` modifier of an expression, if it can have them.
 fn time_shift(expr: &mut Expr) -> Option<(&mut DurationValue, &mut Option<AtModifier>)> {
     match &mut expr.kind {
         ExprKind::Vector(selector) => Some((&mut selector.offset, &mut selector.at)),
@@ -147,7 +148,7 @@ fn time_shift(expr: &mut Expr) -> Option<(&mut DurationValue, &mut Option<AtModi
     }
 }
 
-/// Go's `%f`.
+/// Formats a number like Go's `%f`.
 fn fixed_point(value: f64) -> String {
     if value.is_finite() { format!("{value:.6}") } else { pharos_model::number::format_f(value) }
 }

@@ -1,4 +1,4 @@
-//! Selectors: a metric's name and matchers in braces.
+//! Parses selectors, which consist of a metric name and label matchers in braces.
 
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{MatchOp, Matcher};
@@ -31,7 +31,7 @@ impl Parser<'_> {
         }
     }
 
-    /// The selector of a name that is taken.
+    /// Parses the rest of a selector whose metric name has already been consumed.
     fn named_selector(&mut self, name: Token<'_>) -> Parse<(Span, VectorSelector)> {
         let (mut span, mut matchers) = (name.span(), Vec::new());
         if self.peek_kind()? == TokenKind::LeftBrace {
@@ -47,7 +47,7 @@ impl Parser<'_> {
         self.tree(span, ExprKind::Vector(selector), 0)
     }
 
-    /// Matchers in braces; a comma may come last.
+    /// Parses label matchers in braces. A trailing comma is allowed.
     fn label_matchers(&mut self) -> Parse<(Span, Vec<Matcher>)> {
         let open = self.expect(TokenKind::LeftBrace)?;
         let mut matchers = Vec::new();
@@ -64,7 +64,8 @@ impl Parser<'_> {
         }
     }
 
-    /// `name="value"` and its kind, or a metric's name in quotes. `None` when its meaning was complained about.
+    /// Parses a matcher such as `name="value"`, or a quoted metric name. Returns `None` after recording a semantic
+    /// error.
     fn label_matcher(&mut self) -> Parse<Option<Matcher>> {
         let (name, name_text) = match self.peek_kind()? {
             TokenKind::Identifier => {
@@ -108,7 +109,8 @@ impl Parser<'_> {
         })
     }
 
-    /// The text of a string that has to do with labels, which are UTF-8 throughout.
+    /// Returns the value of a string that is a label name or value. Records an error and returns `None` if it is not
+    /// valid UTF-8.
     pub(super) fn utf8_text(&mut self, token: Token<'_>) -> Option<String> {
         String::from_utf8(literal::unquote(token.text))
             .map_err(|error| {

@@ -1,4 +1,4 @@
-//! Series descriptions: a metric, then values with repetitions and histogram literals.
+//! Parses series descriptions: a metric followed by values, which may include repetitions and histogram literals.
 
 use std::sync::Arc;
 
@@ -29,13 +29,13 @@ pub(crate) fn parse_series(input: &str) -> Result<SeriesDescription, ParseErrors
     parser.finish(parsed)
 }
 
-/// A histogram literal, read.
+/// A parsed histogram literal.
 struct Literal {
     histogram: FloatHistogram,
     hint_given: bool,
 }
 
-/// How often a value is repeated, and where that was written.
+/// A repetition count and its position.
 struct Repetition {
     count: usize,
     span: Span,
@@ -59,7 +59,7 @@ impl Parser<'_> {
         Ok(SeriesDescription { labels: LabelSet::from_pairs(labels), values })
     }
 
-    /// Labels in braces, which may be missing; a comma may come last.
+    /// Parses optional labels in braces. A trailing comma is allowed.
     fn label_set(&mut self) -> Parse<Vec<(String, String)>> {
         let mut labels = Vec::new();
         if self.take_if(TokenKind::LeftBrace)?.is_none() {
@@ -76,7 +76,7 @@ impl Parser<'_> {
         Ok(labels)
     }
 
-    /// `name="value"`, or a metric's name in quotes. `None` when its text was complained about.
+    /// Parses `name="value"` or a quoted metric name. Returns `None` after recording an error for invalid UTF-8.
     fn label(&mut self) -> Parse<Option<(String, String)>> {
         let (name, quoted) = match self.peek_kind()? {
             TokenKind::Identifier => (Some(self.take()?.text.to_owned()), false),
@@ -150,7 +150,8 @@ impl Parser<'_> {
         self.signed_number()
     }
 
-    /// `xN`: N and `more` values; `None` when nothing is repeated. `already` values are there.
+    /// Parses `xN` as a count of N + `more` values, or returns `None` if there is no repetition. `already` is the
+    /// number of values so far, which counts towards the limit.
     fn repetition(&mut self, already: usize, more: usize) -> Parse<Option<Repetition>> {
         if self.take_if(TokenKind::Times)?.is_none() {
             return Ok(None);
@@ -171,7 +172,7 @@ impl Parser<'_> {
         Ok(Some(Repetition { count, span }))
     }
 
-    /// As [`Self::repetition`]; one value when nothing is repeated.
+    /// Parses a repetition like [`Self::repetition`], and returns its count, or 1 if there is none.
     fn repetition_or_once(&mut self, already: usize, more: usize) -> Parse<usize> {
         Ok(self.repetition(already, more)?.map_or(1, |repetition| repetition.count))
     }
@@ -208,7 +209,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// `{{key:value key:value}}`.
+    /// Parses a histogram literal, `{{key:value key:value}}`.
     fn histogram(&mut self) -> Parse<Literal> {
         self.expect(TokenKind::OpenHistogram)?;
         let mut fields = Fields::default();
@@ -262,7 +263,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// Numbers in brackets, separated by space.
+    /// Parses whitespace-separated numbers in brackets.
     fn bucket_set(&mut self) -> Parse<Vec<f64>> {
         self.expect(TokenKind::LeftBracket)?;
         let mut buckets = vec![self.signed_number()?];
@@ -275,7 +276,7 @@ impl Parser<'_> {
         Ok(buckets)
     }
 
-    /// An integer, cut to 32 bits.
+    /// Parses an integer and truncates it to 32 bits.
     fn int32(&mut self) -> Parse<i32> {
         let negative = self.take_if(TokenKind::Operator(BinaryOp::Sub))?.is_some();
         let token = self.expect(TokenKind::Number)?;
@@ -287,7 +288,7 @@ impl Parser<'_> {
     }
 }
 
-/// A histogram literal being read.
+/// The fields of a histogram literal that is being parsed.
 #[derive(Default)]
 struct Fields {
     histogram: FloatHistogram,
@@ -310,7 +311,7 @@ impl Fields {
     }
 }
 
-/// Go's `strconv.ParseUint` in base 10.
+/// Parses an integer like Go's `strconv.ParseUint` in base 10.
 fn parse_uint(text: &str) -> Result<u64, String> {
     text.parse().map_err(|error: std::num::ParseIntError| {
         let why = match error.kind() {

@@ -1,4 +1,4 @@
-//! `eval`: an expression, when to evaluate it, and what must come out.
+//! Parses the `eval` command: an expression, its evaluation time and the expected result.
 
 use pharos_model::{LabelSet, TimestampMs};
 
@@ -13,35 +13,35 @@ use crate::{ParserOptions, literal, parse_expr, parse_series_description};
 /// One expression to evaluate.
 #[derive(Clone, Debug)]
 pub struct Eval {
-    /// The line of the command, counted from one.
+    /// The 1-based line number of the command.
     pub line: usize,
-    /// The expression as written; positions of annotations are in it.
+    /// The expression as written. The positions in annotations refer to this text.
     pub text: String,
     pub expr: Expr,
     pub time: EvalTime,
-    /// The evaluation must fail, with this error.
+    /// The error with which the evaluation must fail, if any.
     pub fail: Option<TextMatch>,
-    /// Results must come in the order of the expected lines.
+    /// Whether the results must be in the order of the expected lines.
     pub ordered: bool,
     pub warnings: Annotations,
     pub infos: Annotations,
     pub expected: Expected,
 }
 
-/// When an expression is evaluated, in milliseconds.
+/// The evaluation time or range, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvalTime {
     Instant { at_ms: TimestampMs },
     Range { start_ms: TimestampMs, end_ms: TimestampMs, step_ms: i64 },
 }
 
-/// The result that is expected.
+/// The expected result of an evaluation.
 #[derive(Clone, Debug)]
 pub enum Expected {
-    /// Of an instant evaluation one value each, of a range evaluation one for each step.
+    /// Series with one value each for an instant evaluation, or one value per step for a range evaluation.
     Series(Vec<ExpectedSeries>),
-    /// Of an instant evaluation that answers a range vector: sample `i` is at `start_ms + i * step_ms`, and none is behind
-    /// `end_ms`.
+    /// The result of an instant evaluation that returns a range vector. Sample `i` is at `start_ms + i * step_ms`, and
+    /// no sample is after `end_ms`.
     RangeVector {
         start_ms: TimestampMs,
         end_ms: TimestampMs,
@@ -56,14 +56,15 @@ pub enum Expected {
 #[derive(Clone, Debug)]
 pub struct ExpectedSeries {
     pub line: usize,
-    /// Position among the results when they are ordered, counted from one.
+    /// The 1-based position among the results, if they are ordered.
     pub position: usize,
     pub labels: LabelSet,
     pub values: Vec<SequenceValue>,
 }
 
 impl Eval {
-    /// Whether the expression may also be evaluated over a range and its middle step be compared.
+    /// Returns whether the expression can also be run as a range query whose middle step is compared with the expected
+    /// result.
     pub fn may_run_as_range(&self) -> bool {
         !matches!(self.expected, Expected::String(_) | Expected::RangeVector { .. })
     }
@@ -139,7 +140,7 @@ fn add_series(eval: &mut Eval, line: usize, position: usize, text: &str) -> Resu
     Ok(())
 }
 
-/// The command line itself.
+/// Parses the first line of an `eval` command.
 fn parse_command(line: usize, text: &str) -> Result<Eval, ScriptError> {
     let failed = |problem| ScriptError { line, problem };
     let (command, rest) = split_word(text);
@@ -180,14 +181,14 @@ fn parse_command(line: usize, text: &str) -> Result<Eval, ScriptError> {
     Ok(eval)
 }
 
-/// `from ... to ... step ...` with its durations as written.
+/// A `from ... to ... step ...` clause with unparsed durations.
 struct Range<'a> {
     from: &'a str,
     to: &'a str,
     step: &'a str,
 }
 
-/// Splits the durations of a range from what follows.
+/// Splits a range clause from the text that follows it.
 fn split_range(text: &str) -> Option<(Range<'_>, &str)> {
     let (from, rest) = split_word(strip_word(text, "from")?);
     let (to, rest) = split_word(strip_word(rest, "to")?);
@@ -196,7 +197,7 @@ fn split_range(text: &str) -> Option<(Range<'_>, &str)> {
 }
 
 impl Range<'_> {
-    /// Start, end and step in milliseconds.
+    /// Returns the start, end and step in milliseconds.
     fn parse(&self, line: usize) -> Result<(i64, i64, i64), ScriptError> {
         let start_ms = duration_ms(line, "start", self.from)?;
         let end_ms = duration_ms(line, "end", self.to)?;
@@ -208,7 +209,7 @@ impl Range<'_> {
     }
 }
 
-/// A range that must be the whole text.
+/// Parses a range clause that must make up the whole text.
 fn parse_range(line: usize, text: &str, otherwise: ScriptErrorKind) -> Result<(i64, i64, i64), ScriptError> {
     match split_range(text) {
         Some((range, "")) => range.parse(line),
@@ -216,7 +217,7 @@ fn parse_range(line: usize, text: &str, otherwise: ScriptErrorKind) -> Result<(i
     }
 }
 
-/// The old forms of `expect fail`, which end the command.
+/// Parses the deprecated forms of `expect fail`, which end the command.
 fn deprecated_failure(text: &str) -> Result<Option<TextMatch>, ScriptErrorKind> {
     if let Some(message) = text.strip_prefix("expected_fail_message") {
         return Ok(Some(TextMatch::Exact(message.trim().to_owned())));
@@ -227,14 +228,14 @@ fn deprecated_failure(text: &str) -> Result<Option<TextMatch>, ScriptErrorKind> 
     }
 }
 
-/// A string literal that is the whole text; as in Go, single quotes are not for strings.
+/// Parses a string literal that makes up the whole text. As in Go, single quotes are not allowed for strings.
 fn parse_string(text: &str) -> Option<Vec<u8>> {
     let token = Lexer::new(text).next_token().ok()?;
     let whole = token.kind == TokenKind::String && token.text == text && !text.starts_with('\'');
     whole.then(|| literal::unquote(text))
 }
 
-/// A number that is the whole text.
+/// Parses a number that makes up the whole text.
 fn parse_scalar(text: &str) -> Option<f64> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     if unsigned.starts_with(['+', '-']) {

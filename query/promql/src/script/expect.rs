@@ -1,13 +1,14 @@
-//! What a test expects of errors and annotations.
+//! A test's expectations of errors and annotations.
 
 use super::{ScriptErrorKind, split_word};
 
-/// How an error or annotation must read. It is matched against the text the API shows, position included.
+/// The expected text of an error or annotation. It is matched against the text that the API returns, including the
+/// position.
 #[derive(Clone, Debug)]
 pub enum TextMatch {
     Any,
     Exact(String),
-    /// A match anywhere in the text.
+    /// A regular expression that may match anywhere in the text.
     Regex(Box<regex::Regex>),
 }
 
@@ -28,10 +29,10 @@ impl TextMatch {
     }
 }
 
-/// What is expected of the annotations of one kind.
+/// The expectations of the annotations of one kind.
 ///
-/// When texts are expected, each must match some annotation and each annotation some text. Without any, annotations
-/// are ignored, unless there must be [`Annotations::none`] or [`Annotations::some`].
+/// If texts are expected, each text must match some annotation, and each annotation must match some text. Otherwise
+/// annotations are ignored, unless [`Annotations::none`] or [`Annotations::some`] is set.
 #[derive(Clone, Debug, Default)]
 pub struct Annotations {
     pub texts: Vec<TextMatch>,
@@ -49,7 +50,7 @@ pub(super) enum Expectation {
     NoInfo,
 }
 
-/// Parses what follows `expect`.
+/// Parses the text after `expect`.
 pub(super) fn parse(text: &str) -> Result<Expectation, ScriptErrorKind> {
     let (kind, rest) = split_word(text);
     let matched = match rest.split_once(':') {

@@ -1,4 +1,4 @@
-//! `load`: series and their samples, one each step from the epoch on.
+//! Parses the `load` command: series with one sample per step, starting at the Unix epoch.
 
 use pharos_model::LabelSet;
 
@@ -9,11 +9,11 @@ use crate::series::{SEQUENCE_VALUES_MAX, SequenceValue};
 /// Samples to add.
 #[derive(Clone, Debug)]
 pub struct Load {
-    /// Distance of two values of a sequence; the first is at the epoch.
+    /// The interval between two values of a series. The first value is at the Unix epoch.
     pub step_ms: i64,
     /// Whether classic histograms are also to be loaded as native ones with custom buckets.
     pub with_nhcb: bool,
-    /// At most one entry for a label set.
+    /// The series, with at most one entry per label set.
     pub series: Vec<LoadedSeries>,
 }
 
@@ -23,11 +23,12 @@ pub struct LoadedSeries {
     pub line: usize,
     pub labels: LabelSet,
     pub values: Vec<SequenceValue>,
-    /// For each value how far from its own time its start timestamp is, in milliseconds; empty when no value has one.
+    /// For each value, the offset in milliseconds of its start timestamp from its own timestamp. It is empty if no
+    /// value has a start timestamp.
     pub start_offsets_ms: Vec<Option<i64>>,
 }
 
-/// Start timestamps that wait for their sample line.
+/// Start timestamps whose sample line has not been read yet.
 struct PendingStarts {
     line: usize,
     labels: LabelSet,
@@ -78,7 +79,7 @@ pub(super) fn parse(line: usize, text: &str, lines: &mut Lines<'_>) -> Result<Lo
     Ok(load)
 }
 
-/// Refuses start timestamps that no sample line follows.
+/// Rejects start timestamps that are not followed by their sample line.
 fn lone(pending: Option<PendingStarts>) -> Result<(), ScriptError> {
     match pending {
         Some(starts) => Err(ScriptError { line: starts.line, problem: ScriptErrorKind::LoneStartTimestamps }),
@@ -90,13 +91,14 @@ fn parse_series(line: usize, text: &str) -> Result<crate::series::SeriesDescript
     parse_series_description(text).map_err(|errors| ScriptError { line, problem: errors.into() })
 }
 
-/// The metric and the sequence of a line of start timestamps, `metric{labels}@st sequence`.
+/// Splits a line of start timestamps, `metric{labels}@st sequence`, into the metric and the sequence.
 fn split_start_line(text: &str) -> Option<(&str, &str)> {
     let (metric, sequence) = text.split_once([' ', '\t'])?;
     Some((metric.strip_suffix("@st")?, sequence))
 }
 
-/// Start timestamps relative to their samples: as the values of a series, but signed durations, and `*` repeats the last one.
+/// Parses start timestamps relative to their samples. The syntax is that of series values, but with signed durations,
+/// and `*` repeats the last offset.
 fn parse_offsets(line: usize, text: &str) -> Result<Vec<Option<i64>>, ScriptError> {
     let mut offsets: Vec<Option<i64>> = Vec::new();
     for item in text.split_whitespace() {
@@ -115,7 +117,7 @@ fn parse_offsets(line: usize, text: &str) -> Result<Vec<Option<i64>>, ScriptErro
     Ok(offsets)
 }
 
-/// How many values an item stands for, the first of them, and the step between them.
+/// Parses one item into its number of values, the first value and the step between values.
 fn parse_offset_item(item: &str, last: i64) -> Result<(usize, Option<i64>, i64), &'static str> {
     let repetition = |text: &str| match text.strip_prefix('x') {
         Some(count) => count.parse::<usize>().map_err(|_| "invalid repeat count"),
@@ -143,11 +145,11 @@ fn parse_offset_item(item: &str, last: i64) -> Result<(usize, Option<i64>, i64),
     Ok((repetition(rest)?.saturating_add(1), Some(offset), 0))
 }
 
-/// A signed duration in milliseconds at the start of `text`, and the rest.
+/// Parses the signed duration at the start of `text`, and returns it in milliseconds with the rest of the text.
 fn split_duration(text: &str) -> Result<(i64, &str), &'static str> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let digits = unsigned.bytes().take_while(u8::is_ascii_digit).count();
-    // No unit has an `x`, which begins the count.
+    // Stop at `x`, which starts the repetition count and occurs in no unit.
     let letters = unsigned.bytes().skip(digits).take_while(|b| b.is_ascii_alphabetic() && *b != b'x').count();
     let (duration, rest) = unsigned.split_at(digits + letters);
     let ms = pharos_model::duration::parse_ms(duration).map_err(|_| "invalid duration")?;

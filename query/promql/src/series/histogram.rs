@@ -1,7 +1,7 @@
-//! Sums and differences of histogram literals, for `{{...}}+{{...}}xN`.
+//! Adds and subtracts histogram literals, for `{{...}}+{{...}}xN`.
 //!
-//! As Prometheus combines histograms: to the coarser schema, the wider zero bucket and the bounds that both
-//! have. Results are not compacted: a bucket that became empty stays.
+//! Histograms are combined as in Prometheus: the result has the coarser schema, the wider zero bucket and the custom
+//! bounds that both have. Results are not compacted, so a bucket that becomes empty remains.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ pub(crate) enum Combine {
     Subtract,
 }
 
-/// Buckets by index.
+/// Bucket counts by bucket index.
 type Buckets = BTreeMap<i32, f64>;
 
-/// `base` plus or minus `step`. `Err` is the text for the user.
+/// Returns `base` plus or minus `step`. The error is a message for the user.
 pub(crate) fn combine(base: &FloatHistogram, step: &FloatHistogram, how: Combine) -> Result<FloatHistogram, String> {
     if base.schema > step.schema {
         return Err(format!("error combining histograms: cannot merge from schema {} to {}", step.schema, base.schema));
@@ -90,7 +90,7 @@ fn combine_exponential(out: &mut FloatHistogram, base: &FloatHistogram, step: &F
     (out.negative_spans, out.negative_buckets) = packed(&negative);
 }
 
-/// The narrowest zero bucket that holds both and cuts no filled bucket in two.
+/// Returns the smallest zero threshold that covers both zero buckets and splits no populated bucket.
 fn common_zero_threshold(base: &FloatHistogram, step: &FloatHistogram) -> f64 {
     let mut threshold = base.zero_threshold.max(step.zero_threshold);
     if base.zero_threshold == step.zero_threshold {
@@ -118,7 +118,7 @@ fn upper_bound(index: i32, schema: i32) -> f64 {
     (f64::from(index) * f64::from(-schema).exp2()).exp2()
 }
 
-/// Each bucket with its index.
+/// Returns the index and count of each bucket.
 fn indexed(spans: &[Span], counts: &[f64]) -> impl Iterator<Item = (i32, f64)> {
     let mut next = 0i32;
     let indexes = spans.iter().flat_map(move |span| {
@@ -129,7 +129,7 @@ fn indexed(spans: &[Span], counts: &[f64]) -> impl Iterator<Item = (i32, f64)> {
     indexes.zip(counts.iter().copied())
 }
 
-/// Spans of adjacent buckets.
+/// Packs buckets into spans of adjacent indexes and their counts.
 fn packed(buckets: &Buckets) -> (Vec<Span>, Vec<f64>) {
     let mut spans: Vec<Span> = Vec::new();
     let mut end = 0;

@@ -1,4 +1,4 @@
-//! Texts that are no PromQL, and the error shown for each: text and position are Prometheus'.
+//! Tests of invalid PromQL. The message and position of each error match those of Prometheus.
 
 use pharos_promql::{DEPTH_MAX, NESTING_MAX, ParserOptions, TEXT_BYTES_MAX, parse_expr, parse_metric_selector};
 
@@ -481,7 +481,7 @@ fn the_deepest_expressions_fit_half_the_stack_of_a_thread() {
     let repeat = |open: &str, inner: &str, close: &str, levels: usize| {
         format!("{}{inner}{}", open.repeat(levels), close.repeat(levels))
     };
-    // What is innermost nests a few levels more.
+    // Leave room for the innermost expression, which adds a few levels of nesting.
     let inner = NESTING_MAX - 3;
     let texts = [
         repeat("(", "1", ")", inner),

@@ -1,4 +1,4 @@
-//! Expressions laid out over lines and as JSON.
+//! Tests of the multi-line format and the JSON form of expressions.
 
 use serde_json::json;
 

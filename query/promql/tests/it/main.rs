@@ -1,4 +1,4 @@
-//! Tests of the public interface: what parses, what does not and why, what is printed, and the test-script language.
+//! Tests of the public interface: valid and invalid input, printing, and the test-script language.
 
 mod invalid;
 mod layout;

@@ -1,11 +1,11 @@
-//! Whatever comes in, nothing panics, and what parses keeps its meaning when it is printed.
+//! Property tests: no input causes a panic, and printing preserves the meaning of every expression that parses.
 
 use pharos_promql::{ParserOptions, Script, parse_expr, parse_metric_selector, parse_series_description};
 use proptest::prelude::*;
 
 use crate::valid::{parse, sort_matchers};
 
-/// Words that make up expressions, descriptions and scripts, whole and broken.
+/// Valid and malformed tokens from which expressions, series descriptions and scripts are generated.
 const WORDS: &[&str] = &[
     "foo",
     "up",
@@ -104,7 +104,7 @@ fn soup(separator: &'static str) -> impl Strategy<Value = String> {
     prop::collection::vec(prop::sample::select(WORDS), 0..24).prop_map(move |words| words.join(separator))
 }
 
-/// Expressions that mostly parse: operands and operators in turn.
+/// Generates alternating operands and operators, which usually parse.
 fn near_expression() -> impl Strategy<Value = String> {
     let operand = prop::sample::select(vec![
         "foo",

@@ -1,4 +1,4 @@
-//! The test-script language, on upstream's scripts and on small ones of our own.
+//! Tests of the test-script language, using the upstream scripts and small scripts of this project.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -10,7 +10,7 @@ use pharos_promql::script::{CommandKind, Eval, EvalTime, Expected, Load};
 use pharos_promql::series::{SEQUENCE_VALUES_MAX, SequenceValue};
 use pharos_promql::{Script, parse_series_description};
 
-/// Upstream's scripts, or `None` after saying why there are none.
+/// Returns the upstream scripts, or prints why they are unavailable and returns `None`.
 pub(crate) fn upstream_scripts() -> Option<Vec<(String, String)>> {
     let Some(folder) = std::env::var_os("PHAROS_PROMQLTEST").map(PathBuf::from) else {
         let _ = writeln!(std::io::stderr(), "skipped: PHAROS_PROMQLTEST, the folder of upstream's scripts, is not set");
@@ -28,7 +28,7 @@ pub(crate) fn upstream_scripts() -> Option<Vec<(String, String)>> {
     Some(scripts)
 }
 
-/// All evaluations of upstream's scripts; none when there are no scripts.
+/// Returns all evaluations in the upstream scripts, or none if the scripts are unavailable.
 pub(crate) fn upstream_evals() -> Vec<Eval> {
     let mut evals = Vec::new();
     for (name, text) in upstream_scripts().unwrap_or_default() {
@@ -72,7 +72,7 @@ fn only_eval(text: &str) -> Eval {
     }
 }
 
-/// Values as text: floats as Rust prints them, `_` for gaps, histograms by their sum.
+/// Formats values as text: floats as Rust prints them, gaps as `_`, and histograms by their sum.
 fn values(values: &[SequenceValue]) -> String {
     let texts: Vec<String> = values
         .iter()
@@ -94,7 +94,7 @@ fn sequences_stand_for_their_values() {
         ("a   1  2 ", "1 2"),
         ("a _ 1 _x3", "_ 1 _ _ _"),
         ("a 1x2", "1 1 1"),
-        // No hexadecimal number.
+        // This is a repetition, not a hexadecimal number.
         ("a 0x1", "0 0"),
         ("a 0+10x3", "0 10 20 30"),
         ("a 10-2.5x2 7", "10 7.5 5 7"),
@@ -290,8 +290,8 @@ fn scripts_are_refused_with_their_line() {
         ("load", "line 1: invalid load command, must be `load[_with_nhcb] <step:duration>`"),
         ("load 5", "line 1: invalid step \"5\": not a valid duration string: \"5\""),
         ("load 1s\n a 1x", "line 2: 1:5: parse error: unexpected end of input in series values"),
-        ("load 1s\n a@st -1s\n b 1", "line 2: `@st` line has no sample line of the same labels behind it"),
-        ("load 1s\n a@st -1s\n", "line 2: `@st` line has no sample line of the same labels behind it"),
+        ("load 1s\n a@st -1s\n b 1", "line 2: `@st` line is not followed by a sample line with the same labels"),
+        ("load 1s\n a@st -1s\n", "line 2: `@st` line is not followed by a sample line with the same labels"),
         ("load 1s\n a@st -1sx1\n a 1", "line 2: `@st` line has 2 values but the sample line has 1"),
         ("load 1s\n a@st foo\n a 1", "line 2: invalid `@st` item \"foo\": invalid duration"),
         ("load 1s\n a@st _x0\n a 1", "line 2: invalid `@st` item \"_x0\": invalid repeat count"),

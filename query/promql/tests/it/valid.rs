@@ -1,4 +1,4 @@
-//! Texts that are PromQL: how they are printed again, how they group, and where their nodes are.
+//! Tests of valid PromQL: printing, operator grouping and node positions.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
@@ -7,7 +7,7 @@ use pharos_promql::{Expr, ExprKind, ParserOptions, parse_expr};
 
 use crate::scripts::upstream_evals;
 
-/// The expression, with matchers in the order of their text: printing sorts them.
+/// Parses an expression and sorts its matchers by their text, as printing does.
 pub(crate) fn parse(text: &str) -> Expr {
     let mut expr = parse_expr(text, &ParserOptions::ALL).unwrap_or_else(|errors| panic!("{text:?}: {errors}"));
     sort_matchers(&mut expr);
@@ -22,7 +22,7 @@ pub(crate) fn sort_matchers(expr: &mut Expr) {
     });
 }
 
-/// Each text prints as given, and what is printed parses to the same expression.
+/// Asserts that each text prints as expected, and that the output parses to the same expression.
 fn check(cases: &[(&str, &str)]) {
     for (text, printed) in cases {
         let expr = parse(text);
@@ -31,7 +31,7 @@ fn check(cases: &[(&str, &str)]) {
     }
 }
 
-/// Each text prints as itself.
+/// Asserts that each text prints unchanged.
 fn check_same(texts: &[&str]) {
     for text in texts {
         check(&[(text, text)]);
@@ -333,7 +333,7 @@ fn precedence_and_associativity_are_those_of_prometheus() {
     }
 }
 
-/// The expression with parentheses around every operator.
+/// Formats the expression with parentheses around every operator.
 fn grouping(expr: &Expr) -> String {
     match &expr.kind {
         ExprKind::Binary(binary) => {

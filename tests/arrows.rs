@@ -10,7 +10,7 @@ use std::path::Path;
 /// layers. Folders of the same layer do not use each other.
 const LAYERS: [&[&str]; 4] = [&["common"], &["cluster", "ingest", "storage"], &["query"], &["alerting"]];
 
-/// The folder of each crate, with the other crates of the workspace that it may use.
+/// The directory of each crate, with the other crates of the workspace that it may use.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("common/model", &[]),
     ("common/append", &["model"]),
@@ -39,7 +39,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("jepsen", &[]),
 ];
 
-/// The part of a manifest between `[dependencies]` and the next section: what the crate uses outside its tests.
+/// Returns the crates in the `[dependencies]` section of a manifest, which are those used outside tests.
 fn dependencies(folder: &str) -> BTreeSet<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder).join("Cargo.toml");
     let manifest = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -107,7 +107,7 @@ fn crates_can_be_packed() {
     let ours: Vec<&str> =
         manifest.lines().filter(|line| line.starts_with("pharos-") && line.contains("path")).collect();
     assert!(ours.len() > 10, "{ours:?}");
-    // `cargo package` leaves only the version of a path.
+    // `cargo package` strips the path from a dependency and keeps only its version.
     let without: Vec<_> = ours.iter().filter(|line| !line.contains("version")).collect();
     assert!(without.is_empty(), "{without:?} have no version");
 }

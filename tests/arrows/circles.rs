@@ -1,9 +1,10 @@
-//! Modules of one folder that use each other, directly or by way of others: nobody can read one without the rest.
+//! Finds dependency cycles among the modules of one directory. A module in a cycle cannot be understood without the
+//! others.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 
-/// A source file without comments and without its inline tests.
+/// Returns a source file without its comments and inline tests.
 fn code(text: &str) -> String {
     let mut code = String::new();
     let mut lines = text.lines().peekable();
@@ -19,7 +20,7 @@ fn code(text: &str) -> String {
     code
 }
 
-/// The names of `mod name;`, without those that only tests have.
+/// Returns the names in `mod name;` declarations, except for test-only modules.
 fn modules(code: &str) -> BTreeSet<&str> {
     let mut is_test = false;
     let mut names = BTreeSet::new();
@@ -38,7 +39,7 @@ fn ident(text: &str) -> &str {
     text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').next().unwrap_or_default()
 }
 
-/// The first names of what follows `prefix`: of `crate::{a::B, c}` these are `a` and `c`.
+/// Returns the first path segments that follow `prefix`. For `crate::{a::B, c}`, these are `a` and `c`.
 fn names_after<'a>(code: &'a str, prefix: &str) -> BTreeSet<&'a str> {
     let mut names = BTreeSet::new();
     for (at, _) in code.match_indices(prefix) {
@@ -68,14 +69,15 @@ fn names_after<'a>(code: &'a str, prefix: &str) -> BTreeSet<&'a str> {
     names
 }
 
-/// The code of a module, or of the crate whose sources are there.
+/// Reads the code of the module at `path`, or the root of the crate whose sources are there.
 fn read(path: &Path) -> String {
     let files = [path.with_extension("rs"), path.join("lib.rs"), path.join("main.rs")];
     let text = files.iter().find_map(|file| std::fs::read_to_string(file).ok());
     code(&text.unwrap_or_else(|| panic!("{} is no module", path.display())))
 }
 
-/// Which names of the module `parent`, as in `crate::a::`, a module uses, its parts included. `depth` is how far it lies below that.
+/// Collects the names in the module `parent` (such as `crate::a::`) that a module and its submodules use. `depth` is
+/// the module's depth below `parent`.
 fn uses(path: &Path, parent: &str, depth: usize, found: &mut BTreeSet<String>) {
     let code = read(path);
     for prefix in [parent.to_owned(), "super::".repeat(depth)] {
@@ -86,7 +88,7 @@ fn uses(path: &Path, parent: &str, depth: usize, found: &mut BTreeSet<String>) {
     }
 }
 
-/// Where names come from that a module hands on: of `pub use a::{B, C}` B and C are `a`'s.
+/// Maps re-exported names to their modules. For `pub use a::{B, C}`, both `B` and `C` map to `a`.
 fn handed_on<'a>(root: &'a str, modules: &BTreeSet<&'a str>) -> BTreeMap<&'a str, &'a str> {
     let statements = root.split(';').filter_map(|text| text.rsplit_once("use ").map(|(_, path)| path));
     let of_modules = statements.filter_map(|path| Some((modules.get(ident(path))?, path.split_once("::")?.1)));
@@ -97,7 +99,7 @@ fn handed_on<'a>(root: &'a str, modules: &BTreeSet<&'a str>) -> BTreeMap<&'a str
 
 type Arrows<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
-/// The shortest way from a module back to it.
+/// Returns the shortest cycle through a module, if there is one.
 fn circle_through<'a>(arrows: &Arrows<'a>, start: &'a str) -> Option<Vec<&'a str>> {
     let (mut ways, mut seen) = (VecDeque::from([vec![start]]), BTreeSet::new());
     while let Some(way) = ways.pop_front() {
@@ -112,7 +114,7 @@ fn circle_through<'a>(arrows: &Arrows<'a>, start: &'a str) -> Option<Vec<&'a str
     None
 }
 
-/// Those among the parts of a module, and among their parts.
+/// Collects the cycles among the submodules of a module, recursively.
 fn circles(path: &Path, name: &str, found: &mut Vec<String>) {
     let own = read(path);
     let modules = modules(&own);

@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
-"""Services that promtool asks at a fixed address: it gets the answers that the tests of `discovery` give to Pharos, and has to find the labels that
-these tests expect.
+"""Compares cloud service discovery with promtool, for services that promtool calls at a fixed address.
 
-No cloud is asked. This runs in a network namespace with loopback alone, where a proxy answers in the name of each host. Needs `openssl`, `unshare` and `ip`.
+promtool gets the responses that the tests of the `discovery` crate give to Pharos, and must find the labels that those
+tests expect.
+
+No real cloud is contacted. The script runs in a network namespace that has only loopback, where a proxy responds for
+every host. Needs `openssl`, `unshare` and `ip`.
 """
 
 import argparse
@@ -26,7 +29,7 @@ TESTDATA = ROOT / "ingest/discovery/testdata"
 KEY = ROOT / "http-client/src/testdata/rsa.pem"
 PROXY = "proxy_url: 'http://SERVER'"
 TRITON = "account: a, dns_suffix: triton.example, endpoint: localhost, port: PORT, tls_config: {insecure_skip_verify: true}"
-# By the file with the labels: the mechanism and its configuration.
+# The discovery mechanism and its configuration, keyed by the file with the expected labels.
 CASES = {
     "hosters/vultr": ("vultr", f"bearer_token: t, {PROXY}"),
     "hosters/hetzner-hcloud": ("hetzner", f"role: hcloud, port: 9100, bearer_token: t, {PROXY}"),
@@ -43,12 +46,12 @@ CASES = {
     "triton/containers": ("triton", TRITON),
     "triton/nodes": ("triton", f"{TRITON}, role: cn"),
 }
-# Targets that differ on purpose: docs/manual/service-discovery.md has why.
+# Targets that differ on purpose. docs/manual/service-discovery.md explains why.
 EXCEPTIONS = {"hosters/hetzner-hcloud": 'server_name="inner"'}
 FOUND_LABELS = ("__address__", "__metrics_path__", "__scheme__", "instance")
 JOB_DEFAULTS = re.compile(r', (__metrics_path__="/metrics"|__scheme__="http")')
 AZURE = "https://login.microsoftonline.com/t"
-# What Prometheus and the clouds' own libraries ask besides.
+# Responses to the additional requests that Prometheus and the cloud SDKs make.
 MORE_ANSWERS: dict[str, dict[str, Any]] = {
     "/api.digitalocean.com/v2/databases": {"page=2": {"databases": []}},
     "/iaas.us-phoenix-1.oraclecloud.com/20160918/vnicAttachments": {"compartmentId=c1 & instanceId=i2": []},
@@ -63,7 +66,10 @@ MORE_ANSWERS: dict[str, dict[str, Any]] = {
 
 
 class Cloud(ThreadingHTTPServer):
-    """Answers as `ingest/discovery/src/tests/answers.rs` does: directly, with or without TLS, and as a proxy."""
+    """A fake cloud API that responds like `ingest/discovery/src/tests/answers.rs`.
+
+    It serves requests directly, with or without TLS, and as a proxy.
+    """
 
     def __init__(self, name: str, folder: Path) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
@@ -122,7 +128,7 @@ class Handler(BaseHTTPRequestHandler):
 def shown(labels: dict[str, str], port: int) -> str:
     found = {name: value for name, value in labels.items() if name.startswith("__meta_") or name in FOUND_LABELS}
     pairs = (f"{name if name.isidentifier() else json.dumps(name)}={json.dumps(value, ensure_ascii=False)}" for name, value in sorted(found.items()) if value)
-    # Triton's targets have the port of its API.
+    # Triton's targets contain the port of its API, so the test server's port is replaced by the default.
     return ("{" + ", ".join(pairs) + "}").replace(f".triton.example:{port}", ".triton.example:9163")
 
 

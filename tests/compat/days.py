@@ -1,4 +1,4 @@
-"""Some days of samples as requests of remote write, and what a server answers to queries of them."""
+"""Generates several days of samples as remote-write requests, and compares the results of queries over them."""
 
 import math
 import struct
@@ -56,7 +56,10 @@ def histogram(at_ms: int, counts: list[int]) -> bytes:
 
 
 def requests(start_ms: int, days: int, seed: int) -> Iterator[bytes]:
-    """One for each minute: counters with resets and gaps, gauges with NaN, series that come and go, histograms of both kinds."""
+    """Yields one request per minute.
+
+    The data has counters with resets and gaps, gauges with NaN, series churn, and classic and native histograms.
+    """
     chance = Random(seed)
     totals, buckets = [0] * INSTANCES, [[0] * len(BOUNDS) for _ in range(INSTANCES)]
     for minute in range(days * 24 * 60):
@@ -85,7 +88,8 @@ def write(server: Server, start_ms: int, days: int, seed: int) -> None:
 
 
 def answers(server: Server, start_ms: int, end_ms: int) -> dict[str, list[Any]]:
-    """Each query with steps that copies can serve and with others, and every sample."""
+    """Returns all raw samples, and each query's result at a step that downsampled files can serve and one they cannot.
+    """
     found = {"all samples": server.data("/api/v1/query", query=f'{{job=~"job-.*"}}[{end_ms - start_ms + 1}ms]', time=end_ms / 1000)}
     for query in QUERIES:
         for step in (3600, 433):
@@ -105,7 +109,10 @@ def is_same(one: Any, other: Any, tolerance: float) -> bool:
 
 
 def compare(what: str, expected: dict[str, list[Any]], found: dict[str, list[Any]]) -> None:
-    """Samples are equal to the last bit. Sums are not: the order of their terms is not fixed."""
+    """Exits if the results differ.
+
+    Raw samples must be bit-identical. Other results have a tolerance, because the order of summation is not fixed.
+    """
     wrong = [name for name in expected if not expected[name] or not is_same(expected[name], found[name], 0 if name == "all samples" else 1e-12)]
     if wrong:
         raise SystemExit(f"{what}: no answer or another one to {wrong}")
@@ -114,7 +121,7 @@ def compare(what: str, expected: dict[str, list[Any]], found: dict[str, list[Any
 
 
 def total(server: Server, metric: str) -> float:
-    """The sum of its own series that begin so."""
+    """Returns the sum of the server's own metrics whose lines start with `metric`."""
     return sum(float(line.split()[-1]) for line in server.ask("GET", "/metrics")[1].decode().splitlines() if line.startswith(metric))
 
 
@@ -123,7 +130,7 @@ def is_compacted(node: Server) -> bool:
 
 
 def restarted(node: Server) -> Server:
-    """Without the results that it has kept."""
+    """Kills and restarts the node, which clears its results cache."""
     node.kill()
     node.start()
     return node.ready()

@@ -1,4 +1,4 @@
-"""Random requests of OpenTelemetry, in its JSON. A sender has the same metrics in each export, with other values."""
+"""Generates random OTLP requests as JSON. Every export of a sender has the same metrics with different values."""
 
 from random import Random
 from typing import Any
@@ -35,7 +35,7 @@ def buckets(chance: Random, number: int) -> list[str]:
 
 
 def point(kind: str, is_delta: bool, shape: Random, chance: Random) -> Json:
-    """`shape` says what is the same in each export."""
+    """Returns a data point. `shape` draws the properties that are the same in every export, and `chance` the rest."""
     if kind == "sum" and is_delta:
         return {"asInt": str(chance.randint(0, 9))} if shape.random() < 0.5 else {"asDouble": chance.random()}
     if kind in ("gauge", "sum"):
@@ -79,7 +79,7 @@ def metric(number: int, temporality: int, times_ms: tuple[int, int], shape: Rand
 
 
 def export(sender: int, temporality: int, times_ms: tuple[int, int], chance: Random) -> Json:
-    """Of the time between two others."""
+    """Returns one export of a sender, which covers the interval `times_ms`."""
     shape = Random(sender)
     identity = [("service.instance.id", f"i{sender}"), *shape.sample([("service.name", "shop"), ("service.namespace", "eu")], shape.randint(0, 2))]
     resource = {"attributes": attributes(shape, *identity)}

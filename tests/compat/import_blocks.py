@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""Pharos imports the data folder of a Prometheus 3.16 that runs, and answers as that does: at once, and when it has compacted the files.
+"""Imports the data directory of a running Prometheus 3.16 into Pharos and compares query results.
 
-Prometheus gets days of samples, cuts and compacts its blocks by itself, and deletes some samples. Needs `pip install cramjam`.
+The results must be equal both right after the import and after Pharos has compacted the files. Prometheus receives
+several days of samples, cuts and compacts its blocks by itself, and deletes some samples. Needs `pip install cramjam`.
 """
 
 import argparse
@@ -25,7 +26,7 @@ def main() -> None:
         theirs = run.prometheus(arguments.prometheus, KEEP, "--web.enable-remote-write-receiver", "--web.enable-admin-api").ready()
         start_ms, folder = days.began_ms(DAYS), theirs.folder / "data"
         days.write(theirs, start_ms, DAYS, arguments.seed)
-        # The rest stays in its head.
+        # Newer samples stay in the head of Prometheus and are not imported.
         end_ms = start_ms + DAYS * days.DAY_MS - 4 * days.HOUR_MS - 1
         eventually("Prometheus has cut its blocks", lambda: days.total(theirs, "prometheus_tsdb_head_min_time ") > end_ms)
         deleted = f"match[]=temperature%7Bjob=%22job-1%22%7D&start={start_ms // 1000 + 30_000}&end={start_ms // 1000 + 100_000}"

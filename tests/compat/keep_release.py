@@ -111,7 +111,7 @@ def responses(node: Server, is_first_release: bool) -> list[dict[str, Any]]:
 
 
 def shrink_wal(data: Path) -> None:
-    """Removes spare WAL segments and zeroes the unused filler of the others, which is made not to compress."""
+    """Removes spare WAL segments, and zeroes the unused filler of the others, which is incompressible by design."""
     for path in [path for path in data.rglob("*") if path.is_file() and path.stat().st_size >= 8 * MIB]:
         content = path.read_bytes()
         filler = content[-MIB:] * (len(content) // MIB)

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""The same random exports to the OTLP receivers of Prometheus 3.16 and Pharos, under each of some settings: statuses, series and samples are equal.
+"""Sends the same random exports to the OTLP receivers of Prometheus 3.16 and Pharos, under several configurations.
 
-Needs `pip install opentelemetry-proto`.
+The statuses, series and samples must be equal. Needs `pip install opentelemetry-proto`.
 """
 
 import argparse
@@ -16,7 +16,7 @@ from servers import Server, servers
 
 STRATEGIES = ["UnderscoreEscapingWithSuffixes", "UnderscoreEscapingWithoutSuffixes", "NoUTF8EscapingWithSuffixes", "NoTranslation"]
 PROMOTED = "promote_scope_metadata: true, keep_identifying_resource_attributes: true, promote_resource_attributes: [host.name, service.name, 1st]"
-# The section `otlp`, features, and the temporality of what is sent.
+# Each entry has the `otlp` configuration section, the feature flags, and the temporality of the exported metrics.
 SETTINGS = [
     *((f"translation_strategy: {strategy}", "", CUMULATIVE) for strategy in STRATEGIES),
     (PROMOTED, "", CUMULATIVE),
@@ -32,7 +32,7 @@ EXPORTS, PAUSE_MS = 6, 60_000
 
 
 def stored(server: Server, at_ms: int) -> dict[str, Any]:
-    """The samples of each series, and its value at the end, which shows whether it is stale."""
+    """Returns the samples of each series, and its instant value at `at_ms`, which shows whether it is stale."""
     found: dict[str, Any] = {}
     for query in ('{__name__=~".+"}[1h]', '{__name__=~".+"}'):
         for series in server.data("/api/v1/query", query=query, time=at_ms / 1000)["result"]:

@@ -1,4 +1,4 @@
-"""Random requests to a Pushgateway, of few names and groups, so that they meet."""
+"""Generates random Pushgateway requests. They use few metric names and groups, so that they often collide."""
 
 import gzip
 import math
@@ -17,7 +17,7 @@ ODD_GROUPS = [
     "job/b/odd", "job/a/__x/1", "job/a/a-b/1", "job@base64/!", "job@base64/=", "job/a/zone@base64/Y", "job/a/instance@base64/=",
     "job/c/le/1", "job/c/quantile/1", "job/c/zone@base64/_w",
 ]  # fmt: skip
-# Name, and the type that it mostly has.
+# Each metric name, with the index of the type that it usually has.
 NAMES = {"c_total": 0, "g": 1, "s": 2, "u": 3, "h": 4, "a:b": 1, "gh": 5}
 ODD_NAMES = ["s_sum", "s_count", "s_bucket", "h_bucket", "h_count", "gh_sum", "g_count", "push_time_seconds", "push_failure_time_seconds", "a.b", "1", ""]
 LABELS = ["a", "b", "zone", "instance", "job"]
@@ -93,7 +93,7 @@ def as_protobuf(chance: Random, own: Family) -> bytes:
         elif kind >= 4:
             value = field(1, one.count) + field(2, one.value) + b"".join(field(3, field(1, at) + field(2, upper)) for at, upper in enumerate(one.bounds))
             if chance.random() < 0.3:
-                # Native: schema 1, a bucket of zeros, and a span of two buckets.
+                # Add native histogram fields: schema 1, a zero bucket, and a span of two buckets.
                 value += field(5, 2) + field(6, 0.001) + field(7, 1) + field(12, field(1, 2) + field(2, 2)) + field(13, 2) + field(13, 0)
         labels = b"".join(field(1, field(1, name) + field(2, text)) for name, text in one.labels)
         message += field(4, labels + field([3, 2, 4, 5, 7, 7][kind], value) + (field(6, one.timestamp) if one.timestamp else b""))

@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
-"""The same random requests to a Pushgateway 1.11 and to Pharos: after each the status, `/metrics` and the groups of the API are equal.
+"""Sends the same random requests to Pushgateway 1.11 and to Pharos, and compares their behaviour.
 
-Now and then Pharos is killed right after its answer. Texts of refusals are not compared: which of several problems the Pushgateway tells is
-left to chance. After a difference both begin anew; it is a failure unless docs/manual/pushgateway.md has it.
+After each request, the status, `/metrics` and the groups in the API must be equal. Pharos is occasionally killed right
+after its response. Error messages are not compared, because the Pushgateway reports an arbitrary one of several
+problems.
+
+After a difference, both servers are wiped. The difference is a failure unless docs/manual/pushgateway.md documents it.
 """
 
 import argparse
@@ -20,7 +23,8 @@ from servers import Server, eventually, servers
 TIMES = ("push_time_seconds", "push_failure_time_seconds")
 OWN = re.compile(r"(# \w+ )?(go|process|pushgateway|promhttp)_")
 BROKEN = "/metrics answers 500"
-# Our words for what the Pushgateway takes and should not, and what it then has.
+# Pushes that the Pushgateway accepts although it should not. Each has a pattern for the error message of Pharos, and
+# one for the resulting state of the Pushgateway.
 STRICTER = {
     "an empty name": (r"invalid metric name", r"\}  \{"),
     "a label outside the old alphabet": (r"invalid name: a\.b", r'"a\.b": '),
@@ -52,7 +56,7 @@ class Gateway:
         eventually("all groups are gone", lambda: not self.groups())
 
     def groups(self) -> list[str]:
-        """A line for each group, and one for each of its families."""
+        """Returns one line for each group, and one for each of its metric families."""
         status, body = self.server.ask("GET", f"{self.prefix}/api/v1/metrics")
         if status != 200:
             return [f"the API answers {status}"]
@@ -64,7 +68,10 @@ class Gateway:
         return sorted(lines)
 
     def exposition(self) -> list[str]:
-        """Without help: of several the Pushgateway shows any. That of each group is in the API."""
+        """Returns the lines of `/metrics` without help texts.
+
+        The Pushgateway shows an arbitrary one of several help texts. Those of each group are compared through the API.
+        """
         status, body = self.server.ask("GET", f"{self.prefix}/metrics")
         if status != 200:
             return [f"/metrics answers {status}"]
@@ -84,7 +91,7 @@ def timeless(name: str, family: dict[str, Any]) -> dict[str, Any]:
 
 
 def without_names(outcome: Outcome) -> list[str]:
-    """What the Pushgateway sorts series by: the values of their labels."""
+    """Returns the lines without label names, because the Pushgateway sorts series by label values only."""
     return [re.sub(r'\w+="', '"', line.rsplit(" ", 1)[0]) for line in outcome.state]
 
 
@@ -106,14 +113,14 @@ def has_name_of_gauge_histogram_twice(outcome: Outcome) -> bool:
 
 
 def has_empty_family_of_other_type(ours: Outcome, refusal: str) -> bool:
-    """Whether it is the one that the Pushgateway has taken the type of."""
+    """Returns whether the type that the Pushgateway's error demands comes from a family without metrics."""
     blamed = re.findall(r'collected metric "([\w:]+)" .* is not a (\w+)', refusal)
     empty = {match.groups() for line in groups_of(ours) if (match := re.search(r'\} (\S+) \{.*"metrics": \[\], "type": "(\w+)"', line))}
     return bool(blamed) and set(blamed) <= empty
 
 
 def documented(theirs: Outcome, ours: Outcome) -> str | None:
-    """Which of the differences in the manual it is."""
+    """Returns the difference documented in the manual that explains the outcomes, or None."""
     if ours.status == theirs.status and sorted(ours.state) == sorted(theirs.state) and without_names(ours) == without_names(theirs):
         return "series with equal values of labels in another order"
     if ours.status == theirs.status and theirs.state[-1:] == ["the API answers 0"]:
@@ -154,7 +161,7 @@ def compare(theirs: Gateway, ours: Gateway, arguments: argparse.Namespace) -> Co
             ours.server.ready()
             counts["kills"] += 1
         own, other, until = ours.outcome(our_answer), theirs.outcome(their_answer), time.monotonic() + 10
-        # It deletes after its answer.
+        # The Pushgateway deletes asynchronously, after it has responded.
         while own.status == other.status == 202 and own.state != other.state and time.monotonic() < until:
             other = theirs.outcome(their_answer)
         if (own.status, own.state) == (other.status, other.state):

@@ -1,7 +1,11 @@
 #!/usr/bin/env python3
-"""A released Pharos stores days of samples and is killed. This one opens them, answers the same, compacts them, and still does.
+"""Checks that this version of Pharos can read and compact the data of a released version.
 
-With --object-store data files are in an empty bucket, reached by the usual AWS_* variables. Needs `pip install cramjam`.
+The released binary stores several days of samples and is killed. This version must return the same query results after
+opening the data, and again after compacting it.
+
+With --object-store, data files are stored in an empty bucket that is accessed through the usual AWS_* variables. Needs
+`pip install cramjam`.
 """
 
 import argparse

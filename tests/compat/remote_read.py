@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""Thanos' sidecar and vmctl read from a Pharos that scrapes itself: Thanos' querier and VictoriaMetrics then have the samples that it has."""
+"""Checks that the Thanos sidecar and vmctl can read from Pharos by remote read.
+
+Pharos scrapes itself. The Thanos querier and VictoriaMetrics must then return the same samples as Pharos.
+"""
 
 import argparse
 import math
@@ -55,7 +58,7 @@ def main() -> None:
             copy += [f"--remote-read-src-addr={url}", f"--remote-read-filter-time-start={start}", "--remote-read-step-interval=day"]
             subprocess.run([*copy, f"--remote-read-use-stream={is_streamed}"], check=True, capture_output=True)
             eventually("VictoriaMetrics shows them", lambda: theirs.ask("GET", "/internal/force_flush") and samples(theirs, *window))
-            # VictoriaMetrics keeps 12 digits.
+            # VictoriaMetrics stores only 12 significant digits.
             are_equal.append(compare(f"vmctl, streamed {is_streamed}", samples(theirs, *window), expected, 1e-11))
     raise SystemExit(not all(are_equal))
 

@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
-"""Three nodes send to Prometheus 3.16 and VictoriaMetrics, by remote write 1.0 and 2.0, while nodes are killed and the way to the stores fails.
+"""Tests remote write 1.0 and 2.0 from three nodes to Prometheus 3.16 and VictoriaMetrics under faults.
 
-Every acknowledged sample has to be in each store. On the way it is seen that none comes before an older one of its series, and that repeats are
-exact. The last trial tells what memory a node needs whose destination is down, beside one that has none; then the destination is caught up.
-Needs `pip install cramjam`.
+Nodes are killed, and the connections to the stores fail. Every acknowledged sample must reach each store. A proxy
+checks that the samples of each series arrive in order, and that resent samples are identical.
+
+The last trial compares the memory of a node whose destination is down with that of a node without a destination, and
+then lets the destination catch up. Needs `pip install cramjam`.
 """
 
 import argparse
@@ -40,7 +42,7 @@ def write(node: Server, request: bytes) -> bool:
 
 
 def write_next(nodes: list[Server], chance: Random, acknowledged: Samples) -> None:
-    """A sample of each series."""
+    """Writes one sample of each series, retrying until it is acknowledged."""
     time.sleep(0.002)
     at_ms, values = time.time_ns() // 10**6, [float(chance.randrange(10**6)) for _ in range(SERIES)]
     request = b"".join(field(1, labels(number) + field(2, field(1, value) + field(2, at_ms))) for number, value in enumerate(values))
@@ -50,7 +52,7 @@ def write_next(nodes: list[Server], chance: Random, acknowledged: Samples) -> No
 
 
 def samples_in(body: bytes) -> Iterator[tuple[str, int, float]]:
-    """Instance, time and value, of a request of either version."""
+    """Yields the instance, timestamp and value of each sample in a request of either protocol version."""
     request = list(fields(bytes(snappy.decompress_raw(body))))
     symbols = [text for number, text in request if number == 4]
     for series in (list(fields(message)) for number, message in request if number in (1, 5)):
@@ -67,20 +69,20 @@ def samples_in(body: bytes) -> Iterator[tuple[str, int, float]]:
 
 
 class Way(ThreadingHTTPServer):
-    """Passes requests on to a store, unless it has a fault, and notes what the store has taken."""
+    """A proxy that forwards requests to a store unless a fault is set, and records the samples that are accepted."""
 
     def __init__(self, name: str, store: Server, version: str) -> None:
         super().__init__(("127.0.0.1", free_port()), Passage)
         self.name, self.store, self.version, self.fault = f"{name}, {version}", store, version, ""
         self.taken: Samples = defaultdict(dict)
-        # With so many samples it answers 500.
+        # The proxy responds with 500 once this many samples have been accepted.
         self.room = math.inf
         self.counts = Counter[str]()
         self.lock = threading.Lock()
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def handle_error(self, *_: object) -> None:
-        """Nodes that are killed hang up."""
+        """Ignores connection errors, which are expected when nodes are killed."""
 
     def note(self, body: bytes) -> None:
         for instance, at_ms, value in samples_in(body):
@@ -151,7 +153,7 @@ def victoria_metrics(run: Servers, program: str) -> Server:
 
 
 def cluster(run: Servers, program: str, ways: list[Way]) -> list[Server]:
-    # Small batches, so that a round has many.
+    # Use small batches, so that each round has many.
     queue = "queue_config: {retry_on_http_429: true, batch_send_deadline: 1s, max_samples_per_send: 50, min_shards: 8}"
     config = "remote_write:\n" + "".join(
         f"- {{url: 'http://127.0.0.1:{way.server_port}/', protobuf_message: {VERSIONS[way.version]}, remote_timeout: {TIMEOUT_SECONDS}s, {queue}}}\n"
@@ -169,7 +171,7 @@ def trouble(nodes: list[Server], ways: list[Way], chance: Random, until: float, 
         time.sleep(chance.uniform(2, 5))
         node, store = chance.choice(nodes), chance.choice(ways).store
         node.kill()
-        # Asked to end, for no store has on disk what it has acknowledged.
+        # Shut the store down gracefully, because neither store syncs samples before it acknowledges them.
         store.process.terminate()
         store.process.wait()
         counts["kills"] += 1
@@ -197,7 +199,10 @@ def faults(run: Servers, arguments: argparse.Namespace) -> bool:
 
 
 def half_round(run: Servers, arguments: argparse.Namespace) -> bool:
-    """A node is killed when Prometheus has a part of a round, and goes on with more shards: batches then have old samples and new ones."""
+    """Kills a node when Prometheus has received part of a round, and restarts it with more shards.
+
+    Batches then mix resent samples with new ones.
+    """
     way = Way("Prometheus", run.prometheus(arguments.prometheus, *RECEIVER).ready(), "1.0")
     queue = "{min_shards: SHARDS, max_shards: SHARDS, max_samples_per_send: 200}"
     config = f"remote_write: [{{url: 'http://127.0.0.1:{way.server_port}/', queue_config: {queue}}}]\n"
@@ -222,7 +227,7 @@ def memory(run: Servers, arguments: argparse.Namespace) -> bool:
     store.kill()
     sender = run.pharos(arguments.pharos, config=f"remote_write: [{{url: 'http://127.0.0.1:{store.port}/api/v1/write'}}]\n").ready()
     other = run.pharos(arguments.pharos).ready()
-    # Replaced by a time, which takes as many bytes.
+    # A placeholder that is replaced by a timestamp of the same encoded length.
     mark = varint(2**41 + 12345)
     request = b"".join(field(1, labels(number) + field(2, field(1, float(number)) + b"\x10" + mark)) for number in range(series))
     for done in range(1, rounds + 1):

@@ -1,4 +1,4 @@
-"""Programs that run on loopback for the time of a comparison. `PORTS=19500-19999` keeps them to these ports."""
+"""Runs servers on loopback for the duration of a comparison. `PORTS=19500-19999` restricts them to a port range."""
 
 import http.client
 import json
@@ -20,7 +20,7 @@ _given: set[int] = set()
 
 
 def free_port() -> int:
-    # Below those that the kernel gives to connections, so that a server that is killed gets its port back.
+    # The default range is below the ephemeral ports, so that a killed server can bind its port again.
     first, last = map(int, os.environ.get("PORTS", "20000-29999").split("-"))
     while True:
         port = random.randint(first, last)
@@ -39,7 +39,10 @@ def eventually(what: str, holds: Callable[[], object], seconds: float = 120) -> 
 
 
 class Server:
-    """`{folder}/config` is a file with `config`. There and in `command`, `{port}` and `{folder}` are its own."""
+    """A server process, whose configuration `config` is written to `{folder}/config`.
+
+    In `config` and `command`, `{port}` and `{folder}` are replaced by the server's port and directory.
+    """
 
     def __init__(self, folder: Path, command: list[str], config: str) -> None:
         self.folder, self.port = folder, free_port()
@@ -65,7 +68,7 @@ class Server:
         return self
 
     def exchange(self, method: str, path: str, body: bytes, headers: Mapping[str, str]) -> tuple[int, dict[str, str], bytes]:
-        """The status is 0 without an answer."""
+        """Sends a request and returns the status, headers and body. The status is 0 if there is no response."""
         connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)
         try:
             connection.request(method, path, body, headers)
@@ -81,7 +84,7 @@ class Server:
         return status, answer
 
     def write(self, compressed: bytes) -> tuple[int, bytes]:
-        """A request of remote write 1.0."""
+        """Sends a Remote Write 1.0 request."""
         return self.ask("POST", "/api/v1/write", compressed, WRITE_HEADERS)
 
     def data(self, path: str, **parameters: object) -> Any:

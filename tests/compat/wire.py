@@ -1,4 +1,4 @@
-"""Protobuf without a schema."""
+"""Encodes and decodes protobuf without a schema."""
 
 import struct
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ def field(number: int, content: int | float | str | bytes) -> bytes:
 
 
 def take_varint(message: bytes, at: int) -> tuple[int, int]:
-    """The number, and where it ends."""
+    """Decodes the varint at offset `at`, and returns it with the offset that follows it."""
     number = shift = 0
     while True:
         number |= (message[at] & 127) << shift
@@ -35,7 +35,7 @@ def take_varint(message: bytes, at: int) -> tuple[int, int]:
 
 
 def fields(message: bytes) -> Iterator[tuple[int, bytes]]:
-    """Number and bytes of each field."""
+    """Yields the number and the bytes of each field."""
     at = 0
     while at < len(message):
         key, start = take_varint(message, at)

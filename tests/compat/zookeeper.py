@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
-"""Members of server sets and of Nerve come, change and go in a real ZooKeeper, which is killed now and then. After each round a Pharos that was there
-all the time, and `pharos check service-discovery`, have the targets that promtool finds.
+"""Compares serverset and Nerve discovery with promtool, against a real ZooKeeper.
+
+Members are added, changed and removed, and ZooKeeper is occasionally killed. After each round, both a continuously
+running Pharos and `pharos check service-discovery` must have the targets that promtool finds.
 
 Needs `apt-get install zookeeper` and `pip install kazoo`.
 """
@@ -87,7 +89,7 @@ def main() -> None:
     logging.getLogger("kazoo").setLevel(logging.CRITICAL)
     with servers() as run:
         keeper = run.start(ZOOKEEPER, ZOOKEEPER_CONFIG)
-        # Nothing is scraped.
+        # All targets are dropped, so that nothing is scraped.
         section = f"[{{servers: ['127.0.0.1:{keeper.port}'], paths: [/services, /later]}}], relabel_configs: [{{action: drop}}]"
         config = "scrape_configs:\n" + "".join(f"- {{job_name: {job}, {job}_sd_configs: {section}}}\n" for job in JOBS)
         node = run.pharos(arguments.pharos, config=config).ready()
@@ -100,7 +102,7 @@ def main() -> None:
             for _ in range(100):
                 change(client, chance)
             print(f"round {at}: equal,", {job: compare(node, arguments, job) for job in JOBS}, flush=True)
-            # Its ephemeral nodes go with it.
+            # Closing the session deletes the client's ephemeral nodes.
             client.stop()
             client.close()
 

@@ -1,4 +1,4 @@
-//! `ui/dist` is what `ui/src` builds, without a fault that the type checker, the linter or the pages' own tests find.
+//! Checks that `ui/dist` matches a build of `ui/src`, and that the web UI passes its type checker, linter and tests.
 
 use std::io::Write as _;
 use std::process::Command;

@@ -1,4 +1,5 @@
-//! What `deploy/` names is there: metrics of alerts and dashboards, flags of units and charts, and what to do for each alert.
+//! Checks that everything `deploy/` refers to exists: the metrics in alerts and dashboards, the flags in units and
+//! charts, and a runbook entry for each alert.
 
 use std::collections::BTreeSet;
 use std::fs::read_to_string;
@@ -54,7 +55,7 @@ fn flags_of_units_images_and_charts_are_there() {
     let texts: Vec<_> = texts.chain([folder.join("image/Containerfile")]).collect();
     let mut count = 0;
     for path in texts {
-        // Flags of the server have a dot; those of other programs have none.
+        // Server flags contain a dot, and the flags of other programs do not.
         for flag in found(r"--([a-z-]+\.[a-z.-]+)=", &read_to_string(&path).unwrap()) {
             count += 1;
             assert!(known.contains(&flag), "{}: --{flag} is no flag of pharos server", path.display());
@@ -63,7 +64,7 @@ fn flags_of_units_images_and_charts_are_there() {
     assert!(count > 20, "this test finds only {count} flags");
 }
 
-/// Runs a program in the project's folder, where it is installed.
+/// Runs a program in the project's root directory. It is skipped if the program is not installed.
 fn run(program: &str, arguments: &[&str]) {
     let Ok(output) = Command::new(program).args(arguments).current_dir(root()).output() else {
         eprintln!("skipped: {program} is not installed");
@@ -75,7 +76,7 @@ fn run(program: &str, arguments: &[&str]) {
 
 #[test]
 fn the_service_has_few_rights() {
-    // Tenths of systemd's measure, which goes to 100.
+    // The threshold is in tenths of systemd's exposure level, so its maximum is 100.
     let unit = "deploy/package/pharos.service";
     run("systemd-analyze", &["security", "--offline=true", "--threshold=20", "--no-pager", unit]);
 }

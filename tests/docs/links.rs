@@ -1,4 +1,4 @@
-//! Links between pages, paths of pages in the code, and targets of `make` in commands.
+//! Checks links between documentation pages, paths of pages in the code, and `make` targets in commands.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -7,12 +7,12 @@ use regex::Regex;
 
 use crate::sources::{files, root};
 
-/// Every page of the project.
+/// Returns the path and text of every Markdown page of the project.
 fn pages() -> Vec<(PathBuf, String)> {
     files(root(), "md").into_iter().map(|path| (path.clone(), std::fs::read_to_string(path).unwrap())).collect()
 }
 
-/// Names by which headings are linked to, as GitHub makes them.
+/// Returns the anchors of a page's headings, as GitHub generates them.
 fn anchors(page: &str) -> BTreeSet<String> {
     let headings = page.lines().filter(|line| line.starts_with('#'));
     headings
@@ -51,7 +51,7 @@ fn pages_that_the_code_names_are_there() {
             let text = std::fs::read_to_string(&path).unwrap();
             for named in named.captures_iter(&text) {
                 let page = named.get(1).unwrap();
-                // Others have such folders, too: what comes after a slash may be an address.
+                // A path that follows a slash may be part of a URL of another project with the same directory name.
                 let found = root().join(page.as_str()).exists();
                 assert!(found || text[..page.start()].ends_with('/'), "{}: {}", path.display(), page.as_str());
                 if let Some(anchor) = named.get(2).filter(|_| found) {

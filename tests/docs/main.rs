@@ -1,5 +1,5 @@
-//! The pages of the project beside its code: links, commands, routes, and texts that the manual explains. Nothing is started here;
-//! what needs a running node is in `tests/node/manual`.
+//! Checks the documentation against the code: links, commands, routes, and the messages that the manual explains. No
+//! node is started here. Checks that need a running node are in `tests/node/manual`.
 
 #![allow(unreachable_pub, reason = "nothing outside a binary reaches it anyway; `pub` says what a module offers")]
 

@@ -1,21 +1,21 @@
-//! Pages of the manual that follow from the code, and the one way to write them anew: `make reference`.
+//! Support for manual pages that are generated from the code. `make reference` regenerates them.
 
 use std::path::{Path, PathBuf};
 
-/// Set by `make reference`.
+/// The environment variable that `make reference` sets.
 const WRITES: &str = "PHAROS_WRITE_PAGES";
 
 fn path(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/manual").join(name)
 }
 
-/// The text of a page of the manual.
+/// Returns the text of a manual page.
 pub fn read(name: &str) -> String {
     let path = path(name);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Fails when a page is not as expected, or writes it where that is asked for.
+/// Fails if a page differs from `expected`. Under `make reference`, writes the page instead.
 pub fn check(name: &str, expected: &str) {
     if std::env::var_os(WRITES).is_some() {
         std::fs::write(path(name), expected).unwrap();

@@ -1,4 +1,4 @@
-//! Each route of the router has a row in `http-api.md`, and each row a route.
+//! Checks that each route of the router has a row in `http-api.md`, and that each row has a route.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,12 @@ use crate::page;
 
 const PAGE: &str = "http-api.md";
 
-/// `METHODS | PATH`, as the page's tables have them.
+/// Formats `METHODS | PATH` as in the page's tables.
 fn row(methods: &BTreeSet<String>, path: &str) -> String {
     format!("| `{}` | `{path}` |", methods.iter().cloned().collect::<Vec<_>>().join(" "))
 }
 
-/// The rows of `.route("PATH", get(…).post(…))`.
+/// Returns the rows for routes declared as `.route("PATH", get(…).post(…))`.
 fn of_chain(prefix: &str, source: &str) -> Vec<String> {
     let route = Regex::new(r#"\.route\("([^"]+)", (.+)\)\n"#).unwrap();
     let method = Regex::new(r"\b(get|post|put|delete)\((\S+?)\)").unwrap();
@@ -26,14 +26,14 @@ fn of_chain(prefix: &str, source: &str) -> Vec<String> {
         .collect()
 }
 
-/// The rows of the Alertmanager's table: `("PATH", "METHODS", …)`.
+/// Returns the rows for the Alertmanager's route table, whose entries are `("PATH", "METHODS", …)`.
 fn of_alertmanager(source: &str) -> Vec<String> {
     let route = Regex::new(r#"\("(/[^"]+)", "([A-Z,]+)", "#).unwrap();
     let rows = route.captures_iter(source);
     rows.map(|found| row(&found[2].split(',').map(str::to_owned).collect(), &format!("/api/v2{}", &found[1]))).collect()
 }
 
-/// The rows of the web pages, whose paths come with their scripts.
+/// Returns the rows for the web UI, whose paths are listed in its build output.
 fn of_pages() -> Vec<String> {
     let pages = include_str!("../../ui/dist/pages.txt");
     pages.lines().map(|name| row(&BTreeSet::from(["GET".to_owned()]), &format!("/{name}"))).collect()
@@ -48,7 +48,7 @@ fn routes() -> BTreeSet<String> {
     [api, of_chain("", root), of_pages(), alertmanager, pushgateway].concat().into_iter().collect()
 }
 
-/// The page without rows of routes that are gone, and with empty ones for those that it lacks.
+/// Returns the page without the rows of removed routes, and with empty rows for undocumented ones.
 fn updated(page: &str, routes: &BTreeSet<String>) -> String {
     let key = Regex::new(r"^\| `[A-Z ]+` \| `/[^`]*` \|").unwrap();
     let key = |line: &str| key.find(line).map(|found| found.as_str().to_owned());

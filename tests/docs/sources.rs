@@ -1,13 +1,13 @@
-//! The code as text, without its tests.
+//! Reads the project's source code as text, without its tests.
 
 use std::path::{Path, PathBuf};
 
-/// The folder of the project.
+/// Returns the project's root directory.
 pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// All files below a folder whose names end so. What is hidden or built is left out.
+/// Returns all files below a directory that have the given extension. Hidden files and build output are skipped.
 pub fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut found = Vec::new();
@@ -23,7 +23,7 @@ pub fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     found
 }
 
-/// What the program is made of: every source file up to its tests, texts that go over several lines in one.
+/// Returns every production source file up to its tests, with continued string literals joined into one line.
 pub fn code() -> Vec<String> {
     let is_test = |path: &Path| {
         let below = path.strip_prefix(root()).unwrap_or(path);
@@ -40,7 +40,7 @@ pub fn code() -> Vec<String> {
 fn read(path: &Path) -> String {
     let text = std::fs::read_to_string(path).unwrap();
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-    // A backslash at the end of a line leaves out what is before the next word.
+    // A backslash at the end of a line removes the line break and the following whitespace.
     let mut parts = code.split("\\\n");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| text + part.trim_start())

@@ -1,8 +1,8 @@
-//! What the manual explains is said by the program in these words.
+//! Checks that the messages that the manual explains occur verbatim in the code.
 
 use crate::{page, sources};
 
-/// A page that quotes texts in lines of their own, with `…` for what differs from case to case.
+/// The page that quotes messages on their own lines, with `…` for the variable parts.
 const PAGE: &str = "troubleshooting.md";
 
 #[test]

@@ -1,4 +1,4 @@
-//! The binary called as `alertmanager`.
+//! Tests of the binary invoked as `alertmanager`.
 
 use std::path::Path;
 
@@ -25,7 +25,7 @@ fn a_node_by_that_name_takes_its_flags() {
     let samples = write_request(&[(&[("__name__", "a")], &[(1, 1.0)])]);
     assert_eq!(node.post("/api/v1/write", &WRITE_HEADERS, &samples).0, 404);
 
-    // Anybody may reload it, nobody ends it.
+    // Reloading is always allowed, and shutting down over HTTP is not.
     assert_eq!((node.post("/-/reload", &[], b"").0, node.post("/-/quit", &[], b"").0), (200, 403));
     let reloaded = "Completed loading of configuration file";
     let before = node.wait_for_log(reloaded).matches(reloaded).count();

@@ -1,4 +1,4 @@
-//! `pharos check alertmanager`, `pharos alert`, and the binary called as `amtool`.
+//! Tests of `pharos check alertmanager`, `pharos alert`, and the binary invoked as `amtool`.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -68,7 +68,8 @@ fn routes_are_shown_and_tested_as_amtool_does() {
     assert_eq!(test(&["service=~db"]).status.code(), Some(1));
 }
 
-/// Asks with the user's configuration file alone to go by, and only what the command is about.
+/// Runs a command with only the user's configuration file, which disables the version check so that no extra request is
+/// sent.
 async fn ask(server: &TestServer, name: &'static str, arguments: &[&str]) -> Output {
     ask_with(server, name, arguments, "version-check: false\n").await
 }
@@ -88,7 +89,7 @@ fn json_answer(status: u16, body: impl Into<Bytes>) -> Response<Body> {
     respond(status, "application/json", body)
 }
 
-/// What an Alertmanager 0.25 answers.
+/// Serves responses recorded from Alertmanager 0.25.
 fn recorded(parts: &Parts) -> Response<Body> {
     match parts.uri.path() {
         "/api/v2/alerts" => json_answer(200, include_str!("amtool/alerts.json")),
@@ -101,7 +102,7 @@ fn recorded(parts: &Parts) -> Response<Body> {
 #[tokio::test]
 async fn everything_is_printed_as_amtool_does() {
     let server = TestServer::start(recorded).await;
-    // What amtool 0.25 prints of the same answers.
+    // The directory holds the output of amtool 0.25 for the same responses.
     let printed = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/node/amtool");
     let mut compared = 0;
     for command in ["alert", "silence", "cluster", "config"] {
@@ -113,7 +114,7 @@ async fn everything_is_printed_as_amtool_does() {
             compared += 1;
         }
     }
-    // It prints addresses of its memory for `config -o extended`.
+    // `config -o extended` is not compared, because amtool prints memory addresses there.
     assert_eq!(compared, 11);
     let output = ask(&server, "amtool", &["config", "-o", "extended"]).await;
     assert!(text(&output.stdout).ends_with("\nbuildDate 20230409-09:50:43\nuptime 2026-12-24T00:04:32.293Z\n"));
@@ -133,7 +134,7 @@ async fn a_server_of_another_release_is_warned_of() {
     assert_eq!(text(&output.stderr), warning);
     let output = ask_with(&server, "amtool", &["--no-version-check", "alert"], "").await;
     assert_eq!(text(&output.stderr), "");
-    // One that does not say its version is asked all the same.
+    // A server that does not report its version is queried anyway.
     let silent = TestServer::start(|parts| match parts.uri.path() {
         "/api/v2/alerts" => json_answer(200, "[]"),
         _ => respond(500, "text/plain", ""),
@@ -208,7 +209,7 @@ async fn silences_are_added_and_imported() {
     assert_eq!(ask(&server, "amtool", &["silence", "add", "DiskFull"]).await.status.code(), Some(1));
     assert_eq!(*posted.lock().unwrap(), [Value::Null; 0]);
 
-    // Another Alertmanager's silences are new ones here.
+    // Silences from another Alertmanager are created as new ones.
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/node/amtool/silences.json");
     let output = ask(&server, "amtool", &["silence", "import", "-w", "1", file.to_str().unwrap()]).await;
     assert_eq!((text(&output.stdout).as_str(), output.status.code()), ("new\nnew\nnew\n", Some(0)));

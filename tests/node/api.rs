@@ -1,4 +1,4 @@
-//! The rest of the HTTP API.
+//! Tests of the parts of the HTTP API that have no test module of their own.
 
 use serde_json::Value;
 
@@ -11,10 +11,10 @@ fn a_node_that_scrapes_itself_shows_up() {
     let config = format!(
         "global: {{scrape_interval: 1s, scrape_timeout: 1s}}\nscrape_configs:\n  - job_name: self\n    static_configs:\n      - targets: ['127.0.0.1:{port}']\n"
     );
-    // The last of the addresses counts for the harness, the first is the one that is scraped.
+    // The harness uses the last listen address, and the first one is scraped.
     let node = Node::start_in(own.path(), &config, &[&format!("--web.listen-address=127.0.0.1:{port}")]);
     eventually("up is 1", || node.number("up{job=\"self\"}", None) == Some(1.0));
-    // A scrape may take longer than its second on a busy machine, and the next one is good again.
+    // On a busy machine a scrape may exceed its one-second timeout, so wait for one that succeeds.
     let mut targets = Value::Null;
     eventually("the target is up", || {
         targets = node.data("/api/v1/targets");
@@ -25,7 +25,7 @@ fn a_node_that_scrapes_itself_shows_up() {
     assert_eq!(target["labels"]["instance"], format!("127.0.0.1:{port}"));
     assert_eq!(target["scrapeInterval"], "1s");
     assert_eq!(node.data("/api/v1/scrape_pools")["scrapePools"], serde_json::json!(["self"]));
-    // The metric is there once a request was answered, and the first one may have been the scrape.
+    // The metric exists only after a request has completed, and the first request may have been the scrape itself.
     let metadata = eventually_some("requests are among what is scraped", || {
         let metadata = node.data("/api/v1/metadata?metric=prometheus_http_requests_total");
         metadata.get("prometheus_http_requests_total").is_some().then_some(metadata)
@@ -253,7 +253,7 @@ fn a_range_query_that_comes_again_is_answered_from_the_results_cache() {
     let first = node.data(&path);
     assert_eq!((steps("cache"), steps("engine")), (0, 241));
     assert_eq!(node.data(&path), first);
-    // The last five minutes are still coming in.
+    // The last five minutes are not cached, because samples may still arrive for them.
     let kept = steps("cache");
     assert!((221..=230).contains(&kept) && kept + steps("engine") == 2 * 241, "{kept} steps were kept");
     for passed_over in ["&nocache=1", "&stats=all"] {
@@ -262,7 +262,7 @@ fn a_range_query_that_comes_again_is_answered_from_the_results_cache() {
     let no_store = node.post(&path, &[("cache-control", "no-store")], b"");
     assert!(no_store.0 == 200 && steps("cache") == kept && kept + steps("engine") == 2 * 241, "{no_store:?}");
 
-    // Forty minutes ago, and half an hour ago.
+    // Delete the range from 40 to 30 minutes ago.
     let (from, until) = (now / 1000 - 2400, now / 1000 - 1800);
     let deletion = format!("/api/v1/admin/tsdb/delete_series?match[]=kept_total&start={from}&end={until}");
     assert_eq!(node.post(&deletion, &[], b"").0, 204);

@@ -1,10 +1,10 @@
-//! Wrong and hostile input: refused with a reason, and nothing else is harmed.
+//! Tests that invalid and hostile input is rejected with a reason and leaves the node working.
 
 use std::io::{Read, Write};
 
 use crate::harness::{NO_SCRAPES, Node, TIMEOUT, WRITE_HEADERS, binary, compress, eventually, now_ms, write_request};
 
-/// A node that holds one sample, to see afterwards that it still answers.
+/// Starts a node with one sample, which shows afterwards that the node still serves queries.
 fn node() -> Node {
     let node = Node::start(NO_SCRAPES, &[]);
     assert_eq!(node.write(&[(&[("__name__", "witness")], &[(now_ms(), 1.0)])]).0, 204);
@@ -18,7 +18,7 @@ fn unharmed(node: &Node) {
 #[test]
 fn a_snappy_bomb_is_refused_by_its_declared_size() {
     let node = node();
-    // The head of a block that says it holds 4 GiB - 1.
+    // This snappy block header declares a size of 4 GiB - 1.
     let (status, body) = node.post("/api/v1/write", &WRITE_HEADERS, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 0]);
     assert!(status == 400 || status == 413, "{status} {body}");
     assert!(!body.is_empty());
@@ -112,7 +112,7 @@ fn a_label_of_a_megabyte_is_refused_by_name() {
 #[test]
 fn what_the_headers_forbid_is_said_without_reading_the_body() {
     let node = node();
-    // Announces more than it sends: an answer now means that nobody waited for the body.
+    // The request declares a body that it never sends, so a response proves that the node did not wait for the body.
     let head = |media: &str, bytes: usize| {
         format!("POST /api/v1/write HTTP/1.1\r\nhost: x\r\ncontent-type: {media}\r\ncontent-length: {bytes}\r\n\r\n")
     };
@@ -299,14 +299,15 @@ fn secrets_are_never_shown() {
 fn clients_that_begin_no_request_lose_their_connection() {
     let node = Node::start(NO_SCRAPES, &["--web.read-timeout=1s", "--web.max-connections=3"]);
     let preface_and_settings = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-    // The first bytes of a request, of an HTTP/2 connection, a whole beginning of one, and nothing at all.
+    // Clients stall after sending nothing, the first bytes of an HTTP/2 preface or of a request, or a complete HTTP/2
+    // preface.
     for said in [&b""[..], b"P", b"GET / HTT", preface_and_settings] {
         let mut stream = std::net::TcpStream::connect(&node.address).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(said).unwrap();
         let mut answer = Vec::new();
         let mut buffer = [0; 1024];
-        // Either the end of the connection, or the frame that announces it.
+        // Read until the connection closes or a GOAWAY frame announces that.
         loop {
             match stream.read(&mut buffer) {
                 Ok(0) => break,
@@ -319,14 +320,14 @@ fn clients_that_begin_no_request_lose_their_connection() {
             }
         }
     }
-    // A request has to come within a second here, which this process may need to write it.
+    // Retry, because a request must arrive within one second here, and this process may be slower than that.
     eventually("others are served", || node.get("/-/healthy").0 == 200);
 }
 
-/// The type of the frame that ends an HTTP/2 connection.
+/// The type of the frame that closes an HTTP/2 connection.
 const GOAWAY: u8 = 7;
 
-/// Types of the whole HTTP/2 frames in an answer.
+/// Returns the types of the complete HTTP/2 frames in a response.
 fn frames(mut bytes: &[u8]) -> Vec<u8> {
     let mut types = Vec::new();
     while bytes.len() >= 9 {

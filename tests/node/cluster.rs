@@ -1,4 +1,4 @@
-//! What a node tells of its cluster, and `pharos cluster`. A node alone is a cluster of one.
+//! Tests of the cluster status API and of `pharos cluster`. A standalone node is a cluster of one.
 
 use std::process::Output;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -11,7 +11,7 @@ use crate::harness::{NO_SCRAPES, Node, binary, eventually, eventually_some, free
 
 const ADMIN: &str = "--web.enable-admin-api";
 
-/// `pharos cluster …` about a node.
+/// Runs `pharos cluster …` against a node.
 fn cluster(node: &Node, arguments: &[&str]) -> Output {
     binary().arg("cluster").args(arguments).arg(format!("--url={}", node.url(""))).output().unwrap()
 }
@@ -105,19 +105,19 @@ fn looking_on_ends_when_nobody_answers_in_time() {
     assert_eq!(output.status.code(), Some(2), "{output:?}");
 }
 
-/// Nodes of one cluster, by the port that the others reach them at.
+/// The nodes of one cluster, each with its cluster port.
 struct TestCluster {
     nodes: Vec<(u16, Node)>,
     home: TempDir,
 }
 
 impl TestCluster {
-    /// As many nodes that begin a cluster together.
+    /// Starts `many` nodes that bootstrap a cluster together.
     fn begin(many: usize) -> Self {
         Self::begin_with(many, &[])
     }
 
-    /// The same with further flags for each of them.
+    /// Starts a cluster like `begin`, with additional flags for each node.
     fn begin_with(many: usize, flags: &[&str]) -> Self {
         let ports: Vec<u16> = (0..many).map(|_| free_port()).collect();
         let list = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect::<Vec<_>>().join(",");
@@ -155,7 +155,7 @@ impl TestCluster {
         }
     }
 
-    /// The node's id, as the first node tells it.
+    /// Returns a node's id, as the first node reports it.
     fn id(&self, at: usize) -> String {
         let peer = format!("127.0.0.1:{}", self.nodes[at].0);
         let status = self.nodes[0].1.data("/api/v1/status/cluster");
@@ -182,7 +182,7 @@ fn a_node_is_drained_and_removed_and_all_nodes_go_by_one_document() {
     assert!(output.status.code() == Some(1) && text(&output.stderr).contains("is alive"), "{output:?}");
     let output = several.run(&["drain", &id, "--timeout=2m"]);
     assert!(output.status.success() && text(&output.stdout).contains("nothing is left on node"), "{output:?}");
-    // Each status is gathered anew, and lacks what a node does not report in time.
+    // The status is collected for each request, and omits whatever a node does not report in time.
     eventually("the status says that the drain is done", || {
         let status = several.nodes[0].1.data("/api/v1/status/cluster");
         status["drains"][0]["done"] == true && status["drains"][0]["node"] == id.as_str()
@@ -232,7 +232,7 @@ fn without_a_majority_the_status_says_so_and_orders_are_put_off() {
     assert!(status == 503 && error_of(&body).contains("voters of the metadata group"), "{status} {body}");
 }
 
-/// Queries' samples, written and read through a node that was told to end.
+/// Asserts that a sample can be written and queried through a node, which may be shutting down.
 fn answers(node: &Node, value: f64) {
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
     let (status, body) = node.write(&[(&[("__name__", "m")], &[(now_ms, value)])]);
@@ -242,7 +242,7 @@ fn answers(node: &Node, value: f64) {
 
 #[test]
 fn a_node_that_ends_says_that_it_is_not_ready_and_answers_until_load_balancers_know() {
-    // Only the second signal ends it: nothing here depends on how fast the machine is.
+    // With this delay only a second signal stops the node, so the test does not depend on the machine's speed.
     let mut node = Node::start(NO_SCRAPES, &["--web.shutdown-delay=1h"]);
     answers(&node, 1.0);
     node.signal("TERM");

@@ -1,4 +1,4 @@
-//! Flags, subcommands and exit codes.
+//! Tests of flags, subcommands and exit codes.
 
 use std::process::Output;
 
@@ -27,7 +27,7 @@ fn agent_flags_exit_3_and_unknown_features_only_warn() {
     assert_eq!(output.status.code(), Some(3));
     assert!(text(&output.stderr).contains("can only be used in agent mode: [\"--storage.agent.path\"]"));
     assert_eq!(run(&["server", "--agent"]).status.code(), Some(3));
-    // The missing file ends it, after the flags were taken.
+    // The missing file makes the server exit after it has parsed the flags.
     let output = run(&["server", "--enable-feature=nope", "--config.file=/no/such/file.yml"]);
     let stderr = text(&output.stderr);
     assert_eq!(output.status.code(), Some(2), "{stderr}");
@@ -140,7 +140,7 @@ fn the_log_follows_the_level_of_the_configuration() {
     node.get("/api/v1/labels");
     node.reconfigure("runtime: {log_level: debug}\n");
     node.get("/api/v1/labels");
-    let log = node.wait_for_log("msg=\"request answered\"");
+    let log = node.wait_for_log("msg=\"request completed\"");
     let (before, _) = log.split_once("Loading configuration file").unwrap_or_else(|| panic!("no reload: {log}"));
     assert!(!before.contains("level=DEBUG"), "{log}");
 }
@@ -245,7 +245,7 @@ fn a_server_is_asked_whether_it_works() {
         let output = run(&["check", command, &format!("--url=http://{}", node.address)]);
         assert!(output.status.success(), "{}", text(&output.stderr));
         assert_eq!(text(&output.stderr), format!("  SUCCESS: {answer}\n"));
-        // Nothing listens there.
+        // Nothing listens on this port.
         let output = run(&["check", command, "--url=127.0.0.1:1"]);
         assert_eq!(output.status.code(), Some(1));
         assert!(text(&output.stderr).starts_with("  FAILED: http://127.0.0.1:1/-/"), "{}", text(&output.stderr));

@@ -1,4 +1,4 @@
-//! `kill -9` at any moment: what was acknowledged is there, once.
+//! Tests that every acknowledged sample is present exactly once after `kill -9` at any moment.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
@@ -6,7 +6,7 @@ use crate::harness::{NO_SCRAPES, Node, WrittenSeries, aligned_past_ms, eventuall
 
 const WRITE_HEADERS: [(&str, &str); 2] = [("content-encoding", "snappy"), ("content-type", "application/x-protobuf")];
 
-/// One sample of each of ten series a second on the time axis; returns how many seconds were acknowledged.
+/// Writes one sample per second of sample time for each of ten series. Returns the number of acknowledged seconds.
 fn feed(address: &str, start: i64, next: &AtomicI64, stop: &AtomicBool) -> i64 {
     let names: Vec<String> = (0..10).map(|i| i.to_string()).collect();
     let mut acknowledged = 0;
@@ -28,7 +28,7 @@ fn feed(address: &str, start: i64, next: &AtomicI64, stop: &AtomicBool) -> i64 {
 
 #[test]
 fn acknowledged_samples_survive_kills() {
-    // Checkpoints and seals happen within the test, so that kills hit those too.
+    // Short intervals make checkpoints and seals happen during the test, so that kills interrupt them too.
     let mut node = Node::start(NO_SCRAPES, &["--storage.checkpoint-interval=1s", "--storage.seal-interval=1m"]);
     let start = aligned_past_ms(3);
     let next = AtomicI64::new(0);
@@ -45,7 +45,8 @@ fn acknowledged_samples_survive_kills() {
         });
         node.restart();
         let seconds = next.load(Ordering::SeqCst);
-        // The request in flight at the kill may or may not have made it; it is sent again with the same timestamp.
+        // The request that was in flight at the kill may or may not have been stored. It is resent with the same
+        // timestamp.
         let at = (start + (seconds - 1) * 1000) as f64 / 1000.0;
         let window = format!("[{}s]", seconds);
         assert_eq!(

@@ -1,4 +1,5 @@
-//! Data folders as people have them: volumes with folders in them that nobody may read, and folders of somebody else.
+//! Tests with data directories as they occur in practice: volumes that contain unreadable directories, and directories
+//! owned by another user.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -7,7 +8,7 @@ use std::process::Stdio;
 
 use crate::harness::{BINARY, NO_SCRAPES, Node, installed, launched, now_ms};
 
-/// What stands before a command so that permissions hold for it: root passes over them otherwise.
+/// Returns the command prefix that makes file permissions apply, because root would otherwise bypass them.
 fn launcher(folder: &Path) -> Option<&'static [&'static str]> {
     match fs::metadata(folder).unwrap().uid() {
         0 if !installed("setpriv") => None,

@@ -1,4 +1,4 @@
-//! Configuration as documents: over the API, on the command line, and in force.
+//! Tests of configuration documents: the API, the command line, and how they take effect.
 
 use std::process::Output;
 
@@ -13,10 +13,10 @@ fn interval(seconds: u32) -> String {
     format!("global: {{scrape_interval: {seconds}s}}\n")
 }
 
-/// Writes the document; its version afterwards, or the error with its status.
+/// Writes the document, and returns its new version or the error status and message.
 fn put(node: &Node, expected: u64, text: &str) -> Result<u64, (u16, String)> {
     let line = format!("PUT {DOCUMENT}?expected={expected} HTTP/1.1");
-    // What curl says that it sends, unless it is told otherwise.
+    // This is the content type that curl sends by default.
     let headers = [("content-type", "application/x-www-form-urlencoded")];
     let (status, body) = send(&line, &node.address, &headers, text.as_bytes()).unwrap();
     let answer: Value = serde_json::from_str(&body).unwrap_or_else(|error| panic!("{error}: {body}"));
@@ -52,7 +52,7 @@ fn a_document_is_in_force_instead_of_the_file_until_it_is_empty() {
     assert_ne!(metric(&node, "pharos_config_hash"), Some(of_file));
     assert_eq!((&own_config(&node)["source"], &own_config(&node)["version"]), (&"document".into(), &1.into()));
 
-    // A reload reads what is in force again, not the file.
+    // A reload reads the document that is in effect, not the file.
     node.reconfigure(&interval(33));
     assert!(in_force(&node, 32));
     assert_eq!(node.terminate(), 0);
@@ -118,7 +118,7 @@ fn a_node_that_cannot_take_the_document_says_so_and_keeps_what_it_has() {
     eventually("the document is in force, with the file beside --config.file", || {
         in_force(&node, 32) && node.data("/api/v1/scrape_pools")["scrapePools"] == serde_json::json!(["a"])
     });
-    // The file goes bad after the document was checked: as on a node that has another one.
+    // The included file becomes invalid after the document was validated, as on a node whose file differs.
     std::fs::write(&job, "scrape_configs: [{job: a}]\n").unwrap();
     assert_eq!(node.post("/-/reload", &[], b"").0, 500);
     assert_eq!(metric(&node, "prometheus_config_last_reload_successful"), Some(0.0));

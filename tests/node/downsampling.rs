@@ -1,13 +1,14 @@
-//! Downsampled copies as the API has them, and the limit on what a query reads from the store.
+//! Tests of downsampled files through the API, and of the limit on what a query reads from the object store.
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, eventually};
 
-/// With a counter whose first 24 minutes are sealed, compacted and copied. Also answers when it begins, in seconds, and where its files are.
+/// Starts a node with a counter whose first 24 minutes are sealed, compacted and downsampled. Also returns the
+/// counter's start time in seconds and the object store directory.
 fn node_with_copies(flags: &[&str]) -> (Node, i64, TempDir) {
-    // In memory, because nothing is compacted on a disk that is nine tenths full.
+    // Prefer a memory file system, because compaction does not run on a disk that is 90% full.
     let store = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).unwrap();
     let url = format!("--object-store=file://{}", store.path().display());
     let node = Node::start(

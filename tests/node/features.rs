@@ -1,4 +1,5 @@
-//! Features of `--enable-feature` that change what is kept: a target scraped, head, data files, a kill, and the answers.
+//! End-to-end tests of the `--enable-feature` options that change what is stored. They cover scraping, the head, data
+//! files, a kill and the query results.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -6,10 +7,10 @@ use std::net::TcpListener;
 use crate::harness::{Node, aligned_past_ms, eventually};
 
 const STEP_MS: i64 = 15_000;
-/// Of more time than late samples may be behind, so that blocks are sealed.
+/// The number of samples. They span more than the out-of-order window, so that blocks are sealed.
 const SAMPLES: i64 = 400;
 
-/// Answers every request with a body of OpenMetrics; returns the address.
+/// Serves an OpenMetrics body for every request, and returns the address.
 fn expose(body: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -29,7 +30,7 @@ fn expose(body: String) -> String {
     address
 }
 
-/// A counter that says when it began, each sample with its time.
+/// Returns the exposition of a counter with a start timestamp, and an explicit timestamp on each sample.
 fn counter(start_ms: i64) -> String {
     let seconds = |ms: i64| ms as f64 / 1000.0;
     let sample = |i: i64| format!("a_seconds_total {i} {}\n", seconds(start_ms + i * STEP_MS));
@@ -38,7 +39,8 @@ fn counter(start_ms: i64) -> String {
     format!("# TYPE a_seconds counter\n# UNIT a_seconds seconds\n{samples}{created}# EOF\n")
 }
 
-/// The first scrape has to succeed: after `up` of one that failed, the samples are too old for good. So it has time.
+/// Returns a scrape configuration with a long timeout. The first scrape must succeed, because the `up` sample of a
+/// failed one would make the exposed samples permanently too old.
 fn scraping(address: &str) -> String {
     format!(
         "global: {{scrape_interval: 10s, scrape_timeout: 10s}}\nscrape_configs:\n  - job_name: j\n    static_configs:\n      \

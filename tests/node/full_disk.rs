@@ -1,4 +1,4 @@
-//! A disk that fills up: writes are turned away, queries go on, and writes resume when there is room again.
+//! Tests with a full disk: writes are rejected, queries keep working, and writes resume when space is freed.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -6,17 +6,17 @@ use std::process::Command;
 
 use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, eventually, exchange, now_ms, skipped, write_request};
 
-/// The disk has room for the node's first log segment (8 MiB) beside the filler, but not for the next one (64 MiB).
+/// Next to the filler, the disk has room for the node's first WAL segment (8 MiB) but not for the next one (64 MiB).
 const DISK: &str = "size=128m";
 const FILLER_BYTES: usize = 100 << 20;
-/// Most requests that the first segment can take.
+/// An upper bound on the number of requests that fit into the first segment.
 const REQUESTS_MAX: usize = 100;
 
-/// A file system of its own, in memory; gone with this value.
+/// A separate in-memory file system, which is unmounted when this value is dropped.
 struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// `None`, with a printed reason, where this process may not mount one.
+    /// Mounts the file system. If this process may not mount one, prints the reason and returns `None`.
     fn mount(at: &Path) -> Option<Self> {
         std::fs::create_dir_all(at).unwrap();
         let output = Command::new("mount").args(["-t", "tmpfs", "-o", DISK, "tmpfs"]).arg(at).output();
@@ -43,7 +43,7 @@ fn start(folder: &Path, config: &str, flags: &[&str]) -> Option<(SmallDisk, Path
     Some((disk, filler, Node::start_in(folder, config, flags)))
 }
 
-/// Writes until the node refuses, and returns how it does.
+/// Writes until the node rejects a request, and returns that response.
 fn fill(node: &Node, series: usize) -> (String, Vec<u8>) {
     let write = |number| {
         let body = large_request(number, series);
@@ -53,7 +53,7 @@ fn fill(node: &Node, series: usize) -> (String, Vec<u8>) {
     refused.expect("the disk fills up")
 }
 
-/// A request of new series with a kilobyte of labels each, which no compression makes smaller.
+/// Returns a request of new series, each with a kilobyte of incompressible labels.
 fn large_request(number: usize, series: usize) -> Vec<u8> {
     let mut state = (number * 1024 + series) as u64;
     let mut noise = || {
@@ -92,7 +92,7 @@ fn an_alert_begins_to_fire_while_the_disk_is_full() {
     std::fs::write(&rules, "").unwrap();
     let config = "global: {evaluation_interval: 1s}\nrule_files: [my.rules]\n";
     let Some((_disk, _, node)) = start(folder.path(), config, &["--web.enable-lifecycle"]) else { return };
-    // To the last byte: what a rule writes is small.
+    // Fill the disk to the last byte, because a rule's writes are small.
     [1000, 100, 10, 1].into_iter().for_each(|series| drop(fill(&node, series)));
     let write = |_| node.write(&[(&[("__name__", "witness")], &[(now_ms(), 1.0)])]).0;
     assert!((0..REQUESTS_MAX).map(write).any(|status| status == 503));

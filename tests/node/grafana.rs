@@ -1,4 +1,4 @@
-//! What Grafana's Prometheus data source does, item by item.
+//! Tests of each request that Grafana's Prometheus data source makes.
 
 use std::io::Read as _;
 
@@ -127,7 +127,7 @@ fn rules_alerts_and_metadata_answer() {
     assert_eq!(node.data("/api/v1/rules"), serde_json::json!({"groups": []}));
     assert_eq!(node.data("/api/v1/alerts"), serde_json::json!({"alerts": []}));
     assert_eq!(node.data("/api/v1/metadata?limit=10"), serde_json::json!({}));
-    // How Grafana finds out that there is no ruler, and no Mimir.
+    // Grafana probes these paths to find out that there is no ruler and that the server is not Mimir.
     for path in
         ["/rules/test/test", "/api/v1/rules/test/test", "/config/v1/rules/test/test", "/api/v1/search/metric_names"]
     {
@@ -165,7 +165,7 @@ fn stats_are_given_when_asked_for() {
 #[test]
 fn answers_are_compressed_when_the_client_asks() {
     let (node, _) = with_data();
-    // A short answer and one that is sent in pieces.
+    // Test a short response and a streamed one.
     for path in ["/api/v1/status/flags", "/api/v1/query_range?query=vector(1)&start=0&end=10999&step=1"] {
         let line = format!("GET {path} HTTP/1.1");
         let (head, body) = exchange(&line, &node.address, &[("accept-encoding", "gzip")], b"").unwrap();
@@ -221,7 +221,7 @@ fn headers_that_say_where_a_query_comes_from_are_logged() {
     assert_eq!(node.post("/api/v1/query?query=1", &headers, b"").0, 200);
     eventually("the request is logged", || {
         node.logged().lines().any(|line| {
-            line.contains("request answered")
+            line.contains("request completed")
                 && line.contains("x-dashboard-uid=abc x-panel-id=7 fromalert=true x-rule-uid=r1")
         })
     });

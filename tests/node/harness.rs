@@ -1,4 +1,4 @@
-//! Starts the binary on a free port, asks it, kills it.
+//! The test harness, which starts the binary on a free port, sends it requests and kills it.
 
 use std::io::{BufRead, BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -11,16 +11,16 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Longest wait for anything that has to happen; generous, machines are slow and shared.
+/// The longest wait for any expected event. It is generous, because test machines are slow and shared.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause between two looks at something that has to happen.
+/// The interval at which an expected condition is polled.
 pub const POLL: Duration = Duration::from_millis(20);
 /// A configuration that scrapes nothing.
 pub const NO_SCRAPES: &str = "global: {}\n";
 
-/// A running node with its own folder.
+/// A running node with its own directory.
 pub struct Node {
-    /// What the next start runs.
+    /// The binary that the next start runs.
     pub program: PathBuf,
     pub folder: PathBuf,
     pub address: String,
@@ -32,7 +32,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts in a new folder.
+    /// Starts a node in a new directory.
     pub fn start(config: &str, arguments: &[&str]) -> Self {
         let own = tempfile::tempdir().unwrap();
         let mut node = Self::start_in(own.path(), config, arguments);
@@ -40,14 +40,14 @@ impl Node {
         node
     }
 
-    /// Starts in a given folder, which may hold another node's data.
+    /// Starts a node in the given directory, which may hold another node's data.
     pub fn start_in(folder: &Path, config: &str, arguments: &[&str]) -> Self {
         let node = Self::launch_in(folder, config, arguments);
         node.wait_ready("");
         node
     }
 
-    /// Starts in a new folder with a prefix before all paths, which the arguments ask for.
+    /// Starts a node in a new directory. `arguments` must make it serve all routes below `prefix`.
     pub fn start_below(prefix: &str, arguments: &[&str]) -> Self {
         let own = tempfile::tempdir().unwrap();
         let mut node = Self::launch_in(own.path(), NO_SCRAPES, arguments);
@@ -56,24 +56,24 @@ impl Node {
         node
     }
 
-    /// Starts in a given folder, by a command that runs the one behind it.
+    /// Starts a node in the given directory through the wrapper command `launcher`.
     pub fn start_by(launcher: &'static [&'static str], folder: &Path, config: &str, arguments: &[&str]) -> Self {
         let node = Self::launch_by(launcher, Path::new(BINARY), folder, config, arguments);
         node.wait_ready("");
         node
     }
 
-    /// Starts without waiting for more than that it listens.
+    /// Starts a node and waits only until it listens, not until it is ready.
     pub fn launch_in(folder: &Path, config: &str, arguments: &[&str]) -> Self {
         Self::launch_by(&[], Path::new(BINARY), folder, config, arguments)
     }
 
-    /// The same of another binary than the one under test.
+    /// Starts a node like `launch_in`, but from a binary other than the one under test.
     pub fn launch_program(program: &Path, folder: &Path, config: &str, arguments: &[&str]) -> Self {
         Self::launch_by(&[], program, folder, config, arguments)
     }
 
-    /// Starts a program by a command that runs the one behind it, without waiting for more than that it listens.
+    /// Starts `program` through the wrapper command `launcher`, and waits only until it listens.
     pub fn launch_by(
         launcher: &'static [&'static str],
         program: &Path,
@@ -92,13 +92,13 @@ impl Node {
         eventually("the node is ready", || self.get(&format!("{prefix}/-/ready")).0 == 200);
     }
 
-    /// Replaces the configuration and reloads it; the node needs `--web.enable-lifecycle`.
+    /// Replaces the configuration and reloads it. The node needs `--web.enable-lifecycle`.
     pub fn reconfigure(&self, config: &str) {
         std::fs::write(self.folder.join("config.yml"), config).unwrap();
         assert_eq!(self.post("/-/reload", &[], b""), (200, String::new()));
     }
 
-    /// Where a GET is sent on to.
+    /// Returns the location to which a GET request is redirected.
     pub fn redirect(&self, path: &str) -> String {
         let (head, _) = exchange(&format!("GET {path} HTTP/1.1"), &self.address, &[], b"").unwrap();
         let location = head.lines().find_map(|line| line.strip_prefix("location: "));
@@ -113,25 +113,25 @@ impl Node {
         self.child.id()
     }
 
-    /// Ends the process with SIGKILL.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         self.child.kill().unwrap();
         self.child.wait().unwrap();
     }
 
-    /// Starts again on the same address after [`Node::kill`] or [`Node::terminate`].
+    /// Restarts the node on the same address after [`Node::kill`] or [`Node::terminate`].
     pub fn restart(&mut self) {
         self.relaunch();
         self.wait_ready("");
     }
 
-    /// The same without waiting for more than that it listens.
+    /// Restarts the node and waits only until it listens, not until it is ready.
     pub fn relaunch(&mut self) {
         (self.child, self.address, self.log) =
             spawn(self.launcher, &self.program, &self.folder, &self.address, &self.arguments);
     }
 
-    /// The exit code of a node that ends by itself.
+    /// Waits for the node to exit by itself, and returns its exit code.
     pub fn wait(&mut self) -> i32 {
         let code = self.child.wait().unwrap().code().expect("the node ends by itself");
         self.log.wait();
@@ -142,18 +142,20 @@ impl Node {
         assert!(Command::new("kill").arg(format!("-{name}")).arg(self.pid().to_string()).status().unwrap().success());
     }
 
-    /// SIGTERM; returns the exit code.
+    /// Sends SIGTERM and returns the exit code.
     pub fn terminate(&mut self) -> i32 {
         self.signal("TERM");
         self.wait()
     }
 
-    /// What the node has logged since it was last started, as far as it was read: while it runs, see [`Node::wait_for_log`].
+    /// Returns the process log since the last start, as far as it has been read. While the node runs, use
+    /// [`Node::wait_for_log`].
     pub fn logged(&self) -> String {
         self.log.text.lock().unwrap().clone()
     }
 
-    /// Waits until the log has a text, and returns the log. Whatever was written before that text is in it too.
+    /// Waits until the process log contains `text`, and returns the log. It includes everything that was written before
+    /// that text.
     pub fn wait_for_log(&self, text: &str) -> String {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -166,7 +168,7 @@ impl Node {
         }
     }
 
-    /// Status and body.
+    /// Sends a GET request and returns the status and body.
     pub fn get(&self, path: &str) -> (u16, String) {
         send(&format!("GET {path} HTTP/1.1"), &self.address, &[], b"").unwrap_or((0, String::new()))
     }
@@ -186,12 +188,12 @@ impl Node {
         self.post("/api/v1/write", &WRITE_HEADERS, &write_request(series))
     }
 
-    /// Data files in the node's own object store.
+    /// Returns the number of data files in the node's local object store.
     pub fn data_files(&self) -> usize {
         walk(&self.folder.join("data")).iter().filter(|name| name.ends_with(".parquet")).count()
     }
 
-    /// `data` of a GET that must succeed.
+    /// Returns the `data` field of a GET request that must succeed.
     pub fn data(&self, path: &str) -> Value {
         let (status, body) = self.get(path);
         assert_eq!(status, 200, "{path}: {body}");
@@ -200,7 +202,7 @@ impl Node {
         answer["data"].take()
     }
 
-    /// `data.result` of an instant query.
+    /// Returns `data.result` of an instant query.
     pub fn query(&self, expr: &str, time: Option<f64>) -> Value {
         let time = time.map(|time| time.to_string());
         let mut form = vec![("query", expr)];
@@ -210,7 +212,7 @@ impl Node {
         serde_json::from_str::<Value>(&body).unwrap()["data"]["result"].take()
     }
 
-    /// The one number that an instant query returns.
+    /// Returns the single value of an instant query.
     pub fn number(&self, expr: &str, time: Option<f64>) -> Option<f64> {
         self.query(expr, time)[0]["value"][1].as_str().map(|text| text.parse().unwrap())
     }
@@ -257,14 +259,14 @@ pub fn launched(launcher: &[&str], program: &Path) -> Command {
     command
 }
 
-/// What a process writes to its standard error.
+/// The captured standard error of a process.
 struct Log {
     text: Arc<Mutex<String>>,
     reader: Option<JoinHandle<()>>,
 }
 
 impl Log {
-    /// Waits for the last line.
+    /// Waits until the last line has been read.
     fn wait(&mut self) {
         if let Some(reader) = self.reader.take() {
             reader.join().unwrap();
@@ -274,7 +276,7 @@ impl Log {
 
 fn spawn(launcher: &[&str], program: &Path, folder: &Path, listen: &str, arguments: &[String]) -> (Child, String, Log) {
     let mut command = launched(launcher, program);
-    // By this name it is a server already.
+    // Under this name, the binary runs as a server without a subcommand.
     if !program.ends_with("alertmanager") {
         command.arg("server");
     }
@@ -290,13 +292,14 @@ fn spawn(launcher: &[&str], program: &Path, folder: &Path, listen: &str, argumen
     (child, address, log)
 }
 
-/// Waits for the line that says where a node listens; its log is kept, and goes on to the test's output.
+/// Waits for the log line with the node's listen address. The process log is captured and also forwarded to the test's
+/// output.
 fn listening_address(child: &mut Child) -> (String, Log) {
     let lines = BufReader::new(child.stderr.take().expect("standard error is piped")).lines();
     let (send_address, address) = mpsc::channel();
     let text = Arc::new(Mutex::new(String::new()));
     let log = Arc::clone(&text);
-    // Reads to the end, so that the node never blocks on a full pipe.
+    // Read to the end, so that the node never blocks on a full pipe.
     let reader = std::thread::spawn(move || {
         for line in lines.map_while(Result::ok) {
             if let Some((_, address)) = line.split_once("msg=\"Listening on\" address=") {
@@ -312,12 +315,13 @@ fn listening_address(child: &mut Child) -> (String, Log) {
     (address, Log { text, reader: Some(reader) })
 }
 
-/// Waits until something holds.
+/// Waits until a condition holds.
 pub fn eventually(what: &str, holds: impl FnMut() -> bool) {
     eventually_within(TIMEOUT, what, holds);
 }
 
-/// Waits until something is found. For what a cluster moves from node to node, and nobody has for a moment.
+/// Waits until `find` returns a value. Use it for things that a cluster moves between nodes, and that are briefly on
+/// none.
 pub fn eventually_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
     let mut found = None;
     eventually(what, || {
@@ -335,20 +339,20 @@ pub fn eventually_within(timeout: Duration, what: &str, mut holds: impl FnMut() 
     }
 }
 
-/// One request on a connection of its own: status and body. `None` when nobody answers.
+/// Sends one request on a new connection, and returns the status and body, or `None` if there is no response.
 pub fn send(line: &str, address: &str, headers: &[(&str, &str)], body: &[u8]) -> Option<(u16, String)> {
     let (head, body) = exchange(line, address, headers, body)?;
     Some((head.split(' ').nth(1)?.parse().ok()?, String::from_utf8_lossy(&body).into_owned()))
 }
 
-/// The same with the answer's head, in lower case, and the body as it came.
+/// Sends a request like `send`, and returns the response head in lower case and the raw body.
 pub fn exchange(line: &str, address: &str, headers: &[(&str, &str)], body: &[u8]) -> Option<(String, Vec<u8>)> {
     let mut stream = std::net::TcpStream::connect(address).ok()?;
     stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     let mut head = format!("{line}\r\nhost: {address}\r\nconnection: close\r\ncontent-length: {}\r\n", body.len());
     headers.iter().for_each(|(name, value)| head.push_str(&format!("{name}: {value}\r\n")));
     stream.write_all(format!("{head}\r\n").as_bytes()).ok()?;
-    // The node may answer, and close, before it has read a body that it refuses.
+    // The node may respond and close the connection before it has read a body that it rejects.
     let _ = stream.write_all(body);
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer);
@@ -371,7 +375,7 @@ fn unchunk(mut body: &[u8]) -> Vec<u8> {
     out
 }
 
-/// A compressed remote-write body. Labels must be sorted for a well-formed request.
+/// Encodes a compressed remote-write body. The request is well-formed only if the labels are sorted.
 pub fn write_request(series: &[WrittenSeries<'_>]) -> Vec<u8> {
     let mut request = Vec::new();
     for (labels, samples) in series {
@@ -398,14 +402,14 @@ pub fn compress(body: &[u8]) -> Vec<u8> {
     snap::raw::Encoder::new().compress_vec(body).unwrap()
 }
 
-/// A length-delimited field of a protobuf message.
+/// Appends a length-delimited field to a protobuf message.
 pub fn field(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.push(tag);
     varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-/// A protobuf varint.
+/// Appends a protobuf varint.
 pub fn varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -414,25 +418,26 @@ pub fn varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// Milliseconds since the epoch, now.
+/// Returns the current time in milliseconds since the epoch.
 pub fn now_ms() -> i64 {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as i64
 }
 
-/// A time at least `hours` ago from which samples are sealed and compacted alike whenever a test runs: the start of an hour, and of the
-/// widest window of compaction for `--storage.seal-interval=1m`, which has 336 minutes.
+/// Returns a time at least `hours` ago from which samples are sealed and compacted the same way whenever a test runs.
+/// It is the start of an hour, and also of the widest compaction window for `--storage.seal-interval=1m`, which is 336
+/// minutes.
 pub fn aligned_past_ms(hours: i64) -> i64 {
     const HOUR_MS: i64 = 3_600_000;
     const PERIOD_MS: i64 = 28 * HOUR_MS;
     (now_ms() - hours * HOUR_MS) / PERIOD_MS * PERIOD_MS
 }
 
-/// Prints why a test does nothing here. Past the capture of a test's output, which nobody sees when the test passes.
+/// Prints why a test is skipped. It bypasses the output capture, which would hide the message of a passing test.
 pub fn skipped(reason: &str) {
     let _ = writeln!(std::io::stderr(), "skipped: {reason}");
 }
 
-/// Whether a program is installed; prints why a test is skipped when it is not.
+/// Returns whether a program is installed. If it is not, prints that the test is skipped.
 pub fn installed(program: &str) -> bool {
     let found = std::env::var_os("PATH")
         .is_some_and(|path| std::env::split_paths(&path).any(|folder| folder.join(program).exists()));
@@ -442,12 +447,12 @@ pub fn installed(program: &str) -> bool {
     found
 }
 
-/// A free port on loopback, for programs that don't take port 0. It lies below those that the system gives to sockets by itself, so that none of them
-/// takes it before it is used.
+/// Returns a free loopback port, for programs that do not accept port 0. The port is below the ephemeral range, so that
+/// the system does not assign it to another socket before it is used.
 pub fn free_port() -> u16 {
     const PORTS: std::ops::Range<u16> = 10_000..32_000;
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    // Tests of several processes begin at different ones.
+    // Each test process starts at a different port.
     let first = std::process::id().wrapping_mul(97);
     loop {
         let at = first.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS.len() as u32;

@@ -1,14 +1,14 @@
-//! Native histograms through the whole node: remote write, head, data files, a kill, and the answers of the API.
+//! End-to-end tests of native histograms, covering remote write, the head, data files, a kill and the API responses.
 
 use serde_json::json;
 
 use crate::harness::{NO_SCRAPES, Node, WRITE_HEADERS, aligned_past_ms, compress, eventually, field, varint};
 
 const STEP_MS: i64 = 15_000;
-/// Of more time than late samples may be behind, so that blocks are sealed.
+/// The number of histograms. They span more than the out-of-order window, so that blocks are sealed.
 const HISTOGRAMS: i64 = 400;
 
-/// `prometheus.Histogram` with so many observations, all of them zero.
+/// Encodes a `prometheus.Histogram` with `count` observations, all of them zero.
 fn histogram(ts: i64, count: i64) -> Vec<u8> {
     let mut message = Vec::new();
     let double = |message: &mut Vec<u8>, tag, value: f64| {
@@ -27,7 +27,7 @@ fn histogram(ts: i64, count: i64) -> Vec<u8> {
     message
 }
 
-/// One series whose count is the number of the histogram.
+/// Encodes a request with one series, in which each histogram's count is its sequence number.
 fn request(start: i64) -> Vec<u8> {
     let mut series = Vec::new();
     for (name, value) in [("__name__", "h"), ("instance", "i"), ("job", "j")] {

@@ -1,4 +1,5 @@
-//! `pharos import`: answers are those of the samples that blocks were made of, once, whatever is killed meanwhile.
+//! Tests of `pharos import`. Queries return each sample of the imported blocks exactly once, even if processes are
+//! killed during the import.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,13 +16,13 @@ use tempfile::TempDir;
 
 use crate::harness::{NO_SCRAPES, Node, binary, eventually, now_ms};
 
-/// Where the kept block begins, in ms.
+/// The start time of the fixture block, in milliseconds.
 const START_MS: i64 = 1_700_006_400_000;
-/// A range that has all of it.
+/// A range that covers the whole block.
 const DAY: &str = "[25h]";
 const END: Option<f64> = Some((START_MS / 1000 + 24 * 3600) as f64);
 
-/// The block with chunks of every encoding, which Prometheus has written.
+/// Returns the path of the fixture block, which Prometheus wrote and which has chunks of every encoding.
 pub fn kept_block() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("storage/tsdb-block/testdata/encodings")
 }
@@ -40,7 +41,8 @@ fn text(output: &Output) -> String {
     format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
-/// What Prometheus reads of the block: for each metric time and value, or time, count and sum, as a query shows them.
+/// Returns the samples that Prometheus reads from the block, as a query shows them. For each metric, they are the
+/// timestamp with the value, or with the count and the sum.
 fn expected() -> BTreeMap<String, Vec<(i64, Vec<f64>)>> {
     let text = std::fs::read_to_string(kept_block().join("samples.txt")).unwrap();
     let (mut all, mut name) = (BTreeMap::<String, Vec<_>>::new(), String::new());
@@ -52,7 +54,7 @@ fn expected() -> BTreeMap<String, Vec<(i64, Vec<f64>)>> {
         let words: Vec<&str> = line.split(' ').collect();
         let offset: i64 = words[0].parse().unwrap();
         let float = |at: usize| f64::from_bits(u64::from_str_radix(words[at], 16).unwrap());
-        // Count and sum of a histogram stand behind its hint, schema and zero bucket.
+        // The count and sum of a histogram follow its hint, schema and zero bucket.
         let values = if words.len() == 3 { vec![float(2)] } else { vec![float(6), float(7)] };
         let deleted = name == "float"
             && [(30_000, 60_000), (100_000, 130_000)].iter().any(|(from, to)| (*from..=*to).contains(&offset));
@@ -82,7 +84,7 @@ pub fn check(found: &BTreeMap<String, Vec<(i64, Vec<f64>)>>) {
     let expected = expected();
     assert_eq!(found.keys().collect::<Vec<_>>(), expected.keys().collect::<Vec<_>>());
     for (name, samples) in &expected {
-        // NaN is unlike itself.
+        // Compare as text, because NaN is not equal to itself.
         assert_eq!(format!("{:?}", found[name]), format!("{samples:?}"), "{name}");
     }
 }
@@ -94,7 +96,7 @@ fn answers_are_those_of_the_samples_that_a_block_was_made_of() {
     let table = text(&listed);
     assert!(listed.status.success() && table.contains("2023-11-15T00:00:00Z") && table.contains(" 11 "), "{table}");
     assert_eq!(found(&node).len(), 0);
-    // Results of before are kept, and must not be used any more.
+    // This query caches a result from before the import, which must not be used afterwards.
     let range = format!(
         "/api/v1/query_range?query=count(float)&start={}&end={}&step=60",
         START_MS / 1000,
@@ -141,7 +143,7 @@ fn blocks_come_from_a_bucket_and_leave_no_download() {
     assert_eq!(std::fs::read_dir(&downloads).unwrap().count(), 0);
 }
 
-/// Blocks as of a Thanos with many sources: the same series with another instance in each.
+/// Creates blocks like those of a Thanos with many sources. Each has the same series with a different instance.
 pub fn blocks(count: usize) -> TempDir {
     let own = tempfile::tempdir().unwrap();
     let meta = std::fs::read_to_string(kept_block().join("meta.json")).unwrap();
@@ -159,7 +161,7 @@ pub fn blocks(count: usize) -> TempDir {
     own
 }
 
-/// How many samples each of these blocks has there.
+/// Returns the number of samples that the node has from each of these blocks.
 pub fn counts(node: &Node) -> BTreeMap<String, usize> {
     let mut counts = BTreeMap::new();
     for series in node.query(&format!("{{replica=\"r\"}}{DAY}"), END).as_array().unwrap() {
@@ -186,7 +188,7 @@ fn an_import_goes_on_after_a_kill_of_either_side() {
     node.kill();
     node.restart();
     assert!(second.wait().unwrap().success());
-    // Without the deleted samples of the others: these blocks have no tombstones.
+    // These blocks have no tombstones, so they also contain the samples that are deleted in the fixture block.
     let deleted = 3 + 2;
     let samples: usize = expected().values().map(Vec::len).sum::<usize>() + deleted;
     let counts = counts(&node);

@@ -1,4 +1,4 @@
-//! Limits of queries, seen over HTTP.
+//! Tests of query limits over HTTP.
 
 use std::io::Write as _;
 
@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::harness::{NO_SCRAPES, Node, eventually, now_ms};
 
-/// A node with this many series of one metric, each with one sample of now.
+/// Starts a node with `count` series of one metric, each with one current sample.
 fn with_series(count: usize, arguments: &[&str]) -> Node {
     let node = Node::start(NO_SCRAPES, arguments);
     let names: Vec<String> = (0..count).map(|i| i.to_string()).collect();
@@ -71,7 +71,7 @@ fn one_request_does_not_get_the_memory_of_all() {
 
 #[test]
 fn a_query_stops_when_its_client_leaves() {
-    // Minutes of work, in batches of a few series: it cannot end by itself within the test's timeout.
+    // The query is minutes of work in batches of a few series, so it cannot finish within the test's timeout.
     let node = with_series(5000, &["--query.timeout=1h"]);
     let running = |count: u32| {
         let (_, metrics) = node.get("/metrics");

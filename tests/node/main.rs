@@ -1,4 +1,5 @@
-//! Whole-node tests: the real binary, asked over HTTP, beside real peers where they are installed.
+//! End-to-end tests that run the real binary and use it over HTTP, together with real peer programs if they are
+//! installed.
 
 #![allow(unreachable_pub, reason = "nothing outside a binary reaches it anyway; `pub` says what a module offers")]
 

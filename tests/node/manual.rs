@@ -1,4 +1,5 @@
-//! The manual beside a running node: its commands work, its metrics are there. Pages alone are looked at in `tests/docs`.
+//! Checks the manual against a running node: its commands work and its metrics exist. Checks that need no node are in
+//! `tests/docs`.
 
 mod commands;
 mod metrics;

@@ -1,4 +1,5 @@
-//! Several nodes as one: any takes writes and queries for all data, and one of three may be lost.
+//! Tests of multi-node clusters. Any node accepts writes and queries for all data, and the loss of one of three nodes
+//! is tolerated.
 
 mod deltas;
 mod notifications;
@@ -23,15 +24,15 @@ use crate::harness::{NO_SCRAPES, Node, eventually, free_port, now_ms, send};
 
 const PARTITIONS: usize = 4;
 
-/// Nodes with an object store that they share.
+/// Nodes that share an object store.
 struct Cluster {
     own: TempDir,
-    /// Where each listens for the others.
+    /// The cluster port of each node.
     peers: Vec<u16>,
     nodes: Vec<Node>,
 }
 
-/// Flags of a node among others.
+/// Returns the flags of a cluster node.
 fn flags(own: &Path, port: u16, name: &str) -> Vec<String> {
     vec![
         format!("--object-store=file://{}", own.join("objects").display()),
@@ -57,7 +58,7 @@ fn launch_with(own: &Path, folder: &str, config: &str, flags: &[String]) -> Node
 }
 
 impl Cluster {
-    /// Founded by all of them together.
+    /// Starts `count` nodes that bootstrap a cluster together.
     fn of(count: usize) -> Self {
         Self::scraping(count, NO_SCRAPES)
     }
@@ -66,7 +67,7 @@ impl Cluster {
         Self::with(tempfile::tempdir().unwrap(), count, config, |_| Vec::new())
     }
 
-    /// With flags besides of each of the nodes.
+    /// Starts a cluster in which `besides` supplies additional flags for each node.
     fn with(own: TempDir, count: usize, config: &str, besides: impl Fn(usize) -> Vec<String>) -> Self {
         let peers: Vec<u16> = (0..count).map(|_| free_port()).collect();
         let start = |(at, port): (usize, &u16)| {
@@ -84,7 +85,7 @@ impl Cluster {
         cluster
     }
 
-    /// One more, by way of the first.
+    /// Starts another node, which joins through the first one.
     fn join(&mut self) {
         let port = free_port();
         let mut flags = flags(self.own.path(), port, "test");
@@ -104,7 +105,7 @@ impl Cluster {
     }
 }
 
-/// Until each partition has so many replicas, nothing moves, and nothing is going to: neither a replica nor a leader.
+/// Waits until each partition has `replicas` replicas, and no move or leadership transfer is in progress or pending.
 fn wait_at_rest(asked: &Node, replicas: usize) {
     eventually("all partitions are at rest", || {
         let status = asked.data("/api/v1/status/cluster");
@@ -119,7 +120,7 @@ fn wait_at_rest(asked: &Node, replicas: usize) {
     });
 }
 
-/// A series of each of many targets, so that all partitions have some.
+/// Writes one series for each of many targets, so that every partition gets some.
 fn write(node: &Node, metric: &str, ts: i64) {
     for target in 0..12 {
         let instance = format!("i{target}");
@@ -135,7 +136,7 @@ fn sum(node: &Node, metric: &str) -> Option<f64> {
 
 const ALL: Option<f64> = Some(66.0);
 
-/// Whatever node is asked, the leader of each partition writes.
+/// The leader of each partition writes the data, whichever node receives the import.
 #[test]
 fn blocks_are_imported_by_way_of_any_node() {
     let cluster = Cluster::of(3);
@@ -171,7 +172,8 @@ fn any_node_takes_writes_and_answers_for_all() {
     for (at, node) in cluster.nodes.iter().enumerate() {
         let mut attempt = 0;
         let refused = || {
-            // New series each time: those that were taken before the limit came are never refused.
+            // Use new series each time, because series that were accepted before the limit took effect are never
+            // rejected.
             attempt += 1;
             let name = format!("over{at}_{attempt}");
             let written: Vec<u16> = (0..8)
@@ -254,7 +256,7 @@ fn a_node_alone_grows_to_three_with_its_data() {
     eventually("it is ready", || alone.get("/-/ready").0 == 200);
     write(&alone, "of_one", now_ms());
     alone.terminate();
-    // Its data files are where the others reach them, too.
+    // Make its data files reachable at the shared object store path too.
     let objects = own.path().join("0/data/objects");
     std::fs::create_dir_all(&objects).unwrap();
     std::os::unix::fs::symlink(&objects, own.path().join("objects")).unwrap();
@@ -286,7 +288,7 @@ fn nodes_hear_each_other_in_gossip_sealed_by_one_secret() {
         vec![format!("--cluster.gossip-secret-file={}", files[at].display()), "--web.enable-lifecycle".to_owned()]
     };
     let mut cluster = Cluster::with(own, 3, NO_SCRAPES, besides);
-    // What a node says of the one of an address.
+    // Returns the status that the node `asked` reports for the node with index `of`.
     let peers = cluster.peers.clone();
     let said = |asked: &Node, of: usize| {
         let status = asked.data("/api/v1/status/cluster");
@@ -366,7 +368,7 @@ fn nodes_that_do_not_belong_together_are_told_so() {
     assert!(log.contains("the object store has the data of cluster"), "{log}");
 }
 
-/// Answers every scrape, on a thread that ends with the test's process.
+/// Serves scrapes on a thread that runs until the test process exits.
 fn exporter() -> std::net::SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap();

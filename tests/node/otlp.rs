@@ -1,17 +1,17 @@
-//! OpenTelemetry's metrics through the whole node.
+//! End-to-end tests of OpenTelemetry metrics.
 
 use serde_json::json;
 
 use crate::harness::{NO_SCRAPES, Node, exchange, now_ms};
 
-/// One request with every kind of metric, of November 2023: see `request.py` beside it.
+/// A request with every kind of metric and timestamps in November 2023. See `request.py` next to the file.
 const REQUEST: &[u8] = include_bytes!("../../ingest/src/otlp/tests/request.pb");
 const SENT_AT: f64 = 1_700_000_000.0;
 const PATH: &str = "/api/v1/otlp/v1/metrics";
 const PROTOBUF: (&str, &str) = ("content-type", "application/x-protobuf");
 const JSON: (&str, &str) = ("content-type", "application/json");
 
-/// A gauge with one point of now.
+/// Returns a request with a gauge that has one current point.
 fn gauge(name: &str) -> String {
     let points = format!(r#"[{{"timeUnixNano": "{}000000", "asDouble": 1.5}}]"#, now_ms());
     let metrics = format!(r#"[{{"name": "{name}", "unit": "s", "gauge": {{"dataPoints": {points}}}}}]"#);

@@ -1,4 +1,4 @@
-//! The pages, drawn by a real browser.
+//! Tests of the web UI in a real browser.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::harness::{NO_SCRAPES, Node, exchange, installed, now_ms, skipped};
 use crate::import::{import, kept_block};
 
-/// The page's document after its scripts ran.
+/// Returns the DOM of a page after its scripts have run.
 pub fn rendered(url: &str) -> String {
     let profile = tempfile::tempdir().unwrap();
     let output = Command::new("chromium")
@@ -20,7 +20,8 @@ pub fn rendered(url: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Opens pages of a node, wide and light, narrow and dark: each shows its texts, reports no error, and is usable without eyes.
+/// Opens pages in a wide light window and a narrow dark one. Each must show its expected texts, report no error, and
+/// pass the accessibility checks.
 fn look(node: &Node, pages: &[(&str, &[&str])]) {
     let list = node.folder.join("pages.json");
     std::fs::write(&list, serde_json::to_string(pages).unwrap()).unwrap();
@@ -29,7 +30,7 @@ fn look(node: &Node, pages: &[(&str, &[&str])]) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// Whether there is a browser, and what steers it.
+/// Returns whether a browser and the packages that drive it are installed.
 fn can_look() -> bool {
     let packages = Path::new(env!("CARGO_MANIFEST_DIR")).join("ui/node_modules").exists();
     if !packages {
@@ -76,7 +77,7 @@ fn every_page_shows_what_the_node_has() {
             ("explore?metric=drawn", &["1 series", "Not used by any rule", "Queried by 1 client"]),
             ("tsdb-status", &["Metrics with the most series", "drawn"]),
             ("service-discovery", &["nobody", "1 target, 0 dropped"]),
-            // As mails of the Alertmanager have them.
+            // These are the URLs that Alertmanager emails link to.
             ("#/silences/new?filter=%7Bjob%3D%22api%22%7D", &["Matches 1 firing alert:", "alertname=\"Down\""]),
             ("#/alerts?receiver=", &["Next check"]),
         ],
@@ -98,7 +99,7 @@ fn the_pages_obey_keyboard_mouse_and_touch() {
     if !can_look() {
         return;
     }
-    // The newest samples count however long the browser takes.
+    // A long lookback keeps the newest samples visible however slow the browser is.
     let node = Node::start(NO_SCRAPES, &["--query.lookback-delta=1h"]);
     let now = now_ms();
     let samples: Vec<(i64, f64)> = (0..50).map(|i| (now - i * 60_000, i as f64)).rev().collect();

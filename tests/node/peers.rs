@@ -1,4 +1,5 @@
-//! Beside real programs: what they expose we scrape, what they send we keep, what they ask we answer.
+//! Interoperability tests with real programs: Pharos scrapes what they expose, stores what they send, and serves their
+//! queries.
 
 mod alertmanager;
 mod alertmanager_api;
@@ -15,7 +16,7 @@ use serde_json::Value;
 
 use crate::harness::{NO_SCRAPES, Node, eventually, eventually_some, free_port, installed, send, skipped};
 
-/// A peer that ends with the test.
+/// A peer process, which is killed when this value is dropped.
 struct Peer {
     child: Child,
     address: String,
@@ -79,7 +80,7 @@ fn node_exporter_and_prometheus_are_scraped() {
     eventually("rates can be taken", || {
         node.query("rate(node_cpu_seconds_total[30s])", None).as_array().is_some_and(|list| !list.is_empty())
     });
-    // A scrape that takes more than its second ends the series of its target until the next one.
+    // A scrape that exceeds its one-second timeout marks the target's series stale until the next scrape.
     for expr in ["count(node_uname_info)", "prometheus_build_info{job=\"prometheus\"}"] {
         eventually(expr, || node.number(expr, None) == Some(1.0));
     }
@@ -88,13 +89,14 @@ fn node_exporter_and_prometheus_are_scraped() {
 
 const QUERY_PATH: &str = "/api/v1/query?";
 
-/// A stretch of time whose borders lie between two scrapes, so that it does not matter which of them a range includes.
+/// A time range whose bounds lie between scrapes, so that it does not matter whether they are inclusive.
 struct Window {
     end: f64,
     seconds: u64,
 }
 
-/// Feeds through a real sender while we are killed, then compares what has arrived in a window that both sides are done with.
+/// Writes through a real sender while the node is killed, then compares the samples in a window that both sides have
+/// completed.
 fn survives_kills_under(sender: impl Fn(&Path, &str, &str) -> Peer, compare: impl Fn(&Node, &Peer, &Window)) {
     let folder = tempfile::tempdir().unwrap();
     let exporter = node_exporter();
@@ -119,15 +121,16 @@ fn survives_kills_under(sender: impl Fn(&Path, &str, &str) -> Peer, compare: imp
     compare(&node, &sender, &window);
 }
 
-/// Times and values of the one series of a selector, up to a time.
+/// Returns the timestamps and values, up to `end`, of the only series that matches a selector.
 fn samples_of(node: &Node, selector: &str, end: f64) -> Vec<(f64, f64)> {
     let result = node.query(&format!("{selector}[1h]"), Some(end));
     let point = |point: &Value| (point[0].as_f64().unwrap(), point[1].as_str().unwrap().parse().unwrap());
     result[0]["values"].as_array().unwrap_or_else(|| panic!("no {selector}")).iter().map(point).collect()
 }
 
-/// The exporter tells each scrape how many it has ended and how many are under way. Between two scrapes that arrived there are as many here as
-/// it was asked for; how often that was is the sender's matter, which a busy machine may keep from it.
+/// Asserts that no scrape was lost on the way. Each scrape contains the exporter's count of completed and in-flight
+/// scrapes, and the node must have at least as many as the exporter served. The scrape frequency is not checked,
+/// because a busy machine may delay the sender.
 fn no_scrape_is_missing(node: &Node, scrapes: &[(f64, f64)], end: f64) {
     let ended = samples_of(node, "promhttp_metric_handler_requests_total{job=\"sent\",code=\"200\"}", end);
     let under_way = samples_of(node, "promhttp_metric_handler_requests_in_flight{job=\"sent\"}", end);
@@ -140,7 +143,7 @@ fn no_scrape_is_missing(node: &Node, scrapes: &[(f64, f64)], end: f64) {
     }
 }
 
-/// Every series has the samples here that it has at the sender.
+/// Asserts that every series has the same samples on the node as on the sender.
 fn as_the_sender_has_them(node: &Node, sender: &Peer, window: &Window) {
     let expr = format!("{{job=\"sent\"}}[{}s]", window.seconds);
     let path = form_urlencoded::Serializer::for_suffix(QUERY_PATH.to_owned(), QUERY_PATH.len())
@@ -158,7 +161,7 @@ fn as_the_sender_has_them(node: &Node, sender: &Peer, window: &Window) {
     }
 }
 
-/// Samples of a matrix by the text of their series' labels.
+/// Returns the samples of a matrix, keyed by the text of their series' labels.
 fn samples_by_series(result: &Value) -> BTreeMap<String, Vec<Value>> {
     let series = result.as_array().expect("a matrix").iter();
     series
@@ -169,7 +172,8 @@ fn samples_by_series(result: &Value) -> BTreeMap<String, Vec<Value>> {
         .collect()
 }
 
-/// Every series that each scrape has, has one sample for each scrape. One that took too long on a busy machine has none.
+/// Asserts that every series that occurs in all scrapes has one sample per scrape. A scrape that timed out on a busy
+/// machine has no samples.
 fn one_for_each_scrape(node: &Node, _: &Peer, window: &Window) {
     let samples =
         |selector: &str| samples_by_series(&node.query(&format!("{selector}[{}s]", window.seconds), Some(window.end)));
@@ -265,11 +269,12 @@ fn promtool_asks_and_is_answered() {
     let mut check = Command::new("promtool").args(["check", "metrics"]).stdin(Stdio::piped()).spawn().unwrap();
     std::io::Write::write_all(&mut check.stdin.take().unwrap(), metrics.as_bytes()).unwrap();
     let code = check.wait().unwrap().code();
-    // 3 is "lint": names that its newer rules would choose otherwise. 1 would be a text that does not parse.
+    // Exit code 3 means lint findings, which are names that its newer rules disapprove of. Code 1 would mean a parse
+    // error.
     assert!(matches!(code, Some(0 | 3)), "{code:?}");
 }
 
-/// The Python that `make test` prepares, or the usual one, where it has the client.
+/// Returns the Python that `make test` prepares, or else the system one, provided that it has the client library.
 fn python_with_client() -> Option<String> {
     let works = |python: &String| {
         let import = Command::new(python).args(["-c", "import prometheus_api_client.metric"]).output();

@@ -1,4 +1,4 @@
-//! `--web.config.file`: passwords and certificates, from outside.
+//! Black-box tests of `--web.config.file`: passwords and certificates.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::harness::{
 };
 use crate::pages::rendered;
 
-/// `ann:one`, as a header has it.
+/// The `Authorization` header for `ann:one`.
 const ANN: &str = "Basic YW5uOm9uZQ==";
 
 fn users() -> String {
@@ -38,7 +38,7 @@ fn a_password_protects_everything_but_the_health_checks_that_are_opened() {
     let wrong = [("authorization", "Basic YW5uOnR3bw==")];
     assert_eq!(send("GET /version HTTP/1.1", &node.address, &wrong, b"").unwrap().0, 401);
 
-    // A browser asks without a password whether a page of another origin may ask with one.
+    // A browser sends the CORS preflight request without credentials.
     let preflight = [("origin", "https://pages.example"), ("access-control-request-method", "GET")];
     let options =
         |headers: &[(&str, &str)]| exchange("OPTIONS /api/v1/query HTTP/1.1", &node.address, headers, b"").unwrap().0;
@@ -46,7 +46,7 @@ fn a_password_protects_everything_but_the_health_checks_that_are_opened() {
     assert!(allowed.starts_with("http/1.1 204") && allowed.contains("\naccess-control-allow-headers: "), "{allowed}");
     assert!(options(&[]).starts_with("http/1.1 401"));
 
-    // The command line has a file for that, and the node reads its own again.
+    // The command line reads credentials from a file, and the node rereads its own file.
     let client = folder.path().join("client.yml");
     std::fs::write(&client, "basic_auth: {username: ann, password: one}\n").unwrap();
     assert_eq!(ask(&node.url(""), "a", &client), Ok("a 1".to_owned()));
@@ -57,7 +57,7 @@ fn a_password_protects_everything_but_the_health_checks_that_are_opened() {
     assert_eq!(node.number("a", None), Some(1.0));
 }
 
-/// What `pharos query instant` prints, with single spaces; else its errors.
+/// Returns the output of `pharos query instant` with whitespace collapsed, or its errors.
 fn ask(url: &str, expr: &str, client: &Path) -> Result<String, String> {
     let file = format!("--http.config.file={}", client.display());
     let output = binary().args(["query", "instant", &file, url, expr]).output().unwrap();
@@ -66,7 +66,7 @@ fn ask(url: &str, expr: &str, client: &Path) -> Result<String, String> {
     if output.status.success() { Ok(last) } else { Err(String::from_utf8(output.stderr).unwrap()) }
 }
 
-/// Signs certificates for 127.0.0.1.
+/// A certificate authority that signs certificates for 127.0.0.1.
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 impl Authority {
@@ -115,7 +115,8 @@ fn over_tls_only_known_clients_are_served_and_a_changed_certificate_is_shown_at_
     };
     eventually("a client with a certificate is answered", || asked_as("client", "ca.pem") == Ok("{} 7".to_owned()));
     let refused = asked_as("stranger", "ca.pem").unwrap_err();
-    // With TLS 1.3 it hears of that while it writes its request, or while it waits for the answer.
+    // With TLS 1.3, the client learns of the rejection either while it writes its request or while it waits for the
+    // response.
     assert!(["alert", "reset", "closed", "Broken pipe"].iter().any(|text| refused.contains(text)), "{refused}");
     let (status, text) = node.get("/metrics");
     assert_eq!((status, text.trim()), (400, "Client sent an HTTP request to an HTTPS server."));

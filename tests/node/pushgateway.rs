@@ -1,8 +1,8 @@
-//! The Pushgateway of a node: what was answered is there, and is scraped as that of any other.
+//! Tests of a node's Pushgateway. Acknowledged pushes are retained, and can be scraped like those of any Pushgateway.
 
 use crate::harness::{NO_SCRAPES, Node, eventually, send};
 
-/// Sends a request below `/pushgateway`. Returns status and answer.
+/// Sends a request to a path below `/pushgateway`, and returns the status and body.
 pub fn push(node: &Node, method: &str, path: &str, body: &str) -> (u16, String) {
     let line = format!("{method} /pushgateway{path} HTTP/1.1");
     send(&line, &node.address, &[], body.as_bytes()).expect("an answer")

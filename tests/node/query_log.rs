@@ -1,4 +1,5 @@
-//! `global.query_log_file`: what clients and rules ask stands in a file, until the configuration says otherwise.
+//! Tests of `global.query_log_file`. The queries of clients and rules are logged to the file until the configuration
+//! changes.
 
 use std::path::Path;
 

@@ -1,6 +1,7 @@
-//! Data folders that releases left behind when they were killed. `tests/compat/keep_release.py` writes the archives.
+//! Tests with data directories that earlier releases left behind when they were killed. `tests/compat/keep_release.py`
+//! writes the archives.
 //!
-//! Each has data files, a checkpoint and a WAL for two tenants, and the responses that the release gave.
+//! Each archive has data files, a checkpoint and a WAL for two tenants, and the responses that the release gave.
 
 use std::path::Path;
 use std::process::Command;

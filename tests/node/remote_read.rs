@@ -1,15 +1,16 @@
-//! `remote_read`: queries see what other stores have, as if it were here.
+//! Tests of `remote_read`. Queries see the samples of remote stores as if they were local.
 
 use serde_json::{Value, json};
 
 use crate::harness::{NO_SCRAPES, Node, WrittenSeries, eventually, now_ms};
 
-/// As many samples as seconds, each with its number as the value.
+/// Returns one sample per second, each with its number as the value.
 fn count_up(from_ms: i64, numbers: std::ops::Range<i64>) -> Vec<(i64, f64)> {
     numbers.map(|i| (from_ms + i * 1000, i as f64)).collect()
 }
 
-/// Nine series, of which the first three are old here, the last three are there alone, and the others are on both sides.
+/// Writes nine series. The first three are only local, the last three are only remote, and the others are in both
+/// stores.
 pub fn write(here: &Node, there: &Node, start: i64) {
     for i in 0..9 {
         let name = i.to_string();
@@ -27,7 +28,7 @@ pub fn write(here: &Node, there: &Node, start: i64) {
     }
 }
 
-/// A whole second.
+/// Returns a time 200 s ago, on a whole second.
 pub fn long_ago() -> i64 {
     now_ms() / 1000 * 1000 - 200_000
 }
@@ -37,7 +38,7 @@ pub fn config(there: &Node, options: &str) -> String {
     format!("global: {{external_labels: {{from: here}}}}\nremote_read: [{{url: '{url}', {options}}}]\n")
 }
 
-/// The whole answer.
+/// Returns the whole response of a GET request that must succeed.
 fn ask(node: &Node, path: &str, query: &[(&str, &str)]) -> Value {
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
     let (status, body) = node.get(&format!("{path}?{query}"));
@@ -49,12 +50,12 @@ pub fn checks(node: &Node, start: i64) {
     let end = (start + 99_500) as f64 / 1000.0;
     for (expr, expected) in [
         ("count(shared)", 9.0),
-        // 3 of 50 samples, 3 of 100, 3 of 60: those that both sides have count once.
+        // Three series have 50 samples, three have 100 and three have 60. Samples that are in both stores count once.
         ("sum(count_over_time(shared[100s]))", 630.0),
         ("sum(max_over_time(shared{instance=\"8\"}[100s]))", 59.0),
         ("sum(increase(shared{instance=\"4\"}[90s]))", 90.0),
         ("count(shared offset 60s)", 6.0),
-        // Who names an external label means what the other store has there.
+        // An explicit matcher on an external label refers to that label's value in the remote store.
         ("count(shared{from=\"\"})", 6.0),
         ("count(shared{from=\"here\"})", 6.0),
     ] {
@@ -81,11 +82,11 @@ fn samples_of_another_store_are_as_if_they_were_here() {
     let start = long_ago();
     write(&node, &there, start);
     checks(&node, start);
-    // What is read by Pharos is read by others through it, as through Prometheus.
+    // Data that a node gets by remote read is also served to its own remote-read clients, as in Prometheus.
     let third = Node::start(&config(&node, "filter_external_labels: false, read_recent: true"), &[]);
     assert_eq!(third.number("count(shared)", Some((start + 99_500) as f64 / 1000.0)), Some(9.0));
 
-    // No data file yet: all is asked for without `read_recent` too.
+    // There is no data file yet, so the whole range is requested even without `read_recent`.
     node.reconfigure(&config(&there, "required_matchers: {job: j}"));
     let at = Some((start + 99_500) as f64 / 1000.0);
     assert_eq!(node.number("count(shared{job=\"j\"})", at), Some(9.0));

@@ -1,8 +1,9 @@
-//! `remote_write`: everything that a node has acknowledged gets to another store, whoever of them dies meanwhile.
+//! Tests of `remote_write`. Every acknowledged sample reaches the destination, even if the sender or the destination
+//! dies.
 
 use crate::harness::{NO_SCRAPES, Node, WrittenSeries, eventually, now_ms};
 
-/// Short pauses, so that a test does not wait for them.
+/// A queue configuration with short delays, which keeps the tests fast.
 const QUEUE: &str = "queue_config: {batch_send_deadline: 200ms, max_backoff: 200ms}";
 
 pub fn config(destination: &Node, options: &str) -> String {
@@ -10,7 +11,7 @@ pub fn config(destination: &Node, options: &str) -> String {
     format!("global: {{external_labels: {{from: here}}}}\nremote_write:\n- {{url: '{url}', {QUEUE}{options}}}\n")
 }
 
-/// Writes sample `number` of ten series, and remembers its time.
+/// Writes the next sample of ten series, and appends its timestamp to `times`.
 fn write(node: &Node, times: &mut Vec<i64>) {
     let number = times.len() as f64;
     let ts = now_ms().max(times.last().copied().unwrap_or_default() + 1);
@@ -22,7 +23,7 @@ fn write(node: &Node, times: &mut Vec<i64>) {
     times.push(ts);
 }
 
-/// Waits until the partitions know the destination, which gets what comes from then on.
+/// Waits until all partitions send to the destination, which receives only the samples written from then on.
 fn wait_begun(node: &Node, destination: &Node) -> Vec<i64> {
     let mut times = Vec::new();
     eventually("each series arrives", || {
@@ -67,7 +68,7 @@ fn samples_get_to_another_store_though_both_die() {
 #[test]
 fn a_node_does_not_take_its_own_samples() {
     let mut node = Node::start(NO_SCRAPES, &["--web.enable-lifecycle"]);
-    // Each time around a sample would be of a new series.
+    // With this relabelling, each pass through the loop would create a new series.
     let grow = "write_relabel_configs: [{source_labels: [__name__], regex: (.*), target_label: __name__, replacement: '${1}x'}]";
     node.reconfigure(&config(&node, &format!(", {grow}")));
     let mut times = Vec::new();
@@ -77,7 +78,7 @@ fn a_node_does_not_take_its_own_samples() {
     });
     node.wait_for_log("its configured url points back to this cluster");
     assert_eq!(node.number("count({__name__=~\"sentx+\"})", None), None);
-    // Into another tenant they may go.
+    // Writing to another tenant of the same cluster is allowed.
     node.reconfigure(&config(&node, ", headers: {X-Scope-OrgID: copy}"));
     node.terminate();
 }

@@ -1,4 +1,4 @@
-//! Which requests are answered at all, and with what status: as Prometheus 3.16 has it.
+//! Tests that each route and method responds with the same status as in Prometheus 3.16.
 
 use crate::harness::{NO_SCRAPES, Node, exchange, now_ms, send};
 

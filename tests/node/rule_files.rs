@@ -1,4 +1,4 @@
-//! `check rules`, `test rules`: what is said of rule files, and the exit codes.
+//! Tests of the output and exit codes of `check rules` and `test rules`.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -70,7 +70,8 @@ fn rules_are_tested_as_by_promtool() {
     assert!(results.contains("tests=\"2\" failures=\"1\" errors=\"0\""), "{results}");
 }
 
-/// Prometheus' own files, read in place: from the folder that `PHAROS_PROMETHEUS` names, or from Go's module cache.
+/// Runs Prometheus' own test files, read in place from the directory that `PHAROS_PROMETHEUS` names or from Go's module
+/// cache.
 #[test]
 fn prometheus_own_tests_of_rules_end_as_with_promtool() {
     let cached =

@@ -1,5 +1,6 @@
-//! `test rules` says what `promtool test rules` says. Each file of `rule_tests` has files of rules and tests, and after lines with a `$` the
-//! arguments of runs, with the exit code and all that Prometheus 3.16's promtool says.
+//! Tests that `test rules` prints the same as `promtool test rules`. Each file in `rule_tests` contains rule files,
+//! test files and runs. A run starts at a line with `$` and its arguments, followed by the exit code and full output of
+//! the promtool of Prometheus 3.16.
 
 use std::fs::File;
 use std::path::Path;
@@ -9,7 +10,7 @@ use regex::Regex;
 
 use crate::harness::{binary, installed};
 
-/// Where a section begins.
+/// The marker that starts a section.
 const MARK: &str = "=== ";
 const RESULTS: &str = "results.xml";
 
@@ -21,11 +22,11 @@ struct Scenario {
 
 struct Run {
     arguments: String,
-    /// The first promtool that knows all keys and flags in use, and says the same.
+    /// The first promtool version that supports all keys and flags in use and prints the same output.
     since: Option<[u32; 2]>,
-    /// Exit code and text.
+    /// The expected exit code and output.
     expected: String,
-    /// What is said here instead, and why.
+    /// The output of Pharos and the reason, if it deliberately differs.
     ours: Option<String>,
 }
 
@@ -57,13 +58,14 @@ fn read(path: &Path) -> Scenario {
     scenario
 }
 
-/// The first two numbers of a version.
+/// Returns the major and minor number of the first version in `text`.
 fn version_in(text: &str) -> Option<[u32; 2]> {
     let found = Regex::new(r"(\d+)\.(\d+)").unwrap().captures(text)?;
     Some([found[1].parse().unwrap(), found[2].parse().unwrap()])
 }
 
-/// Exit code and text of a program in a folder with the scenario's files, results as XML included.
+/// Runs a program in a directory with the scenario's files, and returns its exit code and output, including the XML
+/// results.
 fn said(program: &mut Command, scenario: &Scenario, run: &Run) -> String {
     let folder = tempfile::tempdir().unwrap();
     for (name, content) in &scenario.files {
@@ -72,7 +74,7 @@ fn said(program: &mut Command, scenario: &Scenario, run: &Run) -> String {
         std::fs::write(path, content).unwrap();
     }
     let (output, results) = (folder.path().join("output"), folder.path().join(RESULTS));
-    // One file for both, so that the order counts too.
+    // Both streams go to one file, so that their order is compared too.
     let file = File::create(&output).unwrap();
     let program = program.args(["test", "rules"]).args(run.arguments.split_whitespace()).current_dir(folder.path());
     let status = program.stdout(file.try_clone().unwrap()).stderr(file).status().unwrap();
@@ -83,7 +85,7 @@ fn said(program: &mut Command, scenario: &Scenario, run: &Run) -> String {
     format!("exit code {}\n{timeless}{end}", status.code().unwrap())
 }
 
-/// The first lines that differ, or nothing.
+/// Returns the first lines that differ, or `None` if the outputs are equal.
 fn difference(name: &str, run: &Run, said: &str, expected: &str) -> Option<String> {
     if said == expected {
         return None;
@@ -121,7 +123,7 @@ fn promtool_says_what_is_kept_of_it() {
     let (mut differences, mut compared) = (Vec::new(), 0);
     for scenario in scenarios() {
         for run in scenario.runs.iter().filter(|run| run.since.is_none_or(|since| since <= version)) {
-            // Older ones begin with other words.
+            // Older versions print a different prefix.
             let said = said(&mut Command::new("promtool"), &scenario, run)
                 .replace("Unit Testing:  ", "Processing test file: ");
             differences.extend(difference(&scenario.name, run, &said, &run.expected));

@@ -1,4 +1,4 @@
-//! Rules that a node evaluates: recorded series, alerts, and what the API tells of them.
+//! Tests of rule evaluation on a node: recorded series, alerts, and their status in the API.
 
 use std::path::Path;
 
@@ -26,7 +26,7 @@ fn put(folder: &Path, rules: &str) {
     std::fs::write(folder.join("my.rules"), rules).unwrap();
 }
 
-/// The keys of an object, in their order.
+/// Returns the keys of a JSON object in order.
 fn keys(of: &Value) -> Vec<&str> {
     of.as_object().unwrap_or_else(|| panic!("{of}")).keys().map(String::as_str).collect()
 }

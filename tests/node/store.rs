@@ -1,4 +1,4 @@
-//! `pharos store`, and retention of series.
+//! Tests of `pharos store` and of per-series retention.
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -10,7 +10,7 @@ use crate::harness::{NO_SCRAPES, Node, aligned_past_ms, binary, eventually};
 use crate::import::{blocks, check, found, import, kept_block};
 
 const ADMIN: &str = "--web.enable-admin-api";
-/// The time of the imported blocks.
+/// A time within the imported blocks.
 const DAY: &str = "2023-11-15T12:00:00Z";
 
 fn store(arguments: &[&str]) -> Output {

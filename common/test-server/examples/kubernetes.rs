@@ -1,12 +1,15 @@
-//! `cargo run -p pharos-test-server --example kubernetes -- PODS`: the API of a cluster with so many pods, for measurements and for other programs
-//! that read it. Prints its URL. Each line on standard input changes every pod, and answers how many requests there were.
+//! Serves a fake Kubernetes API with `PODS` pods, for measurements and for other clients:
+//! `cargo run -p pharos-test-server --example kubernetes -- PODS`.
+//!
+//! It prints its URL on startup. Each line on standard input modifies every pod and prints the number of requests so
+//! far.
 
 use std::io::BufRead as _;
 
 use pharos_test_server::kubernetes::Cluster;
 use serde_json::{Value, json};
 
-/// About what a real pod has that nobody needs here.
+/// The approximate size of the fields of a real pod that service discovery does not use.
 const BALLAST_BYTES: usize = 6000;
 
 #[tokio::main]

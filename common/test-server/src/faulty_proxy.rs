@@ -1,6 +1,6 @@
-//! A proxy on loopback that does to requests what services and networks do at bad times.
+//! A loopback proxy that injects the faults of an unreliable service or network into HTTP requests.
 //!
-//! One request a connection. Which fault comes to which request follows from its number.
+//! Each connection carries one request. The sequence number of a request determines its fault.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -8,21 +8,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// What happens to a request.
+/// A fault that is injected into a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// 500, and nothing is done.
+    /// The proxy responds with 500 and does not forward the request.
     Error,
-    /// 503 with `Retry-After`.
+    /// The proxy responds with 503 and `Retry-After`.
     Busy,
     Slow,
-    /// The connection ends before anything is done.
+    /// The connection is closed before the request is forwarded.
     Cut,
-    /// It is done, and nobody hears of it.
+    /// The request is executed, but the response is dropped.
     AnswerLost,
-    /// It is done, and the answer ends in the middle.
+    /// The request is executed, but the response is cut off halfway.
     AnswerCut,
-    /// 409 or 412 to what is to be created only where nothing is: somebody else is said to be at it.
+    /// A conditional create gets 409 (or 412 for `Exists`), as if another client were creating the same object.
     Conflict,
     Exists,
 }
@@ -41,7 +41,7 @@ impl Fault {
 }
 
 const DELAY: Duration = Duration::from_millis(300);
-/// One of so many requests has a fault.
+/// On average, one in this many requests gets a fault.
 const FAULTS_EVERY: u64 = 5;
 
 #[derive(Debug)]
@@ -58,14 +58,15 @@ struct State {
     faults: [AtomicU64; Fault::ALL.len()],
 }
 
-/// One request, as it came.
+/// A request as it was received.
 struct Request {
     head: String,
     body: Vec<u8>,
 }
 
 impl FaultyProxy {
-    /// Passes requests on to a service, and its answers back. Lasts as long as the process.
+    /// Starts a proxy that forwards requests to `service` and relays its responses. The proxy runs until the process
+    /// exits.
     pub fn start(service: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
@@ -75,19 +76,19 @@ impl FaultyProxy {
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let state = Arc::clone(&shared);
-                // An error is a client or a service that went away, which is what this is about.
+                // An error means that the client or the service disconnected, which is expected here.
                 std::thread::spawn(move || drop(state.serve(client)));
             }
         });
         Self { address, state }
     }
 
-    /// Has no more faults from now on.
+    /// Stops injecting faults.
     pub fn heal(&self) {
         self.state.is_faulty.store(false, Ordering::SeqCst);
     }
 
-    /// How often each fault has happened.
+    /// Returns how often each fault has been injected.
     pub fn faults(&self) -> Vec<(Fault, u64)> {
         let counts = self.state.faults.iter().map(|count| count.load(Ordering::SeqCst));
         Fault::ALL.into_iter().zip(counts).collect()
@@ -125,14 +126,14 @@ impl State {
 
     fn fault(&self, request: &Request) -> Option<Fault> {
         let number = self.requests.fetch_add(1, Ordering::SeqCst);
-        // Mixed, so that no client always meets the same.
+        // Hash the request number, so that a client with a regular pattern does not always get the same fault.
         let drawn = (number ^ 0x5eed).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         if !self.is_faulty.load(Ordering::SeqCst) || !drawn.is_multiple_of(FAULTS_EVERY) {
             return None;
         }
         let is_creation = request.head.to_ascii_lowercase().contains("\r\nif-none-match:");
         let kinds = if is_creation { Fault::ALL.len() } else { Fault::ALL.len() - 2 };
-        // Creations are few: each kind comes once before any comes again.
+        // Conditional creates are rare, so each kind of fault is injected once before any kind repeats.
         let unseen = (0..kinds).rev().find(|at| self.faults[*at].load(Ordering::SeqCst) == 0);
         let at = unseen.unwrap_or((drawn / FAULTS_EVERY) as usize % kinds);
         self.faults[at].fetch_add(1, Ordering::SeqCst);
@@ -160,7 +161,7 @@ fn read_request(reader: &mut BufReader<TcpStream>) -> io::Result<Request> {
         if let Some(len) = lower.strip_prefix("content-length:") {
             body_len = len.trim().parse().map_err(io::Error::other)?;
         }
-        // Another one goes to the service.
+        // The proxy sends its own `Connection` header to the service.
         if !lower.starts_with("connection:") {
             head.push_str(&line);
         }

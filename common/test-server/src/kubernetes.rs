@@ -1,5 +1,5 @@
-//! The API of a Kubernetes cluster as far as clients list and watch objects, with what goes wrong there: streams that are cut, versions
-//! that have expired, refusals. A real Prometheus can read it.
+//! A fake Kubernetes API server that supports listing and watching objects. It can inject faults: interrupted streams,
+//! expired resource versions and error responses. A real Prometheus can use it for discovery.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use super::{Body, TestServer, respond, streamed};
 
 const JSON: &str = "application/json";
 
-/// Its objects change by [`Cluster::put`] and [`Cluster::delete`]; it ends with its handle.
+/// A fake cluster whose objects are changed with [`Cluster::put`] and [`Cluster::delete`]. The server stops when this
+/// value is dropped.
 #[derive(Debug)]
 pub struct Cluster {
     pub server: TestServer,
@@ -26,21 +27,21 @@ pub struct Cluster {
 #[derive(Debug, Default)]
 struct State {
     version: u64,
-    /// By resource, namespace and name.
+    /// The objects, keyed by resource, namespace and name.
     objects: BTreeMap<(String, String, String), Value>,
     events: Vec<Event>,
-    /// Watches from an older version are refused.
+    /// The oldest resource version from which a watch can start.
     oldest: u64,
     watchers: Vec<Watcher>,
-    /// Answers to the next requests, instead of what they ask for.
+    /// Error responses that are queued for the next requests.
     refusals: Vec<(u16, String)>,
-    /// Resources that nobody may read.
+    /// The resources for which all requests are rejected with 403.
     forbidden: Vec<String>,
-    /// What requests have to show, if anything.
+    /// The bearer token that requests must present, if any.
     token: Option<String>,
-    /// Lists that were asked for, with their versions.
+    /// The snapshots of all lists that were requested, each with its resource version.
     lists: Vec<(u64, Vec<Value>)>,
-    /// Pages that are given before the one that is refused as expired.
+    /// The number of pages to serve before one is rejected as expired.
     pages_until_expiry: Option<usize>,
 }
 
@@ -58,23 +59,23 @@ struct Watcher {
     events: UnboundedSender<Bytes>,
 }
 
-/// What a request is about.
+/// The objects that a request selects.
 #[derive(Clone, Debug)]
 struct Wanted {
     resource: String,
-    /// Empty is all.
+    /// The namespace, or empty for all namespaces.
     namespace: String,
     labels: Vec<(String, Option<String>)>,
     fields: Vec<(String, String)>,
 }
 
-/// How streams end before their time.
+/// The way in which watch streams are interrupted.
 #[derive(Clone, Copy, Debug)]
 pub enum Cut {
     Between,
-    /// Within an event.
+    /// The stream ends in the middle of an event.
     Amid,
-    /// With an event that says that the version has expired.
+    /// The stream ends with an error event that reports an expired resource version.
     Expired,
 }
 
@@ -86,13 +87,13 @@ impl Cluster {
         Self { server, state }
     }
 
-    /// Adds the objects of a list, as `kubectl get -o json` gives it.
+    /// Adds the objects of a list in the format of `kubectl get -o json`.
     pub fn put_all(&self, list: &str) {
         let list: Value = serde_json::from_str(list).unwrap();
         list["items"].as_array().unwrap().iter().for_each(|object| self.put(object.clone()));
     }
 
-    /// Adds an object or changes it.
+    /// Adds or updates an object.
     pub fn put(&self, mut object: Value) {
         let mut state = self.state.lock();
         state.version += 1;
@@ -102,7 +103,7 @@ impl Cluster {
         state.tell(if is_new { "ADDED" } else { "MODIFIED" }, id.0, object);
     }
 
-    /// Takes an object away, if it is there.
+    /// Deletes an object if it exists.
     pub fn delete(&self, resource: &str, namespace: &str, name: &str) {
         let mut state = self.state.lock();
         if let Some(mut object) = state.objects.remove(&(resource.into(), namespace.into(), name.into())) {
@@ -112,7 +113,7 @@ impl Cluster {
         }
     }
 
-    /// Ends all streams.
+    /// Closes all watch streams.
     pub fn cut(&self, how: Cut) {
         for watcher in std::mem::take(&mut self.state.lock().watchers) {
             let last = match how {
@@ -127,7 +128,7 @@ impl Cluster {
         }
     }
 
-    /// Tells all watches the newest version and nothing else.
+    /// Sends all watches a bookmark event, which carries only the newest resource version.
     pub fn bookmark(&self) {
         let state = self.state.lock();
         let version = state.version.to_string();
@@ -137,41 +138,41 @@ impl Cluster {
         }
     }
 
-    /// From now on no watch can go on from a version before this one.
+    /// Discards the event history, so that no watch can resume from an earlier resource version.
     pub fn forget_events(&self) {
         let mut state = self.state.lock();
         state.version += 1;
         (state.oldest, state.events) = (state.version, Vec::new());
     }
 
-    /// Answers the next request with a refusal; may be said several times.
+    /// Queues an error response for the next request. Repeated calls queue several.
     pub fn refuse(&self, code: u16, message: &str) {
         self.state.lock().refusals.push((code, message.to_owned()));
     }
 
-    /// Refuses all requests for a resource, or for one of a namespace as `NAMESPACE/RESOURCE`.
+    /// Rejects all requests for a resource. `NAMESPACE/RESOURCE` limits this to one namespace.
     pub fn forbid(&self, resource: &str) {
         self.state.lock().forbidden.push(resource.to_owned());
     }
 
-    /// From the next list on, refuses one page after so many.
+    /// Serves `pages` more list pages, then rejects one as expired.
     pub fn expire_page(&self, pages: usize) {
         self.state.lock().pages_until_expiry = Some(pages);
     }
 
-    /// Only this token is taken from now on.
+    /// Requires this bearer token in all further requests.
     pub fn want_token(&self, token: &str) {
         self.state.lock().token = Some(token.to_owned());
     }
 
-    /// Streams that are open.
+    /// Returns the number of open watch streams.
     pub fn watches(&self) -> usize {
         let mut state = self.state.lock();
         state.watchers.retain(|watcher| !watcher.events.is_closed());
         state.watchers.len()
     }
 
-    /// Requests whose query has a text, or lacks it.
+    /// Returns the number of requests whose query string contains `text`, or lacks it if `has` is false.
     pub fn asked(&self, text: &str, has: bool) -> usize {
         let requests = self.server.requests();
         requests.iter().filter(|request| request.uri.query().unwrap_or_default().contains(text) == has).count()
@@ -231,7 +232,7 @@ impl State {
             Some(left) => *left -= 1,
             None => {}
         }
-        // Further pages are of the moment of the first.
+        // Later pages are served from the snapshot that was taken for the first page.
         let (id, from) = next.split_once('-').map_or((self.lists.len(), 0_usize), |(id, from)| {
             (id.parse().expect("a token of ours"), from.parse().expect("a token of ours"))
         });
@@ -313,7 +314,7 @@ impl Wanted {
     }
 }
 
-/// Resources with their kind and the version of their API.
+/// The supported resources, each with its kind and API version.
 const KINDS: [(&str, &str, &str); 9] = [
     ("nodes", "Node", "v1"),
     ("namespaces", "Namespace", "v1"),

@@ -1,4 +1,4 @@
-//! An HTTP server on loopback for tests: answers by a function and keeps what it was asked.
+//! A loopback HTTP server for tests. It responds through a handler function and records the requests that it receives.
 
 pub mod faulty_proxy;
 pub mod kubernetes;
@@ -28,7 +28,7 @@ use tokio_rustls::TlsAcceptor;
 pub type Body = UnsyncBoxBody<Bytes, io::Error>;
 type Handler = dyn Fn(&Parts, &Bytes) -> Response<Body> + Send + Sync;
 
-/// Ends with its handle.
+/// A running test server, which stops when this value is dropped.
 #[derive(Debug)]
 pub struct TestServer {
     pub address: SocketAddr,
@@ -42,7 +42,7 @@ impl TestServer {
         Self::start_with(None, Arc::new(move |parts, _: &Bytes| handler(parts))).await
     }
 
-    /// As [`Self::start`] for a handler that wants the request's body.
+    /// Starts a server like [`Self::start`], for a handler that needs the request body.
     pub async fn start_reading(handler: impl Fn(&Parts, &Bytes) -> Response<Body> + Send + Sync + 'static) -> Self {
         Self::start_with(None, Arc::new(handler)).await
     }
@@ -55,7 +55,7 @@ impl TestServer {
             .await
     }
 
-    /// Listens on a Unix domain socket. Its address is none.
+    /// Starts a server on a Unix domain socket. Its `address` is a placeholder.
     pub fn start_unix(path: &Path, handler: impl Fn(&Parts) -> Response<Body> + Send + Sync + 'static) -> Self {
         let listener = UnixListener::bind(path).unwrap();
         let (requests, mut accepting) = (Arc::new(Mutex::new(Vec::new())), JoinSet::new());
@@ -99,12 +99,12 @@ impl TestServer {
         Url::parse(&format!("{}://{}{path}", self.scheme, self.address)).unwrap()
     }
 
-    /// The requests so far, oldest first.
+    /// Returns the requests received so far, oldest first.
     pub fn requests(&self) -> Vec<Parts> {
         self.requests.lock().clone()
     }
 
-    /// The value of a header in the newest request; empty when it was not sent.
+    /// Returns the value of a header in the latest request, or an empty string if the header was not sent.
     pub fn last_header(&self, name: &str) -> String {
         let requests = self.requests.lock();
         let value = requests.last().expect("a request was made").headers.get(name);
@@ -126,11 +126,11 @@ where
         }
     });
     let builder = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new());
-    // The client may hang up at any time; that is not the test's business.
+    // The client may disconnect at any time, which is not a test failure.
     let _ = builder.serve_connection(TokioIo::new(stream), service).await;
 }
 
-/// A complete answer.
+/// Builds a response with a complete body.
 pub fn respond(status: u16, content_type: &str, body: impl Into<Bytes>) -> Response<Body> {
     let body = Full::new(body.into()).map_err(|never| match never {}).boxed_unsync();
     Response::builder()
@@ -140,18 +140,18 @@ pub fn respond(status: u16, content_type: &str, body: impl Into<Bytes>) -> Respo
         .unwrap()
 }
 
-/// Text exposition.
+/// Builds a response in the text exposition format.
 pub fn metrics(body: impl Into<Bytes>) -> Response<Body> {
     respond(200, "text/plain; version=0.0.4", body)
 }
 
-/// An answer whose body comes piece by piece and may never end.
+/// Builds a response whose body is streamed and may never finish.
 pub fn streamed(content_type: &str, pieces: impl Stream<Item = Bytes> + Send + 'static) -> Response<Body> {
     let body = StreamBody::new(futures::StreamExt::map(pieces, Ok::<_, io::Error>).map_ok(Frame::data)).boxed_unsync();
     Response::builder().header(header::CONTENT_TYPE, content_type).body(body).unwrap()
 }
 
-/// A redirect.
+/// Builds a 302 redirect to `to`.
 pub fn redirect(to: impl AsRef<str>) -> Response<Body> {
     let mut response = respond(302, "text/plain", "");
     response.headers_mut().insert(header::LOCATION, to.as_ref().parse().unwrap());

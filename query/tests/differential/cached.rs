@@ -1,5 +1,5 @@
-//! Queries that are answered from the results cache must be answered as if there were none, to the bit, whatever happens to the
-//! samples between them: some come, some come late, some are deleted, and the clock goes on.
+//! Checks that queries return bit-identical results with and without the results cache. Between queries, samples are
+//! appended, arrive out of order or are deleted, and the clock advances.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,11 +15,12 @@ use prometheus::core::Collector as _;
 use crate::data::{Data, SPAN_MS, Series, ValuePattern};
 use crate::generate::{Dialect, Generator};
 
-/// Events over each data set.
+/// The number of random events per data set.
 const EVENTS: usize = 300;
-/// Generated expressions that are asked for again and again, and so many of our own.
+/// The number of generated expressions that are queried repeatedly. The same number is drawn from `OWN_EXPRESSIONS`.
 const EXPRESSIONS: usize = 3;
-/// Native histograms, of which the generator knows nothing, and what looks at other times than its own.
+/// Fixed expressions for native histograms, which the generator does not cover here, and for selectors that read times
+/// other than the evaluation time.
 const OWN_EXPRESSIONS: [&str; 14] = [
     "native",
     "rate(native[3m])",
@@ -36,22 +37,22 @@ const OWN_EXPRESSIONS: [&str; 14] = [
     "topk(scalar(sum(memory)), memory)",
     "rate({__name__=~\"requests_total|errors_total\"}[5m])",
 ];
-/// Of which each run takes two.
+/// The query steps, of which each run uses two.
 const STEPS_MS: [i64; 4] = [15_000, 30_000, 60_000, 97_000];
 const MINUTE_MS: i64 = 60_000;
 
-/// What came of a run.
+/// The outcome of a run.
 #[derive(Default)]
 pub(crate) struct Compared {
     pub same: usize,
-    /// The engine does not agree with itself: the order of additions is open.
+    /// The number of queries whose uncached result varies, because the order of additions is unspecified.
     pub open: usize,
-    /// Steps that were not computed.
+    /// The number of steps that were served from the cache.
     pub kept_steps: u64,
     pub failures: Vec<String>,
 }
 
-/// One source under two engines.
+/// Two engines, with and without the results cache, that read the same source.
 struct Pair {
     source: MemorySource,
     clock: Arc<ManualClock>,
@@ -86,8 +87,8 @@ impl Pair {
         }
     }
 
-    /// Whether the answer differs from one run to the next, as rows come out of some operators in any order: each stretch that is
-    /// kept has one of the answers.
+    /// Returns whether the uncached result varies between runs, because some operators emit rows in any order. Each
+    /// cached extent then holds one of the possible results.
     async fn hangs_on_order(&self, text: &str, range: QueryRange, first: &str) -> bool {
         for _ in 0..ASKED_AGAIN {
             if ask(&self.plain, text, range).await != first {
@@ -98,10 +99,10 @@ impl Pair {
     }
 }
 
-/// How often an engine is asked whether it agrees with itself.
+/// The number of times that a query is repeated to detect a varying result.
 const ASKED_AGAIN: usize = 40;
 
-/// The whole answer as text, floats by their bits.
+/// Runs a range query and returns the whole result as text, with floats shown by their bits.
 async fn ask(engine: &Engine, text: &str, range: QueryRange) -> String {
     let answer = engine.range(&TenantId::anonymous(), text, range, QueryOptions::default()).await;
     let outcome = match answer {
@@ -119,10 +120,10 @@ async fn ask(engine: &Engine, text: &str, range: QueryRange) -> String {
     out
 }
 
-/// Samples that come in the course of time.
+/// Samples that are appended gradually as time advances.
 struct Feed {
     series: Vec<Series>,
-    /// Those up to here have come.
+    /// The time up to which samples have been appended.
     until_ms: TimestampMs,
 }
 
@@ -144,7 +145,7 @@ fn native_labels() -> pharos_model::LabelSet {
 }
 
 fn native(ts: TimestampMs) -> MemorySample {
-    // A counter that begins anew each ten minutes.
+    // The counter resets every ten minutes.
     let count = (ts % 600_000 / 1000) as f64;
     let span = pharos_model::histogram::Span { offset: 0, length: 1 };
     let histogram = FloatHistogram {
@@ -157,7 +158,8 @@ fn native(ts: TimestampMs) -> MemorySample {
     MemorySample { ts, start_ts: 0, point: histogram.into() }
 }
 
-/// Windows as dashboards ask for them: mostly up to now, often on the same grid.
+/// Returns a random query range like those of dashboards, which mostly end at the current time and often share a step
+/// grid.
 fn window(rng: &mut Rng, now_ms: TimestampMs, steps_ms: &[i64]) -> QueryRange {
     let step_ms = steps_ms[rng.usize(..steps_ms.len())];
     let phase_ms = if rng.u8(..4) == 0 { rng.i64(0..step_ms) } else { 0 };
@@ -171,7 +173,7 @@ pub(crate) async fn run(seed: u64) -> Compared {
     let mut rng = Rng::with_seed(seed);
     let data = Data::random(&mut rng, ValuePattern::Wild);
     let pair = Pair::new();
-    // All series are there from the beginning, so that a new one does not put the others in another order.
+    // Create all series up front, so that a new series does not change the order of the others.
     for series in &data.series {
         pair.source.append(&series.labels, [Sample { ts: -1_000_000_000, value: 1.0 }]);
     }
@@ -190,7 +192,7 @@ pub(crate) async fn run(seed: u64) -> Compared {
                 feed.go_on(&pair.source, by_ms);
                 pair.clock.advance(Duration::from_millis(by_ms as u64));
             }
-            // A source that catches up, or one that goes on while nobody looks.
+            // The source catches up while the clock stands still, or the clock advances without new samples.
             4 => feed.go_on(&pair.source, rng.i64(1..10 * MINUTE_MS)),
             5 => pair.clock.advance(Duration::from_millis(rng.u64(..900_000))),
             6 => {
@@ -221,7 +223,7 @@ fn kept_steps(engine: &Engine) -> u64 {
     of_cache.filter(|of| of.get_label()[0].value() == "cache").map(|of| of.get_counter().get_value() as u64).sum()
 }
 
-/// A range query has no range vectors.
+/// Generates an expression that does not return a range vector, which a range query would reject.
 fn vector(rng: &mut Rng) -> String {
     loop {
         let text = Generator::new(rng, Dialect::Today).expression();

@@ -1,4 +1,5 @@
-//! One expression over one data set at certain times, and what the evaluators make of it.
+//! A test case, which is one expression with its evaluation times, and the comparison of the evaluators' results for it
+//! on a data set.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use crate::compare::{LOOSE, NATIVE, Outcome, Reply, TIGHT, Tolerance, difference
 use crate::data::{Data, SPAN_MS, ValuePattern};
 use crate::plain::{self, SAME_LABELSET, Settings};
 
-/// Parts that series are spread over.
+/// The possible numbers of partitions over which the series are spread.
 const PARTITIONS: [usize; 3] = [1, 3, 7];
 
 #[derive(Clone, Debug)]
@@ -22,21 +23,21 @@ pub(crate) struct Case {
     pub text: String,
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
-    /// `None` for an instant query.
+    /// The step, or `None` for an instant query.
     pub step_ms: Option<i64>,
     pub delayed_names: bool,
     pub partitions: usize,
-    /// There are native histograms, or were before the case was made smaller.
+    /// Whether the data has native histograms, or had them before the case was shrunk.
     pub native: bool,
-    /// Of what happens to workers.
+    /// The seed for the failures of workers.
     pub seed: u64,
 }
 
-/// What came of a case.
+/// The outcome of a case.
 #[derive(Clone, Debug)]
 pub(crate) enum Verdict {
     Same,
-    /// PromQL leaves the answer open, or it hangs on the order of additions.
+    /// PromQL leaves the result unspecified, or it depends on the order of additions.
     Open,
     Differs {
         expected: String,
@@ -45,9 +46,9 @@ pub(crate) enum Verdict {
 }
 
 impl Case {
-    /// Times and settings for an expression: an instant or a range, on a sample or off.
+    /// Draws the times and settings for an expression: an instant or a range query, aligned with the samples or not.
     pub(crate) fn random(rng: &mut Rng, text: String, temper: ValuePattern) -> Self {
-        // From a generator of its own, so that seeds that were kept go on to mean what they meant.
+        // Use a cloned generator, so that recorded seeds still produce the same cases.
         let seed = rng.clone().u64(..);
         let off_ms = if temper == ValuePattern::Wild { 0 } else { 500 };
         let start_ms = match rng.u8(..3) {
@@ -56,9 +57,9 @@ impl Case {
             _ => rng.i64(0..SPAN_MS / 1000) * 1000,
         } + off_ms;
         let step_ms = [7, 15, 15, 30, 60, 97, 300][rng.usize(..7)] * 1000;
-        // A range vector has no steps.
+        // An expression that returns a range vector can only be an instant query.
         let is_instant = rng.u8(..3) == 0 || text.ends_with(']');
-        // Now and then more steps than a word has bits.
+        // Occasionally use more steps than fit into one 64-bit word of presence bits.
         let steps = if rng.u8(..8) == 0 { rng.i64(60..140) } else { rng.i64(0..25) };
         let end_ms = if is_instant { start_ms } else { start_ms + step_ms * steps + rng.i64(0..2) * 1000 };
         Self {
@@ -79,7 +80,8 @@ impl Case {
         let alone = comparable(Reply::of_engine(self.ask_engine(data).await, &expr));
         let spread = comparable(Reply::of_engine(self.ask_workers(data).await, &expr));
         let (expected, is_open) = self.ask_plain(&expr, data);
-        // Of several errors that there are to find each may find another, so both are held against the list of all.
+        // If several errors are possible, each execution may find a different one, so both are compared with the list
+        // of all.
         let found = difference(&expected, &alone, self.tolerance()).or_else(|| {
             let (expected, got) = difference(&expected, &spread, self.tolerance())?;
             Some((expected, format!("over workers (seed {}): {got}", self.seed)))
@@ -91,8 +93,9 @@ impl Case {
         Verdict::Differs { expected: shown, got }
     }
 
-    /// As [`Case::verdict`], where the expected answer came from Prometheus 2.42, which adds up less precisely. Of errors only
-    /// that there is one is compared. Some that names collide are no longer errors; some matches that a filter drops were none.
+    /// Compares like [`Case::verdict`], but with an expected result from Prometheus 2.42, whose sums are less precise.
+    /// For errors, only their presence is compared. Some name collisions that fail in 2.42 are valid in current
+    /// Prometheus, and some matches that a filter drops fail only in current Prometheus.
     pub(crate) async fn verdict_of(&self, data: &Data, expected: Outcome) -> Verdict {
         let expr = self.expr();
         let got = Reply::of_engine(self.ask_engine(data).await, &expr).outcome;
@@ -118,7 +121,7 @@ impl Case {
             .unwrap_or_else(|errors| panic!("{} does not parse: {errors}", self.text))
     }
 
-    /// The plain answer, and whether another would do as well.
+    /// Returns the result of the reference evaluator, and whether a different result would be equally valid.
     fn ask_plain(&self, expr: &Expr, data: &Data) -> (Reply, bool) {
         let answer = plain::evaluate(expr, &data.series, self.settings());
         let is_open = answer.is_open;
@@ -126,7 +129,7 @@ impl Case {
         (if self.native { reply.without_remarks() } else { reply }, is_open)
     }
 
-    /// Whether the plain evaluator disagrees with itself when it reads the series in another order.
+    /// Returns whether the result of the reference evaluator changes when it reads the series in a different order.
     fn hangs_on_order(&self, expr: &Expr, data: &Data, expected: &Reply) -> bool {
         (0..3).any(|seed| {
             let mut other = data.clone();
@@ -138,7 +141,8 @@ impl Case {
         })
     }
 
-    /// Whether values that differ in their last digits make another answer, such as one on the other side of a comparison.
+    /// Returns whether perturbing the last digits of the values changes the result, for example by flipping a
+    /// comparison.
     fn hangs_on_digits(&self, expr: &Expr, data: &Data) -> bool {
         let expected = self.ask_plain(expr, data).0.outcome;
         [1.0 + 1e-12, 1.0 - 1e-12].into_iter().any(|factor| {
@@ -162,7 +166,7 @@ impl Case {
         self.ask(&Engine::new(source, self.options(), Arc::new(SystemClock::default()))?).await
     }
 
-    /// The answer when the series are with three workers, of which one dies in half of the cases.
+    /// Runs the query distributed over three workers, one of which fails in half of the cases.
     async fn ask_workers(&self, data: &Data) -> Result<QueryOutcome, QueryError> {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::default());
         let source = data.source(self.partitions);
@@ -199,7 +203,7 @@ impl Case {
         }
     }
 
-    /// The command of a test script that asks for this.
+    /// Returns the test script command that evaluates this case.
     pub(crate) fn eval_script(&self) -> String {
         let at = duration::format_ms;
         match self.step_ms {

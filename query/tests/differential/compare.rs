@@ -1,4 +1,4 @@
-//! Whether two answers are the same.
+//! Compares query results.
 
 use pharos_model::{LabelSet, TimestampMs};
 use pharos_promql::{Expr, ExprKind, FunctionId};
@@ -7,35 +7,35 @@ use pharos_query::{HistogramSample, Point, QueryError, QueryOutcome, Series, Val
 use crate::plain::native::{Histogram, spread};
 use crate::plain::{Answer, Matrix};
 
-/// How far values may be apart that count as equal.
+/// The maximum difference at which two values count as equal.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tolerance {
     pub relative: f64,
-    /// For what is left when values cancel out.
+    /// The absolute tolerance, for the residue that remains when values cancel out.
     pub absolute: f64,
 }
 
 pub(crate) const TIGHT: Tolerance = Tolerance { relative: 1e-9, absolute: 1e-18 };
-/// Of histograms much is a difference of sums.
+/// The tolerance for native histograms, where many results are differences of sums.
 pub(crate) const NATIVE: Tolerance = Tolerance { relative: 1e-9, absolute: 1e-9 };
-/// Prometheus 2.42 adds up without compensation.
+/// The tolerance for Prometheus 2.42, which does not use compensated summation.
 pub(crate) const LOOSE: Tolerance = Tolerance { relative: 1e-6, absolute: 1e-9 };
 
-/// An answer in one form, sorted by labels.
+/// A result in canonical form, sorted by labels.
 #[derive(Clone, Debug)]
 pub(crate) enum Outcome {
     Series(Matrix),
-    /// The texts of which one is, or begins, the error.
+    /// The possible error messages. The actual error must equal or start with one of them.
     Error(Vec<String>),
 }
 
-/// An answer, and what was said about it.
+/// A result and its annotations.
 #[derive(Clone, Debug)]
 pub(crate) struct Reply {
     pub outcome: Outcome,
-    /// With positions, sorted; figures left out.
+    /// The sorted annotations, with positions and without numeric details.
     pub remarks: Vec<String>,
-    /// In the order that the expression asks for, if it does.
+    /// Whether the result is in the order that the expression requires, if it requires one.
     pub is_sorted: bool,
 }
 
@@ -63,7 +63,7 @@ impl Reply {
         }
     }
 
-    /// Of native histograms the plain evaluator has nothing to say.
+    /// Drops the annotations, because the reference evaluator produces none for native histograms.
     pub(crate) fn without_remarks(self) -> Self {
         Self { remarks: Vec::new(), ..self }
     }
@@ -85,7 +85,7 @@ fn of_element(element: &VectorElement) -> Matrix {
     }
 }
 
-/// The floats of a series, and its histograms field by field.
+/// Converts a series into its float samples and one series per histogram field.
 fn of_series(series: &Series) -> Matrix {
     let floats: Vec<(TimestampMs, f64)> = series.samples.iter().map(|sample| (sample.ts, sample.value)).collect();
     let of = |sample: &HistogramSample| (sample.ts, Histogram::from(&*sample.histogram));
@@ -96,19 +96,19 @@ fn of_series(series: &Series) -> Matrix {
     all
 }
 
-/// Sorts by labels.
+/// Builds an outcome from series, sorted by labels.
 pub(crate) fn series(mut list: Matrix) -> Outcome {
     list.sort_by(|a, b| a.0.cmp(&b.0));
     Outcome::Series(list)
 }
 
-/// A remark without the figures that grow from step to step. The place of one with figures goes too: for
-/// `histogram_quantiles` upstream names that of the label, where the buckets are meant.
+/// Strips the numeric details that grow from step to step from an annotation. Its position is stripped with them,
+/// because for `histogram_quantiles` upstream reports the position of the label instead of that of the buckets.
 fn without_figures(text: &str) -> String {
     text.find(", from buckets ").map_or(text, |figures| &text[..figures]).to_owned()
 }
 
-/// The first difference, as expected and got; `None` when the replies are the same.
+/// Returns the first difference as the expected and the actual value, or `None` if the replies are equal.
 pub(crate) fn difference(expected: &Reply, got: &Reply, tolerance: Tolerance) -> Option<(String, String)> {
     if let Some(found) = outcomes(&expected.outcome, &got.outcome, tolerance) {
         return Some(found);
@@ -121,7 +121,7 @@ pub(crate) fn difference(expected: &Reply, got: &Reply, tolerance: Tolerance) ->
     differ.then(|| (format!("{:#?}", expected.remarks), format!("{:#?}", got.remarks)))
 }
 
-/// As [`difference`], of the answers alone.
+/// Compares like [`difference`], but only the results.
 pub(crate) fn outcomes(expected: &Outcome, got: &Outcome, tolerance: Tolerance) -> Option<(String, String)> {
     match (expected, got) {
         (Outcome::Error(texts), Outcome::Error(got)) => {
@@ -140,7 +140,7 @@ pub(crate) fn outcomes(expected: &Outcome, got: &Outcome, tolerance: Tolerance) 
     }
 }
 
-/// Whether an instant vector is in the order that its expression asks for.
+/// Returns whether an instant vector is in the order that its expression requires.
 fn is_sorted(expr: &Expr, value: &Value) -> bool {
     let (ExprKind::Call(call), Value::Vector(elements)) = (&expr.kind, value) else { return true };
     let ascends = |a: f64, b: f64| b.is_nan() || a <= b;

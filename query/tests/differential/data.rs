@@ -1,6 +1,7 @@
-//! Random series: gaps, staleness markers, counter resets, odd values, many label shapes, times shared and not.
+//! Generates random series with gaps, staleness markers, counter resets, special values, varied label sets, and both
+//! aligned and unaligned timestamps.
 //!
-//! All times are multiples of a tick from the epoch on, so that a data set can be written as a load script.
+//! All timestamps are multiples of a tick since the epoch, so that a data set can be written as a load script.
 
 mod native;
 mod shape;
@@ -17,18 +18,18 @@ use pharos_query::memory_source::{MemorySample, MemorySource};
 
 use self::shape::{Kind, Shape};
 
-/// Time covered by the samples.
+/// The time range that the samples cover.
 pub(crate) const SPAN_MS: i64 = 40 * 60_000;
 const NAMES: [&str; 5] = ["requests_total", "errors_total", "memory", "temperature", "created"];
 const BOUNDS: [&str; 6] = ["0.1", "0.5", "1", "2.5", "10", "+Inf"];
 
-/// What kind of data an evaluator is to be tried with.
+/// The kind of data to generate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValuePattern {
-    /// Anything that can be stored.
+    /// Any data that can be stored.
     Wild,
-    /// Only what Prometheus 2.42 and today's make the same of: no sample where a window may begin or end (at whole and half
-    /// seconds), neither NaN nor infinities, counters far from zero that are never reset.
+    /// Only data on which Prometheus 2.42 and current Prometheus agree. No sample lies on a possible window boundary
+    /// (whole and half seconds), there are no NaNs or infinities, and counters are far from zero and never reset.
     Mild,
 }
 
@@ -36,7 +37,7 @@ pub(crate) enum ValuePattern {
 pub(crate) struct Series {
     pub labels: LabelSet,
     pub samples: Vec<Sample>,
-    /// At other times than the samples.
+    /// The histogram samples, whose timestamps differ from those of the float samples.
     pub histograms: Vec<(TimestampMs, Arc<FloatHistogram>)>,
 }
 
@@ -50,7 +51,7 @@ impl Data {
     pub(crate) fn random(rng: &mut Rng, temper: ValuePattern) -> Self {
         let (tick_ms, off_ms) = if temper == ValuePattern::Wild { (1000, 0) } else { (250, 250) };
         let mut data = Self { tick_ms, series: Vec::new() };
-        // Now and then more than a source hands out at a time.
+        // Occasionally generate more series than a source returns in one batch.
         let series = if rng.u8(..10) == 0 { rng.usize(80..250) } else { rng.usize(4..20) };
         for _ in 0..series {
             let labels = random_labels(rng, temper);
@@ -68,7 +69,8 @@ impl Data {
         }
     }
 
-    /// Buckets that share their times; rarely one is missing, malformed or too small.
+    /// Adds the bucket series of a classic histogram, which share their timestamps. Occasionally a bucket is missing,
+    /// malformed or too small.
     fn add_histogram(&mut self, rng: &mut Rng, temper: ValuePattern, off_ms: i64) {
         let base = random_labels(rng, temper).without("__type__");
         let mut shape = Shape::random(rng, &base, temper).with_kind(Kind::counter(temper));
@@ -82,7 +84,7 @@ impl Data {
             builder.set("__name__", "latency_bucket").set("le", bound);
             let decline = if temper == ValuePattern::Wild && rng.u8(..16) == 0 { 0.5 } else { 1.0 };
             shape.scale = (i + 1) as f64 * decline;
-            // The same random numbers for each, so that a larger bucket counts more.
+            // Every bucket uses the same random numbers, so that a larger bucket has a larger count.
             self.add(builder.build(), shape.samples(&mut Rng::with_seed(seed), off_ms));
         }
     }
@@ -109,7 +111,7 @@ impl Data {
         }
     }
 
-    /// The command of a test script that loads these samples.
+    /// Returns the test script command that loads these samples.
     pub(crate) fn load_script(&self) -> String {
         let mut script = format!("load {}ms\n", self.tick_ms);
         for series in &self.series {
@@ -130,7 +132,7 @@ impl Data {
 }
 
 impl Series {
-    /// All values by time, as a script writes them. What ends a series of histograms is written like what ends one of floats.
+    /// Returns all values in time order, in script notation. A histogram staleness marker is written like a float one.
     fn values(&self) -> Vec<(TimestampMs, String)> {
         let or_stale = |value: f64, text: String| if is_stale(value) { "stale".into() } else { text };
         let floats = self.samples.iter().map(|sample| (sample.ts, or_stale(sample.value, format_f(sample.value))));
@@ -145,7 +147,7 @@ impl Series {
 fn random_labels(rng: &mut Rng, temper: ValuePattern) -> LabelSet {
     let name = NAMES[rng.usize(..NAMES.len())];
     let mut pairs = vec![("__name__", name)];
-    // A metric has one type, if it has one as a label at all. 2.42 knows no such labels.
+    // A metric name has at most one `__type__`. Prometheus 2.42 does not know that label.
     if name == "created" && temper == ValuePattern::Wild {
         pairs.push(("__type__", "gauge"));
     }
@@ -157,7 +159,7 @@ fn random_labels(rng: &mut Rng, temper: ValuePattern) -> LabelSet {
         ("pod", &["p1", "p2", "p3", "p4", "p5", "p6"][..], 20),
         ("a.dotted", &["1"][..], 5),
     ] {
-        // Names were not yet free in 2.42.
+        // Prometheus 2.42 does not support UTF-8 label names.
         let is_known = temper == ValuePattern::Wild || !name.contains('.');
         if rng.u8(..100) < share && is_known {
             pairs.push((name, values[rng.usize(..values.len())]));

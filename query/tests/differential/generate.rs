@@ -1,4 +1,5 @@
-//! Random expressions, well typed and mostly sensible: selectors that select, labels that exist, windows that hold samples.
+//! Generates random expressions that are well typed and mostly meaningful: selectors match series, labels exist, and
+//! windows contain samples.
 
 mod native;
 mod operators;
@@ -6,16 +7,16 @@ mod selector;
 
 use fastrand::Rng;
 
-/// The language that expressions are written in.
+/// The subset of PromQL from which expressions are generated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Dialect {
-    /// All of today's language but native histograms and `info()`.
+    /// All of current PromQL except native histograms and `info()`.
     Today,
-    /// What Prometheus 2.42 knows too and means the same by.
+    /// The subset that Prometheus 2.42 supports with the same semantics.
     Old,
 }
 
-/// Deepest nesting of an expression.
+/// The maximum nesting depth of an expression.
 const DEPTH: usize = 4;
 
 const MATH: [&str; 21] = [
@@ -24,7 +25,7 @@ const MATH: [&str; 21] = [
 ];
 const DATES: [&str; 8] =
     ["year", "month", "day_of_month", "day_of_week", "day_of_year", "days_in_month", "hour", "minute"];
-/// Where those begin that 2.42 evaluates as today.
+/// The index in `RANGE` from which on the functions behave the same in Prometheus 2.42.
 const RANGE_OLD: usize = 3;
 const RANGE: [&str; 18] = [
     "rate",
@@ -156,12 +157,12 @@ impl<'a> Generator<'a> {
             return self.extended_call();
         }
         if !self.is_today() && self.rng.bool() {
-            // Of what may come near zero 2.42 extrapolates otherwise.
+            // Prometheus 2.42 extrapolates differently for values near zero, so only the counters are used.
             return format!("{}({})", self.pick(&["rate", "increase"]), self.counter_matrix());
         }
         let matrix = self.matrix(depth);
         match self.rng.u8(..20) {
-            // With `@` and an argument that changes, 2.42 moves the window.
+            // With `@` and an argument that varies over time, Prometheus 2.42 moves the window.
             0 | 1 if !self.is_today() => {
                 let matrix = format!("{}[{}]", self.metric(), self.window());
                 format!("{}, {matrix})", self.pick(&["quantile_over_time(0.9", "quantile_over_time(0.25"]))

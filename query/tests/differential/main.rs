@@ -1,17 +1,20 @@
-//! Random expressions over random data, evaluated by the engine and by a plain evaluator, must have the same answer; and so
-//! must the engine when the series are with three workers, one of which may die.
+//! Differential tests of the query engine. Random expressions over random data must give the same result in the engine
+//! and in a simple reference evaluator (`plain`). The result must also be the same when the series are spread over
+//! three workers, one of which may fail.
 //!
-//! A seed makes a data set and the expressions over it, in one test of floats and in another one of native histograms.
-//! `cargo test` takes the seeds of `seeds.txt`, or of `native_seeds.txt`, and a new one, which is printed. To look for more:
+//! A seed determines a data set and the expressions over it. One test uses floats, and another uses native histograms.
+//! `cargo test` runs the seeds in `seeds.txt` or `native_seeds.txt`, and one new seed, which is printed. Environment
+//! variables change that:
 //!
-//! - `PHAROS_DIFFERENTIAL_SECS=3600 cargo test --workspace --test differential` takes new seeds for an hour
-//!   (`make differential` for a minute);
-//! - `PHAROS_DIFFERENTIAL_SEED=7 …` takes only this one.
+//! - `PHAROS_DIFFERENTIAL_SECS=3600 cargo test --workspace --test differential` runs new seeds for an hour. `make
+//!   differential` does so for a minute.
+//! - `PHAROS_DIFFERENTIAL_SEED=7 …` runs only that seed.
 //!
-//! Where Debian's Prometheus is installed, the engine is compared with it too, on what both define alike.
+//! If Debian's Prometheus is installed, the engine is also compared with it, on the features that both define the same
+//! way.
 //!
-//! A failure prints the seed and the smallest case that still fails, as a test script with what was expected and what came.
-//! When it is mended, its seed goes into the list.
+//! A failure prints the seed and the smallest case that still fails, as a test script with the expected and the actual
+//! result. Once the bug is fixed, add its seed to the list.
 
 mod cached;
 mod case;
@@ -32,19 +35,20 @@ use crate::data::{Data, ValuePattern};
 use crate::generate::{Dialect, Generator};
 use crate::prometheus::Prometheus;
 
-/// Expressions over each data set.
+/// The number of expressions per data set.
 const EXPRESSIONS_PER_SEED: usize = 50;
-/// The seeds that every run takes, those of data with native histograms apart: one a line, `#` starts a comment.
+/// The regression seeds that every run uses, one per line. `#` starts a comment. Seeds for native histograms have their
+/// own file.
 const KEPT: &str = include_str!("seeds.txt");
 const KEPT_NATIVE: &str = include_str!("native_seeds.txt");
-/// Seeds of those kept that Prometheus is asked about; each takes a process of it.
+/// The number of regression seeds that are also run against Prometheus. Each needs its own Prometheus process.
 const PROMETHEUS_SEEDS: usize = 5;
-/// Deep expressions make deep plans, and unoptimised frames are large.
+/// The stack size of the test threads. Deep expressions produce deep plans, and unoptimised stack frames are large.
 const STACK_BYTES: usize = 16 << 20;
-/// Failures after which no more are looked for.
+/// The number of failures after which the run stops.
 const FAILURES_MAX: usize = 10;
 
-/// What came of all the expressions of a run.
+/// The outcomes of all expressions of a run.
 #[derive(Default)]
 struct Tally {
     same: usize,
@@ -61,7 +65,7 @@ impl Tally {
         }
     }
 
-    /// The engine against the plain evaluator.
+    /// Compares the engine with the reference evaluator for one seed.
     async fn take(&mut self, seed: u64) {
         let mut rng = Rng::with_seed(seed);
         let data = Data::random(&mut rng, ValuePattern::Wild);
@@ -72,7 +76,7 @@ impl Tally {
         }
     }
 
-    /// The engine against the plain evaluator on native histograms.
+    /// Compares the engine with the reference evaluator on native histograms.
     async fn take_native(&mut self, seed: u64) {
         let mut rng = Rng::with_seed(seed);
         let data = Data::random_native(&mut rng);
@@ -92,7 +96,7 @@ impl Tally {
         }
     }
 
-    /// The engine against Prometheus.
+    /// Compares the engine with Prometheus for one seed.
     async fn take_with_prometheus(&mut self, seed: u64) {
         let mut rng = Rng::with_seed(seed);
         let data = Data::random(&mut rng, ValuePattern::Mild);
@@ -111,7 +115,7 @@ impl Tally {
     }
 }
 
-/// A failure in full: the smallest case that fails as it does, and the expression it came from.
+/// Describes a failure in full, with the smallest case that fails in the same way and the original expression.
 fn report(seed: u64, case: &Case, small: &Case, data: &Data, verdict: &Verdict) -> String {
     let Verdict::Differs { expected, got } = verdict else { unreachable!("only what differs is reported") };
     let names = if small.delayed_names { "late" } else { "at once" };
@@ -133,7 +137,8 @@ fn from_environment(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().unwrap_or_else(|_| panic!("{name} is no number: {value}")))
 }
 
-/// The seed that is asked for, or those given and new ones for as long as is asked for.
+/// Returns the seed that the environment selects, or else the given seeds followed by new ones for the requested
+/// duration.
 fn seeds(given: impl IntoIterator<Item = u64>) -> impl Iterator<Item = u64> {
     let only = from_environment("PHAROS_DIFFERENTIAL_SEED");
     let secs = from_environment("PHAROS_DIFFERENTIAL_SECS").filter(|_| only.is_none());

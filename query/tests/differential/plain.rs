@@ -1,11 +1,11 @@
-//! A slow evaluator, written for the test alone and straight from what PromQL means: no plan, no kernels, nothing shared
-//! with the engine but the syntax tree and the model.
+//! A slow reference evaluator, written for this test directly from the semantics of PromQL. It has no plan and no
+//! kernels, and shares only the syntax tree and the data model with the engine.
 //!
-//! Every node is evaluated over a whole [`Grid`] to rows of one optional value a step, because some rules look at more than one
-//! step: the parameter of `topk`, two series that collide after their names are dropped, the flag that drops a name late.
-//! What is defined step by step is written step by step, see [`rows::assemble`].
+//! Every node is evaluated over a whole [`Grid`], to rows with one optional value per step. That is necessary because
+//! some rules span several steps: the parameter of `topk`, series that collide after their names are dropped, and the
+//! flag for delayed name removal. Anything that is defined per step is implemented per step. See [`rows::assemble`].
 //!
-//! Most of it knows floats only. Where there are native histograms, [`native`] is asked instead.
+//! Most of the evaluator handles only floats. Data with native histograms is evaluated by [`native`] instead.
 
 mod aggregate;
 mod arithmetic;
@@ -35,26 +35,26 @@ pub(crate) use self::notes::Remarks;
 use self::rows::{Grid, Row, Rows};
 use crate::data::Series;
 
-/// Two series that would be told apart by nothing.
+/// The error for two series with identical labels.
 pub(crate) const SAME_LABELSET: &str = "vector cannot contain metrics with the same labelset";
 
-/// What a query depends on besides expression and data.
+/// The inputs of a query other than its expression and data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
-    /// `None` for an instant query.
+    /// The step, or `None` for an instant query.
     pub step_ms: Option<i64>,
     pub lookback_ms: i64,
     pub subquery_step_ms: i64,
-    /// Metric names go when the query ends rather than at once.
+    /// Whether metric names are dropped at the end of the query instead of immediately.
     pub delayed_names: bool,
-    /// There are native histograms.
+    /// Whether the data has native histograms.
     pub native: bool,
 }
 
-/// Why there is no answer. Each text is one that the query may fail with: which of two failing operands is reported is
-/// nobody's promise.
+/// The errors with which a query may fail. There can be several, because it is unspecified which of two failing
+/// operands is reported.
 #[derive(Clone, Debug)]
 pub(crate) struct Rejection(pub Vec<String>);
 
@@ -63,12 +63,13 @@ pub(crate) type Result<T> = std::result::Result<T, Rejection>;
 /// Series and their samples.
 pub(crate) type Matrix = Vec<(LabelSet, Vec<(TimestampMs, f64)>)>;
 
-/// A finished evaluation.
+/// The result of an evaluation.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub value: Result<Matrix>,
     pub remarks: Remarks,
-    /// The answer rests on something that PromQL leaves open, such as the year of a date far out of range.
+    /// Whether the result depends on something that PromQL leaves unspecified, such as the year of a date far out of
+    /// range.
     pub is_open: bool,
 }
 
@@ -92,7 +93,7 @@ pub(crate) fn evaluate(expr: &Expr, series: &[Series], settings: Settings) -> An
 }
 
 impl Settings {
-    /// The steps of the query.
+    /// Returns the steps of the query.
     fn grid(&self) -> Grid {
         match self.step_ms {
             None => Grid { start_ms: self.start_ms, step_ms: 1, steps: 1 },
@@ -100,7 +101,7 @@ impl Settings {
         }
     }
 
-    /// What `step()` is.
+    /// Returns the value of `step()`.
     fn step_secs(&self) -> f64 {
         match self.step_ms {
             Some(step_ms) if self.start_ms != self.end_ms => step_ms as f64 / 1000.0,
@@ -109,18 +110,18 @@ impl Settings {
     }
 }
 
-/// One evaluation.
+/// The state of one evaluation.
 struct Plain<'a> {
     series: &'a [Series],
     settings: Settings,
     remarks: RefCell<Remarks>,
     is_open: Cell<bool>,
-    /// A function looks at nothing but count and sum of histograms.
+    /// Whether an enclosing function reads only the count and the sum of histograms.
     totals_only: Cell<bool>,
 }
 
 impl Plain<'_> {
-    /// An instant vector at each step.
+    /// Evaluates an instant vector at each step.
     fn vector(&self, expr: &Expr, grid: &Grid) -> Result<Rows> {
         match &expr.kind {
             ExprKind::Vector(selector) => self.selector(selector, grid),
@@ -147,7 +148,7 @@ impl Plain<'_> {
         if self.settings.delayed_names { Ok(rows) } else { rows::merge(rows) }
     }
 
-    /// Marks the result as open, see [`Answer::is_open`].
+    /// Marks the result as unspecified. See [`Answer::is_open`].
     fn leave_open(&self) {
         self.is_open.set(true);
     }
@@ -159,7 +160,7 @@ impl Rejection {
     }
 }
 
-/// Both, or all the reasons why not.
+/// Returns both results, or all their errors.
 fn both<A, B>(left: Result<A>, right: Result<B>) -> Result<(A, B)> {
     match (left, right) {
         (Ok(left), Ok(right)) => Ok((left, right)),
@@ -171,7 +172,7 @@ fn both<A, B>(left: Result<A>, right: Result<B>) -> Result<(A, B)> {
     }
 }
 
-/// All of them, or all the reasons why not.
+/// Returns all results, or all their errors.
 fn all<T>(results: impl Iterator<Item = Result<T>>) -> Result<Vec<T>> {
     let (mut done, mut reasons) = (Vec::new(), Vec::new());
     for result in results {

@@ -1,6 +1,7 @@
-//! Debian's Prometheus 2.42 as a second opinion, on what it and today's Prometheus define alike.
+//! Runs Debian's Prometheus 2.42 as a second reference, for the features that it and current Prometheus define the same
+//! way.
 //!
-//! A process for each data set, which gets its samples by remote write.
+//! Each data set gets its own process, which receives the samples by remote write.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -18,16 +19,16 @@ use crate::data::Data;
 
 const BINARY: &str = "/usr/bin/prometheus";
 
-/// Why it cannot be asked.
+/// Returns the reason if Prometheus is not available.
 pub(crate) fn missing() -> Option<String> {
     (!std::path::Path::new(BINARY).exists()).then(|| format!("{BINARY} is not installed"))
 }
 
-/// A running process; killed when dropped.
+/// A running Prometheus process, which is killed when this value is dropped.
 pub(crate) struct Prometheus {
     child: Child,
     address: String,
-    /// Held open, because writing to a closed pipe would end the process.
+    /// The pipe is held open, because writing to a closed pipe would terminate the process.
     _log: BufReader<ChildStderr>,
     _dir: TempDir,
 }
@@ -79,7 +80,7 @@ impl Prometheus {
         outcome(&serde_json::from_str(&text).with_context(|| text.clone())?)
     }
 
-    /// HTTP/1.0, so that the answer ends with the connection.
+    /// Sends a POST request. It uses HTTP/1.0, so that the response ends when the connection closes.
     fn post(&self, path: &str, headers: &str, body: &[u8]) -> Result<(u16, String)> {
         let mut stream = TcpStream::connect(&self.address)?;
         write!(stream, "POST {path} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n", body.len())?;
@@ -94,13 +95,13 @@ impl Prometheus {
 
 impl Drop for Prometheus {
     fn drop(&mut self) {
-        // It may have ended by itself, then there is nothing to do.
+        // Errors are ignored, because the process may already have exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// The answer of the query API.
+/// Converts a response of the query API to an outcome.
 fn outcome(answer: &Value) -> Result<Outcome> {
     if let Some(error) = answer["error"].as_str() {
         return Ok(Outcome::Error(vec![error.to_owned()]));
@@ -122,7 +123,7 @@ fn outcome(answer: &Value) -> Result<Outcome> {
     Ok(series(list.collect::<Result<_>>()?))
 }
 
-/// `[seconds, "value"]`
+/// Parses a point of the form `[seconds, "value"]`.
 fn point(pair: &Value) -> Result<(i64, f64)> {
     let secs = pair[0].as_f64().context("no time")?;
     let value = pair[1].as_str().and_then(parse_float).context("no value")?;
@@ -137,7 +138,8 @@ fn percent_encoded(text: &str) -> String {
     text.bytes().map(encode).collect()
 }
 
-/// `WriteRequest { timeseries = 1: { labels = 1: { name = 1, value = 2 }, samples = 2: { value = 1, timestamp = 2 } } }`
+/// Encodes `WriteRequest { timeseries = 1: { labels = 1: { name = 1, value = 2 }, samples = 2: { value = 1, timestamp =
+/// 2 } } }`.
 fn write_request(data: &Data) -> Vec<u8> {
     let mut request = Vec::new();
     for series in &data.series {

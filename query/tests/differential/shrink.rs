@@ -1,14 +1,14 @@
-//! Makes a failing case small: fewer steps, fewer series, fewer samples, a part of the expression.
+//! Shrinks a failing case to fewer steps, series and samples, and to a part of the expression.
 
 use pharos_promql::{Expr, ParserOptions, ValueType, parse_expr};
 
 use crate::case::{Case, Verdict};
 use crate::data::Data;
 
-/// Smaller cases that are tried at most.
+/// The maximum number of smaller cases that are tried.
 const TRIES_MAX: usize = 5000;
 
-/// The smallest case found that still fails, and how it fails.
+/// Returns the smallest failing case that was found, with its data and verdict.
 pub(crate) async fn shrink(mut case: Case, mut data: Data, mut verdict: Verdict) -> (Case, Data, Verdict) {
     let mut tries = 0;
     'again: loop {
@@ -27,7 +27,7 @@ pub(crate) async fn shrink(mut case: Case, mut data: Data, mut verdict: Verdict)
     }
 }
 
-/// Cases one step smaller, the boldest first.
+/// Returns the cases that are one reduction smaller, with the largest reductions first.
 fn candidates(case: &Case, data: &Data) -> Vec<(Case, Data)> {
     let with_text = |text| (Case { text, ..case.clone() }, data.clone());
     let mut list: Vec<(Case, Data)> = parts(&case.text).into_iter().map(with_text).collect();
@@ -40,7 +40,7 @@ fn candidates(case: &Case, data: &Data) -> Vec<(Case, Data)> {
     list
 }
 
-/// Expressions in which one node gave way to a node of the same type below it.
+/// Returns the expressions in which one node is replaced by a descendant of the same type.
 fn parts(text: &str) -> Vec<String> {
     let expr = parse_expr(text, &ParserOptions::ALL).expect("it was evaluated");
     let mut nodes = Vec::new();
@@ -114,7 +114,7 @@ fn fewer_samples(data: &Data) -> Vec<Data> {
     list
 }
 
-/// What to leave out of a list: each half, each quarter, and so on to each item.
+/// Returns the ranges to try removing from a list: each half, each quarter, and so on down to each item.
 fn pieces(len: usize) -> Vec<(usize, usize)> {
     let sizes = std::iter::successors(Some(len.div_ceil(2)), |size| (*size > 1).then(|| size.div_ceil(2)));
     let of_size = |size: usize| (0..len).step_by(size).map(move |from| (from, len.min(from + size)));

@@ -1,8 +1,9 @@
-//! Any bytes decode to a command or an answer, or fail, without huge allocations; what decodes encodes to the same again.
+//! Fuzzes the decoding of commands and append responses. Any input decodes or fails without huge allocations, and a
+//! decoded value survives a round trip.
 //!
-//! An append record's body is compressed, so bytes made up at random hardly ever reach it. Inputs that begin with `b` are the
-//! counts of a record and its body as it is before compression; with `h`, those of a record with histograms;
-//! with `s`, of one with start timestamps.
+//! The body of an append record is compressed, so random bytes rarely reach it. An input that begins with `b` is
+//! therefore used as the counts and the uncompressed body of a record. `h` does the same for a record with histograms,
+//! and `s` for one with start timestamps.
 #![no_main]
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ fuzz_target!(|input: &[u8]| {
     match input.split_first() {
         Some((b'b', rest)) => check(&record_of(1, 3, rest)),
         Some((b'h', rest)) => check(&record_of(5, 4, rest)),
-        // The rule follows the counts as one more byte.
+        // The start timestamp rule follows the counts as one more byte.
         Some((b's', rest)) => check(&record_of(6, 5, rest)),
         _ => check(input),
     }
@@ -28,13 +29,13 @@ fuzz_target!(|input: &[u8]| {
 
 fn check(bytes: &[u8]) {
     let Ok(command) = Command::decode(bytes) else { return };
-    // Equal commands have equal bytes; NaN makes that more than comparing the commands.
+    // Compare the encodings, because commands that contain NaN are not equal to themselves.
     let encoded = encode(&command);
     let again = Command::decode(&encoded).expect("what was encoded decodes");
     assert_eq!(encode(&again), encoded);
 }
 
-/// An append record with a body that is given: kind, tenant `t`, limits, so many counts, the body.
+/// Builds an append record from `input`: the kind, tenant `t`, the limits, `count` counts and the body.
 fn record_of(kind: u8, count: usize, input: &[u8]) -> Vec<u8> {
     let (counts, body) = input.split_at(input.len().min(count));
     let mut record = vec![kind, 1, b't', 0, 0, 10];

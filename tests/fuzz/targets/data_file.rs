@@ -1,8 +1,8 @@
-//! A data file with bytes changed, by itself and beside its index: reading gives an error or, where the index vouches for every page,
-//! exactly what was written.
+//! Fuzzes reading a corrupted data file, with and without its index object. With the index, whose checksums cover every
+//! page, a read either fails or returns exactly what was written.
 //!
-//! Without its index object the file's own footer is believed as far as it goes: the index is made from it, under a manifest
-//! that names the changed file's checksum. What is read then may be anything, but reading ends and does not panic.
+//! Without the index object, the index is rebuilt from the file's own footer, under a manifest that has the checksum of
+//! the corrupted file. The read may then return anything, but it must terminate without a panic.
 #![no_main]
 
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ const EDITS_MAX: usize = 16;
 struct Input {
     has_index: bool,
     edits: Vec<Overwrite>,
-    /// Bytes that are missing at the end.
+    /// The number of bytes to truncate from the end.
     cut: Option<u16>,
 }
 
@@ -62,7 +62,8 @@ fuzz_target!(|input: Input| {
 
 type Rows = BTreeMap<LabelSet, Row>;
 
-/// Floats by their bits and histograms by all that can be printed of them, because a NaN equals nothing.
+/// A row in comparable form. Floats are stored as bits and histograms as their debug text, because NaN is not equal to
+/// itself.
 #[derive(Debug, Default, PartialEq)]
 struct Row {
     floats: Vec<(TimestampMs, u64)>,
@@ -85,7 +86,7 @@ impl Row {
 
 static FIXTURE: LazyLock<Fixture> = LazyLock::new(Fixture::new);
 
-/// What all runs share: a file as it was written, and a partition whose head is empty.
+/// The state that all runs share: an intact data file, and a partition with an empty head.
 struct Fixture {
     file: Vec<u8>,
     summary: FileSummary,
@@ -98,8 +99,8 @@ struct Fixture {
     dir: TempDir,
 }
 
-/// A panic inside the parquet crate, on a file that nothing but its own checksum vouches for, is an error of the read: it happens on
-/// a blocking thread. Only panics of our own code count as findings.
+/// Ignores panics inside the parquet crate. On a file that only its own checksum protects, such a panic happens on a
+/// blocking thread and becomes a read error. Only panics in Pharos code count as findings.
 fn forgive_parquet() {
     let hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
@@ -145,7 +146,8 @@ fn labels(i: usize) -> LabelSet {
     LabelSet::from_pairs([("__name__", "metric"), ("series", &series), ("half", half)])
 }
 
-/// Integers, decimals, doubles that are none, both in one series, constants with histograms after them, special values.
+/// Returns the samples of series `i`: integers, decimals, other doubles, a mix of integers and doubles, constants
+/// followed by histograms, or special values.
 fn samples(i: usize) -> SampleColumns {
     let value = |n: usize| match i % 6 {
         0 => (n * n) as f64,
@@ -170,7 +172,7 @@ fn samples(i: usize) -> SampleColumns {
     }
 }
 
-/// Some series have none, some lack a few.
+/// Returns the start timestamps of series `i`. Some series have none, and others lack a few.
 fn starts(i: usize, samples: Range<usize>) -> Vec<TimestampMs> {
     let start = |n: usize| if n % 7 == i % 7 { 0 } else { START_MS - (n as i64 / 20) * 1_000 };
     if i.is_multiple_of(2) { Vec::new() } else { samples.map(start).collect() }
@@ -199,7 +201,7 @@ fn damaged(original: &[u8], input: &Input) -> Vec<u8> {
     file
 }
 
-/// What a manifest says of a file with these bytes.
+/// Returns the manifest entry for a file with these bytes.
 fn entry(file: &[u8]) -> FileEntry {
     let FileSummary { rows, samples, times, ref index, .. } = FIXTURE.summary;
     let (min_ts, max_ts) = times.expect("the file has rows");

@@ -1,6 +1,6 @@
-//! Any body in any format parses to its end or fails at a position, and so do the labels of every sample and exemplar in it.
-//! The first byte chooses the format: `o` OpenMetrics, `n` its newer version 2.0, `p` protobuf, anything else Prometheus text; upper case
-//! asks for native histograms too.
+//! Fuzzes the exposition parsers. Any body in any format either parses to its end or fails with a position, and so do
+//! the labels of every sample and exemplar. The first byte selects the format: `o` for OpenMetrics, `n` for OpenMetrics
+//! 2.0, `p` for protobuf, and anything else for Prometheus text. Upper case also enables native histograms.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,5 @@
-//! What comes to the port of gossip: arbitrary bytes are refused, what a member sealed opens once and never after a change, and nothing
-//! is kept of unknown nodes.
+//! Fuzzes the gossip datagram filter. Arbitrary bytes are rejected. A datagram that a member sealed is accepted exactly
+//! once, and never after it was modified. No state is stored for unknown nodes.
 #![no_main]
 
 use std::net::SocketAddr;
@@ -36,7 +36,7 @@ fuzz_target!(|datagrams: Vec<Datagram>| {
     };
     let mut filter = DatagramFilter::new(HERE, keys(), Arc::new(members), METRICS.clone());
     let from = SocketAddr::from(([127, 0, 0, 1], 9));
-    // A sealer counts from the beginning: each datagram is of a process of its own.
+    // A new sealer restarts its sequence numbers, so each datagram gets its own process id.
     let mut process = 0_u64;
     for (second, datagram) in (1..).zip(datagrams) {
         let now = Duration::from_secs(second);

@@ -1,5 +1,6 @@
-//! Commands of all kinds, at all times that 64 bits can name, through a partition: it never panics, every answer names what was sent,
-//! and what is read is what was taken, before and after a checkpoint, a restart and a move to another directory.
+//! Fuzzes a partition with all kinds of commands and arbitrary 64-bit timestamps. The partition must not panic, every
+//! response must refer to what was sent, and reads must return exactly the accepted samples. This must also hold after
+//! a checkpoint, a restart and a move to another directory.
 #![no_main]
 
 use std::collections::{BTreeMap, HashMap};
@@ -22,7 +23,7 @@ use tempfile::TempDir;
 const OPS_MAX: usize = 48;
 const SAMPLES_MAX: usize = 16;
 const START_MS: TimestampMs = 1_700_000_000_000;
-/// Small files, so that chunks reach them.
+/// Options with small file sizes, so that chunks reach the chunk files.
 const OPTIONS: PartitionOptions =
     PartitionOptions { hash_seed: 0, exemplars_max: 8, segment_bytes_max: 4 << 10, unwritten_bytes_max: 1 << 20 };
 
@@ -37,7 +38,7 @@ enum Op {
         series_max: u8,
         samples: Vec<Sample>,
     },
-    /// Samples of one series at even times: enough for a chunk.
+    /// Evenly spaced samples of one series, enough to fill a chunk.
     Run {
         series: Series,
         from: Time,
@@ -114,20 +115,20 @@ fuzz_target!(|ops: Vec<Op>| {
     world.check();
 });
 
-/// A partition and what it should hold.
+/// A partition and a model of its expected content.
 struct World {
     dir: TempDir,
     partition: Partition,
-    /// Every reference that was given out; none is used twice.
+    /// Every series reference that was assigned. None may be reused.
     refs: HashMap<SeriesRef, LabelSet>,
     newest_refs: HashMap<LabelSet, SeriesRef>,
-    /// Bits of the values that were taken, and their start timestamps.
+    /// The bits and start timestamps of the accepted values.
     taken: HashMap<LabelSet, BTreeMap<TimestampMs, Bits>>,
-    /// What was deleted: nothing is claimed of it any more.
+    /// The deleted ranges, which are no longer checked.
     deleted: Vec<(LabelSet, TimeRange)>,
 }
 
-/// A value and its start timestamp, 0 where it has none.
+/// The bits of a value and its start timestamp, which is 0 if there is none.
 type Bits = (u64, TimestampMs);
 
 /// A sample as it was put into a record.
@@ -258,7 +259,7 @@ impl World {
         assert!(before.0 == bits.0 || is_uncertain, "two values at {ts} of {labels}");
     }
 
-    /// Reads everything and compares.
+    /// Reads all samples and compares them with the model.
     fn check(&self) {
         let request = SelectRequest {
             tenant: TenantId::anonymous(),
@@ -283,7 +284,7 @@ impl World {
         assert_eq!(self.certain(&read), self.certain(&self.taken));
     }
 
-    /// Samples of which something is claimed, of series that have any.
+    /// Returns the samples that are checked, which excludes deleted ranges.
     fn certain<'a>(
         &self,
         samples: &'a HashMap<LabelSet, BTreeMap<TimestampMs, Bits>>,

@@ -1,6 +1,8 @@
-//! Any body of an index object opens or fails, and an index that opens keeps its promises: canonical label sets, rows within
-//! bounds, selections that agree with the labels. The input is the body; the envelope, compression and checksum are put around it
-//! here, for no random bytes have the right checksum. Inputs that begin with `r` are taken as a whole object.
+//! Fuzzes opening an index object. Any body either opens or fails, and an index that opens upholds its invariants:
+//! label sets are canonical, rows are within bounds, and selections agree with the labels.
+//!
+//! The input is the body. The envelope, compression and checksum are added here, because random bytes would not have a
+//! valid checksum. An input that begins with `r` is used as a whole object.
 #![no_main]
 
 use std::collections::BTreeSet;
@@ -10,7 +12,7 @@ use pharos_model::matcher::all_match;
 use pharos_model::{LabelSet, MatchOp, Matcher, TimeRange};
 use pharos_storage::datafile::Index;
 
-/// Rows of an index that are looked at one by one.
+/// The maximum number of index rows that are checked individually.
 const ROWS_MAX: usize = 64;
 
 fuzz_target!(|input: &[u8]| {
@@ -23,7 +25,8 @@ fuzz_target!(|input: &[u8]| {
     }
 });
 
-/// Magic, length, compressed body, checksum of all before: `docs/format/index-object.md`.
+/// Builds an index object from the magic, the length, the compressed body and a checksum of all preceding bytes. See
+/// `docs/format/index-object.md`.
 fn envelope(body: &[u8]) -> Vec<u8> {
     let mut object = b"PHARIDX1".to_vec();
     object.extend_from_slice(&(body.len() as u64).to_le_bytes());

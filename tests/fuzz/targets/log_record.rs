@@ -1,5 +1,6 @@
-//! Recovery of a log whose records have valid checksums and any content, and of one with damaged bytes besides: it opens or says
-//! why not, what it opens is consecutive, and opening it again finds the same and no damage.
+//! Fuzzes WAL recovery with records that have valid checksums and arbitrary content, with and without additional
+//! corruption. The WAL either opens or returns an error. Recovered entries are consecutive, and a second recovery finds
+//! the same entries and no corruption.
 #![no_main]
 
 use std::collections::BTreeMap;
@@ -55,7 +56,7 @@ struct Record {
     content: Content,
 }
 
-/// Contents that make sense, more often than random bytes would, and random bytes.
+/// The content of a record: either well-formed, which random bytes rarely are, or raw bytes.
 #[derive(Arbitrary, Debug)]
 enum Content {
     Blank(Id),
@@ -102,7 +103,7 @@ fuzz_target!(|input: Input| {
 
 type RecoveredGroups = BTreeMap<GroupId, (HardState, Result<Vec<Entry>, LogError>)>;
 
-/// What an opened log has of each group.
+/// Opens the WAL and returns the recovered state of each group.
 fn read_log(memory: &Arc<Sim>) -> Result<(RecoveredGroups, RecoveryReport), OpenError> {
     let fs = Arc::clone(memory) as Arc<dyn FileSystem>;
     let (log, report) = Log::open(fs, Path::new(DIR), OPTIONS, Arc::new(ManualClock::default()), METRICS.clone())?;
@@ -152,7 +153,7 @@ fn put_record(out: &mut Vec<u8>, segment: u64, batch_start: usize, record: &Reco
     encode(out, frame, |out| out.extend_from_slice(&payload));
 }
 
-/// The layouts of `docs/format/log.md`.
+/// Encodes a record payload as specified in `docs/format/log.md`.
 fn payload(content: &Content) -> (Kind, Vec<u8>) {
     const KINDS: [Kind; 6] = [Kind::Entry, Kind::Vote, Kind::Committed, Kind::Truncate, Kind::Purge, Kind::Base];
     match content {

@@ -1,4 +1,5 @@
-//! Any OTLP body, protobuf or JSON (inputs that begin with `{`), is stored, refused or partly refused; cut into parts it is the same.
+//! Fuzzes the OTLP receiver. Any body, in protobuf or in JSON (inputs that begin with `{`), is stored, rejected or
+//! partly rejected. The result is the same if the request is processed in parts.
 #![no_main]
 
 use std::sync::{Arc, LazyLock, Mutex};
@@ -50,7 +51,7 @@ fuzz_target!(|input: &[u8]| {
         Arc::new(ManualClock::at(NOW_MS)),
         METRICS.clone(),
     );
-    // Once with labels that are parsed, once with series that are known by their bytes.
+    // The request is sent twice: first its labels are parsed, and then its series are found by their bytes.
     let send = || {
         let headers = ExportHeaders { content_type: Some(content_type), content_encoding: None };
         let admission = Admission::new(&receiver, headers, Arc::clone(&settings)).expect("one request at a time");
@@ -61,7 +62,7 @@ fuzz_target!(|input: &[u8]| {
     assert_eq!((send(), store.take()), (first, stored));
 });
 
-/// Takes samples with labels, and knows no handle that it gave out.
+/// A store that accepts samples with labels, and treats every handle that it issued as unknown.
 #[derive(Debug, Default)]
 struct Store(Mutex<Vec<(LabelSet, TimestampMs, u64)>>);
 

@@ -1,4 +1,5 @@
-//! Any text parses or fails; what parses prints, in one line and laid out over lines, to a text that parses to the same.
+//! Fuzzes the PromQL parser. Any input either parses or fails. A parsed expression, printed on one line or on several,
+//! parses to the same expression.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,5 @@
-//! Whatever a node says about the part of a query that it runs, or asks for, is read or refused by the other one, and what is read comes
-//! back as it was when it is written again.
+//! Fuzzes the messages of distributed queries. Any request for a fragment, and any response to one, is either decoded
+//! or rejected, and a decoded message survives a round trip.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,9 +1,10 @@
-//! Any body is stored, refused or partly refused; and a request means the same whether its labels are parsed or known by
-//! their bytes. The input is the protobuf message, which is compressed here; inputs that begin with `s` are taken as compressed,
-//! those that begin with `2` are messages of version 2.0.
+//! Fuzzes the remote-write receiver. Any body is stored, rejected or partly rejected, and a request has the same effect
+//! whether its labels are parsed or found by their bytes. The input is the protobuf message, which is compressed here.
+//! An input that begins with `s` is used as the compressed body, and one that begins with `2` is a version 2.0 message.
 //!
-//! Each request is sent twice to a fresh receiver. The first time every label is parsed. The second time the cache knows the
-//! series; the store then forgets every handle, so that all samples come once more with labels, and they have to be the same.
+//! Each request is sent twice to a fresh receiver. The first time, every label is parsed. The second time, the cache
+//! knows the series. The store then rejects every handle as unknown, so that all samples are resent with labels, and
+//! they must be the same as the first time.
 #![no_main]
 
 use std::collections::HashMap;
@@ -52,7 +53,7 @@ fuzz_target!(|input: &[u8]| {
     gzip(input);
 });
 
-/// What a sender learns, as text.
+/// Returns the outcome that a sender would see, as text.
 fn outcome(answer: Result<impl std::fmt::Debug, WriteError>) -> String {
     match answer {
         Ok(summary) => format!("{summary:?}"),
@@ -66,7 +67,7 @@ fn receiver(sink: Arc<dyn Sink>) -> Arc<Receiver> {
     Receiver::new(config, sink, metadata, Arc::new(ManualClock::at(NOW_MS)), METRICS.clone())
 }
 
-/// A gzip body, in two pieces, ends or fails within its limits.
+/// Checks that a gzip body, received in two pieces, completes or fails within its limits.
 fn gzip(input: &[u8]) {
     let limits = BodyLimits { compressed_bytes_max: 1 << 16, decompressed_bytes_max: 1 << 18 };
     let mut collector = BodyCollector::new(Encoding::Gzip, limits, Vec::new());
@@ -78,19 +79,19 @@ fn gzip(input: &[u8]) {
     }
 }
 
-/// Takes samples with labels, and knows no handle that it gave out.
+/// A store that accepts samples with labels, and treats every handle that it issued as unknown.
 #[derive(Debug, Default)]
 struct Store(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     handles: HashMap<LabelSet, SeriesHandle>,
-    /// Labels, time and bits of the value.
+    /// The labels, timestamp and value bits of each stored sample.
     stored: Vec<(LabelSet, TimestampMs, u64)>,
 }
 
 impl Store {
-    /// What was stored since the last call.
+    /// Returns the samples stored since the last call.
     fn take(&self) -> Vec<(LabelSet, TimestampMs, u64)> {
         std::mem::take(&mut self.0.lock().expect("no panic while locked").stored)
     }

@@ -1,7 +1,8 @@
-//! The commands of the README and the manual, as people type them.
+//! Runs the commands of the README and the manual as a user would type them.
 //!
-//! Those that look at files or ask a node are run, in a folder with the files that they name and with a node of this test in place of
-//! `localhost:9090`. Of the others, which start servers or take nodes out, the program reads the flags: it prints its help then.
+//! Commands that read files or query a node are executed, in a directory with the files that they name and with a test
+//! node in place of `localhost:9090`. For commands that start servers or remove nodes, only the flags are checked, by
+//! making the binary parse them and print its help.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +12,7 @@ use super::sources::{files, root};
 use crate::harness::{BINARY, Node, installed};
 use crate::import::import;
 
-/// What a node that is alone cannot do, and what is to run on.
+/// The commands that are only parsed, because a standalone node cannot execute them or because they keep running.
 const READ_ONLY: [&str; 9] = [
     "pharos server",
     "pharos alertmanager",
@@ -37,7 +38,7 @@ const FILES: [(&str, &str); 9] = [
     ("tests/demo.yml", "rule_files: [../rules/demo.yml]\ntests: []\n"),
 ];
 
-/// Lines of a page that are commands: in blocks, with what follows a backslash.
+/// Returns the commands in the code blocks of a page, with continuation lines joined.
 fn commands(page: &str) -> Vec<String> {
     let mut commands: Vec<String> = Vec::new();
     let (mut fenced, mut goes_on) = (false, false);
@@ -78,7 +79,7 @@ fn prepare(folder: &Path) {
     }
 }
 
-/// What is run in place of a command; `None` for what concerns other machines.
+/// Returns the command to run in place of a documented one, or `None` if it concerns other machines.
 fn runnable(command: &str, node: &Node) -> Option<String> {
     let (address, data) = (&node.address, node.folder.join("data"));
     let command = command.split(" # ").next().unwrap_or_default().trim_end();
@@ -105,7 +106,7 @@ fn commands_of_the_manual_work() {
     prepare(folder.path());
     let alertmanager = format!("--alertmanager.config.file={}", folder.path().join("alertmanager.yml").display());
     let node = Node::start("global: {}\n", &["--web.enable-admin-api", "--web.enable-lifecycle", &alertmanager]);
-    // So that there are data files.
+    // Import blocks, so that there are data files.
     assert!(import(&folder.path().join("prometheus"), &node, &[]).status.success());
     let has_curl = installed("curl");
     let path = format!("{}:{}", folder.path().join("bin").display(), std::env::var("PATH").unwrap());

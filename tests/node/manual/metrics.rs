@@ -1,5 +1,5 @@
-//! `metrics.md` has each metric of a node. A node shows some of them only once something has happened, so rows of those stay as long as the
-//! code has their texts.
+//! Checks that `metrics.md` lists every metric of a node. Some metrics appear only after a certain event, so their rows
+//! are retained as long as their strings occur in the code.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ Every node has its metrics at `/metrics`. What to alert on is in [monitoring.md]
 |---|---|---|---|
 ";
 
-/// What a page says of one metric.
+/// The documentation of one metric.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Row {
     kind: String,
@@ -63,11 +63,11 @@ fn text(rows: &BTreeMap<String, Row>) -> String {
     format!("{HEAD}{}", rows.collect::<String>())
 }
 
-/// Names that the code gives to metrics.
+/// Returns the metric names that occur in the code.
 fn named(code: &[String]) -> BTreeSet<String> {
     let name = Regex::new(r#""((?:pharos|prometheus|alertmanager)_[a-z0-9]+_[a-z0-9_]+)""#).unwrap();
     let names = code.iter().flat_map(|file| name.captures_iter(file).map(|name| name[1].to_owned()));
-    // A crate, whose log has a level of its own.
+    // This is not a metric but the name of a crate that has its own log level.
     names.filter(|name| name != "pharos_http_client").collect()
 }
 

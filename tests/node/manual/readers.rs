@@ -1,4 +1,5 @@
-//! What the manual says of DuckDB, pandas and Spark, over the files of a node: they read the floats that queries do.
+//! Runs the manual's DuckDB, pandas and Spark examples on a node's data files, and checks that they read the same
+//! floats as queries do.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -8,14 +9,14 @@ use crate::command_line::text;
 use crate::harness::{NO_SCRAPES, Node, binary, skipped};
 use crate::import::{found, import, kept_block};
 
-/// Prints `rows` of name, time and value, but for histograms and NaN.
+/// Python code that prints the name, time and value in `rows`, skipping histograms and NaN.
 const PRINT: &str = "
 for name, ts, value in rows:
     if value is not None and value == value:
         print(name, ts, repr(float(value)))
 ";
 
-/// The block of Python in the manual that has this text.
+/// Returns the Python block in the manual that contains `text`.
 fn documented(text: &str) -> String {
     let page = std::fs::read_to_string(root().join("docs/manual/store.md")).unwrap();
     let mut blocks = page.split("```python\n").skip(1).filter_map(|rest| rest.split("```").next());

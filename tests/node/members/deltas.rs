@@ -1,10 +1,10 @@
-//! Differences of OpenTelemetry, sent to any node, are added up.
+//! Tests that OpenTelemetry deltas are accumulated, whichever node receives them.
 
 use super::*;
 
 const TARGETS: usize = 12;
 
-/// One more for each target, counted at `ts`.
+/// Sends a delta of 1 at `ts` for each target.
 fn count(node: &Node, ts: i64) -> bool {
     let resources = (0..TARGETS).map(|target| {
         let name = format!(r#"{{"key": "service.name", "value": {{"stringValue": "s{target}"}}}}"#);
@@ -32,7 +32,7 @@ fn differences_add_up_whichever_node_takes_them_and_whichever_dies() {
             }
             let to = if sent < 5 { sent % 3 } else { (dies + 1 + sent % 2) % 3 };
             counted += 1;
-            // As senders do: once more after 503, and now and then although it was stored.
+            // Act like a real sender, which retries after a 503 and sometimes resends a request that was stored.
             let ts = first + counted * 100;
             eventually("the cluster takes it", || count(&cluster.nodes[to], ts));
             count(&cluster.nodes[to], ts);

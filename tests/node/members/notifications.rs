@@ -1,4 +1,5 @@
-//! Notifications of a cluster: whoever sends them, receivers are told once, and hear the end.
+//! Tests of notifications in a cluster. Receivers are notified once when an alert fires, and again when it resolves,
+//! whichever node sends.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -17,7 +18,7 @@ groups:
     rules: [{alert: Down, expr: vector(1)}]
 ";
 
-/// Notes the notifications that it gets, as `STATUS NAME+NAME`.
+/// A webhook that records its notifications as `STATUS NAME+NAME`.
 struct Webhook {
     address: String,
     notes: Arc<Mutex<Vec<String>>>,
@@ -44,7 +45,7 @@ impl Webhook {
         self.notes.lock().unwrap().iter().filter(|noted| *noted == note).count()
     }
 
-    /// Fails with what came instead.
+    /// Waits for a notification. On timeout, fails with the notifications that were received.
     fn wait_for(&self, note: &str) {
         let deadline = Instant::now() + TIMEOUT;
         while self.count(note) == 0 {
@@ -72,7 +73,7 @@ fn answered(stream: TcpStream) -> Option<Value> {
     serde_json::from_slice(&body).ok()
 }
 
-/// A counter or gauge of a node.
+/// Returns the value of a node's counter or gauge.
 fn metric(node: &Node, series: &str) -> Option<f64> {
     let metrics = node.get("/metrics").1;
     metrics.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
@@ -96,7 +97,7 @@ fn receivers_are_told_once_and_hear_the_end_though_a_node_dies() {
     eventually("every node has the alert", || {
         cluster.nodes.iter().all(|node| metric(node, "alertmanager_alerts{state=\"active\"}") == Some(1.0))
     });
-    // What only one node knows to have sent dies with it (ADR 7).
+    // A notification that only its sender knows about would be forgotten when that node dies (ADR 7).
     eventually("every node knows of the notification", || {
         cluster.nodes.iter().all(|node| metric(node, "pharos_notification_log_entries ") == Some(1.0))
     });
@@ -111,7 +112,7 @@ fn receivers_are_told_once_and_hear_the_end_though_a_node_dies() {
     std::fs::write(cluster.own.path().join("my.rules"), RULES.replace("vector(1)", "vector(1) > 1")).unwrap();
     others.iter().for_each(|node| assert_eq!(node.post("/-/reload", &[], b"").0, 200));
     webhook.wait_for("resolved Down");
-    // Only of the one that sends can nobody know what the receiver has heard.
+    // A duplicate is allowed only if the killed node was the sender, because the others cannot know what it delivered.
     let twice = usize::from(has_told == Some(1.0));
     assert!(webhook.count("firing Down") <= 1 + twice, "{:?}", webhook.notes.lock().unwrap());
 }

@@ -1,4 +1,5 @@
-//! Nodes that share a bucket of a real S3 service, behind a proxy that fails every fifth request, and are killed meanwhile.
+//! Tests with nodes that share a bucket of a real S3 service. A proxy fails every fifth request, and nodes are killed
+//! during the test.
 
 use std::path::Path;
 use std::process::Output;
@@ -16,10 +17,10 @@ const BUCKET: &str = "s3://test/some/prefix";
 const SERIES: usize = 8;
 const SAMPLES_PER_MINUTE: i64 = 2;
 const MINUTE_MS: i64 = 60_000;
-/// What could not be deleted at the first try is tried again after a minute, then after two.
+/// The longest wait for deletions. A failed deletion is retried after one minute, and then after two.
 const DELETION_MAX: Duration = Duration::from_secs(300);
 
-/// Ends when the service is gone, so it comes first.
+/// A cluster and its S3 service. The nodes come first, so that they are dropped before the service.
 struct Cluster {
     nodes: Vec<Node>,
     proxy: FaultyProxy,
@@ -35,7 +36,7 @@ impl Cluster {
         let service = Seaweed::start(&folder)?;
         let proxy = FaultyProxy::start(service.address);
         let variables = environment(proxy.address).map(|(name, value)| format!("{name}={value}"));
-        // Nodes keep it for when they are started again.
+        // The launcher is leaked, because nodes reuse it when they restart.
         let launcher = ["env".to_owned()].into_iter().chain(variables).map(|word| &*word.leak());
         let launcher: &'static [&'static str] = launcher.collect::<Vec<_>>().leak();
         let peers: Vec<u16> = (0..3).map(|_| free_port()).collect();
@@ -49,7 +50,7 @@ impl Cluster {
                 format!("--cluster.listen-address=127.0.0.1:{port}"),
                 format!("--cluster.initial-nodes={}", list(&peers)),
                 "--web.enable-admin-api".to_owned(),
-                // Blocks of a minute are joined by twelve.
+                // Blocks span one minute, and are compacted in groups of twelve.
                 "--storage.seal-interval=1m".to_owned(),
                 "--query.timeout=20s".to_owned(),
                 "--object-store.delete-delay=21s".to_owned(),
@@ -62,7 +63,7 @@ impl Cluster {
         Some(cluster)
     }
 
-    /// Until any node may die.
+    /// Waits until the cluster can tolerate the loss of any node.
     fn wait_ready(&self) {
         for node in &self.nodes {
             eventually("a node is ready", || node.get("/-/ready").0 == 200);
@@ -70,7 +71,7 @@ impl Cluster {
         wait_at_rest(&self.nodes[0], self.nodes.len());
     }
 
-    /// What `pharos store` says of the bucket, asked directly.
+    /// Runs `pharos store` directly against the bucket, bypassing the proxy.
     fn store(&self, arguments: &[&str]) -> Output {
         let (command, flags) = arguments.split_first().unwrap();
         let mut program = binary();
@@ -84,7 +85,8 @@ impl Cluster {
     }
 }
 
-/// All samples of some minutes, one time after another, by way of one node; again until it takes them, as senders do.
+/// Writes all samples of `minutes` in time order through one node. Like a real sender, it retries until they are
+/// accepted.
 fn write(node: &Node, start_ms: i64, minutes: std::ops::Range<i64>) {
     let names: Vec<String> = (0..SERIES).map(|i| format!("i{i}")).collect();
     let labels: Vec<_> =
@@ -107,7 +109,7 @@ fn time_ms(start_ms: i64, number: i64) -> i64 {
     start_ms + number * (MINUTE_MS / SAMPLES_PER_MINUTE)
 }
 
-/// Number and sum of all samples that were written.
+/// Asserts the count and the sum of all written samples.
 fn assert_whole(node: &Node, start_ms: i64, minutes: i64, series: usize) {
     let (count, series) = (minutes * SAMPLES_PER_MINUTE, series as i64);
     let at = Some(time_ms(start_ms, count - 1) as f64 / 1000.0);
@@ -121,7 +123,7 @@ fn a_bucket_at_a_bad_time_loses_nothing_doubles_nothing_and_keeps_no_rest() {
     let Some(mut cluster) = Cluster::start() else { return };
     let start_ms = aligned_past_ms(5);
     let mut minutes = 0;
-    // Ninety minutes: the first ones are sealed once the newest sample is 65 minutes later.
+    // Write 90 minutes in total, because a block is sealed once the newest sample is 65 minutes later.
     for round in 0..3 {
         let (killed, asked) = (round % 3, (round + 1) % 3);
         write(&cluster.nodes[asked], start_ms, minutes..minutes + 15);
@@ -136,7 +138,7 @@ fn a_bucket_at_a_bad_time_loses_nothing_doubles_nothing_and_keeps_no_rest() {
         cluster.nodes[0].post("/api/v1/admin/tsdb/delete_series?match%5B%5D=fed{instance=%22i0%22}", &[], b"");
     assert_eq!(deleted.0, 204, "{}", deleted.1);
     cluster.nodes.iter().for_each(|node| assert_whole(node, start_ms, minutes, SERIES - 1));
-    // Two of them come only to objects that are created, and nodes seal in their own time.
+    // Two of the faults apply only to conditional creates, and nodes seal on their own schedule.
     eventually("each kind of fault has happened", || cluster.proxy.faults().iter().all(|(_, count)| *count > 0));
     cluster.proxy.heal();
 

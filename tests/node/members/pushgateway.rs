@@ -1,4 +1,5 @@
-//! What was pushed to any node is at all of them, also at those that have no replica of it, and stays when one dies.
+//! Tests that metrics pushed to any node are visible on all nodes, including those without a replica of them, and
+//! survive the loss of a node.
 
 use super::Cluster;
 use crate::harness::{NO_SCRAPES, eventually, eventually_some};
@@ -10,7 +11,7 @@ fn all_nodes_have_what_was_pushed_to_one_that_died() {
     let mut cluster = Cluster::with(tempfile::tempdir().unwrap(), 4, NO_SCRAPES, flags);
     for (i, node) in cluster.nodes.iter().enumerate() {
         assert_eq!(push(node, "PUT", &format!("/metrics/job/{i}"), "x 1\n"), (200, String::new()));
-        // They are checked together, whoever is asked.
+        // All groups are checked for consistency together, whichever node receives the push.
         let (status, text) = push(node, "PUT", "/metrics/job/other", "# TYPE x gauge\nx 1\n");
         assert!(status == 400 && text.contains("is not a UNTYPED"), "{status} {text}");
     }

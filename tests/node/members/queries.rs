@@ -1,11 +1,11 @@
-//! Queries under way: any node lists those of all, and ends them.
+//! Tests that any node can list and cancel the active queries of all nodes.
 
 use serde_json::Value;
 
 use super::Cluster;
 use crate::harness::{Node, eventually, now_ms, send};
 
-/// Long enough to be found: each of 11,000 steps looks at 21,600 samples.
+/// A query that runs long enough to be listed. Each of its 11,000 steps reads 21,600 samples.
 const LONG: &str = "stddev_over_time(vector(time())[6h:1s])";
 
 fn long_ones(node: &Node) -> Vec<Value> {

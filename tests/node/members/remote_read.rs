@@ -1,4 +1,4 @@
-//! Queries of a cluster see another store, which is asked by the node that was asked alone.
+//! Tests that queries in a cluster include a remote store, and that only the coordinator reads from it.
 
 use super::{Cluster, PARTITIONS};
 use crate::harness::{NO_SCRAPES, Node};

@@ -1,4 +1,4 @@
-//! A cluster sends to another store: nothing that it has acknowledged is missing there, whichever node dies.
+//! Tests remote write from a cluster. Every acknowledged sample reaches the destination, whichever node dies.
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! Rules of a cluster: a group has one node that evaluates it, and another goes on when that dies.
+//! Tests of rules in a cluster. One node evaluates each group, and evaluation fails over when that node dies.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
@@ -23,7 +23,7 @@ fn evaluates(node: &Node) -> bool {
     node.get("/metrics").1.contains("prometheus_rule_group_rules{")
 }
 
-/// The group, if its last evaluation was a good one.
+/// Returns the rule group if its last evaluation succeeded.
 fn group(node: &Node) -> Option<Value> {
     let (status, body) = node.get("/api/v1/rules");
     let group = serde_json::from_str::<Value>(&body).ok().filter(|_| status == 200)?["data"]["groups"][0].take();
@@ -31,7 +31,7 @@ fn group(node: &Node) -> Option<Value> {
     is_good.then_some(group)
 }
 
-/// Since when each alert is there, and its state.
+/// Returns the state and the activation time of each alert.
 fn alerts(group: &Value) -> Vec<(Value, Value)> {
     let rules = group["rules"].as_array().unwrap().iter().filter(|rule| rule["type"] == "alerting");
     rules.map(|rule| (rule["alerts"][0]["state"].clone(), rule["alerts"][0]["activeAt"].clone())).collect()
@@ -62,7 +62,7 @@ fn for_goes_on_when_the_node_dies_that_evaluates_a_group() {
     }
 }
 
-/// An Alertmanager that notes the alerts that it is sent.
+/// A fake Alertmanager that records the alerts that it receives.
 struct Alertmanager {
     port: u16,
     alerts: Arc<Mutex<Vec<Value>>>,
@@ -93,7 +93,7 @@ impl Alertmanager {
         Self { port, alerts }
     }
 
-    /// When an alert began and ended, as it was sent last.
+    /// Returns the start and end time of an alert, as last sent.
     fn course(&self, name: &str) -> Option<(Value, Value)> {
         let alerts = self.alerts.lock().unwrap();
         let alert = alerts.iter().rev().find(|alert| alert["labels"]["alertname"] == name)?;
@@ -136,7 +136,7 @@ fn alerts_that_nobody_could_find_again_outlive_the_node_that_evaluated_them() {
     assert_eq!(kept[0]["annotations"]["summary"], "was 1");
     let over = eventually_some("the other one is over", || {
         let over = alertmanager.course("Over")?;
-        // One that fires has an end far ahead.
+        // A firing alert has an end time far in the future.
         let ends_at = over.1.as_str()?.parse::<chrono::DateTime<chrono::Utc>>().ok()?;
         (ends_at.timestamp_millis() <= now_ms()).then_some(over)
     });

@@ -1,4 +1,4 @@
-//! Silences of a cluster are those of every node, and need a majority to be written.
+//! Tests that the silences of a cluster are visible on every node, and that writing one needs a quorum.
 
 use serde_json::{Value, json};
 

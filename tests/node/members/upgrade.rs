@@ -1,4 +1,4 @@
-//! Nodes of a released version are replaced one by one by this one, while the cluster is written to and asked.
+//! Tests a rolling upgrade from a released version to this one, while the cluster serves writes and queries.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -10,16 +10,17 @@ use tempfile::tempdir;
 use super::{PARTITIONS, flags, list};
 use crate::harness::{BINARY, NO_SCRAPES, Node, eventually, free_port, now_ms, send, skipped, write_request};
 
-/// Names the released binary.
+/// The environment variable with the path of the released binary.
 const RELEASED: &str = "PHAROS_RELEASED";
-/// More than hold a partition, so that each node asks others.
+/// The number of nodes. It exceeds the replicas per partition, so that every node has to read from others.
 const NODES: usize = 5;
 const SERIES: usize = 40;
-/// Questions that each node in service has to answer between two replacements.
+/// The number of queries that each node in service must complete between two upgrades.
 const QUESTIONS: usize = 12;
 const ASKING: usize = 2;
 
-/// Every series has the number of the round as its value, so each of these is known: the expression, and its value in round `k`.
+/// The expected value of an expression in round `k`. It is known because every series has the round number as its
+/// value.
 type Expected = fn(f64) -> f64;
 const EXPRESSIONS: &[(&str, Expected)] = &[
     ("sum(m)", |k| k * SERIES as f64),
@@ -36,16 +37,16 @@ const EXPRESSIONS: &[(&str, Expected)] = &[
 /// A node as clients see it.
 struct Served {
     address: String,
-    /// Requests go to it, as a load balancer that looks at its readiness sees to.
+    /// Whether the node receives requests, as a load balancer would decide from its readiness.
     in_service: bool,
     is_new: bool,
     answered: AtomicUsize,
 }
 
-/// What clients share.
+/// The state that all clients share.
 struct Clients {
     nodes: Vec<RwLock<Served>>,
-    /// The newest round that was acknowledged, and its time.
+    /// The timestamp and number of the newest acknowledged round.
     acked: Mutex<(i64, u32)>,
     ended: AtomicBool,
     figures: Mutex<Figures>,
@@ -54,11 +55,11 @@ struct Clients {
 #[derive(Debug, Default)]
 struct Figures {
     rounds: usize,
-    /// Writes that were sent once more.
+    /// The number of writes that were retried.
     writes_repeated: usize,
     queries: usize,
     wrong: Vec<String>,
-    /// Of nodes of this version.
+    /// The queries that failed on nodes of this version.
     failed: Vec<String>,
     failed_on_released: Vec<String>,
 }
@@ -79,7 +80,7 @@ impl Clients {
         }
     }
 
-    /// Writes rounds one after the other, each until it is acknowledged.
+    /// Writes one round after another, retrying each until it is acknowledged.
     fn write(&self) {
         let names: Vec<String> = (0..SERIES).map(|i| format!("i{i}")).collect();
         let labels: Vec<_> = names.iter().map(|name| [("__name__", "m"), ("instance", name), ("job", "j")]).collect();
@@ -110,7 +111,7 @@ impl Clients {
         }
     }
 
-    /// Asks all nodes in turn.
+    /// Queries all nodes in turn.
     fn ask(&self, first: usize) {
         let mut at = first;
         while !self.ended.load(Ordering::Relaxed) {
@@ -145,7 +146,7 @@ impl Clients {
         }
     }
 
-    /// Waits until every node in service has answered so many more questions.
+    /// Waits until every node in service has completed `QUESTIONS` more queries.
     fn wait_answers(&self) {
         let all = || self.nodes.iter().map(|node| node.read().unwrap());
         let before: Vec<_> = all().map(|node| node.answered.load(Ordering::Relaxed)).collect();
@@ -155,7 +156,7 @@ impl Clients {
         eventually("every node answers", || all().zip(&before).all(answers));
     }
 
-    /// Waits for the requests under way, and sends no more.
+    /// Takes a node out of service, after waiting for its requests in flight.
     fn take_out(&self, at: usize) {
         self.nodes[at].write().unwrap().in_service = false;
     }
@@ -166,14 +167,15 @@ impl Clients {
     }
 }
 
-/// The value of a scalar, or of the only element of a vector.
+/// Returns the value of a scalar, or of the only element of a vector.
 fn number(body: &str) -> Option<f64> {
     let result = serde_json::from_str::<Value>(body).ok()?["data"]["result"].take();
     let value = result.get(0)?.get("value").unwrap_or(&result);
     value.get(1)?.as_str()?.parse().ok()
 }
 
-/// Replaces a node as an operator does: it says that it is not ready, hands over what it leads, ends, and starts as the new version.
+/// Upgrades a node as an operator would. The node reports that it is not ready, transfers its leaderships, exits, and
+/// restarts with the new version.
 fn replace(nodes: &mut [Node], peers: &[u16], at: usize, clients: &Clients) {
     clients.take_out(at);
     nodes[at].signal("TERM");
@@ -193,7 +195,7 @@ fn replace(nodes: &mut [Node], peers: &[u16], at: usize, clients: &Clients) {
     wait_at_rest(&nodes[other]);
 }
 
-/// Until each partition has its replicas: no node has all partitions then.
+/// Waits until each partition has its replicas. No node then holds all partitions.
 fn wait_at_rest(asked: &Node) {
     eventually("all partitions are at rest", || {
         let status = asked.data("/api/v1/status/cluster");
@@ -203,7 +205,7 @@ fn wait_at_rest(asked: &Node) {
     });
 }
 
-/// Nodes that found a cluster together, each of which has some partitions.
+/// Starts nodes that bootstrap a cluster together. Each holds some of the partitions.
 fn begin(program: &Path, own: &Path, peers: &[u16]) -> Vec<Node> {
     let start = |(at, port): (usize, &u16)| {
         let mut flags = flags(own, *port, "test");
@@ -235,7 +237,7 @@ fn a_rolling_upgrade_answers_throughout() {
             let clients = &clients;
             scope.spawn(move || clients.ask(at * NODES / ASKING));
         }
-        // Clients end with the test, however it ends.
+        // The guard stops the clients when the test finishes, even if it panics.
         let _ended = Ending(&clients.ended);
         clients.wait_answers();
         for at in 0..NODES {

@@ -1,4 +1,4 @@
-//! Alerts go to a real Alertmanager, and end there.
+//! Tests that alerts are sent to a real Alertmanager and are resolved there.
 
 use std::path::Path;
 use std::process::Command;
@@ -33,7 +33,7 @@ fn alertmanager(folder: &Path) -> Peer {
     )
 }
 
-/// The alerts that it takes for firing.
+/// Returns the alerts that the Alertmanager considers firing.
 fn alerts(peer: &Peer) -> Option<Vec<Value>> {
     let (status, body) = peer.get("/api/v2/alerts")?;
     (status == 200).then(|| serde_json::from_str(&body).unwrap())

@@ -1,4 +1,5 @@
-//! The same requests to a real Alertmanager and to a node: the same answers. And its own `amtool` works with a node.
+//! Tests that a real Alertmanager and a node give the same responses to the same requests, and that the real `amtool`
+//! works with a node.
 
 use std::path::Path;
 use std::process::Command;
@@ -41,7 +42,7 @@ fn both(folder: &Path) -> (Peer, Node) {
     (real, node)
 }
 
-/// Without what is another time or id on each server, and what the installed release does not have yet.
+/// Removes the times and ids that differ between servers, and the fields that the installed release does not have.
 fn comparable(value: &mut Value) {
     match value {
         Value::Object(fields) => {
@@ -76,7 +77,7 @@ fn answer(address: &str, line: &str, body: &str) -> (u16, Value) {
 
 const SILENCE: &str = r#"{"matchers":[{"name":"job","value":"w.*","isRegex":true}],"startsAt":"2026-01-01T00:00:00Z","endsAt":"2099-01-01T00:00:00Z","createdBy":"me","comment":"c"}"#;
 
-/// In this order: later ones see what earlier ones did.
+/// The requests, in order. Later ones see the effects of earlier ones.
 const REQUESTS: &[(&str, &str)] = &[
     ("GET /api/v2/alerts", ""),
     ("GET /api/v2/receivers", ""),
@@ -122,7 +123,8 @@ const REQUESTS: &[(&str, &str)] = &[
     ),
 ];
 
-/// It groups and inhibits after it has answered. Of the posted alerts, the last one that fires is the only one for `all`.
+/// Waits until the real Alertmanager has grouped and inhibited the alerts, which it does after it responds. The last
+/// firing alert that was posted is the only one for the receiver `all`.
 fn wait_dispatched(real: &Peer) {
     for path in ["/api/v2/alerts/groups?receiver=all", "/api/v2/alerts?active=false"] {
         eventually(path, || real.get(path).is_some_and(|(_, body)| body.contains("Slow")));

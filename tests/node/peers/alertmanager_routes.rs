@@ -1,4 +1,5 @@
-//! A real Alertmanager and a node route alike: some thousand label sets by trees that dice have made.
+//! Tests that a real Alertmanager and a node route alerts identically, using a few thousand label sets and random
+//! routing trees.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,14 +13,14 @@ use crate::harness::{NO_SCRAPES, Node, binary, eventually, free_port, installed,
 
 const TREES: u64 = 25;
 const LABEL_SETS: usize = 1000;
-/// Those that the command line is asked about, for each tree.
+/// The number of label sets per tree that are also checked on the command line.
 const BY_COMMAND: usize = 3;
 
 const NAMES: [&str; 5] = ["alertname", "job", "severity", "team", "zone_1"];
 const VALUES: [&str; 10] = ["a", "b", "ab", "a b", "\"q\"", "ü", "x\\y", "1.5", "a\nb", "A"];
 const PATTERNS: [&str; 9] = ["a|b", "a.*", ".+", ".*", "", "(a|x).?", "[^a]+", "\\w+", "(?i)A"];
 
-/// The same on every machine.
+/// A random number generator that gives the same sequence on every machine.
 struct Rng(u64);
 
 impl Rng {
@@ -42,7 +43,7 @@ impl Rng {
         labels
     }
 
-    /// `name="value"`, with one of the four operators.
+    /// Generates a matcher such as `name="value"`, with one of the four operators.
     fn matcher(&mut self) -> String {
         let name = self.of(&NAMES);
         match self.below(4) {
@@ -75,7 +76,7 @@ impl Rng {
         (0..routes).map(|_| self.route(depth - 1)).collect()
     }
 
-    /// JSON is YAML.
+    /// Generates a configuration as JSON, which is valid YAML.
     fn config(&mut self) -> String {
         let receivers: Vec<_> = (0..10).map(|at| json!({"name": format!("r{at}")})).collect();
         let route = json!({"receiver": "r0", "routes": [self.route(2), self.route(2), self.route(2), self.route(2)]});
@@ -87,7 +88,7 @@ fn quoted(value: &str) -> String {
     format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 
-/// Receivers by labels.
+/// Returns the receivers of each alert, keyed by its labels.
 fn receivers(address: &str) -> BTreeMap<String, Value> {
     let (status, body) = send("GET /api/v2/alerts HTTP/1.1", address, &[], b"").unwrap();
     assert_eq!(status, 200, "{body}");
@@ -150,7 +151,7 @@ fn commands_agree(config: &Path, label_sets: &[BTreeMap<&str, &str>]) {
     let agree = |arguments: &[String]| {
         let said = |mut command: Command| {
             let output = command.args(["config", "routes"]).args(arguments).arg(&file).output().unwrap();
-            // The peer draws its tree with no-break spaces, which nobody sees.
+            // The real amtool draws its tree with no-break spaces, which look like ordinary ones.
             (text(&output.stdout).replace('\u{a0}', " "), output.status.code())
         };
         let mut own = binary();

@@ -1,4 +1,4 @@
-//! A node goes on in the storage path of a real Alertmanager.
+//! Tests that a node can continue from the storage path of a real Alertmanager.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +11,7 @@ use super::Peer;
 use crate::command_line::text;
 use crate::harness::{BINARY, Node, binary, eventually, free_port, installed, send};
 
-/// What the receiver was told, as `firing Down`.
+/// The notifications that the receiver got, in the form `firing Down`.
 type Notifications = Arc<Mutex<Vec<String>>>;
 
 async fn receiver() -> (TestServer, Notifications) {
@@ -58,7 +58,7 @@ fn queries(real: &Peer) -> f64 {
     line.map_or(0.0, |number| number.parse().unwrap())
 }
 
-/// Leaves its files in `data` below the folder.
+/// Runs a real Alertmanager, which leaves its files in `data` below `folder`.
 fn real(folder: &Path, told: &Notifications) -> Value {
     let port = free_port();
     let mut real = Peer::start(
@@ -76,7 +76,7 @@ fn real(folder: &Path, told: &Notifications) -> Value {
     assert_eq!(send(&ended, &real.address, &[], b"").unwrap().0, 200);
     post(&real.address, "/api/v2/alerts", &alerts(&["Down", "Quiet"], "2099-01-01T00:00:00Z"));
     eventually("the receiver is told", || told.lock().unwrap().contains(&"firing Down".to_owned()));
-    // The group's next flush looks into its log, which has the notification by then.
+    // The group's next flush queries the notification log, which contains the notification by then.
     eventually("it is in the log", || queries(&real) > 1.0);
     let kept = silences(&real.address);
     let status = Command::new("kill").arg(real.child.id().to_string()).status().unwrap();
@@ -107,14 +107,14 @@ async fn a_node_goes_on_where_an_alertmanager_ended() {
     eventually("the node is ready", || node.get("/-/ready").0 == 200);
     assert_eq!(silences(&node.address), kept, "{}", node.logged());
     told.lock().unwrap().clear();
-    // The new one shows that flushes have been since.
+    // The notification of the new alert proves that the groups have been flushed since the start.
     post(&node.address, "/api/v2/alerts", &alerts(&["Down", "Quiet", "New"], "2099-01-01T00:00:00Z"));
     eventually("the receiver is told of the new alert", || !told.lock().unwrap().is_empty());
     post(&node.address, "/api/v2/alerts", &alerts(&["Down"], "2020-01-02T00:00:00Z"));
     eventually("the receiver hears of the end", || told.lock().unwrap().len() > 1);
     assert_eq!(*told.lock().unwrap(), ["firing New", "resolved Down"]);
 
-    // The same by hand: all is known.
+    // A manual import of the same files adds nothing, because all silences are already known.
     let import = |path: &Path| {
         let url = format!("--alertmanager.url=http://{}", node.address);
         let output = binary().args(["silence", "import", &url]).arg(path).output().unwrap();

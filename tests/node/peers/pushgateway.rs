@@ -1,4 +1,4 @@
-//! The same random requests to a real Pushgateway and to us: equal answers, and equal metrics.
+//! Tests that a real Pushgateway and a node give equal responses and equal metrics for the same random requests.
 
 use std::process::Command;
 
@@ -8,7 +8,7 @@ use crate::pushgateway::push;
 
 const REQUESTS: usize = 600;
 
-/// Numbers that are the same in each run.
+/// A random number generator that gives the same sequence in each run.
 struct Numbers(u64);
 
 impl Numbers {
@@ -44,7 +44,7 @@ fn request(numbers: &mut Numbers) -> (&'static str, String, String) {
     (numbers.of(&["PUT", "POST", "POST", "PUT", "DELETE"]), format!("/metrics{}", numbers.of(&groups)), body)
 }
 
-/// All but the gateway's own metrics, and the times, of which only whether there is one is told.
+/// Returns the pushed samples, without the gateway's own metrics. Push times are reduced to whether they are set.
 fn pushed(text: &str) -> Vec<String> {
     let samples = text.lines().filter(|line| !line.starts_with('#') && line.contains("job=\""));
     let samples = samples.map(|line| match line.split_once("} ") {
@@ -71,7 +71,7 @@ fn the_pushgateway_and_we_keep_the_same() {
         assert_eq!(ours.0, theirs.0, "request {at}: {method} {path} {body:?}: {} {}", ours.1, theirs.1);
         taken += usize::from(ours.0 == 200);
         let metrics = |text: String| pushed(&text);
-        // It deletes after its answer.
+        // The real Pushgateway deletes asynchronously, after it has responded.
         let expected = metrics(node.get("/pushgateway/metrics").1);
         eventually("both have the same", || {
             peer.get("/metrics").map(|(_, text)| metrics(text)) == Some(expected.clone())

@@ -1,4 +1,5 @@
-//! Remote read beside a real Prometheus: the same request to both has the same answer, and it reads what is here.
+//! Tests of remote read with a real Prometheus. Both give the same response to the same request, and Prometheus can
+//! read from a node.
 
 use std::process::Command;
 
@@ -10,7 +11,7 @@ use crate::harness::{
     write_request,
 };
 
-/// A `ReadRequest` for all series whose name matches a pattern.
+/// Encodes a `ReadRequest` for all series whose name matches a pattern.
 fn read_request(pattern: &str, start: i64, end: i64, answer_type: u8) -> Vec<u8> {
     let mut matcher = vec![0x08, 2];
     field(&mut matcher, 0x12, b"__name__");
@@ -54,7 +55,7 @@ fn prometheus_and_we_answer_remote_read_byte_by_byte() {
     let config = "global: {external_labels: {zone: z, replica: r}}\n";
     let (peer, node) = (receiving_prometheus(folder.path(), config), Node::start(config, &[]));
     eventually("Prometheus is ready", || peer.get("/-/ready").is_some_and(|(status, _)| status == 200));
-    // In one chunk there: few samples, and none beyond a border of its blocks.
+    // Use few samples that do not cross a block boundary, so that Prometheus stores each series in one chunk.
     let start = now_ms() / 7_200_000 * 7_200_000 - 7_200_000;
     let stale = f64::from_bits(0x7ff0_0000_0000_0002);
     let values = [0.0, 1.0, 1.0, 2.5, 0.1, -3.75, 1e9, f64::INFINITY, 12.5, 12.25, stale];
@@ -67,7 +68,8 @@ fn prometheus_and_we_answer_remote_read_byte_by_byte() {
         (&[("__name__", "a"), ("zone", "own")], &a),
         (&[("__name__", "b"), ("job", "x")], &b),
         (&[("__name__", "b"), ("job", "y")], &c),
-        // Of a single sample the installed release writes a byte more than 3.16 and we do, which means nothing.
+        // Use two samples. For a single one, the installed release writes one more insignificant byte than Prometheus
+        // 3.16 and Pharos.
         (&[("__name__", "c")], &[(start, 7.0), (start + 15_000, 8.0)]),
     ]);
     for address in [&peer.address, &node.address] {
@@ -76,7 +78,7 @@ fn prometheus_and_we_answer_remote_read_byte_by_byte() {
     }
     for answer_type in [0, 1] {
         for (pattern, range) in [(".*", (0, start + 3_600_000)), ("b", (start, start + 60_000)), ("none", (0, start))] {
-            // Chunks are whole there, and cut to the range here.
+            // Prometheus returns whole chunks, while Pharos trims them to the range.
             let range = if answer_type == 1 { (0, start + 3_600_000) } else { range };
             let request = read_request(pattern, range.0, range.1, answer_type);
             let ((head, theirs), (our_head, ours)) = (read(&peer.address, &request), read(&node.address, &request));
@@ -115,7 +117,7 @@ fn prometheus_queries_what_is_here() {
         Some(answer["data"]["result"].take())
     };
     eventually("it answers", || ask("there").is_some_and(|result| result[0]["value"][1] == "199"));
-    // Windows that end between two samples: whether their borders are in changed with Prometheus 3.
+    // The window bounds lie between samples, because their inclusiveness changed in Prometheus 3.
     for expr in ["count_over_time(there[60s500ms])", "sum_over_time(there[150s500ms])", "max_over_time(there[9s500ms])"]
     {
         let ours = node.query(expr, Some(now as f64 / 1000.0));
@@ -123,7 +125,8 @@ fn prometheus_queries_what_is_here() {
     }
 }
 
-/// Own samples from 50 s on, those of the other store up to 60 s, and a series that each has alone.
+/// Returns the writes for both stores: local samples from 50 s on, remote samples up to 60 s, and one series that only
+/// each store has.
 fn samples_of_both(start: i64) -> [Vec<u8>; 2] {
     let count = |numbers: std::ops::Range<i64>| numbers.map(|i| (start + i * 1000, i as f64)).collect::<Vec<_>>();
     let (own, far) = (count(50..100), count(0..60));
@@ -149,7 +152,8 @@ fn prometheus_and_we_read_another_store_alike() {
         let (status, text) = send("POST /api/v1/write HTTP/1.1", address, &WRITE_HEADERS, request).unwrap();
         assert_eq!(status, 204, "{text}");
     };
-    // A whole second, so that no window begins at a sample or at a step of a subquery: Prometheus 2 takes that in.
+    // Start on a whole second, so that no window begins at a sample or a subquery step, which Prometheus 2 would
+    // include.
     let start = now_ms() / 1000 * 1000 - 300_000;
     let [own, far] = samples_of_both(start);
     write(&there.address, &far);

@@ -1,4 +1,5 @@
-//! Series of native histograms: counters that are reset, gauges, schemas and bounds that change, floats in between.
+//! Generates native histogram series: counters with resets, gauges, changing schemas and bounds, and interleaved
+//! floats.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,12 +11,12 @@ use pharos_model::{CounterResetHint, FloatHistogram, Sample, TimestampMs};
 
 use super::{Data, SPAN_MS, Series, ValuePattern, random_labels};
 
-/// Powers of four, where buckets of all schemas end: of one that ends later upstream counts observations twice, when it is made
-/// a coarser one.
+/// The zero thresholds. Apart from 0 they are powers of four, which are bucket boundaries in all generated schemas.
+/// With a threshold inside a bucket, upstream counts observations twice when it reduces the schema.
 const THRESHOLDS: [f64; 3] = [0.0, 0.0009765625, 0.25];
 const BOUNDS: [&[f64]; 3] = [&[0.5, 1.0, 2.5, 10.0], &[0.5, 2.5, 10.0], &[1.0, 5.0]];
 
-/// What a histogram counts, and how it looks at the moment.
+/// The accumulated observations of a histogram, and its current bucket layout.
 #[derive(Debug)]
 struct Counter {
     is_custom: bool,
@@ -24,14 +25,14 @@ struct Counter {
     threshold: f64,
     bounds: &'static [f64],
     zero: f64,
-    /// By index of the finest schema, or of the first bounds.
+    /// The counts, by bucket index in the finest schema or in the first set of custom bounds.
     positive: BTreeMap<i32, f64>,
     negative: BTreeMap<i32, f64>,
     sum: f64,
 }
 
 impl Data {
-    /// Series of histograms, and some of floats beside them.
+    /// Generates histogram series and a few float series.
     pub(crate) fn random_native(rng: &mut Rng) -> Self {
         let mut data = Self { tick_ms: 1000, series: Vec::new() };
         for _ in 0..rng.usize(3..12) {
@@ -90,7 +91,7 @@ impl Counter {
         (samples, histograms)
     }
 
-    /// What happens between two samples.
+    /// Applies the random changes between two samples.
     fn go_on(&mut self, rng: &mut Rng, has_negative: bool) {
         match rng.u8(..30) {
             0 => {
@@ -150,14 +151,14 @@ impl Counter {
         }
     }
 
-    /// The bucket that now counts what is kept under an index; none for the zero bucket.
+    /// Maps a stored index to its bucket in the current layout, or to `None` for the zero bucket.
     fn index_of(&self, index: i32) -> Option<i32> {
         if self.is_custom {
             let bound = BOUNDS[0].get(usize::try_from(index).ok()?).copied().unwrap_or(f64::INFINITY);
             let bucket = self.bounds.iter().position(|own| *own >= bound).unwrap_or(self.bounds.len());
             return i32::try_from(bucket).ok();
         }
-        // Kept are the buckets of schema 2, four to a power of two.
+        // Counts are stored in schema 2, which has four buckets per power of two.
         let is_outside = (f64::from(index - 1) / 4.0).exp2() >= self.threshold;
         let together = 1 << (2 - self.schema);
         is_outside.then_some((index + together - 1).div_euclid(together))
@@ -177,7 +178,7 @@ fn spans(counts: &BTreeMap<i32, f64>) -> (Vec<Span>, Vec<f64>) {
     (spans, counts.values().copied().collect())
 }
 
-/// A histogram as test scripts write it.
+/// Formats a histogram in test script notation.
 pub(super) fn script(histogram: &FloatHistogram) -> String {
     let mut text = format!("schema:{} count:{} sum:{}", histogram.schema, histogram.count, histogram.sum);
     if histogram.zero_threshold != 0.0 || histogram.zero_count != 0.0 {

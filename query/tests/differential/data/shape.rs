@@ -1,4 +1,4 @@
-//! What the values of a series do over time.
+//! The patterns that the values of a generated series follow over time.
 
 use fastrand::Rng;
 use pharos_model::sample::stale_nan;
@@ -6,11 +6,11 @@ use pharos_model::{LabelSet, Sample};
 
 use super::{SPAN_MS, ValuePattern};
 
-/// What a series looks like over time.
+/// The timing and value pattern of a series.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Shape {
     interval_ms: i64,
-    /// Every sample comes off by up to this.
+    /// The maximum jitter of a sample's timestamp.
     jitter_ms: i64,
     kind: Kind,
     pub scale: f64,
@@ -26,7 +26,7 @@ pub(super) enum Kind {
     Constant,
     /// Seconds since the epoch.
     Date,
-    /// Now and then what arithmetic stumbles over.
+    /// Occasional special values that are edge cases for arithmetic.
     Odd,
 }
 
@@ -87,7 +87,7 @@ impl Shape {
         }
     }
 
-    /// Values are sums of a few powers of two, so that adding them up rounds nothing whatever the order.
+    /// Returns the next value. Values are sums of a few powers of two, so that adding them is exact in any order.
     fn next(&self, rng: &mut Rng, value: f64) -> f64 {
         match self.kind {
             Kind::Counter { base, resets } if rng.u8(..25) == 0 && resets => base + f64::from(rng.u8(..4)),

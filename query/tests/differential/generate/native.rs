@@ -1,8 +1,8 @@
-//! Expressions over native histograms, most of which have some left to look at.
+//! Generates expressions over native histograms, most of which have a non-empty result.
 
 use super::Generator;
 
-/// By share: sums over all kinds have no answer.
+/// The metrics, repeated to weight them. Mixed kinds are rare, because sums over them have no result.
 const METRICS: [&str; 8] = [
     "latency_seconds",
     "latency_seconds",
@@ -14,7 +14,7 @@ const METRICS: [&str; 8] = [
     "{__name__=~\".+\"}",
 ];
 const MATCHERS: [&str; 6] = ["", "", "job=\"api\"", "instance=~\"0|1\"", "zone=\"\"", "zone!=\"a\""];
-/// Those that make histograms of histograms.
+/// The range functions that return histograms for histogram input.
 const RANGE: [&str; 10] = [
     "rate",
     "rate",
@@ -31,13 +31,13 @@ const RANGE_TO_FLOAT: [&str; 7] =
     ["count_over_time", "present_over_time", "resets", "changes", "min_over_time", "max_over_time", "stddev_over_time"];
 
 impl Generator<'_> {
-    /// An instant vector.
+    /// Generates an instant vector expression.
     pub(crate) fn native_expression(&mut self) -> String {
         let depth = self.rng.usize(0..=3);
         if self.rng.bool() { self.histograms(depth) } else { self.floats(depth) }
     }
 
-    /// A vector that is of histograms, except where the data or a mixture make floats or nothing of it.
+    /// Generates a vector of histograms. Depending on the data or on mixed operands, it may hold floats or be empty.
     fn histograms(&mut self, depth: usize) -> String {
         if depth == 0 {
             return self.native_leaf();
@@ -70,7 +70,7 @@ impl Generator<'_> {
                 let right = if self.rng.bool() { left.clone() } else { right };
                 format!("{left} {} {}{right}", self.pick(&["==", "!=", "== bool", "!= bool"]), self.matching())
             }
-            // Nearly all of which have no answer.
+            // Nearly all of these operations have no result.
             _ => format!("({}) {} {}", self.histograms(depth - 1), self.pick(&["+", "-", "^", "> "]), self.number()),
         }
     }

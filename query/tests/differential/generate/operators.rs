@@ -1,12 +1,14 @@
-//! Aggregations and binary operators.
+//! Generates aggregations and binary operators.
 
 use super::Generator;
 
-/// `atan2` keeps the name in 2.42, and `%` makes much of the last digit.
+/// The number of leading operators that are used with Prometheus 2.42. There, `atan2` keeps the metric name, and `%`
+/// amplifies differences in the last digit.
 const ARITHMETIC_OLD: usize = 5;
 const ARITHMETIC: [&str; 7] = ["+", "-", "*", "/", "^", "%", "atan2"];
 const COMPARISONS: [&str; 6] = ["==", "!=", ">", "<", ">=", "<="];
-/// Those before make the same of NaN in 2.42, and choose nothing.
+/// The number of leading aggregations that are used with Prometheus 2.42. They treat NaN the same there, and do not
+/// pick among series.
 const AGGREGATIONS_OLD: usize = 6;
 const AGGREGATIONS: [&str; 8] = ["sum", "avg", "count", "min", "max", "group", "stddev", "stdvar"];
 const LABELS: [&str; 6] = ["job", "instance", "zone", "path", "absent_label", "__name__"];
@@ -21,12 +23,13 @@ impl Generator<'_> {
                 format!("{op}{grouping}({}, {vector})", self.pick(&["1", "2", "3", "0", "2.9", "-1"]))
             }
             2 => {
-                // A parameter that changes is taken of the first step in 2.42.
+                // Prometheus 2.42 evaluates a varying parameter only at the first step.
                 let phi = if self.is_today() { self.scalar(depth) } else { self.number() };
                 format!("quantile{grouping}({phi}, {vector})")
             }
             3 => {
-                // The text of a value hides no rounding, so that it must not be that of a sum.
+                // `count_values` turns values into labels, which are compared without tolerance, so its operand must
+                // not be a sum.
                 let of = if self.is_today() && self.rng.bool() { self.range_call(0) } else { self.instant_selector() };
                 format!("count_values{grouping}(\"value\", {of})")
             }
@@ -70,7 +73,7 @@ impl Generator<'_> {
             3..6 => format!("{left} {} {}{right}", self.pick(&["and", "or", "unless"]), self.matching()),
             _ => {
                 let matching = self.matching_with_grouping();
-                // Two of the same have matching series.
+                // Identical operands are certain to have matching series.
                 let right = if self.rng.u8(..3) == 0 { left.clone() } else { right };
                 format!("{left} {op}{bool} {matching}{right}")
             }

@@ -1,4 +1,4 @@
-//! Selectors, windows, subqueries, and the times they are moved to.
+//! Generates selectors, ranges, subqueries, and their `offset` and `@` modifiers.
 
 use super::{Dialect, Generator};
 
@@ -45,7 +45,7 @@ impl Generator<'_> {
         if matchers.is_empty() { name.into() } else { format!("{name}{{{}}}", matchers.join(", ")) }
     }
 
-    /// An offset, a fixed time, both or, mostly, neither.
+    /// Generates an `offset`, an `@`, both or, most often, neither.
     pub(super) fn moved(&mut self) -> String {
         let offset = ["offset 1m", "offset 37s", "offset -45s", "offset 5m"][self.rng.usize(..4)];
         let at = ["@ 600.5", "@ 1234.5", "@ start()", "@ end()", "@ 0.5", "@ 600"];
@@ -77,14 +77,14 @@ impl Generator<'_> {
         if depth > 0 && self.rng.u8(..5) == 0 {
             let step = ["30s", "10s", "1m", "13s", ""][self.rng.usize(..5)];
             let range = ["1m", "2m", "5m", "95s"][self.rng.usize(..4)];
-            // A subquery within would have its windows end where the inner steps are.
+            // For Prometheus 2.42, avoid nesting: the windows of an inner subquery would end exactly on its steps.
             let inner = self.operand(if self.is_today() { depth - 1 } else { 0 });
             return format!("{inner}[{range}:{step}]{}", self.moved());
         }
         format!("{}[{}]{}", self.metric(), self.window(), self.moved())
     }
 
-    /// A selector or a subquery on its own, at the time of the query: `@` and offset would follow the bracket.
+    /// Generates a top-level range selector or subquery, without an `@` or `offset` after the brackets.
     pub(super) fn range_vector(&mut self, depth: usize) -> String {
         match self.rng.bool() {
             true => format!("{}[{}]", self.metric(), self.window()),
@@ -100,7 +100,7 @@ impl Generator<'_> {
         format!("{name}[{}]{}", self.window(), self.moved())
     }
 
-    /// A window whose edges are looked at.
+    /// Generates a function call over an `anchored` or `smoothed` range.
     pub(super) fn extended_call(&mut self) -> String {
         let (modifier, functions): (&str, &[&str]) = match self.rng.bool() {
             true => ("anchored", &["rate", "increase", "delta", "resets", "changes", "avg_over_time"]),

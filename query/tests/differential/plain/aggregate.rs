@@ -1,4 +1,4 @@
-//! Aggregations that make one value of a group. Those that keep series are in [`super::pick`].
+//! Aggregations that reduce a group to one value. Those that select series are in [`super::pick`].
 
 use pharos_model::LabelSet;
 use pharos_model::number::format_f;
@@ -29,7 +29,7 @@ impl Plain<'_> {
         }
     }
 
-    /// One row for each group. Whether its name is to be dropped late is what its last step says.
+    /// Returns one row per group. The group's last step determines whether its name is marked for delayed removal.
     fn grouped(&self, aggregate: &Aggregate, rows: &Rows, param: Option<&[f64]>, grid: &Grid) -> Rows {
         if let (AggregateOp::Quantile, Some(phis), Some(arg)) = (aggregate.op, param, aggregate.param.as_deref()) {
             self.check_quantiles(phis, arg);
@@ -57,8 +57,8 @@ impl Plain<'_> {
         groups
     }
 
-    /// Of the quantiles of all steps only the smallest and the largest are complained of. With a NaN among them, Prometheus
-    /// knows neither and complains of that alone.
+    /// Warns about invalid quantiles. Only the smallest and the largest over all steps are checked. If any is NaN,
+    /// Prometheus warns only about NaN.
     fn check_quantiles(&self, phis: &[f64], arg: &Expr) {
         if phis.iter().any(|phi| phi.is_nan()) {
             return self.check_quantile(f64::NAN, arg);
@@ -94,13 +94,13 @@ impl Plain<'_> {
     }
 }
 
-/// Smallest and largest value; NaN is neither.
+/// Returns the smallest and the largest value, ignoring NaN.
 pub(super) fn extremes(values: &[f64]) -> (f64, f64) {
     let numbers = || values.iter().copied().filter(|value| !value.is_nan());
     (numbers().fold(f64::INFINITY, f64::min), numbers().fold(f64::NEG_INFINITY, f64::max))
 }
 
-/// The labels of the group that a series belongs to.
+/// Returns the labels of the group that a series belongs to.
 pub(super) fn group_labels(aggregate: &Aggregate, labels: &LabelSet) -> LabelSet {
     let is_listed = |name: &str| aggregate.grouping.iter().any(|listed| listed == name);
     match aggregate.without {
@@ -125,7 +125,7 @@ pub(super) fn reduce(op: AggregateOp, values: &[f64], param: f64) -> f64 {
     }
 }
 
-/// Mean square of the distance from the mean.
+/// Returns the population variance.
 fn variance(values: &[f64]) -> f64 {
     if values.iter().any(|value| !value.is_finite()) {
         return f64::NAN;

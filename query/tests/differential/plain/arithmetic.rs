@@ -1,10 +1,10 @@
-//! Sums that do not lose small terms, quantiles, and the operators between two numbers.
+//! Compensated summation, quantiles, and the operators between two numbers.
 
 use std::cmp::Ordering;
 
 use pharos_promql::ast::BinaryOp;
 
-/// A sum and what rounding took from it (Neumaier's variant of Kahan's summation).
+/// A sum and its accumulated rounding error (Neumaier's variant of Kahan summation).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Compensated {
     pub sum: f64,
@@ -31,7 +31,7 @@ pub(super) fn sum(values: &[f64]) -> f64 {
     values.iter().fold(Compensated::default(), |sum, value| sum.add(*value)).total()
 }
 
-/// The mean: sum over count, or from where the sum would overflow a running mean.
+/// Returns the mean as the sum divided by the count. It switches to a running mean if the sum would overflow.
 pub(super) fn mean(values: &[f64]) -> f64 {
     let mut sum = Compensated { sum: values[0], lost: 0.0 };
     let mut running = false;
@@ -53,12 +53,12 @@ pub(super) fn mean(values: &[f64]) -> f64 {
     sum.sum / count + sum.lost / count
 }
 
-/// The smaller value is less, NaN is less than all.
+/// Compares two values, with NaN ordered before all others.
 pub(super) fn nan_first(a: f64, b: f64) -> Ordering {
     a.partial_cmp(&b).unwrap_or_else(|| b.is_nan().cmp(&a.is_nan()))
 }
 
-/// The value that a share of the others is below, between two neighbours by weight.
+/// Returns the quantile `phi`, interpolating linearly between the two nearest values.
 pub(super) fn quantile(phi: f64, values: &[f64]) -> f64 {
     match () {
         () if values.is_empty() || phi.is_nan() => return f64::NAN,
@@ -78,7 +78,7 @@ pub(super) fn quantile(phi: f64, values: &[f64]) -> f64 {
     sorted[lower as usize] * (1.0 - weight) + sorted[upper as usize] * weight
 }
 
-/// The result of an operator that is no comparison.
+/// Applies an operator that is not a comparison.
 pub(super) fn calculate(op: BinaryOp, a: f64, b: f64) -> f64 {
     match op {
         BinaryOp::Add => a + b,
@@ -92,7 +92,7 @@ pub(super) fn calculate(op: BinaryOp, a: f64, b: f64) -> f64 {
     }
 }
 
-/// Whether a comparison holds.
+/// Returns whether a comparison is true.
 pub(super) fn holds(op: BinaryOp, a: f64, b: f64) -> bool {
     match op {
         BinaryOp::Eq => a == b,

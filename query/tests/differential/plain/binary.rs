@@ -35,7 +35,8 @@ impl Plain<'_> {
         }
     }
 
-    /// Each element with a number; `order` puts the two in their places. A filter returns the element.
+    /// Applies an operator to each element and a scalar. `order` arranges the two as left and right operand. A
+    /// filtering comparison returns the element.
     fn with_scalar(
         &self,
         binary: &Binary,
@@ -57,9 +58,9 @@ impl Plain<'_> {
     }
 }
 
-/// What an operator says of two values.
+/// The result of applying an operator to two values.
 pub(super) enum Outcome<V = f64> {
-    /// The left element stays as it is, or goes.
+    /// The left element is kept unchanged (`true`) or dropped (`false`).
     Filtered(bool),
     Value(V),
 }

@@ -1,4 +1,4 @@
-//! Quantiles and fractions of classic histograms, whose buckets are series told apart by `le`.
+//! Quantiles and fractions of classic histograms, whose buckets are series that differ in the label `le`.
 
 use pharos_model::LabelSet;
 use pharos_model::labels::BUCKET_LABEL;
@@ -10,10 +10,10 @@ use super::labels::text_of;
 use super::rows::{Element, Grid, Rows, assemble, vector_at};
 use super::{Plain, Result, both};
 
-/// Counts of observations up to a bound, by ascending bound, `+Inf` last.
+/// Upper bounds and their cumulative counts, in ascending order with `+Inf` last.
 type Buckets = Vec<(f64, f64)>;
 
-/// Relative difference of neighbouring counts that is put down to rounding.
+/// The relative difference between adjacent counts that is attributed to rounding.
 const NOISE: f64 = 1e-12;
 
 impl Plain<'_> {
@@ -47,7 +47,7 @@ impl Plain<'_> {
         })
     }
 
-    /// The buckets of each histogram, sorted, those of one bound added up.
+    /// Returns the sorted buckets of each histogram. Buckets with the same bound are added up.
     fn histograms(&self, elements: &[Element], arg: &Expr) -> Vec<(LabelSet, Buckets)> {
         let mut histograms: Vec<(LabelSet, Buckets)> = Vec::new();
         for element in elements {
@@ -83,7 +83,7 @@ impl Plain<'_> {
             () => {}
         }
         let (buckets, was_raised) = rising(buckets);
-        // Where a search among counts that do not compare ends is left to the search.
+        // The result of a search among counts that include NaN depends on the search algorithm.
         if buckets.iter().any(|(_, count)| count.is_nan()) && !buckets[buckets.len() - 1].1.is_nan() {
             self.leave_open();
         }
@@ -109,7 +109,8 @@ fn is_complete(buckets: &Buckets) -> bool {
     buckets.last().is_some_and(|(upper, _)| *upper == f64::INFINITY)
 }
 
-/// Buckets whose counts never fall, and whether some fell by more than rounding explains.
+/// Returns the buckets with their counts made monotonic, and whether any count decreased by more than rounding
+/// explains.
 fn rising(buckets: &Buckets) -> (Buckets, bool) {
     let mut rising = buckets.clone();
     let mut was_raised = false;
@@ -124,7 +125,7 @@ fn rising(buckets: &Buckets) -> (Buckets, bool) {
     (rising, was_raised)
 }
 
-/// The bound that a share of the observations is below, as if they were spread evenly within each bucket.
+/// Returns the quantile `phi`, assuming that observations are spread evenly within each bucket.
 fn quantile(phi: f64, buckets: &Buckets) -> f64 {
     let last = buckets.len() - 1;
     let total = buckets[last].1;
@@ -145,7 +146,7 @@ fn quantile(phi: f64, buckets: &Buckets) -> f64 {
     }
 }
 
-/// The share of observations between two bounds.
+/// Returns the fraction of observations between two bounds.
 fn fraction(lower: f64, upper: f64, buckets: &Buckets) -> f64 {
     if !is_complete(buckets) {
         return f64::NAN;
@@ -158,7 +159,7 @@ fn fraction(lower: f64, upper: f64, buckets: &Buckets) -> f64 {
     }
 }
 
-/// Observations below a bound. The lowest bucket starts at zero if it ends above.
+/// Returns the number of observations below a bound. The lowest bucket starts at zero if its upper bound is positive.
 fn below(bound: f64, buckets: &Buckets) -> f64 {
     let total = buckets[buckets.len() - 1].1;
     let (mut start, mut sofar) = (f64::NEG_INFINITY, 0.0);

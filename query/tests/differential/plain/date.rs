@@ -1,12 +1,12 @@
-//! Parts of dates, counted up from the epoch year by year and month by month.
+//! Computes the parts of dates by counting up from the epoch, year by year and month by month.
 
 use pharos_promql::FunctionId;
 
 const DAY_SECS: i64 = 86_400;
-/// Beyond some three thousand years from the epoch nothing is checked.
+/// The limit of about three thousand years from the epoch, beyond which dates are not checked.
 const SECS_MAX: f64 = 1e11;
 
-/// A part of the UTC date at so many seconds after the epoch; `None` out of bounds.
+/// Returns a part of the UTC date `secs` seconds after the epoch, or `None` if the time is out of bounds.
 pub(super) fn part(id: FunctionId, secs: f64) -> Option<f64> {
     if secs.is_nan() || secs.abs() > SECS_MAX {
         return None;

@@ -1,4 +1,4 @@
-//! Functions of instant vectors, and which file has the others.
+//! Functions of instant vectors, and the dispatch of all other functions to their modules.
 
 use pharos_promql::ast::{Call, ExprKind};
 use pharos_promql::{Expr, FunctionId, ValueType};
@@ -49,7 +49,7 @@ impl Plain<'_> {
         })
     }
 
-    /// The time of the sample for a bare selector, the evaluation time for all else.
+    /// Evaluates `timestamp()`, which is the sample's timestamp for a bare selector and the evaluation time otherwise.
     fn timestamp(&self, arg: &Expr, grid: &Grid) -> Result<Rows> {
         let is_selector = matches!(&arg.without_parens().kind, ExprKind::Vector(selector) if !selector.smoothed);
         let rows = match &arg.without_parens().kind {
@@ -73,7 +73,7 @@ impl Plain<'_> {
         self.map(&rows, grid, |_, value| part(value))
     }
 
-    /// A function of the value alone, and of scalars.
+    /// Evaluates a function that depends only on the sample value and on scalar arguments.
     fn math_call(&self, id: FunctionId, call: &Call, grid: &Grid) -> Result<Rows> {
         let (rows, scalars) = both(self.vector(&call.args[0], grid), self.scalars(&call.args[1..], grid))?;
         let scalar = |i: usize, step: usize| scalars.get(i).map(|values| values[step]);
@@ -97,7 +97,7 @@ impl Plain<'_> {
         })
     }
 
-    /// Changes values step by step.
+    /// Maps the values at each step.
     pub(super) fn map(&self, rows: &Rows, grid: &Grid, value: impl Fn(usize, f64) -> f64) -> Result<Rows> {
         assemble(self, grid, |step| {
             let elements = vector_at(rows, step);
@@ -106,13 +106,14 @@ impl Plain<'_> {
     }
 }
 
-/// To the nearest multiple, halves upwards. The inverse is what is rounded with, because 0.1 is not a tenth.
+/// Rounds to the nearest multiple, with ties rounded up. It uses the inverse of `nearest`, because values such as 0.1
+/// are not exact in binary.
 fn round(value: f64, nearest: f64) -> f64 {
     let inverse = 1.0 / nearest;
     (value * inverse + 0.5).floor() / inverse
 }
 
-/// Nothing is smaller than -Inf, then NaN comes.
+/// Returns the minimum. -Inf takes precedence over NaN, and NaN over all other values.
 fn smaller(a: f64, b: f64) -> f64 {
     match () {
         () if a == f64::NEG_INFINITY || b == f64::NEG_INFINITY => f64::NEG_INFINITY,
@@ -121,7 +122,7 @@ fn smaller(a: f64, b: f64) -> f64 {
     }
 }
 
-/// Nothing is larger than +Inf, then NaN comes.
+/// Returns the maximum. +Inf takes precedence over NaN, and NaN over all other values.
 fn larger(a: f64, b: f64) -> f64 {
     match () {
         () if a == f64::INFINITY || b == f64::INFINITY => f64::INFINITY,

@@ -1,4 +1,4 @@
-//! Functions that look at labels rather than values.
+//! Functions that operate on labels instead of values.
 
 use pharos_model::labels::METRIC_NAME;
 use pharos_model::{LabelSet, LabelSetBuilder, MatchOp, Matcher};
@@ -58,7 +58,7 @@ pub(super) fn unlabelled(value: f64) -> Element {
     Element { labels: LabelSet::empty(), drop_name: false, value }
 }
 
-/// The text of a string argument.
+/// Returns the value of a string argument.
 pub(super) fn text_of(arg: &Expr) -> String {
     match &arg.without_parens().kind {
         ExprKind::String(literal) => literal.text().into_owned(),
@@ -66,8 +66,8 @@ pub(super) fn text_of(arg: &Expr) -> String {
     }
 }
 
-/// The labels that whatever an argument selects must have: those that `=` fixes, unless a later matcher of the label takes
-/// that back.
+/// Returns the labels that every series selected by `arg` must have. These are the labels fixed by `=`, unless a later
+/// matcher on the same label cancels that.
 pub(super) fn certain(arg: &Expr) -> LabelSet {
     let matchers = arg.without_parens().selector().map_or(&[][..], |selector| &selector.matchers);
     let mut builder = LabelSetBuilder::default();

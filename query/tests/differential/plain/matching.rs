@@ -1,4 +1,4 @@
-//! How elements of two vectors find each other, and what labels their result has.
+//! Vector matching: how the elements of two vectors are paired, and which labels the result has.
 
 use pharos_model::LabelSet;
 use pharos_promql::ast::{Binary, Cardinality, VectorMatching};
@@ -7,7 +7,7 @@ use super::binary::Outcome;
 use super::rows::{Element, is_metadata, without_metadata};
 use super::{Plain, Rejection, Result, SAME_LABELSET, both};
 
-/// `on (...)` or `ignoring (...)`, with what `group_left` and `group_right` add.
+/// An `on (...)` or `ignoring (...)` clause, with its `group_left` or `group_right` labels.
 pub(super) struct Matcher<'a>(pub &'a VectorMatching);
 
 impl Matcher<'_> {
@@ -15,7 +15,7 @@ impl Matcher<'_> {
         self.0.labels.iter().any(|listed| listed == name)
     }
 
-    /// The labels that must be equal on both sides.
+    /// Returns the labels that must be equal on both sides.
     pub(super) fn signature(&self, labels: &LabelSet) -> LabelSet {
         match self.0.on {
             true => labels.filter(|name| self.is_listed(name)),
@@ -23,7 +23,7 @@ impl Matcher<'_> {
         }
     }
 
-    /// The labels of the result: those of the "many" side, with some of the "one" side.
+    /// Returns the labels of the result, which are those of the "many" side plus the included ones of the "one" side.
     fn result(&self, many: &LabelSet, one: &LabelSet, keeps_name: bool) -> LabelSet {
         let mut labels = if keeps_name { many.clone() } else { without_metadata(many) };
         if self.0.card == Cardinality::OneToOne {
@@ -38,7 +38,7 @@ impl Matcher<'_> {
 }
 
 impl Plain<'_> {
-    /// `apply` says what comes of left and right, if anything does.
+    /// Matches the elements of two vectors. `apply` computes the result of a left and a right value, if there is one.
     pub(super) fn match_vectors<V: Clone + From<f64>>(
         &self,
         binary: &Binary,
@@ -54,7 +54,7 @@ impl Plain<'_> {
         let one_is_left = matching.card == Cardinality::OneToMany;
         let (many, one) = if one_is_left { (right, left) } else { (left, right) };
         let keeps_name = binary.op.is_comparison();
-        // A match without an answer is none.
+        // A pair for which the operator has no result does not count as a match.
         let answer = |(signature, many, one): Match<V>| {
             let mut labels = matcher.result(&many.labels, &one.labels, keeps_name);
             if binary.return_bool && !self.settings.delayed_names {
@@ -70,7 +70,7 @@ impl Plain<'_> {
         if let Err(Rejection(mut reasons)) =
             both(refuse_duplicates(&one, matcher), refuse_second_matches(&pairs, matching))
         {
-            // Which the engine may find first.
+            // The engine may detect the duplicate label set first.
             if (1..pairs.len()).any(|i| pairs[..i].iter().any(|other| other.labels == pairs[i].labels)) {
                 reasons.push(SAME_LABELSET.into());
             }
@@ -83,7 +83,7 @@ impl Plain<'_> {
         let labels = pair.labels;
         match pair.outcome {
             Outcome::Filtered(true) => {
-                // Upstream forgets here, and here alone, that a name is to be dropped.
+                // This is the only place where upstream loses the mark that a name is to be dropped.
                 if pair.drop_name {
                     self.leave_open();
                 }
@@ -95,14 +95,14 @@ impl Plain<'_> {
     }
 }
 
-/// Two elements that found each other.
+/// Two matched elements.
 struct Pair<V> {
     signature: LabelSet,
-    /// Of the result.
+    /// The labels of the result.
     labels: LabelSet,
     /// Whether the name of the "many" side is to be dropped.
     drop_name: bool,
-    /// What is left of the operator.
+    /// The value of the left operand.
     left: V,
     outcome: Outcome<V>,
 }
@@ -114,7 +114,7 @@ fn filled<V: From<f64>>(labels: &LabelSet, value: f64) -> Element<V> {
     Element { labels: labels.clone(), drop_name: false, value: V::from(value) }
 }
 
-/// Elements of the "many" side and what they find on the other one, or the value to fill in there.
+/// Pairs each element of the "many" side with its match on the "one" side, or with the fill value.
 fn matches<V: Clone + From<f64>>(many: &[Element<V>], one: &[Element<V>], matcher: &Matcher<'_>) -> Vec<Match<V>> {
     let fill_one = match matcher.0.card {
         Cardinality::OneToMany => matcher.0.fill_left,
@@ -129,7 +129,7 @@ fn matches<V: Clone + From<f64>>(many: &[Element<V>], one: &[Element<V>], matche
     many.iter().filter_map(partner).collect()
 }
 
-/// Elements of the "one" side that have no answer yet, with the value to fill in on the other one.
+/// Pairs each element of the "one" side that has no result yet with the fill value for the "many" side.
 fn unmatched<V: Clone + From<f64>>(one: &[Element<V>], pairs: &[Pair<V>], matcher: &Matcher<'_>) -> Vec<Match<V>> {
     let fill_many = match matcher.0.card {
         Cardinality::OneToMany => matcher.0.fill_right,
@@ -143,7 +143,7 @@ fn unmatched<V: Clone + From<f64>>(one: &[Element<V>], pairs: &[Pair<V>], matche
         .collect()
 }
 
-/// The "one" side has one element for each match group.
+/// Fails if the "one" side has more than one element in a match group.
 fn refuse_duplicates<V>(one: &[Element<V>], matcher: &Matcher<'_>) -> Result<()> {
     let signatures: Vec<LabelSet> = one.iter().map(|element| matcher.signature(&element.labels)).collect();
     match (1..signatures.len()).any(|i| signatures[..i].contains(&signatures[i])) {
@@ -152,7 +152,8 @@ fn refuse_duplicates<V>(one: &[Element<V>], matcher: &Matcher<'_>) -> Result<()>
     }
 }
 
-/// A match group has one result, or with grouping several that differ in their labels. One that a filter drops counts.
+/// Fails if a match group has more than one result or, with grouping, results with equal labels. Results that a filter
+/// drops count too.
 fn refuse_second_matches<V>(pairs: &[Pair<V>], matching: &VectorMatching) -> Result<()> {
     let is_one_to_one = matching.card == Cardinality::OneToOne;
     let is_second = |(i, pair): (usize, &Pair<V>)| {

@@ -1,8 +1,8 @@
-//! Series that have native histograms at some or all of their steps.
+//! Evaluates series that have native histograms at some or all steps.
 //!
-//! A way of its own beside that of floats, because nearly all rules differ: what each operator, aggregation and function makes
-//! of histograms, of floats beside them, and of both at once. Floats alone go to the code of floats. Of what is said about a
-//! query nothing is looked at here.
+//! This is a separate code path from floats, because nearly every operator, aggregation and function has different
+//! rules for histograms, for floats next to them, and for a mix of both. Pure float operations are delegated to the
+//! float code. Annotations are not evaluated here.
 
 pub(crate) mod histogram;
 mod stats;
@@ -21,7 +21,7 @@ use super::rows::{Element, Grid, Row, Rows, assemble, merge, samples, vector_at}
 use super::{Matrix, Plain, Result, both, rows};
 use crate::data::Series;
 
-/// What a series has at a step.
+/// The value of a series at one step.
 #[derive(Clone, Debug)]
 pub(super) enum Native {
     Float(f64),
@@ -50,10 +50,10 @@ impl Native {
     }
 }
 
-/// A sample of either kind; none for a staleness marker.
+/// A float or histogram sample. The value is `None` for a staleness marker.
 type Timed = (TimestampMs, Option<Native>);
 
-/// The samples of a series, of both kinds, by time.
+/// Returns the float and histogram samples of a series in time order.
 fn timed(series: &Series) -> Vec<Timed> {
     let float = |value: f64| (!is_stale(value)).then_some(Native::Float(value));
     let floats = series.samples.iter().map(|sample| (sample.ts, float(sample.value)));
@@ -66,7 +66,7 @@ fn timed(series: &Series) -> Vec<Timed> {
     all
 }
 
-/// A series of floats for each series, and for each field of its histograms one that has the field as a label.
+/// Expands histogram samples into one float series per histogram field, with the field's name as a label.
 pub(crate) fn spread(labels: &LabelSet, histograms: &[(TimestampMs, Histogram)]) -> Matrix {
     let mut spread = Matrix::new();
     for (ts, histogram) in histograms {
@@ -84,7 +84,7 @@ pub(crate) fn spread(labels: &LabelSet, histograms: &[(TimestampMs, Histogram)])
 }
 
 impl Plain<'_> {
-    /// The answer for an instant vector.
+    /// Returns the result of an instant vector expression.
     pub(super) fn native_answer(&self, expr: &Expr, grid: &Grid) -> Result<Matrix> {
         let rows = rows::finish(self.native(expr, grid)?)?;
         let mut answer = Matrix::new();
@@ -140,7 +140,7 @@ impl Plain<'_> {
         self.selected(&selector.matchers).map(row).filter(Row::is_live).collect()
     }
 
-    /// Functions of histograms know no floats, those of floats no histograms.
+    /// Evaluates a function call. Histogram functions ignore floats, and float functions ignore histograms.
     fn native_call(&self, call: &Call, grid: &Grid) -> Result<Rows<Native>> {
         use FunctionId as F;
         let is_vector = |arg: &&Expr| arg.value_type() == ValueType::Vector;
@@ -153,7 +153,8 @@ impl Plain<'_> {
         let (rows, scalars) = evaluated?;
         assemble(self, grid, |step| {
             let results = vector_at(&rows, step).into_iter().filter_map(|element| {
-                // Observations of NaN, which are in no bucket, are told by the sum alone. Here they come of arithmetic.
+                // NaN observations are in no bucket and show only in the sum. Here a NaN sum comes from arithmetic, so
+                // the result is unspecified.
                 if element.value.histogram().is_some_and(|histogram| histogram.sum.is_nan()) {
                     self.leave_open();
                 }
@@ -235,7 +236,8 @@ impl Plain<'_> {
                 true => Ok(set(binary.op, left, right, &matcher)),
                 false => {
                     if matches!(binary.op, BinaryOp::Add | BinaryOp::Sub) && self.totals_only.get() {
-                        // Upstream then finds resets as it reads, and adds no counter that goes on to one that was reset.
+                        // In this case upstream detects resets while it reads, and does not add a continuing counter to
+                        // one that was reset.
                         self.leave_open();
                     }
                     self.match_vectors(binary, (left, right), &matcher, |a, b| apply(binary, a, b))
@@ -258,7 +260,7 @@ impl Plain<'_> {
     }
 }
 
-/// What an operator makes of two values, if it knows what to do with their kinds.
+/// Applies an operator to two values, or returns `None` if it is undefined for their kinds.
 fn apply(binary: &Binary, a: &Native, b: &Native) -> Option<Outcome<Native>> {
     let histogram = |histogram: Histogram| Some(Outcome::Value(Native::Histogram(histogram.compact())));
     match (a, binary.op, b) {
@@ -282,7 +284,7 @@ fn apply(binary: &Binary, a: &Native, b: &Native) -> Option<Outcome<Native>> {
     }
 }
 
-/// What an aggregation makes of a group at a step.
+/// Aggregates the members of a group at one step.
 fn combined(op: AggregateOp, members: &[Element<Native>]) -> Option<Native> {
     let floats: Vec<f64> = members.iter().filter_map(|member| member.value.float()).collect();
     let histograms: Vec<&Histogram> = members.iter().filter_map(|member| member.value.histogram()).collect();
@@ -302,7 +304,7 @@ fn combined(op: AggregateOp, members: &[Element<Native>]) -> Option<Native> {
     }
 }
 
-/// The sum of at least one histogram, if they can be added.
+/// Returns the sum of one or more histograms, or `None` if they are incompatible.
 fn total(histograms: &[&Histogram]) -> Option<Histogram> {
     let (first, rest) = histograms.split_first().expect("a histogram");
     rest.iter().try_fold((*first).clone(), |sum, histogram| sum.plus(histogram, 1.0))

@@ -1,4 +1,4 @@
-//! Warnings and infos, as texts with the place they are about.
+//! Warnings and infos, as messages with the position that they refer to.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,13 @@ use pharos_promql::{Expr, Span};
 
 use super::Plain;
 
-/// What is said of a query: each text once, with the place it is about that is evaluated last, if places are looked at.
+/// The annotations of a query. Each message occurs once, with the position that was evaluated last, if it has a
+/// position.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Remarks(BTreeMap<String, Option<Span>>);
 
 impl Remarks {
-    /// Texts with `(line:column)`, sorted.
+    /// Returns the sorted messages, with `(line:column)` appended.
     pub(crate) fn render(&self, query: &str) -> Vec<String> {
         let show = |(text, about): (&String, &Option<Span>)| match about {
             Some(span) => format!("{text} ({})", span.position(query)),
@@ -35,7 +36,7 @@ impl Plain<'_> {
         self.remarks.borrow_mut().0.insert(text, about);
     }
 
-    /// Complains of a quantile that is none.
+    /// Warns if a quantile is not between 0 and 1.
     pub(super) fn check_quantile(&self, phi: f64, arg: &Expr) {
         if !(0.0..=1.0).contains(&phi) {
             let text = format!("quantile value should be between 0 and 1, got {}", format_g(phi));

@@ -1,7 +1,7 @@
-//! Aggregations that keep some of the series: `topk`, `bottomk`, `limitk`, `limit_ratio`.
+//! Aggregations that select some of the series: `topk`, `bottomk`, `limitk` and `limit_ratio`.
 //!
-//! Which of several equal ones is kept PromQL leaves open. The engine promises the one whose canonical label bytes come first,
-//! and so does this.
+//! PromQL does not specify how ties are broken. The engine selects the series whose canonical label bytes sort first,
+//! and so does this evaluator.
 
 use std::cmp::Ordering;
 
@@ -56,7 +56,7 @@ impl Plain<'_> {
     }
 }
 
-/// Whether any step asks for a series at all.
+/// Validates the count parameter, and returns whether any step selects at least one series.
 fn check_count(params: &[f64]) -> Result<bool> {
     if params.iter().any(|k| k.is_nan()) {
         return Err(Rejection::new("Parameter value is NaN"));
@@ -74,7 +74,7 @@ fn nan_last(a: f64, b: f64) -> Ordering {
     a.is_nan().cmp(&b.is_nan()).then_with(|| nan_first(a, b))
 }
 
-/// The labels of the first so many of each group.
+/// Returns the labels of the first `k` elements of each group.
 fn first_of_groups(aggregate: &Aggregate, elements: Vec<Element>, k: f64) -> Vec<LabelSet> {
     let mut kept: Vec<LabelSet> = Vec::new();
     for element in elements {
@@ -87,7 +87,7 @@ fn first_of_groups(aggregate: &Aggregate, elements: Vec<Element>, k: f64) -> Vec
     kept
 }
 
-/// Whether the hash of the labels lies in the share; a negative share is counted from the end.
+/// Returns whether the hash of the labels falls within the ratio `share`. A negative ratio counts from the end.
 fn falls_into(labels: &LabelSet, share: f64) -> bool {
     let fraction = labels.hash64() as f64 / u64::MAX as f64;
     if share >= 0.0 { fraction < share } else { fraction >= 1.0 + share }

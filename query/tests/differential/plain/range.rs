@@ -1,4 +1,4 @@
-//! Functions of range vectors: from windows to rows.
+//! Evaluates functions of range vectors, turning windows into rows.
 
 use pharos_model::{Sample, TimestampMs};
 use pharos_promql::ast::Call;
@@ -8,11 +8,11 @@ use super::rows::{Grid, Row, Rows, distinct};
 use super::select::{RangeSeries, RangeVector};
 use super::{Plain, Rejection, Result, both, labels, windows};
 
-/// What a function sees of one series at one step.
+/// The input of a range function for one series at one step.
 pub(super) struct Window<'a> {
-    /// At least one; beyond the window for functions that reach out.
+    /// The samples, of which there is at least one. For extended ranges, they include samples beyond the window.
     pub samples: &'a [Sample],
-    /// The window leaves its start out and has its end.
+    /// The bounds of the window. The start is exclusive and the end is inclusive.
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
     /// The evaluation time.
@@ -35,7 +35,7 @@ impl Window<'_> {
 struct RangeCall<'a> {
     call: &'a Call,
     vector: RangeVector,
-    /// Step by step for each.
+    /// The value of each scalar argument at each step.
     scalars: Vec<Vec<f64>>,
 }
 
@@ -95,7 +95,7 @@ impl Plain<'_> {
         Ok(windows::value(call.function.id, window, scalars))
     }
 
-    /// Doubts that a series is a counter when its name does not say so.
+    /// Adds an annotation if the name of a series does not indicate a counter.
     fn check_counter(&self, call: &Call, series: &RangeSeries) {
         let of_counter = matches!(call.function.id, FunctionId::Rate | FunctionId::Increase);
         let Some(name) = series.labels.metric_name().filter(|_| of_counter) else { return };
@@ -119,7 +119,7 @@ fn check_modifier(vector: &RangeVector, call: &Call) -> Result<()> {
     Err(Rejection::new(format!("{modifier} modifier can only be used with")))
 }
 
-/// One where no row has a value.
+/// Returns a row that is 1 at each step where no row has a value.
 fn absent(matrix: &Expr, rows: &Rows, grid: &Grid) -> Row {
     let is_absent = |step: usize| rows.iter().all(|row| row.values[step].is_none());
     let values = (0..grid.steps).map(|step| is_absent(step).then_some(1.0)).collect();

@@ -1,16 +1,16 @@
-//! How much a window goes up: `rate`, `increase`, `delta`, plain and with the edges of the window looked at.
+//! `rate`, `increase` and `delta`, for plain windows and for anchored or smoothed ones.
 
 use pharos_model::{Sample, TimestampMs};
 
 use super::range::Window;
 
-/// The value on the line between two samples. A counter that was reset in between starts at zero.
+/// Interpolates linearly between two samples. A counter that was reset in between starts at zero.
 pub(super) fn interpolate(a: Sample, b: Sample, ts: TimestampMs, is_counter: bool) -> f64 {
     let from = if is_counter && b.value < a.value { 0.0 } else { a.value };
     from + (b.value - from) * (ts - a.ts) as f64 / (b.ts - a.ts) as f64
 }
 
-/// The increase over the window, extrapolated towards its edges, or that a second.
+/// Returns the increase over the window, extrapolated towards its edges. With `per_second`, returns it as a rate.
 pub(super) fn change(window: &Window<'_>, is_counter: bool, per_second: bool) -> Option<f64> {
     if window.anchored || window.smoothed {
         return edge_to_edge(window, is_counter, per_second);
@@ -30,15 +30,15 @@ pub(super) fn change(window: &Window<'_>, is_counter: bool, per_second: bool) ->
     Some(increase * if per_second { factor / window.range_secs() } else { factor })
 }
 
-/// Where a window begins and ends.
+/// The start and end of a window.
 pub(super) struct Edges {
     pub start_ms: TimestampMs,
     pub end_ms: TimestampMs,
 }
 
 impl Edges {
-    /// How much longer the window is taken to be than what its samples cover, of which there are at least two. Of a counter
-    /// the first value and the increase are given.
+    /// Returns the extrapolation factor from the time that the samples cover to the window. There must be at least two
+    /// samples. For a counter, the first value and the increase are given.
     pub(super) fn stretch(
         &self,
         first: TimestampMs,
@@ -48,12 +48,12 @@ impl Edges {
     ) -> f64 {
         let covered = (last - first) as f64 / 1000.0;
         let gap = covered / (samples - 1) as f64;
-        // An edge that is further off than a sample may be late is not the end of this series.
+        // If an edge is further away than a slightly late sample explains, the series starts or ends inside the window.
         let reach = |distance: f64| if distance >= gap * 1.1 { gap / 2.0 } else { distance };
         let mut before = reach((first - self.start_ms) as f64 / 1000.0);
         let after = reach((self.end_ms - last) as f64 / 1000.0);
         if let Some((value, increase)) = counter.filter(|(value, increase)| *increase > 0.0 && *value >= 0.0) {
-            // A counter was never below zero.
+            // A counter is not extrapolated below zero.
             let to_zero = covered * (value / increase);
             if to_zero < before {
                 before = to_zero;
@@ -63,7 +63,8 @@ impl Edges {
     }
 }
 
-/// The change between the values at both edges: those of the last sample before them, or on the line across them.
+/// Returns the change between the values at the two edges. Each is the value of the last sample before the edge, or is
+/// interpolated across it.
 fn edge_to_edge(window: &Window<'_>, is_counter: bool, per_second: bool) -> Option<f64> {
     let samples = window.samples;
     let (first, last) = (samples.first()?, samples.last()?);
@@ -100,7 +101,8 @@ fn edge_to_edge(window: &Window<'_>, is_counter: bool, per_second: bool) -> Opti
     Some(if per_second { change / window.range_secs() } else { change })
 }
 
-/// The change from the last sample but one to the last, or that a second; after a reset the last value itself.
+/// Returns the change between the last two samples, per second if `is_rate`. After a reset, the change is the last
+/// value itself.
 pub(super) fn last_change(samples: &[Sample], is_rate: bool) -> Option<f64> {
     let [.., before, last] = samples else { return None };
     let is_reset = is_rate && last.value < before.value;

@@ -1,4 +1,4 @@
-//! Values over steps, and the rules that hold wherever an operator makes them.
+//! Rows of values over steps, and the rules that apply to the output of every operator.
 
 use std::collections::HashMap;
 
@@ -18,7 +18,7 @@ pub(super) struct Grid {
 #[derive(Clone, Debug)]
 pub(super) struct Row<V = f64> {
     pub labels: LabelSet,
-    /// The name is to go when the query ends.
+    /// Whether the metric name is dropped at the end of the query.
     pub drop_name: bool,
     /// The value at each step, where there is one.
     pub values: Vec<Option<V>>,
@@ -26,7 +26,7 @@ pub(super) struct Row<V = f64> {
 
 pub(super) type Rows<V = f64> = Vec<Row<V>>;
 
-/// What one row has at one step.
+/// The value of one row at one step.
 #[derive(Clone, Debug)]
 pub(super) struct Element<V = f64> {
     pub labels: LabelSet,
@@ -35,7 +35,7 @@ pub(super) struct Element<V = f64> {
 }
 
 impl Grid {
-    /// The steps from `start_ms` on that do not lie after `end_ms`.
+    /// Returns the grid of all steps from `start_ms` up to and including `end_ms`.
     pub(super) fn covering(start_ms: TimestampMs, end_ms: TimestampMs, step_ms: i64) -> Self {
         let steps = usize::try_from((end_ms - start_ms).div_euclid(step_ms) + 1).unwrap_or(0);
         Self { start_ms, step_ms, steps }
@@ -53,13 +53,13 @@ impl Row {
 }
 
 impl<V> Row<V> {
-    /// Whether there is a value at any step.
+    /// Returns whether the row has a value at any step.
     pub(super) fn is_live(&self) -> bool {
         self.values.iter().any(Option::is_some)
     }
 }
 
-/// A label set without what describes the metric: its name, type and unit.
+/// Returns a label set without the metric's name, type and unit.
 pub(super) fn without_metadata(labels: &LabelSet) -> LabelSet {
     labels.filter(|name| !is_metadata(name))
 }
@@ -68,7 +68,7 @@ pub(super) fn is_metadata(name: &str) -> bool {
     ["__name__", "__type__", "__unit__"].contains(&name)
 }
 
-/// The instant vector of one step, in the order of the rows.
+/// Returns the instant vector at one step, in row order.
 pub(super) fn vector_at<V: Clone>(rows: &Rows<V>, step: usize) -> Vec<Element<V>> {
     rows.iter()
         .filter_map(|row| {
@@ -78,11 +78,11 @@ pub(super) fn vector_at<V: Clone>(rows: &Rows<V>, step: usize) -> Vec<Element<V>
         .collect()
 }
 
-/// The series whose values are made step by step.
+/// Builds rows from the elements that `at_step` returns for each step.
 ///
-/// Two elements of one step must differ in their labels. Upstream, a query of one step that drops names late is the exception,
-/// in which only the end of the query looks: whether it answers is left open here. So is whether the name of a series goes when
-/// its elements disagree, where upstream takes the word of the first.
+/// Two elements of one step must have different labels. Upstream makes an exception for a single-step query with
+/// delayed name removal, where it checks only at the end of the query, so that case is marked as unspecified. So is a
+/// series whose elements disagree on whether its name is dropped, where upstream follows the first element.
 pub(super) fn assemble<V: Clone>(
     plain: &Plain<'_>,
     grid: &Grid,
@@ -110,7 +110,7 @@ pub(super) fn assemble<V: Clone>(
     Ok(rows)
 }
 
-/// Makes one row of those with equal labels, which must not meet at a step.
+/// Merges rows with equal labels. Fails if two of them have a value at the same step.
 pub(super) fn merge<V>(rows: Rows<V>) -> Result<Rows<V>> {
     let mut merged: Rows<V> = Vec::new();
     for row in rows {
@@ -129,7 +129,7 @@ pub(super) fn merge<V>(rows: Rows<V>) -> Result<Rows<V>> {
     Ok(merged)
 }
 
-/// Refuses rows with equal labels even if they never meet.
+/// Rejects rows with equal labels, even if they never have a value at the same step.
 pub(super) fn distinct<V>(rows: Rows<V>) -> Result<Rows<V>> {
     for (i, row) in rows.iter().enumerate() {
         if rows[..i].iter().any(|other| other.labels == row.labels) {
@@ -139,7 +139,7 @@ pub(super) fn distinct<V>(rows: Rows<V>) -> Result<Rows<V>> {
     Ok(rows)
 }
 
-/// What happens to rows at the end of a query: names that were marked go.
+/// Finalizes rows at the end of a query, dropping the names that are marked for removal.
 pub(super) fn finish<V>(mut rows: Rows<V>) -> Result<Rows<V>> {
     rows.retain(Row::is_live);
     for row in rows.iter_mut().filter(|row| row.drop_name) {
@@ -148,7 +148,7 @@ pub(super) fn finish<V>(mut rows: Rows<V>) -> Result<Rows<V>> {
     merge(rows)
 }
 
-/// The values with their times.
+/// Converts rows to series of timestamped samples.
 pub(super) fn samples(rows: Rows, grid: &Grid) -> Matrix {
     let of_row = |values: Vec<Option<f64>>| {
         let steps = values.into_iter().enumerate();
@@ -158,18 +158,18 @@ pub(super) fn samples(rows: Rows, grid: &Grid) -> Matrix {
 }
 
 impl Plain<'_> {
-    /// A series that now means something else loses its name, at once or at the end.
+    /// Drops the metric name of a row whose meaning has changed, either immediately or at the end of the query.
     pub(super) fn rename<V>(&self, row: &mut Row<V>) {
         (row.labels, row.drop_name) = self.renamed(&row.labels);
     }
 
-    /// As [`Plain::rename`], for the labels alone.
+    /// Returns the labels and the drop mark that [`Plain::rename`] would set.
     pub(super) fn renamed(&self, labels: &LabelSet) -> (LabelSet, bool) {
         let kept = if self.settings.delayed_names { labels.clone() } else { without_metadata(labels) };
         (kept, true)
     }
 
-    /// An element of the same series, which now means something else.
+    /// Returns an element of the same series with a new value and its name dropped.
     pub(super) fn changed<V, W>(&self, element: &Element<V>, value: W) -> Element<W> {
         let (labels, drop_name) = self.renamed(&element.labels);
         Element { labels, drop_name, value }

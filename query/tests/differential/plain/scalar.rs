@@ -1,4 +1,4 @@
-//! Scalars: numbers, time, and vectors of one element.
+//! Evaluates scalars: numbers, time, and single-element vectors.
 
 use pharos_promql::ast::{Binary, Call, ExprKind, UnaryOp};
 use pharos_promql::{Expr, FunctionId};
@@ -8,7 +8,7 @@ use super::rows::{Grid, vector_at};
 use super::{Plain, Result, all, both};
 
 impl Plain<'_> {
-    /// A number at each step.
+    /// Evaluates a scalar at each step.
     pub(super) fn scalar(&self, expr: &Expr, grid: &Grid) -> Result<Vec<f64>> {
         match &expr.kind {
             ExprKind::Number(literal) => Ok(vec![literal.value; grid.steps]),
@@ -54,7 +54,7 @@ impl Plain<'_> {
         }
     }
 
-    /// The scalar arguments of a call, step by step for each.
+    /// Evaluates each scalar argument of a call at each step.
     pub(super) fn scalars(&self, args: &[Expr], grid: &Grid) -> Result<Vec<Vec<f64>>> {
         all(args.iter().map(|arg| self.scalar(arg, grid)))
     }

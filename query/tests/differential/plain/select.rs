@@ -1,4 +1,4 @@
-//! Selectors and subqueries: which samples an expression sees at a time.
+//! Evaluates selectors and subqueries, which determine the samples that an expression sees at a given time.
 
 use pharos_model::matcher::all_match;
 use pharos_model::sample::is_stale;
@@ -16,29 +16,30 @@ use crate::data::Series;
 pub(super) struct RangeSeries {
     pub labels: LabelSet,
     pub drop_name: bool,
-    /// In time order, without staleness markers.
+    /// The samples in time order, without staleness markers.
     pub samples: Vec<Sample>,
 }
 
-/// A range vector: its series, and its window as seen from an evaluation time.
+/// A range vector: its series, and the position of its window relative to the evaluation time.
 pub(super) struct RangeVector {
     pub series: Vec<RangeSeries>,
     pub range_ms: i64,
     pub at: Option<TimestampMs>,
     pub offset_ms: i64,
-    /// How far a function looks beyond the window, to the left and to the right.
+    /// How far a function reads beyond the window, to the left and to the right.
     pub reach: (i64, i64),
     pub anchored: bool,
     pub smoothed: bool,
 }
 
 impl RangeVector {
-    /// The end of the window at an evaluation time; its start is not part of it.
+    /// Returns the end of the window at an evaluation time. The start of the window is exclusive.
     pub(super) fn end_at(&self, ts: TimestampMs) -> TimestampMs {
         self.at.unwrap_or(ts) - self.offset_ms
     }
 
-    /// The samples of the window at an evaluation time. Names that were marked go, and series that are then equal become one.
+    /// Returns the samples in the window at an evaluation time. Marked names are dropped, and series that become equal
+    /// are merged.
     pub(super) fn samples_at(&self, ts: TimestampMs) -> Result<Matrix> {
         let end_ms = self.end_at(ts);
         let within = |sample: &&Sample| end_ms - self.range_ms < sample.ts && sample.ts <= end_ms;
@@ -66,7 +67,7 @@ impl RangeVector {
 }
 
 impl Plain<'_> {
-    /// The series that a selector selects.
+    /// Returns the series that match all `matchers`.
     pub(super) fn selected(&self, matchers: &[Matcher]) -> impl Iterator<Item = &Series> {
         self.series.iter().filter(|series| all_match(matchers, &series.labels))
     }
@@ -77,7 +78,7 @@ impl Plain<'_> {
         })
     }
 
-    /// The times of the samples that a selector finds, in seconds.
+    /// Returns the timestamps, in seconds, of the samples that a selector finds.
     pub(super) fn sample_times(&self, selector: &VectorSelector, grid: &Grid) -> Result<Rows> {
         self.each_selected(selector, grid, |samples, ts| Some(self.newest(samples, ts)?.ts as f64 / 1000.0))
     }
@@ -97,13 +98,13 @@ impl Plain<'_> {
         Ok(rows.filter(Row::is_live).collect())
     }
 
-    /// The newest sample that is younger than the lookback, unless it ends the series.
+    /// Returns the newest sample within the lookback delta, unless it is a staleness marker.
     fn newest(&self, samples: &[Sample], ts: TimestampMs) -> Option<Sample> {
         let newest = samples.iter().rfind(|sample| sample.ts <= ts)?;
         (newest.ts > ts - self.settings.lookback_ms && !is_stale(newest.value)).then_some(*newest)
     }
 
-    /// The value on the line between the samples around a time; the last one where none follows.
+    /// Interpolates between the samples around `ts`. If no sample follows, returns the last value.
     fn smoothed(&self, samples: &[Sample], ts: TimestampMs) -> Option<f64> {
         let lookback = self.settings.lookback_ms;
         let near =
@@ -147,7 +148,8 @@ impl Plain<'_> {
         }
     }
 
-    /// All multiples of the subquery's step that any window may see, those in the gaps between windows too.
+    /// Returns all multiples of the subquery's step that any window may cover, including those in the gaps between
+    /// windows.
     pub(super) fn inner_grid(&self, subquery: &Subquery, grid: &Grid) -> Grid {
         let range_ms = self.duration_ms(&subquery.range);
         let offset_ms = self.duration_ms(&subquery.offset);

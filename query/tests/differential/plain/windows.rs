@@ -1,4 +1,4 @@
-//! The value of each function of a range vector for one window.
+//! Computes each range function for one window.
 
 use pharos_model::{Sample, TimestampMs};
 use pharos_promql::FunctionId;
@@ -54,7 +54,7 @@ pub(super) fn value(id: FunctionId, window: &Window<'_>, scalars: &[f64]) -> Opt
     })
 }
 
-/// Pairs of neighbours that satisfy a condition; of an anchored window those from the last sample before it on.
+/// Counts the adjacent pairs that satisfy a condition. An anchored window starts at the last sample before it.
 fn count_pairs(window: &Window<'_>, condition: impl Fn(f64, f64) -> bool) -> Option<f64> {
     let mut samples = window.samples;
     if window.anchored {
@@ -67,7 +67,7 @@ fn count_pairs(window: &Window<'_>, condition: impl Fn(f64, f64) -> bool) -> Opt
     Some(samples.windows(2).filter(|pair| condition(pair[0].value, pair[1].value)).count() as f64)
 }
 
-/// The sample that no later one is better than. NaN is worse than all.
+/// Returns the best sample according to `better`. NaN is worse than every other value.
 fn best(samples: &[Sample], better: impl Fn(f64, f64) -> bool) -> Sample {
     let mut best = samples[0];
     for sample in samples {
@@ -78,7 +78,7 @@ fn best(samples: &[Sample], better: impl Fn(f64, f64) -> bool) -> Sample {
     best
 }
 
-/// Mean square of the distance from the mean, which moves with every value.
+/// Returns the population variance, computed with a running mean.
 fn variance(values: &[f64]) -> f64 {
     let (mut mean, mut squares) = (Compensated::default(), Compensated::default());
     for (i, value) in values.iter().enumerate() {
@@ -89,7 +89,7 @@ fn variance(values: &[f64]) -> f64 {
     squares.total() / values.len() as f64
 }
 
-/// Slope and intercept of the line of least squares, the intercept at the given time.
+/// Returns the slope and intercept of the least-squares line, with the intercept at time `at`.
 fn regression(samples: &[Sample], at: TimestampMs) -> (f64, f64) {
     let y = samples[0].value;
     if samples.iter().all(|sample| sample.value == y) {
@@ -103,7 +103,7 @@ fn regression(samples: &[Sample], at: TimestampMs) -> (f64, f64) {
     (slope, y / n - slope * x / n)
 }
 
-/// Exponential smoothing of value and trend.
+/// Applies double exponential smoothing to the value and the trend.
 fn smoothing(values: &[f64], value_factor: f64, trend_factor: f64) -> f64 {
     let mut smoothed = values[0];
     let mut trend = values[1] - values[0];

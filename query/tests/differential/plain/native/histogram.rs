@@ -1,22 +1,23 @@
-//! A native histogram as a map of its buckets, and arithmetic written out.
+//! A native histogram as a map of its buckets, with straightforward arithmetic.
 //!
-//! Of counter reset hints only that of gauges is kept: what the others say of neighbouring samples, their counts say too.
+//! The only counter reset hint that is stored is the gauge hint. The other hints can be derived from the counts of
+//! adjacent samples.
 
 use std::collections::BTreeMap;
 
 use pharos_model::histogram::{CUSTOM_BUCKETS_SCHEMA, Span};
 use pharos_model::{CounterResetHint, FloatHistogram};
 
-/// Counts by index. A bucket that counts nothing may be there.
+/// Counts by bucket index. Empty buckets may be present.
 type Counts = BTreeMap<i32, f64>;
 
-/// Counts that are taken for nothing, in comparisons of results only.
+/// The largest count that is treated as zero. It applies only when results are compared.
 const NOTHING: f64 = 1e-9;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Histogram {
     pub is_gauge: bool,
-    /// Bucket `i` of schema `s` ends at `2 ^ (i * 2 ^ -s)`, one with custom bounds at bound `i`.
+    /// The schema. Bucket `i` of schema `s` ends at `2 ^ (i * 2 ^ -s)`. With custom bounds, it ends at bound `i`.
     pub schema: i32,
     pub zero_threshold: f64,
     pub zero_count: f64,
@@ -27,7 +28,7 @@ pub(crate) struct Histogram {
     pub bounds: Vec<f64>,
 }
 
-/// A bucket and where it lies.
+/// A bucket with its bounds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bucket {
     pub lower: f64,
@@ -69,7 +70,7 @@ impl Histogram {
         self.schema == CUSTOM_BUCKETS_SCHEMA
     }
 
-    /// Nothing counted, in the kind of buckets of another.
+    /// Returns an empty histogram with the same kind of buckets as `other`.
     pub(super) fn nothing_like(other: &Self) -> Self {
         let counts = Counts::new;
         Self {
@@ -83,7 +84,7 @@ impl Histogram {
         }
     }
 
-    /// All that makes it what it is, by name. Buckets that count nothing are nothing.
+    /// Returns all fields that define the histogram, by name. Empty buckets are omitted.
     pub(crate) fn fields(&self) -> Vec<(String, f64)> {
         let named = |name: &str, value| (name.to_owned(), value);
         let mut fields = vec![
@@ -95,7 +96,7 @@ impl Histogram {
         ];
         fields.extend(self.bounds.iter().enumerate().map(|(i, bound)| (format!("bound {i}"), *bound)));
         for (side, counts) in [("positive", &self.positive), ("negative", &self.negative)] {
-            // Not: is large. A count of NaN is one.
+            // Test for empty buckets instead of non-empty ones, so that a NaN count is retained.
             let counted = counts.iter().filter(|(_, count)| count.abs() <= NOTHING).map(|(index, _)| *index);
             let empty: Vec<i32> = counted.collect();
             let counted = counts.iter().filter(|(index, _)| !empty.contains(index));
@@ -104,7 +105,7 @@ impl Histogram {
         fields
     }
 
-    /// The sum with `factor` times the other; nothing, if they have no buckets in common.
+    /// Returns this histogram plus `factor` times the other, or `None` if only one of them has custom buckets.
     pub(super) fn plus(&self, other: &Self, factor: f64) -> Option<Self> {
         if self.is_custom() != other.is_custom() {
             return None;
@@ -116,7 +117,7 @@ impl Histogram {
             right = right.with_bounds(&shared);
         } else {
             let schema = left.schema.min(right.schema);
-            // Each may raise the threshold of the other.
+            // Repeat, because widening one zero bucket may require widening the other again.
             while left.zero_threshold != right.zero_threshold {
                 let (narrow, wide) = match left.zero_threshold < right.zero_threshold {
                     true => (&mut left, &right),
@@ -139,7 +140,7 @@ impl Histogram {
         Some(left)
     }
 
-    /// With every count and the sum changed; without the buckets that then count nothing.
+    /// Applies `change` to every count and to the sum, and removes the buckets that become empty.
     pub(super) fn map(&self, change: impl Fn(f64) -> f64) -> Self {
         let all = |counts: &Counts| counts.iter().map(|(index, count)| (*index, change(*count))).collect();
         let (positive, negative) = (all(&self.positive), all(&self.negative));
@@ -155,14 +156,14 @@ impl Histogram {
         self.map(|value| value / divisor)
     }
 
-    /// Without buckets that count nothing.
+    /// Removes empty buckets.
     pub(super) fn compact(mut self) -> Self {
         self.positive.retain(|_, count| *count != 0.0);
         self.negative.retain(|_, count| *count != 0.0);
         self
     }
 
-    /// In coarser buckets: each two, four, ... become one.
+    /// Converts to a coarser schema by merging groups of 2, 4, ... adjacent buckets.
     pub(super) fn with_schema(&self, schema: i32) -> Self {
         if self.is_custom() || schema == self.schema {
             return self.clone();
@@ -178,7 +179,7 @@ impl Histogram {
         Self { schema, positive: coarse(&self.positive), negative: coarse(&self.negative), ..self.clone() }
     }
 
-    /// With a zero bucket that reaches further, to the end of a bucket that it would cut in two.
+    /// Widens the zero bucket to `threshold`, or to the end of the bucket that `threshold` would split.
     pub(super) fn with_threshold(&self, threshold: f64) -> Self {
         if threshold == self.zero_threshold {
             return self.clone();
@@ -205,7 +206,7 @@ impl Histogram {
         wider
     }
 
-    /// In custom buckets of which some bounds are left out.
+    /// Converts custom buckets to a subset of their bounds.
     pub(super) fn with_bounds(&self, bounds: &[f64]) -> Self {
         let mut positive = Counts::new();
         for (index, count) in &self.positive {
@@ -221,7 +222,7 @@ impl Histogram {
         bound.copied().unwrap_or(f64::INFINITY)
     }
 
-    /// Whether a counter that was `before` must have begun anew to be this.
+    /// Returns whether a counter must have been reset between `before` and this histogram.
     pub(super) fn is_reset_since(&self, before: &Self) -> bool {
         if self.count < before.count || self.is_custom() != before.is_custom() {
             return true;
@@ -245,7 +246,7 @@ impl Histogram {
             || has_less(self, &before.with_schema(self.schema))
     }
 
-    /// From the lowest to the highest.
+    /// Returns the buckets in ascending order.
     pub(super) fn buckets(&self) -> Vec<Bucket> {
         if self.is_custom() {
             let lower = |index: i32| if index == 0 { f64::NEG_INFINITY } else { self.upper_bound(index - 1) };
@@ -273,7 +274,7 @@ impl Histogram {
         buckets
     }
 
-    /// Whether both hold the same, bucket by bucket.
+    /// Returns whether both histograms are equal, bucket by bucket.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let own = (self.schema, self.zero_threshold, self.zero_count, self.count, self.sum);
         own == (other.schema, other.zero_threshold, other.zero_count, other.count, other.sum)
@@ -281,7 +282,7 @@ impl Histogram {
     }
 }
 
-/// Where an exponential bucket ends.
+/// Returns the upper bound of an exponential bucket.
 fn end_of(index: i32, schema: i32) -> f64 {
     (f64::from(index) * (-f64::from(schema)).exp2()).exp2()
 }

@@ -1,8 +1,8 @@
-//! What functions ask of one histogram: quantiles, fractions, spread.
+//! Statistics of one histogram: quantiles, fractions and variance.
 
 use super::histogram::{Bucket, Histogram};
 
-/// The square of the distance from the mean, on average; observations lie in the middle of their buckets.
+/// Returns the variance, assuming that observations lie in the middle of their buckets.
 pub(super) fn variance(histogram: &Histogram) -> f64 {
     let mean = histogram.sum / histogram.count;
     let middle = |bucket: &Bucket| match () {
@@ -16,7 +16,7 @@ pub(super) fn variance(histogram: &Histogram) -> f64 {
     filled.map(|bucket| bucket.count * (middle(bucket) - mean).powi(2)).sum::<f64>() / histogram.count
 }
 
-/// The value that a share of the observations is below.
+/// Returns the quantile `phi` of the observations.
 pub(super) fn quantile(phi: f64, histogram: &Histogram) -> f64 {
     match () {
         () if phi < 0.0 => return f64::NEG_INFINITY,
@@ -24,7 +24,7 @@ pub(super) fn quantile(phi: f64, histogram: &Histogram) -> f64 {
         () if phi.is_nan() || histogram.count == 0.0 => return f64::NAN,
         () => {}
     }
-    // Counted from the nearer end.
+    // Count from the nearer end.
     let upwards = phi < 0.5;
     let mut buckets = histogram.buckets();
     if !upwards {
@@ -41,7 +41,7 @@ pub(super) fn quantile(phi: f64, histogram: &Histogram) -> f64 {
         }
     }
     if histogram.is_custom() {
-        // Of what lies beyond the outermost bounds nothing more is known, but that it mostly is above zero.
+        // Nothing is known about observations beyond the outermost bounds, except that they are usually positive.
         match () {
             () if found.lower == f64::NEG_INFINITY && found.upper <= 0.0 => return found.upper,
             () if found.lower == f64::NEG_INFINITY => found.lower = 0.0,
@@ -65,7 +65,7 @@ pub(super) fn quantile(phi: f64, histogram: &Histogram) -> f64 {
     found.lower * (found.upper / found.lower).powf(share)
 }
 
-/// The share of observations between two values.
+/// Returns the fraction of observations between two values.
 pub(super) fn fraction(lower: f64, upper: f64, histogram: &Histogram) -> f64 {
     match () {
         () if histogram.count == 0.0 || lower.is_nan() || upper.is_nan() => f64::NAN,
@@ -74,7 +74,7 @@ pub(super) fn fraction(lower: f64, upper: f64, histogram: &Histogram) -> f64 {
     }
 }
 
-/// Observations below a value.
+/// Returns the number of observations below a value.
 fn below(value: f64, histogram: &Histogram) -> f64 {
     let mut sofar = 0.0;
     for bucket in histogram.buckets() {
@@ -106,7 +106,7 @@ fn spans_zero(bucket: &Bucket) -> bool {
     bucket.lower <= 0.0 && bucket.upper >= 0.0
 }
 
-/// A zero bucket ends at zero when all other buckets are on one side.
+/// Clamps the zero bucket at zero if all other buckets are on one side.
 fn on_its_side(histogram: &Histogram, bucket: Bucket) -> Bucket {
     let is_around_zero = bucket.lower < 0.0 && bucket.upper > 0.0;
     match (is_around_zero, histogram.negative.is_empty(), histogram.positive.is_empty()) {

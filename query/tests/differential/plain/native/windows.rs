@@ -1,4 +1,4 @@
-//! Functions of windows in which there may be histograms.
+//! Range functions over windows that may contain histograms.
 
 use pharos_model::{LabelSet, Sample, TimestampMs};
 use pharos_promql::ast::{Call, MatrixSelector, Subquery};
@@ -10,7 +10,7 @@ use super::super::rows::{Grid, Row, Rows, distinct};
 use super::super::{Plain, Result, windows};
 use super::{Histogram, Native, timed, total};
 
-/// What is in a window, by time: at least one sample.
+/// The samples of a window in time order. There is at least one.
 struct Seen {
     all: Vec<(TimestampMs, Native)>,
     edges: Edges,
@@ -18,7 +18,7 @@ struct Seen {
     ts: TimestampMs,
 }
 
-/// A range vector, its window as seen from an evaluation time.
+/// A range vector, with the position of its window relative to the evaluation time.
 struct Ranges {
     series: Vec<RangeSeries>,
     range_ms: i64,
@@ -29,7 +29,7 @@ struct Ranges {
 struct RangeSeries {
     labels: LabelSet,
     drop_name: bool,
-    /// In time order, without staleness markers.
+    /// The samples in time order, without staleness markers.
     samples: Vec<(TimestampMs, Native)>,
 }
 
@@ -96,8 +96,8 @@ impl Plain<'_> {
 }
 
 impl Plain<'_> {
-    /// Whether a gauge that is taken for a counter was reset upstream asks its count alone, or, where more than count and sum
-    /// are read of it, the buckets too.
+    /// Marks the result as unspecified if only the buckets show that a gauge, used as a counter, was reset. Upstream
+    /// checks only the count, unless the query reads more than the count and the sum.
     fn check_gauges(&self, all: &[(TimestampMs, Native)]) {
         let histograms: Vec<&Histogram> = all.iter().filter_map(|(_, value)| value.histogram()).collect();
         let hangs_on_buckets =
@@ -141,7 +141,7 @@ impl Seen {
         Window { samples, start_ms, end_ms, ts: self.ts, anchored: false, smoothed: false }
     }
 
-    /// Neighbours of which the second is a reset, or another value. One of the other kind is both.
+    /// Counts the adjacent pairs that are a reset or a change. A switch between float and histogram counts as both.
     fn count_pairs(&self, id: FunctionId) -> f64 {
         let is_counted = |a: &Native, b: &Native| match (a, b, id) {
             (Native::Float(a), Native::Float(b), FunctionId::Resets) => b < a,
@@ -171,7 +171,7 @@ impl Seen {
         }
     }
 
-    /// From the last sample but one to the last, whichever their kinds, of which one at least is a histogram's.
+    /// Returns the change between the last two samples, at least one of which is a histogram.
     fn last_change(&self, is_rate: bool) -> Option<Native> {
         let [.., (from_ts, from), (to_ts, to)] = &self.all[..] else { return None };
         let secs = (to_ts - from_ts) as f64 / 1000.0;
@@ -190,8 +190,8 @@ impl Seen {
     }
 }
 
-/// From the first to the last, and for a counter what resets in between took. Nothing for one histogram, or for kinds that
-/// cannot be subtracted; what was before a reset at the second does not matter.
+/// Returns the difference between the first and the last histogram, corrected for resets if `is_counter`. Returns
+/// `None` for a single histogram or for incompatible kinds. If the second sample is a reset, the first is ignored.
 fn increase(histograms: &[&Histogram], is_counter: bool) -> Option<Histogram> {
     let [first, rest @ ..] = histograms else { unreachable!("a window is not empty") };
     let last = *rest.last()?;
